@@ -51,6 +51,9 @@ pub enum Method {
     ChangeVoters,
     TransferLeadership,
     SetServing,
+    RaiseApplyLevel,
+    SetAside,
+    Recover,
     Snapshot,
     Restore,
 }
@@ -69,7 +72,7 @@ impl StreamKind {
 }
 
 impl Method {
-    pub const ALL: [Method; 11] = [
+    pub const ALL: [Method; 14] = [
         Method::Status,
         Method::LeaderStatus,
         Method::Bootstrap,
@@ -79,6 +82,9 @@ impl Method {
         Method::ChangeVoters,
         Method::TransferLeadership,
         Method::SetServing,
+        Method::RaiseApplyLevel,
+        Method::SetAside,
+        Method::Recover,
         Method::Snapshot,
         Method::Restore,
     ];
@@ -111,7 +117,10 @@ impl Role {
             | Method::AddLearner
             | Method::ChangeVoters
             | Method::TransferLeadership
-            | Method::SetServing => &[Role::Operator],
+            | Method::SetServing
+            | Method::RaiseApplyLevel
+            | Method::SetAside
+            | Method::Recover => &[Role::Operator],
         };
         allowed.contains(&self)
     }

@@ -5,8 +5,11 @@
 //! joint configuration that remains after a crash is finished before any other change.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use openraft::AsyncRuntime;
+use openraft::async_runtime::Instant;
+use openraft::async_runtime::watch::WatchReceiver;
 use zke_storage::DiskState;
 use zke_tree::{Command, EnsembleId, LogIndex, MemberId, Reply, Term};
 
@@ -16,11 +19,16 @@ use crate::member::AdoptError;
 use crate::membership::{CHANGE_DEADLINE, unexpected};
 use crate::types::PeerNode;
 
+/// A member that has not answered for this time is silent. It has missed about thirty heartbeats.
+const SILENCE: Duration = Duration::from_secs(5);
+
 /// The progress of one member, as the leader knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     pub matched_index: LogIndex,
     pub in_sync: bool,
+    /// It has not answered this leader for five seconds, or never.
+    pub is_silent: bool,
 }
 
 impl<R: AsyncRuntime> Ensemble<R> {
@@ -89,6 +97,13 @@ impl<R: AsyncRuntime> Ensemble<R> {
         }
     }
 
+    /// Proposes the apply levels up to `to`, as far as every member supports them. The status shows the result.
+    pub async fn raise_apply_level(&self, control_epoch: u64, to: u32) -> Result<(), AdminError> {
+        self.parts.core.expect_control(control_epoch).await?;
+        self.parts.leadership.raise_apply_level_to(self.status().term.0, to);
+        Ok(())
+    }
+
     /// Adds a member without a vote. Returns the index of the new membership.
     pub async fn add_learner(
         &self,
@@ -149,10 +164,14 @@ impl<R: AsyncRuntime> Ensemble<R> {
         parts.core.replica.wait_applied(index).await;
         let matched = parts.core.matched();
         let sync = parts.leadership.sync().ok_or_else(|| parts.core.not_leader())?;
+        let answered = parts.core.raft.metrics().borrow_watched().heartbeat.clone().unwrap_or_default();
+        let is_heard = |id| answered.get(&id).copied().flatten().is_some_and(|at| at.elapsed() < SILENCE);
         Ok(matched
             .into_iter()
             .map(|(id, matched)| {
-                let progress = Progress { matched_index: LogIndex(matched), in_sync: sync.in_sync(id) };
+                let is_silent = id != parts.core.member.id().0 && !is_heard(id);
+                let progress =
+                    Progress { matched_index: LogIndex(matched), in_sync: sync.in_sync(id), is_silent };
                 (MemberId(id), progress)
             })
             .collect())

@@ -92,7 +92,7 @@ pub use openraft_rt_tokio::TokioRuntime;
 pub use options::{Configured, Options};
 pub use proposer::Busy;
 pub use replica::Observer;
-pub use restoration::{OldSessions, Restoration, import_offline, restore_offline};
+pub use restoration::{OldSessions, Restoration, import_offline, restore_offline, stage_recovery};
 pub use serving::{NotServing, Serving};
 pub use stall::Stalled;
 pub use start::{Drivers, Setup, StartError};

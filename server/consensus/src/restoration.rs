@@ -13,10 +13,10 @@ use zke_tree::{CannotBegin, EnsembleId, MemberId, State};
 
 use crate::admin_error::{AdminError, failed, precondition};
 use crate::ensemble::Ensemble;
-use crate::shares;
 use crate::snapshots::{self, Snapshots};
 use crate::types::{PeerNode, RaftMembership, RaftSnapshotMeta, RaftStoredMembership, log_id};
 use crate::worker::Worker;
+use crate::{shares, space};
 
 /// The parameters of a restoration.
 #[derive(Clone, Debug)]
@@ -119,6 +119,20 @@ pub fn import_offline<D: Disk>(
         Err(error) => format!("cannot read back the imported data: {error}"),
     };
     Err(failed(io::Error::other(format!("{problem}; delete the directory and import again"))))
+}
+
+/// Stages `state`, without its sessions, as the first snapshot of an ensemble whose only member is `member`: see
+/// [`Identity::finish_recovery`].
+pub fn stage_recovery(
+    disk: &impl Disk,
+    mut state: State,
+    member: MemberId,
+    node: PeerNode,
+) -> Result<(), AdminError> {
+    state.begin_anew(0).map_err(failed)?;
+    let store = SnapshotStore::open(disk.clone(), snapshots::KEEP).map_err(failed)?;
+    store.make_room(space::snapshot_bytes(&state)).map_err(failed)?;
+    stage(&Snapshots::new(store, Worker::Inline, Worker::Inline), state, member, node)
 }
 
 fn begin_offline<D: Disk>(

@@ -46,6 +46,11 @@ impl Shares {
     }
 }
 
+/// Whether the free space alone would be too small a volume for this tree.
+pub(crate) fn is_tight(free_bytes: u64, segment_bytes: u64, tree_bytes: u64) -> bool {
+    Shares::of(free_bytes, segment_bytes, u64::MAX).snapshot_bytes_max <= tree_bytes
+}
+
 /// The size of this member's files on `disk`, plus the free space there.
 pub(crate) fn volume_bytes(disk: &impl Disk) -> Result<u64, StorageError> {
     let asked = || -> io::Result<u64> { Ok(disk::used_bytes(disk)?.saturating_add(disk.available_bytes()?)) };
@@ -79,6 +84,14 @@ mod tests {
             assert!(4 * shares.snapshot_bytes_max > volume, "{volume_mib} MiB: {shares:?}");
             assert!(shares.snapshot_after_bytes + segment <= shares.log_bytes_max);
         }
+    }
+
+    #[test]
+    fn a_volume_is_tight_before_the_tree_reaches_its_limit() {
+        let (segment, free, own) = (16 * MIB, 400 * MIB, 100 * MIB);
+        let limit = Shares::of(free + own, segment, 1 << 30).snapshot_bytes_max;
+        assert_eq!([MIB, limit - MIB].map(|tree| is_tight(free, segment, tree)), [false, true]);
+        assert!(is_tight(segment, segment, 0), "a snapshot that is being received fills the volume");
     }
 
     #[test]

@@ -105,7 +105,10 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Op
     let (snapshot_worker, space_worker) = (worker(&drivers, "snapshot")?, worker(&drivers, "space")?);
     let transfer_worker = worker(&drivers, "transfer")?;
     let snapshots = Arc::new(Snapshots::new(store, snapshot_worker, transfer_worker));
-    let loaded = snapshots.load_newest().map_err(StartError::Recovery)?;
+    // A damaged snapshot is reported like a damaged log.
+    let unreadable =
+        |error: io::Error| error.downcast().map_or_else(StartError::Recovery, StartError::Storage);
+    let loaded = snapshots.load_newest().map_err(unreadable)?;
     let (state, applied) = loaded.unwrap_or_else(|| (State::new(), Default::default()));
     expect_apply_level(state.apply_level(), newest_apply_level)
         .map_err(|error| StartError::Recovery(io::Error::other(error)))?;
@@ -175,7 +178,7 @@ fn open_disk<D: Disk>(
     let mut identity = Identity::load_or_mint(disk, || fresh_member_id)?;
     identity.expect_agreement()?;
     if identity.state == DiskState::Renewing {
-        tracing::warn!(member = %identity.member, "setting the data of a retired member aside");
+        tracing::warn!(member = %identity.member, "setting the data of a former member aside");
         identity = identity.renew(disk, log_disk, || fresh_member_id)?;
     }
     let store = SnapshotStore::open(disk.clone(), snapshots::KEEP)?;

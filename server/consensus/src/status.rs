@@ -8,6 +8,7 @@ use zke_storage::Identity;
 use zke_tree::{LogIndex, MemberId, Term};
 use zke_wire::Zxid;
 
+use crate::codec::term_of;
 use crate::ensemble::{Ensemble, Parts};
 use crate::serving::Serving;
 use crate::stall::Stalled;
@@ -29,6 +30,7 @@ pub struct MemberStatus {
     pub term: Term,
     pub leader: Option<MemberId>,
     pub last_log_index: LogIndex,
+    pub last_log_term: Term,
     pub commit_index: LogIndex,
     pub applied_index: LogIndex,
     /// The log index of the membership below.
@@ -92,6 +94,9 @@ impl<R: AsyncRuntime> Ensemble<R> {
             term: Term(metrics.current_term),
             leader: metrics.current_leader.map(MemberId),
             last_log_index: index(metrics.last_log_index),
+            last_log_term: Term(
+                core.raft.data_metrics().borrow_watched().last_log.as_ref().map_or(0, term_of),
+            ),
             commit_index: index(metrics.local_committed.map(|log_id| log_id.index)),
             applied_index: LogIndex(core.replica.applied_index()),
             config_index: index(metrics.membership_config.log_id().map(|log_id| log_id.index)),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use openraft::AsyncRuntime;
-use zke_storage::{Disk, Reserve, StorageError};
+use zke_storage::{Disk, Reserve, StorageError, delete_set_aside};
 
 use crate::core::Core;
 use crate::flush_watch::Flushes;
@@ -20,11 +20,12 @@ const LOOKS_WHILE_IDLE: u32 = 6;
 /// tries.
 const LOOKS_PER_HAND_OVER: u32 = 32;
 
-/// Checks the volumes and restores the reserve of the log.
-pub(crate) type Look = Arc<dyn Fn() -> Result<Shares, StorageError> + Send + Sync>;
+/// Checks the volumes for a tree of this many bytes, and restores the reserve of the log.
+pub(crate) type Look = Arc<dyn Fn(u64) -> Result<Shares, StorageError> + Send + Sync>;
 
 pub(crate) fn look_at<D: Disk>(volumes: Volumes<D>, reserve: Reserve<D>) -> Look {
-    Arc::new(move || {
+    Arc::new(move |tree_bytes| {
+        volumes.reclaim(tree_bytes)?;
         reserve.fill()?;
         volumes.shares()
     })
@@ -39,6 +40,19 @@ pub(crate) struct Volumes<D> {
 }
 
 impl<D: Disk> Volumes<D> {
+    /// Deletes the data of a former member from a volume before the present one runs short of space there.
+    fn reclaim(&self, tree_bytes: u64) -> Result<(), StorageError> {
+        for disk in [&self.disk, &self.log_disk] {
+            let free = disk
+                .available_bytes()
+                .map_err(|e| StorageError::io("ask for the size of", "the volume", e))?;
+            if shares::is_tight(free, self.segment_bytes, tree_bytes) && delete_set_aside(disk)? {
+                tracing::warn!("deleted the files set-aside-*, because the present data needs their space");
+            }
+        }
+        Ok(())
+    }
+
     pub fn shares(&self) -> Result<Shares, StorageError> {
         let of = |disk| {
             let volume_bytes = shares::volume_bytes(disk)?;
@@ -65,11 +79,11 @@ impl VolumeWatch {
         while !core.is_stopping() {
             let written = self.flushes.begun();
             let looking = self.look.clone();
-            let looked = self.worker.run(move || looking()).await;
+            let bytes = core.replica.glance().snapshot_bytes;
+            let looked = self.worker.run(move || looking(bytes)).await;
             match looked {
                 Ok(Ok(shares)) => {
                     failed = false;
-                    let bytes = core.replica.glance().snapshot_bytes;
                     if self.space.note(shares, bytes) {
                         say_low(self.space.is_low(), shares, bytes);
                     }

@@ -46,6 +46,9 @@ pub enum DiskState {
     /// A majority of the ensemble agreed on a state that differs from this member's. Its data is
     /// never served again.
     Diverged,
+    /// The majority of its old ensemble was lost. At its next start the disk begins the ensemble in the identity, with
+    /// its own data.
+    Recovering,
 }
 
 impl Identity {
@@ -135,12 +138,13 @@ impl DiskState {
             DiskState::Renewing => 4,
             DiskState::Restoring => 5,
             DiskState::Diverged => 6,
+            DiskState::Recovering => 7,
         }
     }
 
     fn from_code(code: u8) -> Option<DiskState> {
-        use DiskState::{Blank, Diverged, Joining, Member, Renewing, Restoring, Retired};
-        let all = [Blank, Joining, Member, Retired, Renewing, Restoring, Diverged];
+        use DiskState::{Blank, Diverged, Joining, Member, Recovering, Renewing, Restoring, Retired};
+        let all = [Blank, Joining, Member, Retired, Renewing, Restoring, Diverged, Recovering];
         all.into_iter().find(|state| state.code() == code)
     }
 }

@@ -25,6 +25,7 @@ pub mod founding;
 pub mod hostile;
 pub mod identity;
 pub mod log;
+mod recovery;
 mod renewal;
 mod restoration;
 pub mod snapshot;
@@ -37,6 +38,7 @@ pub use log::{
     Done, Entry, Flush, Log, LogDriver, LogId, LogInline, LogInspection, LogOptions, LogReader, LogThread,
     Pace, Payload, Recovered, Reserve, Vote,
 };
+pub use renewal::delete_set_aside;
 pub use snapshot::{
     SnapshotFingerprint, SnapshotMeta, SnapshotReader, SnapshotReceiver, SnapshotSource, SnapshotStore,
     SnapshotWriter, VerifiedSnapshot,

@@ -1,7 +1,7 @@
-//! Renews a retired disk: its data is set aside, and it gets another member id.
+//! Renews a retired or corrupt disk: its data is set aside, and it gets another member id.
 //!
 //! The id must change, because an id stands for one log forever. The old data stays on the volume,
-//! under names that are never read, until the disk is renewed again, in case somebody needs it.
+//! under names that are never read, until the new data needs the room or the disk is renewed again.
 //!
 //! A crash at any point is harmless: the identity has the state `Renewing` until the new one is
 //! written.
@@ -13,6 +13,12 @@ use crate::{Disk, DiskState, Identity, StorageError, log, snapshot};
 const PREFIX: &str = "set-aside-";
 
 impl Identity {
+    /// Makes `disk` blank at its next start, also if its identity is damaged. Durable when this function returns.
+    pub fn begin_renewal(disk: &impl Disk) -> Result<(), StorageError> {
+        let member = Identity::load(disk).ok().flatten().map_or(MemberId(0), |old| old.member);
+        Identity { ensemble: None, member, incarnation: 0, state: DiskState::Renewing }.save(disk)
+    }
+
     /// Sets aside the log and the snapshots of a disk in state [`DiskState::Renewing`] and makes it
     /// blank, with the member id that `fresh_id` returns. That id must be random. The change is
     /// durable when this function returns.
@@ -32,7 +38,17 @@ impl Identity {
     }
 }
 
-fn set_aside(disk: &impl Disk, member: MemberId) -> Result<(), StorageError> {
+/// Deletes the files that were set aside. Returns whether there were any.
+pub fn delete_set_aside(disk: &impl Disk) -> Result<bool, StorageError> {
+    let mut names = disk.list().map_err(|e| StorageError::io("list", "the data directory", e))?;
+    names.retain(|name| name.starts_with(PREFIX));
+    for name in &names {
+        disk.remove(name).map_err(|e| StorageError::io("remove", name, e))?;
+    }
+    Ok(!names.is_empty())
+}
+
+pub(crate) fn set_aside(disk: &impl Disk, member: MemberId) -> Result<(), StorageError> {
     let own = format!("{PREFIX}{member}-");
     for name in disk.list().map_err(|e| StorageError::io("list", "the data directory", e))? {
         if log::is_segment(&name) || snapshot::is_snapshot(&name) {

@@ -4,11 +4,13 @@
 //! (see [`zke_admin::roles`]); the unix socket is open to every user who may write to its file.
 
 mod archives;
+mod reset;
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context;
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::{ReceiverStream, UnixListenerStream};
 use tonic::transport::Server;
 use tonic::{Request, Response, Status, Streaming};
@@ -21,6 +23,8 @@ use zke_consensus::grpc::Credentials;
 use zke_consensus::{AdminError, Ensemble, MemberStatus, PeerNode, Role, Serving};
 use zke_storage::DiskState;
 use zke_tree::{EnsembleId, LogIndex, MemberId, Term};
+
+pub(crate) use reset::Reset;
 
 use crate::config::Listen;
 use crate::listener;
@@ -38,11 +42,21 @@ pub(crate) enum Disk {
 }
 
 /// Serves until it fails or is dropped.
-pub(crate) async fn serve(disk: Disk, members: Membership, data_dir: PathBuf) -> anyhow::Result<()> {
+pub(crate) async fn serve(
+    disk: Disk,
+    members: Membership,
+    data_dir: PathBuf,
+    resets: mpsc::Sender<Reset>,
+) -> anyhow::Result<()> {
     let Some(managed) = members.managed() else {
         let socket = start::admin_socket(&data_dir).context("cannot listen on the admin socket")?;
-        let service =
-            AdminServer::new(Service { disk, config_hash: String::new(), credentials: None, data_dir });
+        let service = AdminServer::new(Service {
+            disk,
+            config_hash: String::new(),
+            credentials: None,
+            data_dir,
+            resets,
+        });
         let server = Server::builder().add_service(service);
         return server
             .serve_with_incoming(UnixListenerStream::new(socket))
@@ -55,6 +69,7 @@ pub(crate) async fn serve(disk: Disk, members: Membership, data_dir: PathBuf) ->
         config_hash: managed.config_hash.clone(),
         credentials: Some(credentials.clone()),
         data_dir,
+        resets,
     });
     let listen = Listen { host: None, port: managed.admin_port };
     let socket = listener::bind(&listen)
@@ -71,6 +86,7 @@ struct Service {
     /// `None` on the unix socket.
     credentials: Option<Arc<Credentials>>,
     data_dir: PathBuf,
+    resets: mpsc::Sender<Reset>,
 }
 
 impl Service {
@@ -142,6 +158,8 @@ impl Service {
             not_ready_reason,
             last_zxid: u64::try_from(status.last_zxid.0).unwrap_or(0),
             apply_level: status.apply_level,
+            newest_apply_level: status.newest_apply_level,
+            last_log_term: status.last_log_term.0,
             config_hash: self.config_hash.clone(),
             control_epoch: status.control_epoch,
             certificate_issue,
@@ -160,9 +178,11 @@ fn disk_state(status: &MemberStatus) -> api::DiskState {
         _ if status.identity.ensemble.is_none() => api::DiskState::Blank,
         _ if named => api::DiskState::Member,
         DiskState::Member if status.members.is_empty() => api::DiskState::Blank,
-        DiskState::Blank | DiskState::Joining | DiskState::Member | DiskState::Restoring => {
-            api::DiskState::Joining
-        }
+        DiskState::Blank
+        | DiskState::Joining
+        | DiskState::Member
+        | DiskState::Restoring
+        | DiskState::Recovering => api::DiskState::Joining,
     }
 }
 
@@ -231,6 +251,7 @@ impl Admin for Service {
             member_id: id.0,
             matched_index: progress.matched_index.0,
             in_sync: progress.in_sync,
+            silent: progress.is_silent,
         });
         let progress = progress.collect();
         Ok(Response::new(api::LeaderStatusResponse { status: Some(self.status(ensemble)), progress }))
@@ -320,6 +341,45 @@ impl Admin for Service {
         let asked = request.get_ref();
         ensemble.set_serving(asked.control_epoch, asked.serving).await.map_err(refused)?;
         Ok(Response::new(api::SetServingResponse {}))
+    }
+
+    async fn raise_apply_level(
+        &self,
+        request: Request<api::RaiseApplyLevelRequest>,
+    ) -> Result<Response<api::RaiseApplyLevelResponse>, Status> {
+        let ensemble = self.ensemble(&request, Method::RaiseApplyLevel)?;
+        let asked = request.get_ref();
+        ensemble.raise_apply_level(asked.control_epoch, asked.to).await.map_err(refused)?;
+        Ok(Response::new(api::RaiseApplyLevelResponse {}))
+    }
+
+    async fn set_aside(
+        &self,
+        request: Request<api::SetAsideRequest>,
+    ) -> Result<Response<api::SetAsideResponse>, Status> {
+        self.allow(&request, Method::SetAside)?;
+        Reset::SetAside.request(&self.disk, request.get_ref().expect_member_id, &self.resets)?;
+        Ok(Response::new(api::SetAsideResponse {}))
+    }
+
+    async fn recover(
+        &self,
+        request: Request<api::RecoverRequest>,
+    ) -> Result<Response<api::RecoverResponse>, Status> {
+        let status = self.ensemble(&request, Method::Recover)?.status();
+        let asked = request.get_ref();
+        let ensemble = ensemble_id(&asked.ensemble_id)?;
+        if disk_state(&status) != api::DiskState::Member || status.identity.ensemble == Some(ensemble) {
+            return Err(Status::failed_precondition(
+                "a recovery needs the disk of a member, and a new ensemble id",
+            ));
+        }
+        Reset::Recover { old: status.identity, ensemble }.request(
+            &self.disk,
+            asked.expect_member_id,
+            &self.resets,
+        )?;
+        Ok(Response::new(api::RecoverResponse {}))
     }
 
     type SnapshotStream = archives::Snapshot;

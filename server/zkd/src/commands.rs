@@ -13,6 +13,8 @@ mod import;
 mod inspect;
 mod member;
 mod prune;
+mod recover;
+mod replay;
 mod report;
 mod restore;
 
@@ -28,6 +30,7 @@ use crate::config;
 
 pub use file::{Verified, verify};
 pub use folder::Folder;
+pub(crate) use recover::finish_recovery;
 pub use report::{Artifact, Failure, Reason, Report};
 
 /// What `zkd` does besides serving.
@@ -43,6 +46,8 @@ pub enum Command {
     Import(import::Import),
     /// Write the data of a stopped server as a data directory of Apache ZooKeeper
     Export(export::Export),
+    /// Begin a new ensemble with the data of one stopped server, after the majority was lost permanently
+    Recover(recover::Recover),
     /// Delete archives
     Prune(prune::Prune),
     /// Print and check the data directory of a stopped server. The exit code is 1 if something is wrong
@@ -96,6 +101,7 @@ pub fn run(command: Command) -> ExitCode {
         Command::Restore(restore) => (restore.report.clone(), restore.run()),
         Command::Import(import) => (import.report.clone(), import.run()),
         Command::Export(export) => (export.report.clone(), export.run()),
+        Command::Recover(recover) => (recover.report.clone(), recover.run()),
         Command::Prune(prune) => (prune.report.clone(), prune.run()),
         Command::Inspect(inspect) => return look(&inspect),
         Command::Check { file } => return check(&file),

@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use tokio::net::{TcpListener, UnixListener};
 use tokio::runtime::{Builder, Runtime};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use zke_admin::roles::Identities;
@@ -28,6 +29,7 @@ use zke_tree::{EnsembleId, MemberId, newest_apply_level};
 
 use crate::access::Access;
 use crate::admin::{self, Disk};
+use crate::commands::finish_recovery;
 use crate::config::{
     BindRetry, Config, Ensemble as Members, Listen, Listening, Loaded, Managed, PeerTls, QuorumTls, Role,
     Server, ServerId,
@@ -114,15 +116,12 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<Ended> {
         .spawn(async move { own.bind().await })
         .await
         .context("cannot open the port for other servers")??;
-    let setup = match open_disks(&config) {
-        Ok((disk, log_disk)) => {
-            stats.flushes.get_or_init(|| log_disk.flushes());
-            Ok(setup(&config, &members, disk, log_disk, Arc::clone(&hub), security.clone()))
-        }
-        Err(error) => Err(StartError::Storage(error)),
-    };
-    let started = match setup {
-        Ok(setup) => {
+    let (disk, log_disk) =
+        open_disks(&config).context("cannot open the data directory").context("cannot start this server")?;
+    stats.flushes.get_or_init(|| log_disk.flushes());
+    let started = match finish_recovery(&disk, &log_disk, members.own_node()) {
+        Ok(()) => {
+            let setup = setup(&config, &members, disk.clone(), log_disk, Arc::clone(&hub), security.clone());
             let starting = raft.spawn(Ensemble::start(setup));
             starting.await.context("cannot start the member")?
         }
@@ -131,7 +130,7 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<Ended> {
     let ensemble = match started {
         Ok(ensemble) => ensemble,
         Err(StartError::Storage(error)) if error.damage().is_some() && members.managed().is_some() => {
-            return serve_corrupt(&config, &members, error).await.map(|()| Ended::Stopped);
+            return serve_corrupt(&config, &members, &disk, error).await;
         }
         Err(error) => return Err(error).context("cannot start this server"),
     };
@@ -143,7 +142,9 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<Ended> {
     let patience = Duration::from_millis(patience_ms.unsigned_abs());
     raft.spawn(first_start(ensemble.clone(), members.clone(), patience));
     let stop = CancellationToken::new();
-    let administration = admin::serve(Disk::Open(ensemble.clone()), members.clone(), config.data_dir.clone());
+    let (resets, mut requested_resets) = mpsc::channel(1);
+    let administration =
+        admin::serve(Disk::Open(ensemble.clone()), members.clone(), config.data_dir.clone(), resets);
     let administration = raft.spawn(administration);
     if config.audit {
         let audit = Audit::start(Arc::clone(&stats)).context("cannot start the thread of the audit log")?;
@@ -162,6 +163,7 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<Ended> {
     let running = Arc::clone(&daemon);
     tokio::spawn(async move { running.run().await });
 
+    let mut reset = None;
     let outcome = tokio::select! {
         signal = shutdown::requested() => {
             tracing::info!(signal = signal.context("cannot wait for signals")?, "stopping");
@@ -169,6 +171,10 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<Ended> {
             Ok(Ended::Stopped)
         }
         () = ensemble.restart_wanted() => Ok(Ended::Restart),
+        Some(requested) = requested_resets.recv() => {
+            reset = Some(requested);
+            Ok(Ended::Restart)
+        }
         reason = ensemble.failed() => Err(anyhow::anyhow!("this server must stop: {reason}")),
     };
     clients.stop.cancel();
@@ -187,6 +193,7 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<Ended> {
     stop.cancel();
     http.await.context("serving HTTP failed")?;
     administration.abort();
+    reset.map_or(Ok(()), |reset| reset.record(&disk))?;
     outcome
 }
 
@@ -217,12 +224,20 @@ async fn leave(ensemble: &Ensemble, clients: &Clients) {
 
 /// Reports that the disk is corrupt, and serves nothing else until the disk is replaced. Under an operator, a process
 /// with a corrupt disk must not restart again and again.
-async fn serve_corrupt(config: &Config, members: &Membership, error: StorageError) -> anyhow::Result<()> {
+async fn serve_corrupt(
+    config: &Config,
+    members: &Membership,
+    disk: &RealDisk,
+    error: StorageError,
+) -> anyhow::Result<Ended> {
     tracing::error!(%error, "the disk is corrupt: only the admin API is available");
-    let disk = Disk::Corrupt(error.to_string());
+    let (resets, mut requested_resets) = mpsc::channel(1);
+    let administration =
+        admin::serve(Disk::Corrupt(error.to_string()), members.clone(), config.data_dir.clone(), resets);
     tokio::select! {
-        signal = shutdown::requested() => signal.map(|_| ()).context("cannot wait for signals"),
-        served = admin::serve(disk, members.clone(), config.data_dir.clone()) => served,
+        signal = shutdown::requested() => signal.map(|_| Ended::Stopped).context("cannot wait for signals"),
+        served = administration => served.map(|()| Ended::Stopped),
+        Some(reset) = requested_resets.recv() => Ok(reset.record(disk).map(|()| Ended::Restart)?),
         () = http::serve_corrupt(config.admin_http.as_ref(), error.to_string()) => bail!("cannot serve probes"),
     }
 }
@@ -252,7 +267,7 @@ fn setup(
         disk,
         log_disk,
         segment_bytes_max: LOG_SEGMENT_BYTES,
-        pod: members.own_pod(),
+        pod: members.own_node().pod,
         joins_by_itself: !managed,
         fresh_member_id: rand::random::<u64>().max(1),
         options: Options {
@@ -278,10 +293,7 @@ fn setup(
 async fn first_start(ensemble: Ensemble, members: Membership, patience: Duration) {
     let listed: Vec<Listed> = match &members {
         Membership::Managed(_) => return,
-        Membership::Alone => {
-            let node = PeerNode { pod: ALONE_POD.to_owned(), address: String::new() };
-            vec![Listed { node, votes: true }]
-        }
+        Membership::Alone => vec![Listed { node: members.own_node(), votes: true }],
         Membership::Servers { servers, .. } => {
             let listed = |server: &Server| Listed {
                 node: PeerNode::of(&server.without_zones()),
@@ -345,11 +357,15 @@ impl Membership {
         }
     }
 
-    fn own_pod(&self) -> String {
+    fn own_node(&self) -> PeerNode {
         match self {
-            Membership::Alone => ALONE_POD.to_owned(),
-            Membership::Servers { my_id, servers, .. } => PeerNode::of(own_server(*my_id, servers)).pod,
-            Membership::Managed(managed) => managed.pod.clone(),
+            Membership::Alone => PeerNode { pod: ALONE_POD.to_owned(), address: String::new() },
+            Membership::Servers { my_id, servers, .. } => {
+                PeerNode::of(&own_server(*my_id, servers).without_zones())
+            }
+            Membership::Managed(managed) => {
+                PeerNode { pod: managed.pod.clone(), address: managed.peer_address.to_string() }
+            }
         }
     }
 

@@ -5,6 +5,9 @@
 //! therefore delays the change, and is not excluded by it. Later, a member that does not support the level is
 //! refused. If it finds the level in its log or in a snapshot, it stops before it applies the entry: see
 //! [`zke_tree::expect_apply_level`].
+//!
+//! Under an operator, the level of an ensemble that serves is raised only on request, so that an update can be reverted
+//! until then.
 
 use std::collections::BTreeMap;
 
@@ -13,6 +16,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use zke_tree::{Command, MemberId};
 
 use super::Leadership;
+use crate::options::Configured;
 
 /// The highest level that all members support. `None` if one of them has not reported its own yet.
 fn common_level(members: impl Iterator<Item = MemberId>, said: &BTreeMap<MemberId, u32>) -> Option<u32> {
@@ -21,10 +25,20 @@ fn common_level(members: impl Iterator<Item = MemberId>, said: &BTreeMap<MemberI
 
 impl<R: AsyncRuntime> Leadership<R> {
     /// Called when a member connects to the leader of `term`, and regularly, so it does not matter if a proposal is
-    /// lost. Only one attempt runs at a time.
+    /// lost.
     pub(super) fn raise_apply_level(&self, term: u64) {
+        if !matches!(self.core.options.configured, Configured::ByOperator { .. })
+            || !self.core.replica.glance().serving
+        {
+            self.raise_apply_level_to(term, u32::MAX);
+        }
+    }
+
+    /// Raises the level to `highest` at most. Only one attempt runs at a time.
+    pub(crate) fn raise_apply_level_to(&self, term: u64, highest: u32) {
         let current = self.core.replica.glance().apply_level;
-        if self.core.options.newest_apply_level <= current {
+        let highest = highest.min(self.core.options.newest_apply_level);
+        if highest <= current {
             return;
         }
         let outstanding = self.core.proposals.outstanding();
@@ -37,7 +51,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             }
             let common = common_level(members, &state.apply_levels).unwrap_or(current);
             // One by one, because each changes what the next entry does. Others may report any number.
-            for to in current + 1..=common.min(self.core.options.newest_apply_level) {
+            for to in current + 1..=common.min(highest) {
                 let Ok(sequence) = self.core.proposals.propose(Command::RaiseApplyLevel { to }) else {
                     return;
                 };

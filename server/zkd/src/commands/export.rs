@@ -9,11 +9,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
-use zke_storage::{Identity, LogInspection, Payload, ReadOnlyDisk, SnapshotStore, StorageError};
-use zke_tree::{
-    CONFIG_PATH, Command, LogIndex, Proposal, State, StoredNode, Term, expect_apply_level, is_session_id,
-    newest_apply_level,
-};
+use zke_storage::{Identity, ReadOnlyDisk, StorageError};
+use zke_tree::{CONFIG_PATH, State, StoredNode, is_session_id};
 use zke_wire::{Acl, SessionId, Zxid};
 use zke_zookeeper_files::{
     DataTree, Directory, Node, Snapshot, Stat, TreeDigest, session_password, write_directory,
@@ -21,12 +18,11 @@ use zke_zookeeper_files::{
 
 use super::ReportTo;
 use super::folder::storage;
-use super::inspect::{Flaw, read_snapshot};
+use super::inspect::Flaw;
+use super::replay::replayed;
 use super::report::{Failure, Outcome, Reason, Report};
 use super::restore::expect_empty;
 
-/// Entries are read from the log in pieces of this size.
-const ENTRIES_BYTES: usize = 4 << 20;
 /// The longest message that ZooKeeper sends and accepts, unless `jute.maxbuffer` changes it.
 const DATA_BYTES_MAX: usize = 0xf_ffff;
 
@@ -98,44 +94,6 @@ impl Export {
             flaw => Failure::new(Reason::Corrupt, flaw.to_string()),
         })
     }
-}
-
-/// Reads the newest snapshot, and applies the log after it.
-fn replayed(disk: &ReadOnlyDisk, log_disk: &ReadOnlyDisk, identity: &Identity) -> Result<State, Flaw> {
-    let snapshots = SnapshotStore::look(disk.clone());
-    let begun = snapshots.list()?.first().copied();
-    let mut state = match begun {
-        Some(last) => read_snapshot(&snapshots, last)?,
-        None => State::new(),
-    };
-    let log = LogInspection::of(log_disk, identity.member)?;
-    let log = log.ok_or_else(|| StorageError::Missing { file: "log-*".to_owned() })?;
-    if let Some(purged) = log.recovered.purged.filter(|purged| begun.is_none_or(|begun| begun < *purged)) {
-        return Err(Flaw::Gap { purged: purged.index });
-    }
-    let mut next = begun.map_or(0, |begun| begun.index + 1);
-    let end = log.recovered.last.map_or(0, |last| last.index + 1);
-    while next < end {
-        let entries = log.reader.entries(next..end, ENTRIES_BYTES)?;
-        let Some(last) = entries.last().map(|entry| entry.id.index) else { break };
-        for entry in entries {
-            let index = entry.id.index;
-            state.begin_entry(LogIndex(index), Term(entry.id.term));
-            if let Payload::Proposal(bytes) = entry.payload {
-                let unreadable =
-                    |problem: &dyn fmt::Display| Flaw::Entry { index, problem: problem.to_string() };
-                let proposal = Proposal::decode(bytes).map_err(|error| unreadable(&error))?;
-                for command in &proposal.commands {
-                    if let Command::RaiseApplyLevel { to } = command {
-                        expect_apply_level(*to, newest_apply_level()).map_err(|error| unreadable(&error))?;
-                    }
-                }
-                state.apply(&proposal, &mut |_, _| {});
-            }
-        }
-        next = last + 1;
-    }
-    Ok(state)
 }
 
 /// The data that ZooKeeper does not accept unchanged.

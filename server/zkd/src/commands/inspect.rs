@@ -10,8 +10,7 @@ use std::path::PathBuf;
 use clap::Args;
 use zke_storage::log::{LogInspection, SegmentFacts};
 use zke_storage::{
-    Disk as _, Entry, Identity, LogId, Payload, ReadOnlyDisk, SnapshotFingerprint, SnapshotStore,
-    StorageError,
+    Disk, Entry, Identity, LogId, Payload, ReadOnlyDisk, SnapshotFingerprint, SnapshotStore, StorageError,
 };
 use zke_tree::{Command, Proposal, SnapshotReader, State, WriteOp};
 
@@ -120,7 +119,7 @@ fn print_snapshots(out: &mut impl Write, disk: &ReadOnlyDisk) -> Result<Option<L
     Ok(snapshots.first().copied())
 }
 
-pub(super) fn read_snapshot(store: &SnapshotStore<ReadOnlyDisk>, last: LogId) -> Result<State, Flaw> {
+pub(super) fn read_snapshot(store: &SnapshotStore<impl Disk>, last: LogId) -> Result<State, Flaw> {
     let flaw = |problem: &dyn Display| Flaw::Snapshot { last: last.index, problem: problem.to_string() };
     let mut content = store.read(last)?;
     let mut state = SnapshotReader::new();

@@ -181,6 +181,11 @@ async fn call(client: &mut AdminClient<tonic::transport::Channel>, method: Metho
             client.transfer_leadership(api::TransferLeadershipRequest::default()).await.map(drop)
         }
         Method::SetServing => client.set_serving(api::SetServingRequest::default()).await.map(drop),
+        Method::RaiseApplyLevel => {
+            client.raise_apply_level(api::RaiseApplyLevelRequest::default()).await.map(drop)
+        }
+        Method::SetAside => client.set_aside(api::SetAsideRequest::default()).await.map(drop),
+        Method::Recover => client.recover(api::RecoverRequest::default()).await.map(drop),
         Method::Snapshot => client.snapshot(api::SnapshotRequest {}).await.map(drop),
         Method::Restore => client.restore(tokio_stream::empty()).await.map(drop),
     }

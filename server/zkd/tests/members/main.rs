@@ -12,6 +12,7 @@ mod local_sessions;
 mod members;
 mod read_only;
 mod reconfig;
+mod recovery;
 mod secrets;
 mod streams;
 mod transfer;

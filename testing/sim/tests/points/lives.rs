@@ -22,6 +22,7 @@ pub fn cut_all() -> BTreeSet<String> {
         start::used().cut_short(Hits::Every),
         start::renewing().cut_short(Hits::Every),
         start::restoring().cut_short(Hits::Every),
+        start::recovering().cut_short(Hits::Every),
         archive::whole().cut_short(Hits::Every),
         archive::without_space().cut_short(Hits::Every),
         archive::large().cut_short(Hits::First),

@@ -6,7 +6,8 @@ use std::io::Write;
 
 use bytes::Bytes;
 use zke_storage::{
-    DiskState, Identity, Log, LogId, LogOptions, SimDisk, SnapshotMeta, SnapshotStore, StorageError, Vote,
+    DiskState, Identity, Log, LogId, LogInspection, LogOptions, SimDisk, SnapshotMeta, SnapshotStore,
+    StorageError, Vote, delete_set_aside,
 };
 use zke_tree::EnsembleId;
 
@@ -75,11 +76,7 @@ pub fn restoring() -> Life<Told> {
         begin: |seed| {
             let disk = SimDisk::new(seed);
             start(&disk, 7, &mut None).unwrap();
-            let store = SnapshotStore::open(disk.clone(), 3).unwrap();
-            let meta = SnapshotMeta { last: RESTORED, membership_id: None, membership: Bytes::new() };
-            let mut writer = store.create(&meta).unwrap();
-            writer.write_all(b"state").unwrap();
-            writer.finish_staged().unwrap();
+            stage(&disk).unwrap();
             let identity = Identity::load(&disk).unwrap().unwrap();
             let state = DiskState::Restoring;
             Identity { ensemble: Some(ENSEMBLE), state, ..identity }.save(&disk).unwrap();
@@ -96,6 +93,35 @@ pub fn restoring() -> Life<Told> {
             assert_eq!(recovered.vote.map(|vote| vote.term), Some(RESTORED.term));
         },
     }
+}
+
+/// A recovery from a lost majority, after which the space of the old files is needed.
+pub fn recovering() -> Life<Told> {
+    const RECOVERED: EnsembleId = EnsembleId([9; 16]);
+    Life {
+        begin: |seed| used_disk(seed, DiskState::Member),
+        play: |disk, told| {
+            Identity::load(disk)?.unwrap().begin_recovery(disk, RECOVERED)?;
+            start(disk, 8, told)?;
+            assert!(delete_set_aside(disk)?, "the old files were not kept");
+            Ok(())
+        },
+        check: |disk, told| {
+            let found = next(disk, told);
+            let is_recovered = found.ensemble == Some(RECOVERED);
+            assert_eq!((found.state, found.member.0 != 7), (DiskState::Member, is_recovered));
+            let (_, log) = Log::open(disk.clone(), options(&found)).unwrap();
+            assert_eq!(log.last, Some(if is_recovered { RESTORED } else { LogId { term: 3, index: 0 } }));
+        },
+    }
+}
+
+/// Stages the first snapshot of a new ensemble.
+fn stage(disk: &SimDisk) -> Result<(), StorageError> {
+    let meta = SnapshotMeta { last: RESTORED, membership_id: None, membership: Bytes::new() };
+    let mut writer = SnapshotStore::open(disk.clone(), 3)?.create(&meta)?;
+    writer.write_all(b"state").map_err(|error| StorageError::io("write", "the snapshot", error))?;
+    writer.finish_staged()
 }
 
 fn vote(term: u64) -> Vote {
@@ -124,6 +150,12 @@ fn options(identity: &Identity) -> LogOptions {
 
 /// The disk operations of a process before it serves. `fresh` is the member id that it would draw.
 fn start(disk: &SimDisk, fresh: u64, told: &mut Told) -> Result<(), StorageError> {
+    if let Some(old) = Identity::load(disk)?.filter(|old| old.state == DiskState::Recovering) {
+        old.finish_recovery(disk, disk, |_| {
+            assert!(LogInspection::of(disk, old.member)?.is_some(), "the old log was set aside too early");
+            stage(disk)
+        })?;
+    }
     let mut identity = Identity::load_or_mint(disk, || fresh)?;
     if identity.state == DiskState::Renewing {
         identity = identity.renew(disk, disk, || fresh)?;

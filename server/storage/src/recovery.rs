@@ -1,0 +1,41 @@
+//! Turns the disk of a member into the first member of a new ensemble with the same data, after its majority was lost.
+//!
+//! The new first snapshot is staged before the old files are set aside, so the disk has all data after a crash at any
+//! point. The ensemble id changes, so members of the old ensemble are refused if they return.
+
+use zke_tree::{EnsembleId, MemberId};
+
+use crate::renewal::set_aside;
+use crate::{Disk, DiskState, Identity, SnapshotStore, StorageError};
+
+impl Identity {
+    /// Makes the next start of `disk` recover it into `ensemble`, which must be random. Durable when this function
+    /// returns.
+    pub fn begin_recovery(&self, disk: &impl Disk, ensemble: EnsembleId) -> Result<(), StorageError> {
+        SnapshotStore::look(disk.clone()).discard_staged()?;
+        disk.sync_dir().map_err(|e| StorageError::io("sync", "the data directory", e))?;
+        Identity { ensemble: Some(ensemble), state: DiskState::Recovering, ..self.clone() }.save(disk)
+    }
+
+    /// Brings a disk from [`DiskState::Recovering`] to [`DiskState::Restoring`]. `stage` reads the old files and stages
+    /// the first snapshot for the new member id. It is not called again after it has succeeded.
+    pub fn finish_recovery<D: Disk, E: From<StorageError>>(
+        &self,
+        disk: &D,
+        log_disk: &D,
+        stage: impl FnOnce(MemberId) -> Result<(), E>,
+    ) -> Result<(), E> {
+        assert!(self.state == DiskState::Recovering, "only a disk in state Recovering can be recovered");
+        // Random like the ensemble id, and the same after a crash, because the staged snapshot contains it.
+        let member = MemberId(self.ensemble.map_or(0, |id| u128::from_be_bytes(id.0) as u64).max(1));
+        if SnapshotStore::look(disk.clone()).staged()?.is_none() {
+            stage(member)?;
+        }
+        // An earlier process may have been killed before the name of the staged snapshot was durable.
+        disk.sync_dir().map_err(|e| StorageError::io("sync", "the data directory", e))?;
+        set_aside(disk, self.member)?;
+        set_aside(log_disk, self.member)?;
+        Ok(Identity { ensemble: self.ensemble, member, incarnation: 0, state: DiskState::Restoring }
+            .save(disk)?)
+    }
+}

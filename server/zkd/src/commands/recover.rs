@@ -1,0 +1,95 @@
+//! `zkd recover`: makes one server the only member of a new ensemble with its data, after the majority was lost.
+//!
+//! Without `--accept-data-loss` it only shows what the server has. The old files stay in the directory.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use zke_consensus::{PeerNode, StartError, stage_recovery};
+use zke_storage::{DiskState, Identity, RealDisk};
+use zke_tree::EnsembleId;
+
+use super::ReportTo;
+use super::folder::storage;
+use super::inspect::Flaw;
+use super::replay::replayed;
+use super::report::{Failure, Outcome, Reason, Report};
+
+#[derive(Debug, Clone, Args)]
+pub struct Recover {
+    /// The data directory of a stopped server
+    #[arg(long, value_name = "DIR")]
+    data_dir: PathBuf,
+    /// The directory of its log, if the configuration has a dataLogDir
+    #[arg(long, value_name = "DIR")]
+    log_dir: Option<PathBuf>,
+    /// Recover, and lose all sessions and the writes that this server lacks. Without it, nothing is changed
+    #[arg(long)]
+    accept_data_loss: bool,
+    #[command(flatten)]
+    pub(super) report: ReportTo,
+}
+
+impl Recover {
+    pub(super) fn run(&self) -> Outcome<Report> {
+        let disk = open(&self.data_dir)?;
+        let log_dir = self.log_dir.as_deref().filter(|log_dir| *log_dir != self.data_dir);
+        let log_disk = log_dir.map_or_else(|| Ok(disk.clone()), open)?;
+        let dir = self.data_dir.display();
+        let identity = match Identity::load(&disk).map_err(|error| storage(&error))? {
+            Some(identity @ Identity { state: DiskState::Joining | DiskState::Member, .. }) => identity,
+            Some(Identity { state: DiskState::Recovering, .. }) => {
+                return Ok(Report::succeeded(format!("{dir} is prepared for a recovery already. {NEXT}")));
+            }
+            _ => {
+                let message = format!("{dir} does not contain the data of a member: use another server");
+                return Err(Failure::new(Reason::NotFound, message));
+            }
+        };
+        let state = replayed(&disk, &log_disk, &identity).map_err(|flaw| {
+            let advice = "If the configuration has a dataLogDir, name it with --log-dir";
+            Failure::new(Reason::Corrupt, format!("cannot read {dir}: {flaw}. {advice}"))
+        })?;
+        let ((index, term), nodes, zxid) = (state.applied(), state.node_count(), state.last_zxid());
+        let found = format!("{dir} has {nodes} nodes up to zxid {zxid} (term {term}, index {index})");
+        if !self.accept_data_loss {
+            return Ok(Report::succeeded(format!(
+                "{found}. Nothing was changed. Choose the server with the highest term, then the highest index, \
+                 and add --accept-data-loss there"
+            )));
+        }
+        let ensemble = EnsembleId(rand::random::<u128>().max(1).to_be_bytes());
+        identity.begin_recovery(&disk, ensemble).map_err(|error| storage(&error))?;
+        Ok(Report::succeeded(format!("{found}. Later writes and all sessions are lost. {NEXT}")))
+    }
+}
+
+const NEXT: &str = "Start this server first, then the others with directories that contain only myid";
+
+/// Locks a directory. A misspelt one is not created.
+fn open(dir: &Path) -> Outcome<RealDisk> {
+    dir.read_dir().map_err(|error| Failure::io(format_args!("open {}", dir.display()), &error))?;
+    RealDisk::open(dir).map_err(|error| storage(&error))
+}
+
+/// Carries out the recovery that the disk was prepared for, if any. A server calls this before it starts as `node`, so
+/// that only one copy of the tree is in memory at a time.
+pub(crate) fn finish_recovery(
+    disk: &RealDisk,
+    log_disk: &RealDisk,
+    node: PeerNode,
+) -> Result<(), StartError> {
+    let Some(old) = Identity::load(disk)?.filter(|old| old.state == DiskState::Recovering) else {
+        return Ok(());
+    };
+    old.finish_recovery(disk, log_disk, |member| {
+        let state = replayed(disk, log_disk, &old).map_err(|flaw| match flaw {
+            Flaw::Storage(error) => StartError::Storage(error),
+            flaw => StartError::Recovery(io::Error::other(flaw)),
+        })?;
+        tracing::warn!(zxid = %state.last_zxid(), "recovering from a lost majority: later writes are lost");
+        stage_recovery(disk, state, member, node)
+            .map_err(|error| StartError::Recovery(io::Error::other(error)))
+    })
+}
