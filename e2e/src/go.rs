@@ -42,6 +42,13 @@ pub fn helm(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
     Ok(folder.join("helm"))
 }
 
+/// Builds csi-resizer unless it exists, and returns the program. Only tests need it.
+pub fn resizer(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
+    let packages = ["github.com/kubernetes-csi/external-resizer/v2/cmd/csi-resizer".to_owned()];
+    let step = "build csi-resizer (once per machine)";
+    Ok(build(checkout, "e2e/kubernetes/resizer", &packages, step, progress)?.join("csi-resizer"))
+}
+
 /// Builds main packages from the Go module in `module`, unless this was done before. Returns the folder
 /// with the programs.
 fn build(

@@ -44,6 +44,7 @@ func serveNode(ctx context.Context, name, kubelet string, files store) error {
 	server := grpc.NewServer()
 	csi.RegisterIdentityServer(server, n)
 	csi.RegisterNodeServer(server, n)
+	csi.RegisterControllerServer(server, resizer{files: files})
 	registration.RegisterRegistrationServer(server, n)
 	if err := os.MkdirAll(n.base, 0o750); err != nil {
 		return err
@@ -89,7 +90,10 @@ func (n *node) GetPluginInfo(context.Context, *csi.GetPluginInfoRequest) (*csi.G
 }
 
 func (n *node) GetPluginCapabilities(context.Context, *csi.GetPluginCapabilitiesRequest) (*csi.GetPluginCapabilitiesResponse, error) {
-	return &csi.GetPluginCapabilitiesResponse{}, nil
+	controller := &csi.PluginCapability{Type: &csi.PluginCapability_Service_{
+		Service: &csi.PluginCapability_Service{Type: csi.PluginCapability_Service_CONTROLLER_SERVICE},
+	}}
+	return &csi.GetPluginCapabilitiesResponse{Capabilities: []*csi.PluginCapability{controller}}, nil
 }
 
 func (n *node) Probe(context.Context, *csi.ProbeRequest) (*csi.ProbeResponse, error) {
@@ -101,10 +105,15 @@ func (n *node) NodeGetInfo(context.Context, *csi.NodeGetInfoRequest) (*csi.NodeG
 }
 
 func (n *node) NodeGetCapabilities(context.Context, *csi.NodeGetCapabilitiesRequest) (*csi.NodeGetCapabilitiesResponse, error) {
-	stats := &csi.NodeServiceCapability{Type: &csi.NodeServiceCapability_Rpc{
-		Rpc: &csi.NodeServiceCapability_RPC{Type: csi.NodeServiceCapability_RPC_GET_VOLUME_STATS},
-	}}
-	return &csi.NodeGetCapabilitiesResponse{Capabilities: []*csi.NodeServiceCapability{stats}}, nil
+	has := func(call csi.NodeServiceCapability_RPC_Type) *csi.NodeServiceCapability {
+		return &csi.NodeServiceCapability{Type: &csi.NodeServiceCapability_Rpc{
+			Rpc: &csi.NodeServiceCapability_RPC{Type: call},
+		}}
+	}
+	return &csi.NodeGetCapabilitiesResponse{Capabilities: []*csi.NodeServiceCapability{
+		has(csi.NodeServiceCapability_RPC_GET_VOLUME_STATS),
+		has(csi.NodeServiceCapability_RPC_EXPAND_VOLUME),
+	}}, nil
 }
 
 func (n *node) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolumeRequest) (*csi.NodePublishVolumeResponse, error) {
