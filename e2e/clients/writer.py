@@ -23,7 +23,7 @@ signal.signal(signal.SIGTERM, lambda *_: stop.set())
 signal.signal(signal.SIGINT, lambda *_: stop.set())
 
 # Without a pause, one client takes half a core, and every write has to be checked later.
-PAUSE_S = 0.002
+PAUSE_S = 0.01
 
 lost = []
 client = KazooClient(hosts=hosts, timeout=15, randomize_hosts=True)

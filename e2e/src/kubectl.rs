@@ -8,8 +8,10 @@ use anyhow::{Context, Result, bail};
 use serde_json::Value;
 use zke_kit::program::Program;
 
-/// The interval for polling: much shorter than the usual waits, and longer than a call.
-const POLL: Duration = Duration::from_millis(300);
+/// The pause between two calls grows with the wait, because each start of kubectl costs processor time that the cluster
+/// needs. The longest pause is shorter than the restart of a member.
+const POLL_MIN: Duration = Duration::from_millis(300);
+const POLL_MAX: Duration = Duration::from_millis(1_500);
 
 #[derive(Clone, Debug)]
 pub struct Kubectl {
@@ -60,20 +62,20 @@ impl Kubectl {
 /// Polls `look` until it returns a value, for at most `limit`. An error of `look` counts as "not
 /// yet", and is shown at the end.
 pub fn wait_for<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Result<Option<T>>) -> Result<T> {
-    let end = Instant::now() + limit;
+    let begun = Instant::now();
     loop {
         let outcome = look();
         if let Ok(Some(found)) = outcome {
             return Ok(found);
         }
-        if Instant::now() >= end {
+        if begun.elapsed() >= limit {
             let message = format!("waited {} s for {what}", limit.as_secs());
             return match outcome {
                 Err(error) => Err(error.context(message)),
                 Ok(_) => bail!(message),
             };
         }
-        thread::sleep(POLL);
+        thread::sleep((begun.elapsed() / 8).clamp(POLL_MIN, POLL_MAX));
     }
 }
 
