@@ -1,4 +1,4 @@
-# Shows Argo CD how to read the health of ZkEnsembles, ZkBackups and ZkBackupSchedules. Without it, Argo CD reports each
+# Shows Argo CD how to read the health of ZkEnsembles and the operator's other kinds. Without it, Argo CD reports each
 # of them as healthy as soon as it exists. If your argocd-cm already has resource.customizations, add the entry
 # zkensemble.dev/* to it.
 #
@@ -45,6 +45,9 @@ data:
         end
         if is("Degraded", "True") and status.operation == nil then
           return because("Degraded", "Degraded")
+        end
+        if conditions.Ready.reason == "UpdatePending" then
+          return because("Suspended", "Ready")
         end
         if is("Ready", "True") then
           return because("Healthy", "Ready")

@@ -13,6 +13,9 @@ imagePullSecrets: []
 # Namespaces in which the operator runs ZkEnsembles. Empty: all namespaces. Otherwise, its rights are limited to these.
 watchNamespaces: []
 
+# How many ensembles may restart healthy members at the same time. 0: no limit.
+maxConcurrentUpdates: 0
+
 crds:
   # Install and upgrade the CRDs with this chart. They are kept on uninstall: deleting them deletes every ensemble.
   enabled: true

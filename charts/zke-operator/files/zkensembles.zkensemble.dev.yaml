@@ -244,6 +244,34 @@ spec:
                 maximum: 86400.0
                 minimum: 10.0
                 type: integer
+              replacePolicy:
+                default:
+                  nodeLostAfter: 30m
+                  type: Automatic
+                description: When a member that has lost its disk or its node gets a new volume.
+                properties:
+                  nodeLostAfter:
+                    default: 30m
+                    description: >-
+                      For how long a node may be NotReady before its member is replaced. At least
+                      10s. A lost disk is replaced after two minutes.
+                    maxLength: 11
+                    type: string
+                    x-kubernetes-validations:
+                    - message: nodeLostAfter must be at least 10s, for example 30m
+                      rule: >-
+                        self.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$') && duration(self) >=
+                        duration('10s') && duration(self) <= duration('99999h')
+                  type:
+                    default: Automatic
+                    description: >-
+                      With Manual, such a member is replaced only after its claim has the annotation
+                      zkensemble.dev/replace=true.
+                    enum:
+                    - Automatic
+                    - Manual
+                    type: string
+                type: object
               replicas:
                 description: "Number of members: 1, 3, 5 or 7."
                 format: uint32
@@ -706,7 +734,9 @@ spec:
                         type: string
                       whenScaled:
                         default: Retain
-                        description: The claims of members that scaling down removed.
+                        description: >-
+                          The claims of members that scaling down removed, and the volumes of members
+                          that were replaced.
                         enum:
                         - Retain
                         - Delete
@@ -714,8 +744,8 @@ spec:
                     type: object
                   size:
                     description: >-
-                      Size of each member's volume, for example 20Gi. Cannot change yet after the
-                      ensemble has begun.
+                      Size of each member's volume, for example 20Gi. Volumes grow in place if their
+                      storage class allows it, and never shrink.
                     maxLength: 32
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -725,11 +755,20 @@ spec:
                         >= 0
                   storageClassName:
                     description: >-
-                      Storage class of the volumes; the cluster's default class when absent. Cannot
-                      change after the ensemble has begun.
+                      Storage class of the volumes; the cluster's default class when absent. Another
+                      class replaces one member after the other.
                     maxLength: 253
                     minLength: 1
                     nullable: true
+                    type: string
+                  volumeAttributesClassName:
+                    description: >-
+                      VolumeAttributesClass of the volumes, for example for more IOPS. Changed in
+                      place. When absent, volumes keep theirs.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     type: string
                 required:
                 - size
@@ -766,9 +805,62 @@ spec:
                 type: object
               updatePolicy:
                 default:
+                  finalizeAfter: 1h
                   minReadySeconds: 10
                   operatorTemplate: OnUpdate
+                  type: Automatic
                 properties:
+                  finalizeAfter:
+                    default: 1h
+                    description: >-
+                      For how long the previous version can be restored after all members run a
+                      version with a higher apply level.
+                    maxLength: 11
+                    type: string
+                    x-kubernetes-validations:
+                    - message: "must be a whole number and a unit, at most 31 years: for example 500ms, 2s, 5m or 1h"
+                      rule: self.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$')
+                  maintenanceWindows:
+                    description: >-
+                      Healthy members restart only in these windows, or after the annotation
+                      zkensemble.dev/restartedAt has changed. At any time when empty.
+                    items:
+                      properties:
+                        duration:
+                          description: For how long it stays open, from 5m to 168h.
+                          maxLength: 11
+                          type: string
+                          x-kubernetes-validations:
+                          - message: the duration of a window must be from 5m to 168h, for example 2h
+                            rule: >-
+                              self.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$') && duration(self) >=
+                              duration('5m') && duration(self) <= duration('168h')
+                        schedule:
+                          description: "When the window opens, as in a CronJob: \"0 3 * * 6\" is Saturday at 03:00."
+                          maxLength: 120
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: >-
+                              schedule must have five fields, as in "0 3 * * *", or be @hourly, @daily,
+                              @weekly, @monthly or @yearly
+                            rule: >-
+                              self.matches('^ *(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|[^
+                              @]+( +[^ ]+){4}) *$')
+                        timeZone:
+                          default: UTC
+                          description: >-
+                            IANA name of the time zone in which the schedule is read, for example
+                            Europe/Berlin.
+                          maxLength: 64
+                          minLength: 1
+                          type: string
+                      required:
+                      - duration
+                      - schedule
+                      type: object
+                    maxItems: 8
+                    type: array
                   minReadySeconds:
                     default: 10
                     description: How long a renewed member must be ready before the next one may go.
@@ -784,6 +876,15 @@ spec:
                     enum:
                     - OnUpdate
                     - Immediate
+                    type: string
+                  type:
+                    default: Automatic
+                    description: >-
+                      With Manual, healthy members restart only after the annotation
+                      zkensemble.dev/restartedAt has changed.
+                    enum:
+                    - Automatic
+                    - Manual
                     type: string
                 type: object
               version:
@@ -804,6 +905,12 @@ spec:
             description: What was last seen and, in `operation`, what is being done.
             nullable: true
             properties:
+              applyLevel:
+                description: "The apply level in use: the number of the rules by which members execute writes."
+                format: uint32
+                minimum: 0.0
+                nullable: true
+                type: integer
               backup:
                 description: The newest good backup that still exists.
                 nullable: true
@@ -907,9 +1014,18 @@ spec:
                 - configMap
                 type: object
               ensembleID:
-                description: Chosen once; the same id is on every disk. 32 hex digits.
+                description: >-
+                  Chosen once, and again by a ZkRecovery; the same id is on every disk. 32 hex
+                  digits.
                 nullable: true
                 type: string
+              keptVolumes:
+                description: >-
+                  The PersistentVolumes of replaced members, the last 32 at most. Delete them
+                  when you no longer need them.
+                items:
+                  type: string
+                type: array
               lastZxid:
                 description: The highest zxid ever seen; a restore must go above its epoch.
                 nullable: true
@@ -930,6 +1046,22 @@ spec:
                       minimum: 0.0
                       nullable: true
                       type: integer
+                    log:
+                      description: The last entry in its log. Shown while there is no leader.
+                      nullable: true
+                      properties:
+                        index:
+                          format: uint64
+                          minimum: 0.0
+                          type: integer
+                        term:
+                          format: uint64
+                          minimum: 0.0
+                          type: integer
+                      required:
+                      - index
+                      - term
+                      type: object
                     memberID:
                       description: 16 hex digits, minted once for its disk.
                       nullable: true
@@ -983,14 +1115,21 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              oldestVersion:
+                description: >-
+                  The first two numbers of the version that last raised the apply level. Older
+                  versions are refused.
+                maxLength: 64
+                nullable: true
+                type: string
               operation:
                 description: "The operation under way: one at a time, written before it acts."
                 nullable: true
                 properties:
                   abandonedID:
                     description: >-
-                      An ensembleID that was given up before any client was served; its marks on
-                      claims may be replaced.
+                      An ensembleID that was given up before any client was served, or that lost its
+                      majority; its marks on claims may be replaced.
                     nullable: true
                     type: string
                   attempts:
@@ -1081,7 +1220,9 @@ spec:
                     nullable: true
                     type: string
                   type:
-                    description: Bootstrap, Adopt, ScaleUp, ScaleDown, Update, Hibernate or Wake.
+                    description: >-
+                      Bootstrap, Adopt, ScaleUp, ScaleDown, Update, Hibernate, Wake, Replace or
+                      Recover.
                     type: string
                 required:
                 - deadline
@@ -1105,6 +1246,55 @@ spec:
                 minimum: 0.0
                 nullable: true
                 type: integer
+              recoveries:
+                description: Recoveries from a lost majority, the last 32 at most.
+                items:
+                  description: The data that a recovery has kept.
+                  properties:
+                    log:
+                      description: >-
+                        The last entry of a log. The one with the higher term is newer; in the same
+                        term, the one with the higher index.
+                      properties:
+                        index:
+                          format: uint64
+                          minimum: 0.0
+                          type: integer
+                        term:
+                          format: uint64
+                          minimum: 0.0
+                          type: integer
+                      required:
+                      - index
+                      - term
+                      type: object
+                    lostEntries:
+                      description: >-
+                        The number of later log entries that are known to have been committed. More may
+                        be lost.
+                      format: uint64
+                      minimum: 0.0
+                      type: integer
+                    previousEnsembleID:
+                      type: string
+                    survivor:
+                      description: The pod whose data was kept.
+                      type: string
+                    time:
+                      description: >-
+                        Time is a wrapper around time.Time which supports correct marshaling to YAML
+                        and JSON.  Wrappers are provided for many of the factory methods that the time
+                        package offers.
+                      format: date-time
+                      type: string
+                  required:
+                  - log
+                  - lostEntries
+                  - previousEnsembleID
+                  - survivor
+                  - time
+                  type: object
+                type: array
               rejected:
                 description: >-
                   A pod template that failed on the first member; the last good one stands in for
@@ -1159,6 +1349,13 @@ spec:
                 type: string
               settledVersion:
                 description: "The target version when everything was last as the spec asks: the one in use while the spec names none."
+                nullable: true
+                type: string
+              storageSize:
+                description: >-
+                  The last value of spec.storage.size that all volumes have reached. A larger one
+                  can be reverted to it.
+                maxLength: 64
                 nullable: true
                 type: string
               targetVersion:
@@ -1240,6 +1437,31 @@ spec:
                 required:
                 - internal
                 type: object
+              upgrade:
+                description: An upgrade that all members run, and that can still be reverted.
+                nullable: true
+                properties:
+                  applyLevel:
+                    description: The apply level that every member supports.
+                    format: uint32
+                    minimum: 0.0
+                    type: integer
+                  revertibleUntil:
+                    description: When the apply level is raised. The previous version cannot run after that.
+                    format: date-time
+                    type: string
+                  since:
+                    description: When the last member was updated.
+                    format: date-time
+                    type: string
+                  version:
+                    type: string
+                required:
+                - applyLevel
+                - revertibleUntil
+                - since
+                - version
+                type: object
               voters:
                 format: uint32
                 minimum: 0.0
@@ -1261,10 +1483,10 @@ spec:
           rule: >-
             has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(self.status)
             || !has(self.status.ensembleID) || has(self.status.replicas)
-        - message: "storage.size cannot change yet after the ensemble has begun: back up, and restore into a new ZkEnsemble with volumes of the other size"
-          rule: "!has(self.status) || !has(self.status.ensembleID) || (has(self.status.operation) && self.status.operation.type == 'Bootstrap' && !has(self.status.operation.seedMemberID)) || !isQuantity(string(self.spec.storage.size)) || !isQuantity(string(oldSelf.spec.storage.size)) || quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size))) == 0"
-        - message: "storage.storageClassName cannot change after the ensemble has begun: back up, and restore into a new ZkEnsemble with the other class"
-          rule: "!has(self.status) || !has(self.status.ensembleID) || (has(self.status.operation) && self.status.operation.type == 'Bootstrap' && !has(self.status.operation.seedMemberID)) || (has(self.spec.storage.storageClassName) == has(oldSelf.spec.storage.storageClassName) && (!has(self.spec.storage.storageClassName) || self.spec.storage.storageClassName == oldSelf.spec.storage.storageClassName))"
+        - message: "storage.size cannot be smaller than the volumes are (status.storageSize): back up, and restore into a new ZkEnsemble with smaller volumes"
+          rule: "!has(self.status) || !has(self.status.ensembleID) || (has(self.status.operation) && self.status.operation.type == 'Bootstrap' && !has(self.status.operation.seedMemberID)) || !isQuantity(string(self.spec.storage.size)) || !isQuantity(string(oldSelf.spec.storage.size)) || quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size))) >= 0 || (has(self.status.storageSize) && quantity(string(self.spec.storage.size)).compareTo(quantity(self.status.storageSize)) >= 0)"
+        - message: "this version cannot read the data any longer, because updatePolicy.finalizeAfter has passed: use status.oldestVersion or later, or restore an older backup into a new ZkEnsemble"
+          rule: "!has(self.spec.version) || !has(self.status) || !has(self.status.oldestVersion) || (has(oldSelf.spec.version) && self.spec.version == oldSelf.spec.version) || int(self.spec.version.split('.')[0]) * 1000000 + int(self.spec.version.split('.')[1]) >= int(self.status.oldestVersion.split('.')[0]) * 1000000 + int(self.status.oldestVersion.split('.')[1])"
         - message: "storage.claimMetadata cannot change after the ensemble has begun: use kubectl label or kubectl annotate on the volume claims"
           rule: "!has(self.status) || !has(self.status.ensembleID) || (has(self.status.operation) && self.status.operation.type == 'Bootstrap' && !has(self.status.operation.seedMemberID)) || self.spec.storage.claimMetadata == oldSelf.spec.storage.claimMetadata"
     served: true

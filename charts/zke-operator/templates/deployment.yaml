@@ -45,6 +45,7 @@ spec:
         - --renew-deadline-seconds={{ $values.lease.renewDeadlineSeconds }}
         - --retry-period-seconds={{ $values.lease.retryPeriodSeconds }}
         - --log-format={{ $values.log.format }}
+        - --max-concurrent-updates={{ $values.maxConcurrentUpdates | default 0 }}
         {{- range $values.watchNamespaces }}
         - --watch-namespace={{ . }}
         {{- end }}

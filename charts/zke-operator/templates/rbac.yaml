@@ -32,6 +32,16 @@ metadata:
   name: {{ $name }}
   labels: {{- include "zke-operator.labels" . | nindent 4 }}
 rules: {{- include "zke-operator.rules" . | nindent 2 }}
+  # To replace a member: find out whether its node is lost and the new class exists, and keep its old volume.
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [list]
+  - apiGroups: [storage.k8s.io]
+    resources: [storageclasses]
+    verbs: [get]
+  - apiGroups: [""]
+    resources: [persistentvolumes]
+    verbs: [get, patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

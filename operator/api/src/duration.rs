@@ -59,6 +59,12 @@ fn schema(rule: &str, message: &str) -> Schema {
     })
 }
 
+impl From<Duration> for std::time::Duration {
+    fn from(duration: Duration) -> Self {
+        Self::from_millis(duration.ms)
+    }
+}
+
 impl fmt::Display for Duration {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.ms {

@@ -7,8 +7,16 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::storage::{CLASS_STAYS, METADATA_STAYS, SIZE_STAYS};
-use crate::{Bootstrap, Quantity, Server, Storage, Tls, ZkEnsembleStatus, label};
+use crate::storage::{METADATA_STAYS, SIZE_GROWS};
+use crate::{
+    Bootstrap, Quantity, ReplacePolicy, Server, Storage, Tls, UpdatePolicy, ZkEnsembleStatus, label,
+};
+
+/// Compares the first two numbers, because the apply level does not change with the third.
+const VERSION_CAN_RUN: &str = "!has(self.spec.version) || !has(self.status) || !has(self.status.oldestVersion) \
+    || (has(oldSelf.spec.version) && self.spec.version == oldSelf.spec.version) \
+    || int(self.spec.version.split('.')[0]) * 1000000 + int(self.spec.version.split('.')[1]) \
+    >= int(self.status.oldestVersion.split('.')[0]) * 1000000 + int(self.status.oldestVersion.split('.')[1])";
 
 /// An ensemble of replicated servers that speak ZooKeeper's client protocol.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
@@ -28,10 +36,10 @@ use crate::{Bootstrap, Quantity, Server, Storage, Tls, ZkEnsembleStatus, label};
         .message("bootstrap says how the ensemble began, and it has begun: to restore, create another ZkEnsemble"),
     validation = Rule::new("has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(self.status) || !has(self.status.ensembleID) || has(self.status.replicas)")
         .message("the data that bootstrap names is being copied: remove bootstrap once the ensemble is Ready, or delete this ZkEnsemble"),
-    validation = Rule::new(SIZE_STAYS)
-        .message("storage.size cannot change yet after the ensemble has begun: back up, and restore into a new ZkEnsemble with volumes of the other size"),
-    validation = Rule::new(CLASS_STAYS)
-        .message("storage.storageClassName cannot change after the ensemble has begun: back up, and restore into a new ZkEnsemble with the other class"),
+    validation = Rule::new(SIZE_GROWS)
+        .message("storage.size cannot be smaller than the volumes are (status.storageSize): back up, and restore into a new ZkEnsemble with smaller volumes"),
+    validation = Rule::new(VERSION_CAN_RUN)
+        .message("this version cannot read the data any longer, because updatePolicy.finalizeAfter has passed: use status.oldestVersion or later, or restore an older backup into a new ZkEnsemble"),
     validation = Rule::new(METADATA_STAYS)
         .message("storage.claimMetadata cannot change after the ensemble has begun: use kubectl label or kubectl annotate on the volume claims"),
     scale(
@@ -110,6 +118,9 @@ pub struct ZkEnsembleSpec {
 
     #[serde(default)]
     pub update_policy: UpdatePolicy,
+
+    #[serde(default)]
+    pub replace_policy: ReplacePolicy,
 
     /// The data that a new ensemble begins with; empty when absent. Nothing is restored over claims that were kept: those of
     /// this very restore are used again, and any others are refused. Without effect once the ensemble has served clients.
@@ -276,34 +287,6 @@ const ENOUGH_MEMORY: &str = "!('memory' in self) || !isQuantity(string(self['mem
 const IS_ENOUGH_MEMORY: &str =
     "memory must be at least 16Mi: write 512Mi for half a gigabyte; 512m is less than one byte";
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct UpdatePolicy {
-    /// How long a renewed member must be ready before the next one may go.
-    #[serde(default = "min_ready_seconds")]
-    #[schemars(range(min = 0, max = 3_600))]
-    pub min_ready_seconds: u32,
-
-    /// When members get the pod template of a new operator release, which may have other probes, defaults or server settings.
-    #[serde(default)]
-    pub operator_template: OperatorTemplate,
-}
-
-impl Default for UpdatePolicy {
-    fn default() -> Self {
-        Self { min_ready_seconds: min_ready_seconds(), operator_template: OperatorTemplate::default() }
-    }
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum OperatorTemplate {
-    /// With the next change of this ZkEnsemble that restarts members. A new operator release restarts nobody by itself.
-    #[default]
-    OnUpdate,
-    /// At once: a new operator release may restart all members, one at a time.
-    Immediate,
-}
-
 fn image_repository() -> String {
     "ghcr.io/zkensemble/zkd".to_owned()
 }
@@ -318,10 +301,6 @@ const fn client_port() -> u16 {
 
 const fn enabled() -> bool {
     true
-}
-
-const fn min_ready_seconds() -> u32 {
-    10
 }
 
 const fn progress_deadline_seconds() -> u32 {

@@ -13,7 +13,9 @@ mod duration;
 mod ensemble;
 mod label;
 mod name;
+mod policy;
 mod quantity;
+mod recovery;
 mod schedule;
 mod server;
 mod status;
@@ -28,10 +30,14 @@ pub use bootstrap::{ArchiveOnClaim, Bootstrap, Import, Restore, ServerClaim};
 pub use crd::{crds, render};
 pub use duration::Duration;
 pub use ensemble::{
-    AntiAffinity, ClientService, ClientServiceType, Image, OperatorTemplate, PodDisruptionBudget, PullPolicy,
-    Resources, Scheduling, Services, Spread, UpdatePolicy, ZkEnsemble, ZkEnsembleSpec,
+    AntiAffinity, ClientService, ClientServiceType, Image, PodDisruptionBudget, PullPolicy, Resources,
+    Scheduling, Services, Spread, ZkEnsemble, ZkEnsembleSpec,
 };
+pub use policy::{MaintenanceWindow, OperatorTemplate, PolicyType, ReplacePolicy, UpdatePolicy};
 pub use quantity::Quantity;
+pub use recovery::{
+    Candidate, LogEnd, Recovered, RecoveryPhase, ZkRecovery, ZkRecoverySpec, ZkRecoveryStatus,
+};
 pub use schedule::{
     ActiveBackup, BackupRetention, BackupTemplate, ZkBackupSchedule, ZkBackupScheduleSpec,
     ZkBackupScheduleStatus,
@@ -39,7 +45,7 @@ pub use schedule::{
 pub use server::{FourLetterWord, Limits, LogFormat, LogLevel, Logging, Server, Session};
 pub use status::{
     Endpoints, Expectation, LastBackup, MemberRole, MemberState, MemberStatus, OperationStatus,
-    RejectedTemplate, RemovalStatus, TemplateStatus, ZkEnsembleStatus,
+    RejectedTemplate, RemovalStatus, TemplateStatus, UpgradeStatus, ZkEnsembleStatus,
 };
 pub use storage::{ClaimMetadata, Retention, RetentionPolicy, Storage};
 pub use tls::{CaPhase, InternalTls, InternalTlsStatus, SecretRef, Tls, TlsStatus};
@@ -66,6 +72,9 @@ pub const TEMPLATE_ANNOTATION: &str = "zkensemble.dev/template";
 
 /// On a claim: `true` after the ensemble has accepted clients. An empty disk on such a claim means lost data.
 pub const INITIALIZED_ANNOTATION: &str = "zkensemble.dev/initialized";
+
+/// On a claim: `true` asks the operator to give its member a new volume. It acts once, because the claim is deleted.
+pub const REPLACE_ANNOTATION: &str = "zkensemble.dev/replace";
 
 /// On a claim: the archive that its ensemble began with, if it was restored.
 pub const RESTORED_FROM_ANNOTATION: &str = "zkensemble.dev/restored-from";

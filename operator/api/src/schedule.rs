@@ -8,6 +8,10 @@ use serde::{Deserialize, Serialize};
 use crate::backup::deadline_seconds;
 use crate::{BackupSource, DeletionPolicy, Destination, Duration, EnsembleRef, RetentionPolicy, duration};
 
+pub(crate) const CRON: &str =
+    "self.matches('^ *(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|[^ @]+( +[^ ]+){4}) *$')";
+pub(crate) const IS_CRON: &str = "schedule must have five fields, as in \"0 3 * * *\", or be @hourly, @daily, @weekly, @monthly or @yearly";
+
 /// Backs an ensemble up by the clock, one backup at a time, and removes the ones no longer wanted.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
@@ -47,8 +51,7 @@ pub struct ZkBackupScheduleSpec {
 
     /// Minute, hour, day of the month, month, day of the week, as in a CronJob; or @hourly, @daily, @weekly, @monthly.
     #[schemars(length(min = 1, max = 120))]
-    #[x_kube(validation = Rule::new("self.matches('^ *(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|[^ @]+( +[^ ]+){4}) *$')")
-        .message("schedule must have five fields, as in \"0 3 * * *\", or be @hourly, @daily, @weekly, @monthly or @yearly"))]
+    #[x_kube(validation = Rule::new(CRON).message(IS_CRON))]
     pub schedule: String,
 
     /// IANA name of the time zone in which the schedule is read, for example Europe/Berlin.
@@ -181,7 +184,7 @@ fn keep_within_schema(_: &mut SchemaGenerator) -> Schema {
     duration::schema_between("1s", "99999h", message)
 }
 
-fn time_zone() -> String {
+pub(crate) fn time_zone() -> String {
     "UTC".to_owned()
 }
 

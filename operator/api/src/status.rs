@@ -6,7 +6,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::TlsStatus;
+use crate::{LogEnd, Recovered, TlsStatus};
 
 /// What was last seen and, in `operation`, what is being done.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
@@ -20,7 +20,7 @@ pub struct ZkEnsembleStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<String>,
 
-    /// Chosen once; the same id is on every disk. 32 hex digits.
+    /// Chosen once, and again by a ZkRecovery; the same id is on every disk. 32 hex digits.
     #[serde(default, rename = "ensembleID", skip_serializing_if = "Option::is_none")]
     pub ensemble_id: Option<String>,
 
@@ -69,6 +69,24 @@ pub struct ZkEnsembleStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settled_version: Option<String>,
 
+    /// The apply level in use: the number of the rules by which members execute writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub apply_level: Option<u32>,
+
+    /// An upgrade that all members run, and that can still be reverted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<UpgradeStatus>,
+
+    /// The first two numbers of the version that last raised the apply level. Older versions are refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub oldest_version: Option<String>,
+
+    /// The last value of spec.storage.size that all volumes have reached. A larger one can be reverted to it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub storage_size: Option<String>,
+
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoints: Option<Endpoints>,
 
@@ -102,9 +120,29 @@ pub struct ZkEnsembleStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub orphaned_claims: Vec<String>,
 
+    /// The PersistentVolumes of replaced members, the last 32 at most. Delete them when you no longer need them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept_volumes: Vec<String>,
+
+    /// Recoveries from a lost majority, the last 32 at most.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recoveries: Vec<Recovered>,
+
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct UpgradeStatus {
+    pub version: String,
+    /// The apply level that every member supports.
+    pub apply_level: u32,
+    /// When the last member was updated.
+    pub since: Time,
+    /// When the apply level is raised. The previous version cannot run after that.
+    pub revertible_until: Time,
 }
 
 /// A backup that succeeded, as far as its ensemble shows it.
@@ -131,7 +169,7 @@ pub struct Endpoints {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct OperationStatus {
-    /// Bootstrap, Adopt, ScaleUp, ScaleDown, Update, Hibernate or Wake.
+    /// Bootstrap, Adopt, ScaleUp, ScaleDown, Update, Hibernate, Wake, Replace or Recover.
     #[serde(rename = "type")]
     pub type_: String,
     /// Number of members that the operation leads to.
@@ -150,7 +188,7 @@ pub struct OperationStatus {
     /// The disk that was chosen to start the ensemble, 16 hex digits; never another one under the same ensembleID.
     #[serde(default, rename = "seedMemberID", skip_serializing_if = "Option::is_none")]
     pub seed_member_id: Option<String>,
-    /// An ensembleID that was given up before any client was served; its marks on claims may be replaced.
+    /// An ensembleID that was given up before any client was served, or that lost its majority; its marks on claims may be replaced.
     #[serde(default, rename = "abandonedID", skip_serializing_if = "Option::is_none")]
     pub abandoned_id: Option<String>,
     /// Update, Hibernate, Wake: the ControllerRevision that members ran before; put back if the new template fails.
@@ -244,6 +282,9 @@ pub struct MemberStatus {
     /// Entries behind the leader's commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_entries: Option<u64>,
+    /// The last entry in its log. Shown while there is no leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log: Option<LogEnd>,
     /// Why it does not accept clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,

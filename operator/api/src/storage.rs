@@ -20,11 +20,9 @@ macro_rules! once_begun {
     };
 }
 
-pub(crate) const SIZE_STAYS: &str = once_begun!(
-    "!isQuantity(string(self.spec.storage.size)) || !isQuantity(string(oldSelf.spec.storage.size)) || quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size))) == 0"
-);
-pub(crate) const CLASS_STAYS: &str = once_begun!(
-    "(has(self.spec.storage.storageClassName) == has(oldSelf.spec.storage.storageClassName) && (!has(self.spec.storage.storageClassName) || self.spec.storage.storageClassName == oldSelf.spec.storage.storageClassName))"
+/// A size that the volumes have not reached can be reverted.
+pub(crate) const SIZE_GROWS: &str = once_begun!(
+    "!isQuantity(string(self.spec.storage.size)) || !isQuantity(string(oldSelf.spec.storage.size)) || quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size))) >= 0 || (has(self.status.storageSize) && quantity(string(self.spec.storage.size)).compareTo(quantity(self.status.storageSize)) >= 0)"
 );
 pub(crate) const METADATA_STAYS: &str =
     once_begun!("self.spec.storage.claimMetadata == oldSelf.spec.storage.claimMetadata");
@@ -33,14 +31,19 @@ pub(crate) const METADATA_STAYS: &str =
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
-    /// Size of each member's volume, for example 20Gi. Cannot change yet after the ensemble has begun.
+    /// Size of each member's volume, for example 20Gi. Volumes grow in place if their storage class allows it, and never shrink.
     #[schemars(schema_with = "size_schema")]
     pub size: Quantity,
 
-    /// Storage class of the volumes; the cluster's default class when absent. Cannot change after the ensemble has begun.
+    /// Storage class of the volumes; the cluster's default class when absent. Another class replaces one member after the other.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
+
+    /// VolumeAttributesClass of the volumes, for example for more IOPS. Changed in place. When absent, volumes keep theirs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), pattern(r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
+    pub volume_attributes_class_name: Option<String>,
 
     /// Labels and annotations for the volume claims, for example for a backup tool. Cannot change after the ensemble has begun.
     #[serde(default)]
@@ -83,7 +86,7 @@ pub struct Retention {
     /// The claims of an ensemble that is deleted. With Retain, creating it again brings the data back.
     #[serde(default)]
     pub when_deleted: RetentionPolicy,
-    /// The claims of members that scaling down removed.
+    /// The claims of members that scaling down removed, and the volumes of members that were replaced.
     #[serde(default)]
     pub when_scaled: RetentionPolicy,
 }

@@ -1,5 +1,6 @@
 //! Carries out one step of the plan. The expectation in the step becomes the precondition of the change.
 
+mod disks;
 mod pods;
 
 use std::collections::BTreeSet;
@@ -7,24 +8,23 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::apps::v1::{ControllerRevision, StatefulSet};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PodTemplateSpec};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
+use kube::api::{DeleteParams, Patch, Preconditions};
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
 use tonic::Code;
 use zke_admin::v1::admin_client::AdminClient;
 use zke_admin::v1::{
     AddLearnerRequest, BootstrapRequest, ChangeVotersRequest, JoinRequest, Member as AdminMember,
-    SetServingRequest, TakeControlRequest, TransferLeadershipRequest,
+    RaiseApplyLevelRequest, SetServingRequest, TakeControlRequest, TransferLeadershipRequest,
 };
 use zke_api::{ENSEMBLE_ID_ANNOTATION, INITIALIZED_ANNOTATION, RESTORED_FROM_ANNOTATION};
 use zke_plan::{ClaimMark, EnsembleId, MemberId, Revision, Step};
 
 use crate::admin::Member;
-use crate::apply::apply;
+use crate::apply::{apply, as_operator};
 use crate::build;
 use crate::ensemble::Ensemble;
 use crate::error::Error;
-use crate::names::FIELD_MANAGER;
 use crate::observe::Look;
 use crate::template::WantedTemplate;
 
@@ -61,7 +61,16 @@ impl Actor<'_> {
             }
             Step::SetBudget { min_available } => self.set_budget(*min_available).await,
             Step::DeleteClaim { ordinal, uid } => self.delete_claim(*ordinal, uid).await,
-            Step::DeleteStatefulSet { uid } => self.delete_set(uid).await,
+            Step::DeleteStatefulSet { uid } => self.delete_set(uid, DeleteParams::background()).await,
+            Step::RecreateStatefulSet { uid } => self.delete_set(uid, DeleteParams::orphan()).await,
+            Step::Discard(discard) => self.discard(discard).await,
+            Step::SetAside { ordinal, member_id } => self.set_aside(*ordinal, *member_id).await,
+            Step::Recover { ordinal, member_id, ensemble_id } => {
+                self.recover(*ordinal, *member_id, *ensemble_id).await
+            }
+            Step::ResizePod { ordinal, .. } => self.resize_pod(*ordinal).await,
+            Step::MarkResized { ordinal, revision, .. } => self.mark_resized(*ordinal, revision).await,
+            Step::RaiseApplyLevel { to } => self.raise_apply_level(*to).await,
             Step::Bootstrap { ordinal, member_id, ensemble_id } => {
                 self.bootstrap(*ordinal, *member_id, *ensemble_id).await
             }
@@ -119,7 +128,7 @@ impl Actor<'_> {
         let Some((set, template)) = self.look.stateful_set.as_ref().zip(template) else { return Ok(()) };
         let patch = json!({"metadata": {"uid": set.uid()}, "spec": {"template": template}});
         let api: Api<StatefulSet> = Api::namespaced(self.client.clone(), namespace);
-        let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+        let params = as_operator();
         let patched = api.patch(&set.name_any(), &params, &Patch::Strategic(patch)).await;
         let patched = patched.map_err(Error::kubernetes("putting the last good pod template back"))?;
         if is_template(&patched, &template) {
@@ -157,8 +166,7 @@ impl Actor<'_> {
                 "resourceVersion": seen,
                 "annotations": annotations,
             }});
-            let params =
-                PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+            let params = as_operator();
             api.patch(&self.ensemble.names.claim(mark.ordinal), &params, &Patch::Merge(patch))
                 .await
                 .map_err(Error::kubernetes("marking a claim"))?;
@@ -192,11 +200,11 @@ impl Actor<'_> {
         deleted.map(drop).map_err(Error::kubernetes(format!("deleting PersistentVolumeClaim {name}")))
     }
 
-    async fn delete_set(&self, uid: &str) -> Result<(), Error> {
+    async fn delete_set(&self, uid: &str, params: DeleteParams) -> Result<(), Error> {
         let names = &self.ensemble.names;
         let api: Api<StatefulSet> = Api::namespaced(self.client.clone(), &names.namespace);
         let seen = Preconditions { uid: Some(uid.to_owned()), resource_version: None };
-        let params = DeleteParams::background().preconditions(seen);
+        let params = params.preconditions(seen);
         let deleted = api.delete(&names.stateful_set(), &params).await;
         deleted
             .map(drop)
@@ -287,6 +295,13 @@ impl Actor<'_> {
             .change("SetServing", |mut client| async move { client.set_serving(request).await })
             .await
             .map(drop)
+    }
+
+    async fn raise_apply_level(&mut self, to: u32) -> Result<(), Error> {
+        let request = RaiseApplyLevelRequest { control_epoch: self.control_epoch().await?, to };
+        let leader = self.leader("RaiseApplyLevel")?;
+        let call = |mut client: AdminClient<_>| async move { client.raise_apply_level(request).await };
+        leader.change("RaiseApplyLevel", call).await.map(drop)
     }
 
     /// Returns the control epoch for calls that change the ensemble. The leader refuses calls with the epoch of an

@@ -48,10 +48,15 @@ pub async fn apply_passive(
     templates.and(account.map(drop)).and(headless.and(for_clients).map(drop)).and(discovery.map(drop))
 }
 
+/// Returns the parameters of a patch under the operator's field manager.
+pub fn as_operator() -> PatchParams {
+    PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() }
+}
+
 /// Makes sure that the claims are kept or deleted with the ZkEnsemble, as the spec asks now.
 pub async fn tie_claims(client: &Client, ensemble: &Ensemble, look: &Look) -> Result<(), Error> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &ensemble.names.namespace);
-    let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+    let params = as_operator();
     for claim in look.claims.values() {
         let Some(patch) = claim_correction(ensemble, claim) else { continue };
         let name = claim.name_any();
@@ -191,7 +196,7 @@ where
             "resourceVersion": live.resource_version,
             "managedFields": fields,
         }});
-        let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+        let params = as_operator();
         live = api.patch_metadata(&name, &params, &Patch::Merge(patch)).await.map_err(failed())?.metadata;
     }
     let metadata = wanted.meta_mut();

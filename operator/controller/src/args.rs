@@ -42,6 +42,10 @@ pub struct Args {
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=60))]
     pub retry_period_seconds: u32,
 
+    /// How many ensembles may restart healthy members at the same time. 0 for no limit.
+    #[arg(long, default_value_t = 0)]
+    pub max_concurrent_updates: usize,
+
     #[arg(long, value_enum, default_value_t = LogFormat::Json)]
     pub log_format: LogFormat,
 }

@@ -1,14 +1,16 @@
 //! An ensemble with all defaults of its spec resolved. The rest of the operator uses it.
 
+use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
-use kube::Resource;
+use kube::{Resource, ResourceExt};
 use zke_api::{
-    CA_ROTATED_AT_ANNOTATION, RESTARTED_AT_ANNOTATION, RetentionPolicy, ZkEnsemble, ZkEnsembleSpec,
-    ZkEnsembleStatus, condition,
+    CA_ROTATED_AT_ANNOTATION, ENSEMBLE_ID_ANNOTATION, PolicyType, RESTARTED_AT_ANNOTATION, RetentionPolicy,
+    ZkEnsemble, ZkEnsembleSpec, ZkEnsembleStatus, condition,
 };
-use zke_plan::{ClaimRetention, Desired};
+use zke_plan::{ClaimRetention, Desired, OperationKind, ReplacePolicy};
 
 use crate::names::Names;
+use crate::update_gate;
 
 /// A ZkEnsemble as it was read, with its defaults resolved. The defaults are never written back to the spec.
 #[derive(Clone, Debug)]
@@ -81,8 +83,30 @@ impl Ensemble {
             && condition::is_true(&self.status.conditions, condition::READY)
     }
 
-    pub fn desired(&self) -> Desired {
+    /// Whether the claim is marked with the id of this ensemble.
+    pub fn has_marked(&self, claim: &impl ResourceExt) -> bool {
+        self.has_begun()
+            && claim.annotations().get(ENSEMBLE_ID_ANNOTATION) == self.status.ensemble_id.as_ref()
+    }
+
+    /// Whether an update is in progress and has not passed its deadline.
+    pub fn is_updating(&self, now: Timestamp) -> bool {
+        let operation = self.status.operation.as_ref().filter(|_| !self.spec.suspend);
+        operation.is_some_and(|operation| {
+            operation.type_ == OperationKind::Update.name() && now < operation.deadline.0
+        })
+    }
+
+    /// Returns what the spec asks for at this time, as if no other ensemble were updating.
+    pub fn desired(&self, now: Timestamp) -> Desired {
+        let node_lost_after = self.spec.replace_policy.node_lost_after.into();
         Desired {
+            replace: match self.spec.replace_policy.type_ {
+                PolicyType::Automatic => ReplacePolicy::Automatic { node_lost_after },
+                PolicyType::Manual => ReplacePolicy::Manual,
+            },
+            hold: update_gate::hold(&self.spec.update_policy, now),
+            has_update_slot: true,
             replicas: self.spec.replicas,
             suspend: self.spec.suspend,
             hibernate: self.spec.hibernate,

@@ -35,6 +35,9 @@ pub enum Error {
         "StatefulSet {set} did not keep the last good pod template that was put back: something changes it, probably a mutating webhook. Correct that webhook, or change the spec"
     )]
     TemplateOverridden { set: String },
+    /// A value that the API server has accepted, and that cannot work.
+    #[error("{0}")]
+    Spec(String),
     #[error("making a certificate")]
     Certificate(#[from] rcgen::Error),
     #[error("using the operator's own certificate")]
@@ -90,6 +93,7 @@ impl Error {
             Self::Kubernetes { .. } if self.kind() == Kind::Passing => "KubernetesUnavailable",
             Self::Kubernetes { .. } => "KubernetesRefused",
             Self::Invalid(_) => "Invalid",
+            Self::Spec(_) => "SpecUnusable",
             Self::Predecessor { .. } => "WaitingForDeletion",
             Self::NameTaken { .. } => "NameTaken",
             Self::Secret { .. } => "SecretUnusable",
@@ -113,7 +117,7 @@ impl Error {
             | Self::Budget { .. }
             | Self::ArchiveGone { .. }
             | Self::LeaseLost { .. } => Kind::Passing,
-            Self::Invalid(_) | Self::NameTaken { .. } => Kind::Refused,
+            Self::Invalid(_) | Self::Spec(_) | Self::NameTaken { .. } => Kind::Refused,
             Self::Secret { .. }
             | Self::CaSecret { .. }
             | Self::TemplateOverridden { .. }

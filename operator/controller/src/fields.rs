@@ -32,7 +32,7 @@ fn made_of(ensemble: &Value) -> Value {
     let settings: BTreeMap<_, _> = config.text.lines().filter_map(|line| line.split_once('=')).collect();
     let template = WantedTemplate::of_spec(&ensemble);
     let set = json!(stateful_set::stateful_set(&ensemble, &template, 3, None));
-    let desired = ensemble.desired();
+    let desired = ensemble.desired(jiff::Timestamp::UNIX_EPOCH);
     json!({
         "zoo.cfg": settings,
         "Service": services::client(&ensemble),
@@ -45,6 +45,8 @@ fn made_of(ensemble: &Value) -> Value {
             "suspend": desired.suspend,
             "hibernate": desired.hibernate,
             "budget": desired.budget,
+            "hold": format!("{:?}", desired.hold),
+            "replace": format!("{:?}", desired.replace),
             "whenScaled": format!("{:?}", desired.when_scaled),
         },
     })

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use zke_plan::FaultClocks;
+
 use crate::observe::Silence;
 use crate::pod_state::PodClocks;
 use crate::rest::Standstill;
@@ -28,6 +30,7 @@ pub struct Remembered {
     /// The members that did not answer, by ordinal.
     pub silences: BTreeMap<u32, Silence>,
     pub pods: PodClocks,
+    pub faults: FaultClocks,
     pub standstill: Standstill,
     /// Other releases of the operator that write the same status.
     pub writers: Writers,

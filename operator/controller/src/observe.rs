@@ -5,40 +5,38 @@
 
 mod backups;
 pub mod complaints;
+mod seen;
 mod silence;
+mod volumes;
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use futures::future::join_all;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::ListParams;
 use kube::{Api, Client, Resource, ResourceExt};
 use zke_admin::tls::ClientIdentity;
 use zke_admin::v1::{self, LeaderStatusResponse, StatusResponse};
-use zke_api::{
-    ENSEMBLE_ID_ANNOTATION, INITIALIZED_ANNOTATION, NAME_LABEL, RESTORED_FROM_ANNOTATION,
-    TEMPLATE_ANNOTATION, ZkBackup,
-};
-use zke_plan::{Budget, Claim, Disk, DiskState, EnsembleId, Leader, MemberId, Observed, Revision};
+use zke_api::{NAME_LABEL, ZkBackup};
+use zke_plan::{Consent, Resize};
 
 use crate::admin::Member;
-use crate::build::stateful_set::{has_outdated_claims, requested_bytes};
 use crate::ensemble::Ensemble;
 use crate::error::Error;
 pub use crate::observe::backups::Backups;
 pub use crate::observe::complaints::Complaints;
 pub use crate::observe::silence::Silence;
+use crate::observe::volumes::Volumes;
 use crate::ownership::Standing;
-use crate::pod_state::{self, PodClocks};
 use crate::restore::Restoration;
-use crate::template::WantedTemplate;
+use crate::{pod_state, recovery};
 
 /// The result of one observation. [`Look::observed`] turns it into the plan's input.
+#[cfg_attr(test, derive(Default))]
 pub struct Look {
     pub stateful_set: Option<StatefulSet>,
     pub budget: Option<PodDisruptionBudget>,
@@ -56,6 +54,11 @@ pub struct Look {
     pub backups: Option<Vec<ZkBackup>>,
     /// The ordinal of the leader, and its answer.
     pub leader: Option<(u32, LeaderStatusResponse)>,
+    pub volumes: Volumes,
+    /// The consent to a recovery. It is read only while there is no leader.
+    pub consent: Option<Consent>,
+    /// The pods that may get the wanted template in place. Empty until that template is chosen.
+    pub resizes: BTreeMap<u32, Resize>,
 }
 
 impl Look {
@@ -122,8 +125,15 @@ impl Look {
             restoration,
             backups,
             leader: None,
+            volumes: Volumes::default(),
+            consent: None,
+            resizes: BTreeMap::new(),
         };
+        look.volumes = Volumes::read(client, ensemble, &look).await;
         look.ask_leader(ensemble).await;
+        if look.leader.is_none() {
+            look.consent = recovery::consent(client, ensemble).await;
+        }
         Ok(look)
     }
 
@@ -152,93 +162,9 @@ impl Look {
         Some(u32::try_from(spec.replicas.unwrap_or(1)).unwrap_or(0))
     }
 
-    /// Returns the input for the plan.
-    pub fn observed(
-        &self,
-        ensemble: &Ensemble,
-        template: &WantedTemplate,
-        fresh_ensemble_id: EnsembleId,
-        clocks: &PodClocks,
-        now: Instant,
-    ) -> Observed {
-        let status = &ensemble.status;
-        let min_ready = Duration::from_secs(ensemble.spec.update_policy.min_ready_seconds.into());
-        let deadline = Duration::from_secs(ensemble.spec.progress_deadline_seconds.into());
-        let pods = self.pods.iter();
-        Observed {
-            ensemble_id: status.ensemble_id.as_ref().and_then(|id| id.parse().ok()),
-            initialized: ensemble.is_initialized(),
-            replicas: status.replicas,
-            config_index: status.config_index.unwrap_or(0),
-            fresh_ensemble_id,
-            stateful_set: self.replicas(),
-            outdated_set: self.outdated_set(ensemble),
-            claims: self
-                .claims
-                .iter()
-                .map(|(ordinal, claim)| (*ordinal, self.seen_claim(ensemble, claim)))
-                .collect(),
-            disks: self
-                .answers
-                .iter()
-                .filter_map(|(ordinal, answer)| Some((*ordinal, seen_disk(answer)?)))
-                .collect(),
-            leader: self.leader.as_ref().and_then(|(_, answer)| seen_leader(ensemble, answer)),
-            budget: self.seen_budget(),
-            pods: pods.map(|(ordinal, pod)| (*ordinal, clocks.seen(*ordinal, pod, min_ready, now))).collect(),
-            late: clocks.late(deadline, now).collect(),
-            update_revision: self.update_revision(template),
-            put_back: template.rejection(status).is_some(),
-            archive_check: self.restoration.check,
-            restore: self.restoration.restore,
-        }
-    }
-
-    /// Returns the revision of the template for new pods. `None` until the set has the wanted template and its
-    /// controller has observed it.
-    pub fn update_revision(&self, template: &WantedTemplate) -> Option<Revision> {
-        let set = self.stateful_set.as_ref()?;
-        let status = set.status.as_ref()?;
-        let revision = status.update_revision.clone().map(Revision)?;
-        // Release 0.1 wrote another mark for the same template.
-        let carried = set.annotations().get(TEMPLATE_ANNOTATION) == Some(&template.mark)
-            || template.pod_revision.as_ref() == Some(&revision);
-        let noticed = status.observed_generation >= set.metadata.generation;
-        (carried && noticed).then_some(revision)
-    }
-
-    fn outdated_set(&self, ensemble: &Ensemble) -> Option<String> {
-        self.stateful_set.as_ref().filter(|set| has_outdated_claims(ensemble, set))?.uid()
-    }
-
-    fn seen_claim(&self, ensemble: &Ensemble, claim: &PersistentVolumeClaim) -> Claim {
-        let annotations = claim.annotations();
-        let restored_from = annotations.get(RESTORED_FROM_ANNOTATION);
-        let source = self.restoration.source.as_ref();
-        Claim {
-            uid: claim.uid().unwrap_or_default(),
-            ensemble_id: annotations.get(ENSEMBLE_ID_ANNOTATION).and_then(|id| id.parse().ok()),
-            initialized: annotations.get(INITIALIZED_ANNOTATION).is_some_and(|value| value == "true"),
-            leaving: claim.metadata.deletion_timestamp.is_some(),
-            restored: source.zip(restored_from).is_some_and(|(source, mark)| source.is_of(mark)),
-            created_empty: is_created_empty(claim, self.stateful_set.as_ref()),
-            too_small: volume_bytes(claim)
-                .is_some_and(|bytes| Some(bytes) < ensemble.spec.storage.size.as_u64()),
-        }
-    }
-
-    fn seen_budget(&self) -> Budget {
-        let Some(budget) = &self.budget else { return Budget { min_available: None, in_force: true } };
-        let wanted = budget.spec.as_ref().and_then(|spec| spec.min_available.as_ref());
-        Budget {
-            min_available: match wanted {
-                Some(IntOrString::Int(value)) => u32::try_from(*value).ok(),
-                // A user has changed it. The plan gets a value that is never right, and sets its own.
-                _ => Some(u32::MAX),
-            },
-            in_force: budget.status.as_ref().and_then(|status| status.observed_generation)
-                >= budget.metadata.generation,
-        }
+    /// The claims that the pods of the StatefulSet use.
+    pub fn claims_in_use(&self) -> impl Iterator<Item = &PersistentVolumeClaim> {
+        self.claims.range(..self.replicas().unwrap_or(0)).map(|(_, claim)| claim)
     }
 }
 
@@ -349,94 +275,6 @@ async fn ask_members(
     (members, statuses)
 }
 
-fn seen_disk(answer: &StatusResponse) -> Option<Disk> {
-    let state = match answer.disk_state() {
-        v1::DiskState::Blank => DiskState::Blank,
-        v1::DiskState::Joining => DiskState::Joining,
-        v1::DiskState::Member => DiskState::Member,
-        v1::DiskState::Retired => DiskState::Retired,
-        v1::DiskState::Corrupt => DiskState::Corrupt,
-        // The member has not read its disk yet, or its version is newer than ours.
-        v1::DiskState::Unspecified => return None,
-    };
-    let ensemble_id = match answer.ensemble_id.as_str() {
-        "" => None,
-        text => Some(text.parse().ok()?),
-    };
-    Some(Disk { state, ensemble_id, member_id: MemberId(answer.member_id) })
-}
-
-/// Returns the leader's view. `None` if any part cannot be parsed, because an incomplete membership would be
-/// misleading.
-fn seen_leader(ensemble: &Ensemble, answer: &LeaderStatusResponse) -> Option<Leader> {
-    let status = answer.status.as_ref()?;
-    if ensemble.status.ensemble_id.as_deref() != Some(status.ensemble_id.as_str()) {
-        return None;
-    }
-    let progress = |id| answer.progress.iter().find(|progress| progress.member_id == id);
-    let mut members = BTreeMap::new();
-    for member in &status.members {
-        let ordinal = ensemble.names.pod_ordinal(&member.pod)?;
-        let in_sync = progress(member.member_id).is_some_and(|progress| progress.in_sync);
-        let matched_index = progress(member.member_id).map_or(0, |progress| progress.matched_index);
-        let moved = member.peer_address != ensemble.names.peer_address(&member.pod);
-        members
-            .insert(MemberId(member.member_id), zke_plan::Member { ordinal, matched_index, in_sync, moved });
-    }
-    let voter_sets = status.voter_sets.iter();
-    Some(Leader {
-        member_id: MemberId(status.member_id),
-        term: status.term,
-        config_index: status.config_index,
-        commit_index: status.commit_index,
-        serving: status.serving,
-        members,
-        voter_sets: voter_sets.map(|set| set.member_ids.iter().copied().map(MemberId).collect()).collect(),
-    })
-}
-
-/// Kubernetes sets this annotation on a claim before it creates a new volume for it, but not if an existing volume
-/// already fits.
-const PROVISIONER_ANNOTATION: &str = "volume.kubernetes.io/storage-provisioner";
-
-/// Whether the claim has no volume yet, or one that was created for it after this StatefulSet. A volume that existed
-/// before, or that is filled from another one, may hold data.
-fn is_created_empty(claim: &PersistentVolumeClaim, set: Option<&StatefulSet>) -> bool {
-    let Some(spec) = &claim.spec else { return false };
-    let is_chosen = spec.data_source.is_some() || spec.data_source_ref.is_some() || spec.selector.is_some();
-    let is_provisioned = claim.annotations().contains_key(PROVISIONER_ANNOTATION);
-    let created_at = |metadata: &ObjectMeta| metadata.creation_timestamp.as_ref().map(|time| time.0);
-    let is_new = set.is_some_and(|set| created_at(&claim.metadata) >= created_at(&set.metadata));
-    !is_chosen && (spec.volume_name.is_none() || is_new && is_provisioned)
-}
-
-/// The size of the claim's volume. `None` if there is none yet.
-fn volume_bytes(claim: &PersistentVolumeClaim) -> Option<u64> {
-    let capacity = claim.status.as_ref()?.capacity.as_ref()?.get("storage")?;
-    zke_api::Quantity(capacity.0.clone()).as_u64().max(requested_bytes(claim))
-}
-
 fn by_ordinal<K: Resource>(objects: Vec<K>, ordinal: impl Fn(&str) -> Option<u32>) -> BTreeMap<u32, K> {
     objects.into_iter().filter_map(|object| Some((ordinal(&object.name_any())?, object))).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_volume_that_was_created_for_the_claim_is_known_to_be_empty() {
-        let set = serde_saphyr::from_str("{metadata: {creationTimestamp: '2026-06-01T08:00:00Z'}}").unwrap();
-        let is_empty = |annotations: &str, spec: &str| {
-            let manifest = format!(
-                "{{metadata: {{creationTimestamp: '2026-06-01T09:00:00Z', annotations: {{{annotations}}}}}, spec: {spec}}}"
-            );
-            is_created_empty(&serde_saphyr::from_str(&manifest).unwrap(), Some(&set))
-        };
-        assert!(is_empty("", "{}"));
-        assert!(is_empty(&format!("{PROVISIONER_ANNOTATION}: csi.example.com"), "{volumeName: v}"));
-        // A user keeps the volume of a lost claim, and sets its `claimRef` to the next claim.
-        assert!(!is_empty("", "{volumeName: v}"));
-        assert!(!is_empty("", "{selector: {matchLabels: {disk: old}}}"));
-    }
 }

@@ -9,6 +9,8 @@ use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodCondition};
 use kube::ResourceExt;
 use zke_plan::{PodState, Revision};
 
+use crate::resize::RESIZED_TO_ANNOTATION;
+
 /// The label with which a StatefulSet's controller marks the template of a pod.
 const REVISION_LABEL: &str = "controller-revision-hash";
 
@@ -57,20 +59,16 @@ impl PodClocks {
         late.map(|(ordinal, _)| *ordinal)
     }
 
-    /// Returns the pod in the form that the plan needs.
-    pub fn seen(&self, ordinal: u32, pod: &Pod, min_ready: Duration, now: Instant) -> zke_plan::Pod {
+    /// Returns the state of the pod in the form that the plan needs.
+    pub fn seen(&self, ordinal: u32, pod: &Pod, min_ready: Duration, now: Instant) -> PodState {
         let settled = self.0.get(&ordinal).is_some_and(|(_, since)| now.duration_since(*since) >= min_ready);
-        zke_plan::Pod {
-            uid: pod.uid().unwrap_or_default(),
-            revision: revision(pod),
-            state: state(pod, settled),
-        }
+        state(pod, settled)
     }
 }
 
-/// Returns the revision of the template that the pod was created from.
+/// Returns the revision of the template that the pod was created from, or resized to.
 pub fn revision(pod: &Pod) -> Option<Revision> {
-    pod.labels().get(REVISION_LABEL).cloned().map(Revision)
+    pod.annotations().get(RESIZED_TO_ANNOTATION).or(pod.labels().get(REVISION_LABEL)).cloned().map(Revision)
 }
 
 /// Returns the state of a pod. `settled`: it has been in its present state for long enough.
@@ -139,7 +137,7 @@ mod tests {
         fn at(&mut self, second: u64, pods: &BTreeMap<u32, Pod>) -> (Option<PodState>, bool) {
             let now = self.start + Duration::from_secs(second);
             self.clocks.note(pods, 1, true, now);
-            let seen = pods.get(&0).map(|pod| self.clocks.seen(0, pod, MIN_READY, now).state);
+            let seen = pods.get(&0).map(|pod| self.clocks.seen(0, pod, MIN_READY, now));
             (seen, self.clocks.late(DEADLINE, now).any(|ordinal| ordinal == 0))
         }
     }

@@ -15,7 +15,7 @@ use kube::runtime::controller::Action;
 use kube::runtime::events::Recorder;
 use kube::{Api, Client, Resource, ResourceExt};
 use zke_api::{ZkEnsemble, ZkEnsembleStatus};
-use zke_plan::{Decision, EnsembleId, OperationKind, Step, plan};
+use zke_plan::{Decision, Desired, EnsembleId, OperationKind, Step, plan};
 
 use crate::act::Actor;
 use crate::apply::{apply, apply_passive, tie_claims};
@@ -31,7 +31,8 @@ use crate::observe::{Backups, Look};
 use crate::secrets::Keys;
 use crate::status::{Chosen, Failure};
 use crate::template::{Revisions, Template, WantedTemplate, asked_of_pods};
-use crate::{events, malformed, rest, restore, secrets, status};
+use crate::update_gate::{self, UpdateSlots};
+use crate::{claims, events, malformed, resize, rest, restore, secrets, status};
 
 /// The pause between the steps of an operation, so that the next observation sees the result of the last step.
 const AFTER_STEP: Duration = Duration::from_millis(200);
@@ -56,6 +57,9 @@ pub struct Context {
     /// The field manager under which this release writes statuses.
     pub release: String,
     pub memory: Memory,
+    pub update_slots: UpdateSlots,
+    /// The zero of the clock that measures faults.
+    pub started: Instant,
     pub backups: Backups,
     pub leadership: Leadership,
 }
@@ -124,17 +128,13 @@ impl Run<'_> {
         let revisions = Revisions::list(client, ensemble, look.stateful_set.as_ref()).await?;
         let asked = asked_of_pods(ensemble, &look, &revisions);
         let template = WantedTemplate::choose(&asked, Template::render(&asked), &revisions, &look);
-        let observed = memory.of(&ensemble.uid, |known| {
-            let replicas = look.replicas().unwrap_or(0);
-            known.pods.note(&look.pods, replicas, ensemble.is_initialized(), begun);
-            look.observed(ensemble, &template, EnsembleId(rand::random()), &known.pods, begun)
-        });
-        let operation = status::latched(&ensemble.names, &ensemble.status);
-        let decision = plan(&observed, &ensemble.desired(), operation.as_ref());
+        look.resizes = resize::examine(client, ensemble, &look, &template).await;
+        let decision = self.decide(&look, &template, begun, now);
 
         // This protects data, so it must not depend on the rest. If the API server refuses it, everything else
         // continues.
         let tied = tie_claims(client, ensemble, &look).await;
+        let adjusted = claims::adjust(client, ensemble, &look).await;
         let prepared = self.prepare(&keys, &look, &decision, (&template, &revisions), now).await;
         // If the API server refuses the pod template, everything else continues.
         let applied = match &decision {
@@ -151,7 +151,8 @@ impl Run<'_> {
             Ok(_) => self.standing_failure(step),
             Err(error) => Some(self.remember(error, None, now)),
         };
-        let complaint = tied.and(applied).err().or_else(|| keys.complaint());
+        let windows = update_gate::check(&ensemble.spec.update_policy, now);
+        let complaint = tied.and(applied).and(adjusted).and(windows).err().or_else(|| keys.complaint());
         let failures: Vec<_> = self.complain(complaint, now).into_iter().chain(failure.clone()).collect();
         let due = failure.is_none_or(|failure| failure.wait(now).is_zero());
         let recent = begun.elapsed() < LOOK_VALID;
@@ -179,6 +180,22 @@ impl Run<'_> {
         let outdated = (step.is_some() && !recent).then_some(AFTER_STEP);
         let again = doubtful.then_some(AFTER_MISSED_ANSWER);
         Ok(attempts.chain(outdated).chain(again).fold(rest, Duration::min))
+    }
+
+    fn decide(&self, look: &Look, template: &WantedTemplate, begun: Instant, now: Timestamp) -> Decision {
+        let (context, ensemble) = (self.context, &self.ensemble);
+        let observed = context.memory.of(&ensemble.uid, |known| {
+            known.pods.note(&look.pods, look.replicas().unwrap_or(0), ensemble.is_initialized(), begun);
+            let mut observed =
+                look.observed(ensemble, template, EnsembleId(rand::random()), &known.pods, (begun, now));
+            known.faults.note(&mut observed, begun.duration_since(context.started));
+            observed
+        });
+        let (desired, operation) =
+            (ensemble.desired(now), status::latched(&ensemble.names, &ensemble.status));
+        context.update_slots.decide(&ensemble.uid, ensemble.is_updating(now), begun, |has_update_slot| {
+            plan(&observed, &Desired { has_update_slot, ..desired }, operation.as_ref())
+        })
     }
 
     /// Applies the objects that a step needs. Returns how far the members are with new certificates, if that is known.

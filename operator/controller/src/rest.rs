@@ -94,7 +94,7 @@ mod tests {
         });
         let operation = Some(serde_json::from_value(operation).unwrap());
         let status = ZkEnsembleStatus { operation, ..ZkEnsembleStatus::default() };
-        let lost = Decision::Wait(Reason::DiskLost { ordinal: 2 });
+        let lost = Decision::Wait(Reason::unusable(2, zke_plan::Fault::DiskBlank));
         let rest = |second| after(&lost, &status, Duration::ZERO, false, 0.0, at(second));
         assert_eq!([rest(10), rest(600)], [IN_OPERATION, STUCK]);
     }

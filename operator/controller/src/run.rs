@@ -2,10 +2,11 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Instant;
 
 use anyhow::Context as _;
 use futures::StreamExt;
-use futures::future::{join_all, join3};
+use futures::future::{join_all, join4};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service};
@@ -30,8 +31,9 @@ use crate::metrics::Metrics;
 use crate::names::{FIELD_MANAGER, MANAGED_BY_LABEL};
 use crate::observe::Backups;
 use crate::reconcile::{Context, after_error, reconcile};
+use crate::update_gate::UpdateSlots;
 use crate::watches::{self, changes};
-use crate::{backup, schedule, second_operator};
+use crate::{backup, recovery, schedule, second_operator};
 
 /// The number of objects of one kind that are reconciled at the same time. A reconciliation mostly waits. If a zone is
 /// lost, the first round for 200 ensembles whose members do not answer takes 13 seconds; later they occupy a seventh of
@@ -120,6 +122,8 @@ async fn watch(args: &Args, clients: &Clients, metrics: &Metrics, held: Held) {
         holder: args.identity.clone(),
         release: second_operator::manager(&args.lease_namespace, &args.lease_name),
         memory: Memory::default(),
+        update_slots: UpdateSlots::new(args.max_concurrent_updates),
+        started: Instant::now(),
         backups,
         leadership: Leadership::default(),
     });
@@ -141,7 +145,7 @@ async fn watch(args: &Args, clients: &Clients, metrics: &Metrics, held: Held) {
     });
     let backups = backup::watch(&namespaces, &context);
     let schedules = schedule::watch(&namespaces, &context);
-    join3(join_all(runs), backups, schedules).await;
+    join4(join_all(runs), backups, schedules, recovery::watch(&namespaces, &context)).await;
 }
 
 /// A change of any object of an ensemble triggers its reconciliation. Decisions never use objects from the watches.
@@ -154,6 +158,10 @@ fn controller(client: &Client, namespace: Option<&str>) -> Controller<Guarded> {
         .owns_stream(changes::<ConfigMap>(client, namespace, &ours))
         .owns_stream(changes::<PodDisruptionBudget>(client, namespace, &ours))
         .owns_stream(changes::<Job>(client, namespace, &ours))
+        .watches_stream(watches::objects(client, namespace, ""), |recovery: recovery::Guarded| {
+            let recovery = recovery.0.ok()?;
+            Some(ObjectRef::new(&recovery.spec.ensemble_ref.name).within(&recovery.namespace()?))
+        })
         .watches_stream(changes::<Pod>(client, namespace, &ours), ensemble_of)
         .watches_stream(changes::<PersistentVolumeClaim>(client, namespace, &ours), ensemble_of)
 }

@@ -6,6 +6,7 @@ mod failure;
 mod latch;
 mod members;
 pub mod trouble;
+mod upgrade;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -14,7 +15,9 @@ use zke_plan::Decision;
 
 pub use failure::Failure;
 pub use latch::latched;
+pub use upgrade::due_apply_level;
 
+use crate::claims::capacity;
 use crate::ensemble::Ensemble;
 use crate::observe::Look;
 use crate::status::backups::report_backups;
@@ -69,6 +72,12 @@ pub fn next(
     let members = members(ensemble, look, now);
     let cut_off = trouble::cut_off(ensemble, look);
     report_members(&mut status, look, &members, &cut_off);
+    upgrade::report_upgrade(&mut status, ensemble, look, decision, now);
+    let size = &ensemble.spec.storage.size;
+    if look.claims_in_use().filter_map(|claim| capacity(claim)?.as_u64()).min() >= size.as_u64() {
+        status.storage_size = Some(size.0.clone());
+    }
+    status.kept_volumes.retain(|name| !look.volumes.deleted.contains(name));
     status.orphaned_claims = orphaned_claims(&status, &look.claims);
     Report { ensemble, look, decision, members: &members, cut_off: &cut_off, now }.conditions(&mut status);
     status.members = members;

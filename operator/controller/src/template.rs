@@ -157,6 +157,11 @@ impl WantedTemplate {
         Self::of(vec![rendered], 0, release_0_1::mark(ensemble, None), deadline_s)
     }
 
+    /// Returns the template of the pods with this revision.
+    pub fn of_revision(&self, revision: &Revision) -> Option<&PodTemplateSpec> {
+        self.in_use.iter().find(|kept| kept.is(&revision.0)).map(|kept| &kept.template.pods)
+    }
+
     /// Returns the rejection of the spec's template. `None` if another template failed, or if the spec now allows more
     /// time than at the failure.
     pub fn rejection<'a>(&self, status: &'a ZkEnsembleStatus) -> Option<&'a RejectedTemplate> {

@@ -52,8 +52,25 @@ pub fn changes<K>(
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + Send + 'static,
 {
+    objects(client, namespace, labels)
+}
+
+/// Returns the objects with these labels that are created, changed or deleted.
+pub fn objects<K>(
+    client: &Client,
+    namespace: Option<&str>,
+    labels: &str,
+) -> impl Stream<Item = watcher::Result<K>> + Send + use<K>
+where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
+        + DeserializeOwned
+        + Clone
+        + Debug
+        + Send
+        + 'static,
+{
     let config = watcher::Config::default().labels(labels);
-    let events = watcher(api::<PartialObjectMeta<K>>(client, namespace), config);
+    let events = watcher(api::<K>(client, namespace), config);
     unbroken(events.backoff(Pause::default()).touched_objects())
 }
 

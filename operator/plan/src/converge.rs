@@ -7,11 +7,11 @@
 use std::collections::BTreeSet;
 
 use crate::decide::raise;
-use crate::running::Way;
+use crate::running::{Way, set_budget};
 use crate::update::out;
 use crate::{
-    Claim, ClaimMark, ClaimRetention, Decision, Desired, Disk, DiskState, EnsembleId, Leader, MemberId,
-    Observed, Operation, OperationKind, Reason, Step, min_available,
+    Claim, ClaimMark, ClaimRetention, Decision, Desired, Disk, DiskState, EnsembleId, Fault, Leader,
+    MemberId, Observed, Operation, OperationKind, Reason, Step, min_available,
 };
 
 /// Returns the scaling that the spec asks for. `None` when the membership is as wanted and nothing is left to remove.
@@ -102,8 +102,8 @@ pub(crate) fn converge(
     leader: &Leader,
 ) -> Option<Decision> {
     raise(observed, replicas)
-        .or_else(|| see_off(observed, leader))
-        .or_else(|| correct_address(leader))
+        .or_else(|| remove_lost_learners(observed, leader))
+        .or_else(|| correct_address(observed, leader))
         // This comes before new members join, because pods that are not needed may occupy the nodes of new pods.
         .or_else(|| take_away(observed, desired, replicas, ensemble_id, leader))
         .or_else(|| bring_in(observed, replicas, ensemble_id, leader))
@@ -112,17 +112,21 @@ pub(crate) fn converge(
 
 /// Corrects the address of a member that was added with a wrong `clusterDomain`. Several voters that serve can reach
 /// each other, so their addresses stay: a mistake in the spec must not cost the quorum.
-pub(crate) fn correct_address(leader: &Leader) -> Option<Decision> {
+pub(crate) fn correct_address(observed: &Observed, leader: &Leader) -> Option<Decision> {
     let [voters] = leader.voter_sets.as_slice() else { return None };
     let may_change = |id| !leader.serving || voters.len() == 1 || !voters.contains(&id);
-    let (member_id, member) = leader.members.iter().find(|(id, member)| member.moved && may_change(**id))?;
+    // The leader refuses a member that it has retired and not removed yet.
+    let is_there = |id, disk: &Disk| disk.member_id == id && disk.state != DiskState::Retired;
+    let mut moved = leader.members.iter().filter(|(id, member)| member.moved && may_change(**id));
+    let (member_id, member) = moved
+        .find(|(id, member)| observed.disks.get(&member.ordinal).is_some_and(|disk| is_there(**id, disk)))?;
     let (ordinal, member_id, config_index) = (member.ordinal, *member_id, leader.config_index);
     Some(Decision::Act(Step::AddLearner { ordinal, member_id, config_index }))
 }
 
 /// Removes learners that can never return under their ids: their disks were lost, or the leader stopped while it
 /// retired them.
-fn see_off(observed: &Observed, leader: &Leader) -> Option<Decision> {
+pub(crate) fn remove_lost_learners(observed: &Observed, leader: &Leader) -> Option<Decision> {
     let [voters] = leader.voter_sets.as_slice() else { return None };
     let is_gone = |id, disk: &Disk| match disk.state {
         DiskState::Retired => disk.member_id == id,
@@ -146,12 +150,20 @@ fn bring_in(
     leader: &Leader,
 ) -> Option<Decision> {
     let silent = observed.silent(replicas);
-    let newcomer = (0..replicas)
-        .filter(|ordinal| leader.member_at(*ordinal).is_none())
-        .find_map(|ordinal| Some((ordinal, observed.disks.get(&ordinal)?)));
-    let Some((ordinal, disk)) = newcomer else {
-        return (!silent.is_empty()).then_some(Decision::Wait(Reason::PodsPending { ordinals: silent }));
-    };
+    let mut newcomers = (0..replicas).filter(|ordinal| leader.member_at(*ordinal).is_none());
+    let admission = newcomers.find_map(|ordinal| admit(observed, ordinal, replicas, ensemble_id, leader));
+    admission.or((!silent.is_empty()).then_some(Decision::Wait(Reason::PodsPending { ordinals: silent })))
+}
+
+/// Returns the next step that makes this disk a learner. `None` if it does not answer.
+pub(crate) fn admit(
+    observed: &Observed,
+    ordinal: u32,
+    replicas: u32,
+    ensemble_id: EnsembleId,
+    leader: &Leader,
+) -> Option<Decision> {
+    let disk = observed.disks.get(&ordinal)?;
     let member_id = disk.member_id;
     if leader.names(member_id) {
         return Some(Decision::Wait(Reason::MembershipUnclear { ordinal }));
@@ -165,20 +177,15 @@ fn bring_in(
             Decision::Act(Step::AddLearner { ordinal, member_id, config_index: leader.config_index })
         }
         DiskState::Member => Decision::Wait(Reason::MembershipUnclear { ordinal }),
-        DiskState::Corrupt => Decision::Wait(Reason::DiskCorrupt { ordinal }),
+        DiskState::Corrupt => Decision::Wait(Reason::unusable(ordinal, Fault::DiskCorrupt)),
     })
 }
 
-/// Makes exactly the members below `replicas` voters. The budget protects the quorum before and after.
+/// Makes exactly the members below `replicas` voters.
 fn change_voters(observed: &Observed, desired: &Desired, replicas: u32, leader: &Leader) -> Option<Decision> {
     let voters: BTreeSet<_> = (0..replicas).filter_map(|ordinal| leader.member_at(ordinal)).collect();
-    let uniform = leader.is_exactly(&voters);
-    let sets = leader.voter_sets.iter().chain((!uniform).then_some(&voters));
-    let budget = min_available(sets).filter(|_| desired.budget);
-    let adjust = (observed.budget.min_available != budget)
-        .then_some(Decision::Act(Step::SetBudget { min_available: budget }));
-    if uniform {
-        return adjust;
+    if leader.is_exactly(&voters) {
+        return set_budget(observed, desired, leader);
     }
     if let Some(wait) = behind(observed, leader, &voters) {
         return Some(wait);
@@ -188,14 +195,26 @@ fn change_voters(observed: &Observed, desired: &Desired, replicas: u32, leader: 
     {
         return Some(Decision::Act(Step::TransferLeadership { to: *to, term: leader.term }));
     }
-    if adjust.is_some() {
-        return adjust;
+    let retire = leader.members.keys().filter(|id| !voters.contains(id)).copied().collect();
+    Some(set_voters(observed, desired, leader, voters, retire))
+}
+
+/// Changes the voters, after the budget protects the quorum of the old and of the new ones.
+pub(crate) fn set_voters(
+    observed: &Observed,
+    desired: &Desired,
+    leader: &Leader,
+    voters: BTreeSet<MemberId>,
+    retire: BTreeSet<MemberId>,
+) -> Decision {
+    let budget = min_available(leader.voter_sets.iter().chain([&voters])).filter(|_| desired.budget);
+    if observed.budget.min_available != budget {
+        return Decision::Act(Step::SetBudget { min_available: budget });
     }
     if budget.is_some() && !observed.budget.in_force {
-        return Some(Decision::Wait(Reason::BudgetPending));
+        return Decision::Wait(Reason::BudgetPending);
     }
-    let retire = leader.members.keys().filter(|id| !voters.contains(id)).copied().collect();
-    Some(Decision::Act(Step::ChangeVoters { config_index: leader.config_index, voters, retire }))
+    Decision::Act(Step::ChangeVoters { config_index: leader.config_index, voters, retire })
 }
 
 fn behind(observed: &Observed, leader: &Leader, voters: &BTreeSet<MemberId>) -> Option<Decision> {

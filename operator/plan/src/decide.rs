@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 
 use crate::found::{prove_archive, start};
 use crate::hibernate::hibernate;
+use crate::recover::recover;
+use crate::replace::with_stand_ins;
 use crate::running::run;
 use crate::template::renew_stuck;
-use crate::{Decision, Desired, EnsembleId, Observed, Operation, OperationKind, Reason, Step};
+use crate::{Decision, Desired, EnsembleId, Observed, Operation, OperationKind, PodState, Reason, Step};
 
 /// Returns the next step.
 ///
@@ -29,8 +31,12 @@ pub fn plan(observed: &Observed, desired: &Desired, operation: Option<&Operation
     if let Some(conflict) = foreign(observed, ensemble_id, operation) {
         return Decision::Wait(conflict);
     }
+    let desired = &with_stand_ins(observed, desired);
     if let Some(renew) = renew_stuck(observed, desired, operation) {
         return renew;
+    }
+    if let Some(recovery) = recover(observed, desired, operation, ensemble_id) {
+        return recovery;
     }
     match operation {
         Some(operation) if !operation.kind.is_of_running() => start(observed, desired, operation),
@@ -47,11 +53,6 @@ pub fn plan(observed: &Observed, desired: &Desired, operation: Option<&Operation
 /// The archive in the spec can be changed only until there is an id. The archive is therefore checked first, so that a
 /// mistake in its name can be corrected.
 fn choose_identity(observed: &Observed, desired: &Desired) -> Decision {
-    let too_small: Vec<_> = observed.claims.iter().filter(|(_, claim)| claim.too_small).collect();
-    if !too_small.is_empty() {
-        let ordinals = too_small.into_iter().map(|(ordinal, _)| *ordinal).collect();
-        return Decision::Wait(Reason::VolumesTooSmall { ordinals });
-    }
     let known: BTreeSet<_> = marked(observed).map(|(_, id)| id).collect();
     let mut known = known.into_iter();
     match (known.next(), known.next()) {
@@ -88,14 +89,18 @@ fn foreign(observed: &Observed, ours: EnsembleId, operation: Option<&Operation>)
     let abandoned = operation.filter(|_| !observed.initialized).and_then(|operation| operation.abandoned);
     let claims = marked(observed).filter(|(_, id)| Some(*id) != abandoned);
     let disks = observed.disks.iter().filter_map(|(ordinal, disk)| Some((*ordinal, disk.ensemble_id?)));
-    let (ordinal, found) = claims.chain(disks).find(|(_, id)| *id != ours)?;
+    let (ordinal, found) =
+        claims.chain(disks).find(|(_, id)| *id != ours && !observed.former_ids.contains(id))?;
     Some(Reason::IdentityConflict { ordinal, found, expected: Some(ours) })
 }
 
 /// Raises the number of pods of the StatefulSet. This is always safe, because new members wait until they are joined.
 pub(crate) fn raise(observed: &Observed, replicas: u32) -> Option<Decision> {
     let from = observed.stateful_set;
-    (from.unwrap_or(0) < replicas).then_some(Decision::Act(Step::SetReplicas { from, to: replicas }))
+    // A new StatefulSet adopts the pods of its predecessor, and would delete those beyond its own number.
+    let orphans = observed.pods.iter().filter(|(_, pod)| from.is_none() && pod.state != PodState::Leaving);
+    let to = orphans.map(|(ordinal, _)| ordinal + 1).fold(replicas, u32::max);
+    (from.unwrap_or(0) < replicas).then_some(Decision::Act(Step::SetReplicas { from, to }))
 }
 
 fn begin(kind: OperationKind, replicas: u32, ensemble_id: EnsembleId) -> Decision {

@@ -3,14 +3,20 @@
 use crate::converge::{converge, finish, mark_claims};
 use crate::decide::{kept_replicas, raise};
 use crate::leaderless::without_leader;
+use crate::replace::due_fault;
 use crate::{
-    Claim, Decision, Desired, Disk, DiskState, JobState, Observed, Operation, OperationKind, Reason, Step,
+    Claim, Decision, Desired, Disk, DiskState, Fault, JobState, Observed, Operation, OperationKind, Reason,
+    Step,
 };
 
 /// The next step of a bootstrap or an adoption.
 pub(crate) fn start(observed: &Observed, desired: &Desired, operation: &Operation) -> Decision {
-    // The ensemble is running now. Further changes belong to another operation.
-    if let Some(leader) = observed.leader().filter(|leader| leader.serving) {
+    // The ensemble is running now. Further changes belong to another operation, and so does the replacement of a member.
+    let needs_replacement = observed.claims.range(..operation.replicas).any(|(ordinal, claim)| {
+        due_fault(observed, desired, *ordinal).is_some()
+            || claim.replace_asked && observed.fault(*ordinal).is_some()
+    });
+    if let Some(leader) = observed.leader().filter(|leader| leader.serving || needs_replacement) {
         return finish(observed, leader.voting_replicas(), operation.ensemble_id, leader);
     }
     if let Some(step) = replace_claims(observed, operation) {
@@ -95,7 +101,7 @@ fn found(observed: &Observed, desired: &Desired, operation: &Operation) -> Decis
     if let Some((ordinal, disk)) = disks().find(|(_, disk)| disk.state != DiskState::Blank) {
         return Decision::Wait(match disk.state {
             DiskState::Retired => Reason::DiskRetired { ordinal: *ordinal },
-            DiskState::Corrupt => Reason::DiskCorrupt { ordinal: *ordinal },
+            DiskState::Corrupt => Reason::unusable(*ordinal, Fault::DiskCorrupt),
             // The member that this disk has joined was lost.
             _ => Reason::SeedLost,
         });

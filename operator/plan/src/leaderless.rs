@@ -1,21 +1,26 @@
 //! Finds out why there is no leader, as far as the operator can see.
 
-use crate::{DiskState, Observed, Reason};
+use crate::{DiskState, EnsembleId, Fault, Observed, Reason};
 
 /// Returns the reason. `replicas` is the number of known members.
 pub(crate) fn without_leader(observed: &Observed, replicas: u32) -> Reason {
+    // During a replacement there are fewer voters than pods. Only the logs show that.
+    let lacks_majority = observed.ensemble_id.and_then(|id| has_majority(observed, id)) == Some(false);
     // These members were voters. It is not known whether the others are.
     let voters = observed.replicas.unwrap_or(replicas);
-    let in_state = |state| {
-        let disks = observed.disks.range(..voters).filter(move |(_, disk)| disk.state == state);
-        disks.map(|(ordinal, _)| *ordinal).collect::<Vec<_>>()
-    };
-    let blank = in_state(DiskState::Blank);
-    if observed.replicas.is_some() && !blank.is_empty() && blank.len() as u32 * 2 >= voters {
-        return Reason::DisksLost { ordinals: blank };
+    let members = observed.disks.range(..voters).filter(|(_, disk)| disk.state == DiskState::Member).count();
+    let is_lost =
+        |fault| matches!(fault, Fault::DiskBlank | Fault::DiskCorrupt | Fault::ClaimLost | Fault::NodeGone);
+    let lost: Vec<_> = (0..voters).filter(|ordinal| observed.fault(*ordinal).is_some_and(is_lost)).collect();
+    let silent = observed.silent(if lacks_majority { replicas } else { voters });
+    let is_leaving =
+        observed.leaving(voters).iter().any(|ordinal| silent.contains(ordinal) && !lost.contains(ordinal));
+    let is_too_many = lost.len() as u32 * 2 > voters
+        || lacks_majority && silent.iter().all(|ordinal| lost.contains(ordinal));
+    if observed.replicas.is_some() && !lost.is_empty() && is_too_many && !is_leaving {
+        return Reason::DisksLost { ordinals: lost };
     }
-    let silent = observed.silent(voters);
-    if !silent.is_empty() && in_state(DiskState::Member).len() as u32 * 2 <= voters {
+    if !silent.is_empty() && (members as u32 * 2 <= voters || lacks_majority) {
         let pending = Reason::PodsPending { ordinals: silent };
         return observed.claims_being_deleted(voters).unwrap_or(pending);
     }
@@ -23,4 +28,14 @@ pub(crate) fn without_leader(observed: &Observed, replicas: u32) -> Reason {
         return Reason::NoMajority;
     }
     Reason::NoLeader
+}
+
+/// Whether the disks that answer are a majority of the voters in the newest log. `None` if no log is known.
+pub(crate) fn has_majority(observed: &Observed, ensemble_id: EnsembleId) -> Option<bool> {
+    let disks = observed.disks.iter().filter(|(_, disk)| disk.ensemble_id == Some(ensemble_id));
+    let newest = disks
+        .filter_map(|(ordinal, _)| observed.logs.get(ordinal))
+        .max_by_key(|log| (log.term, log.index))?;
+    let answers = |id| observed.disks.values().any(|disk| disk.member_id == id);
+    Some(newest.voter_sets.iter().all(|set| set.iter().filter(|id| answers(**id)).count() * 2 > set.len()))
 }

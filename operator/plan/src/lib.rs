@@ -13,7 +13,8 @@
 //!   replaced pod has caught up with everything that was committed at its removal (I2, I3);
 //! - all pods are removed at once only when the spec asks to hibernate, and then no claim is deleted;
 //! - a claim is deleted only when the spec asks for it and its disk is out of the committed membership, or when it
-//!   never held data (I7);
+//!   never held data (I7), or when it is replaced: then its volume is kept, unless the spec says otherwise;
+//! - an ensemble without a majority is recovered only with a person's consent, and after the lost members are fenced;
 //! - it never guesses: if something is not known, it returns a [`Reason`] to wait (I9).
 //!
 //! What the controller must do for this:
@@ -29,6 +30,7 @@ mod certificates;
 mod converge;
 mod cron;
 mod decide;
+mod fault;
 mod found;
 mod hibernate;
 mod ids;
@@ -36,7 +38,9 @@ mod leaderless;
 mod observed;
 mod operation;
 mod reason;
+mod recover;
 pub mod removal;
+mod replace;
 pub mod retention;
 mod running;
 pub mod schedule;
@@ -47,10 +51,11 @@ pub use budget::min_available;
 pub use certificates::{Authority, Certificates, InUse, Phase, Renewal};
 pub use cron::{Cron, InvalidCron, time_zone};
 pub use decide::plan;
+pub use fault::{Fault, FaultClocks, LOST_AFTER};
 pub use ids::{EnsembleId, InvalidId, MemberId, Revision};
 pub use observed::{
-    Budget, Claim, ClaimRetention, Desired, Disk, DiskState, JobState, Leader, Member, Observed, Pod,
-    PodState,
+    Budget, Claim, ClaimRetention, Consent, Desired, Disk, DiskState, Hold, JobState, Leader, Log, Member,
+    NodeState, Observed, Pod, PodState, ReplacePolicy, Resize,
 };
-pub use operation::{ClaimMark, Decision, Operation, OperationKind, Removal, RemovalBy, Step};
+pub use operation::{ClaimMark, Decision, Discard, Operation, OperationKind, Removal, RemovalBy, Step};
 pub use reason::Reason;

@@ -3,8 +3,9 @@
 //! Members are named by ordinal, the number at the end of their pod's name. Their identity is the id of the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use crate::{EnsembleId, MemberId, Reason, Revision};
+use crate::{EnsembleId, Fault, MemberId, Reason, Revision};
 
 /// The state found in one round of observation. What could not be observed is missing.
 #[derive(Clone, Debug)]
@@ -45,14 +46,67 @@ pub struct Observed {
     pub restore: JobState,
     /// The template of the spec has failed, and the last good one was restored.
     pub put_back: bool,
+    /// The nodes of members that do not answer, unless they are Ready.
+    pub nodes: BTreeMap<u32, NodeState>,
+    /// For how long each member has had its present fault: see [`crate::FaultClocks`].
+    pub fault_ages: BTreeMap<u32, Duration>,
+    /// The storage class in the spec does not exist.
+    pub class_missing: bool,
+    /// The next apply level, after the time in which the update could be reverted.
+    pub due_apply_level: Option<u32>,
+    /// The logs of the disks that answered.
+    pub logs: BTreeMap<u32, Log>,
+    /// From the status: the ids that the ensemble had before its recoveries.
+    pub former_ids: BTreeSet<EnsembleId>,
+    /// A person has accepted the loss of data, to recover the ensemble with its present id.
+    pub consent: Option<Consent>,
+}
+
+/// The state of the node that a member's pod or volume is bound to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeState {
+    NotReady,
+    /// Not ready, and cordoned.
+    Cordoned,
+    /// Deleted or out of service, and the volume cannot move to another node.
+    Gone,
+}
+
+/// The end of a disk's log, and the voters that it knows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Log {
+    pub term: u64,
+    pub index: u64,
+    pub voter_sets: Vec<BTreeSet<MemberId>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Consent {
+    /// The member whose data is kept. `None` for the one with the newest log.
+    pub survivor: Option<u32>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pod {
     pub uid: String,
-    /// The revision of the template that it was created from.
+    /// The revision of the template that it was created from, or resized to.
     pub revision: Option<Revision>,
     pub state: PodState,
+    pub resize: Resize,
+    /// A person has asked for a restart since the pod was created.
+    pub restart_asked: bool,
+}
+
+/// How far an outdated pod is with getting the present template without a restart.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Resize {
+    /// More than CPU and memory differ, or Kubernetes refuses the resize.
+    #[default]
+    Impossible,
+    Possible,
+    /// The node has not applied the new amounts yet.
+    Pending,
+    Applied,
 }
 
 /// The state of a pod, as the kubelet reports it.
@@ -79,7 +133,7 @@ pub enum JobState {
     Failed,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claim {
     pub uid: String,
     /// The ensemble id that is marked on it.
@@ -92,8 +146,16 @@ pub struct Claim {
     pub leaving: bool,
     /// It has no volume yet, or one that was created for the present StatefulSet, so it never held other data.
     pub created_empty: bool,
-    /// Its volume is smaller than the spec asks for.
-    pub too_small: bool,
+    /// Its volume does not have the size or the attributes of the spec yet.
+    pub changing: bool,
+    /// Only a new claim can be as the spec asks, for example because of its storage class.
+    pub outdated: bool,
+    /// A person has asked for its replacement.
+    pub replace_asked: bool,
+    /// Its phase is `Lost`.
+    pub lost: bool,
+    /// The operator has no permission to keep its volume when the claim is deleted.
+    pub volume_forbidden: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,6 +199,8 @@ pub struct Member {
     pub in_sync: bool,
     /// Its address in the membership differs from the one that follows from the spec.
     pub moved: bool,
+    /// It has not answered the leader for some seconds.
+    pub silent: bool,
 }
 
 /// The state of the PodDisruptionBudget.
@@ -160,6 +224,25 @@ pub struct Desired {
     /// A new ensemble begins with the data of an archive or of ZooKeeper.
     pub restore: bool,
     pub when_scaled: ClaimRetention,
+    pub replace: ReplacePolicy,
+    /// Why healthy members must not restart now, unless a person asks for it.
+    pub hold: Option<Hold>,
+    /// The operator's limit of simultaneous updates allows one of this ensemble.
+    pub has_update_slot: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplacePolicy {
+    Automatic { node_lost_after: Duration },
+    Manual,
+}
+
+/// Why an update waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hold {
+    Manual,
+    OutsideWindow,
+    OtherUpdates,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -172,6 +255,12 @@ impl Observed {
     /// The leader's view, unless it is older than the end of the last operation.
     pub(crate) fn leader(&self) -> Option<&Leader> {
         self.leader.as_ref().filter(|leader| leader.config_index >= self.config_index)
+    }
+
+    /// Whether this member is in sync, or its pod is ready and only the operator cannot reach it.
+    pub(crate) fn works(&self, leader: &Leader, ordinal: u32) -> bool {
+        self.is_well(leader, ordinal)
+            || self.pods.get(&ordinal).is_some_and(|pod| pod.state == PodState::Settled)
     }
 
     /// The ordinals below `replicas` whose process did not answer.
@@ -188,10 +277,10 @@ impl Observed {
         });
         let (ordinal, state) = other.min_by_key(|(ordinal, _)| *ordinal)?;
         // A disk that cannot be read has no id.
-        Some(match state {
-            DiskState::Corrupt => Reason::DiskCorrupt { ordinal },
-            _ => Reason::DiskLost { ordinal },
-        })
+        Some(Reason::unusable(
+            ordinal,
+            if state == DiskState::Corrupt { Fault::DiskCorrupt } else { Fault::DiskBlank },
+        ))
     }
 
     /// The members below `replicas` whose claim holds data and is marked for deletion.

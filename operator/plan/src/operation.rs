@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{EnsembleId, MemberId, Reason, Revision};
+use crate::{ClaimRetention, EnsembleId, MemberId, Reason, Revision};
 
 /// The decision of the plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,10 +22,10 @@ pub struct Operation {
     /// The number of members at its end.
     pub replicas: u32,
     pub ensemble_id: EnsembleId,
-    /// Bootstrap: the disk that was chosen as the first voter. No other disk is bootstrapped under the same ensemble
-    /// id.
+    /// Bootstrap, Recover: the disk that was chosen as the first voter. No other disk begins an ensemble with this id.
     pub seed: Option<MemberId>,
     /// Bootstrap: an id that was abandoned before any client was served. Marks with this id may be replaced.
+    /// Recover: the id of the ensemble that lost its majority.
     pub abandoned: Option<EnsembleId>,
     /// The previous template, which is restored if the new one fails.
     pub good: Option<Revision>,
@@ -64,6 +64,22 @@ pub enum OperationKind {
     Hibernate,
     /// Start the pods of an ensemble that hibernated.
     Wake,
+    /// Give members new disks under new ids.
+    Replace,
+    /// Make a new ensemble from one disk of an ensemble that lost its majority.
+    Recover,
+}
+
+/// The deletion of a claim and then of its pod, so that the StatefulSet creates both again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Discard {
+    pub ordinal: u32,
+    pub claim_uid: String,
+    /// With `Retain`, the reclaim policy of the volume is changed first.
+    pub volume: ClaimRetention,
+    pub pod_uid: Option<String>,
+    /// Do not wait until the node confirms the end of the pod.
+    pub force: bool,
 }
 
 /// One action. Each field is a value to write, or a condition that must still hold when it is written.
@@ -132,6 +148,37 @@ pub enum Step {
     DeleteStatefulSet {
         uid: String,
     },
+    /// Delete the StatefulSet but not its pods, because its claim template cannot change. The next one adopts them.
+    RecreateStatefulSet {
+        uid: String,
+    },
+    Discard(Discard),
+    /// Make this disk blank, under another id. Its data stays on the volume while there is room.
+    SetAside {
+        ordinal: u32,
+        member_id: MemberId,
+    },
+    /// Make this member the only voter of a new ensemble with its data.
+    Recover {
+        ordinal: u32,
+        member_id: MemberId,
+        ensemble_id: EnsembleId,
+    },
+    /// Give a running pod the CPU and memory of the present template.
+    ResizePod {
+        ordinal: u32,
+        uid: String,
+    },
+    /// Record that a resized pod is like those of this template.
+    MarkResized {
+        ordinal: u32,
+        uid: String,
+        revision: Revision,
+    },
+    /// Use the rules of the new version. Versions without them cannot run after that.
+    RaiseApplyLevel {
+        to: u32,
+    },
     /// Delete a pod that does not work, so that a new one is created from the present template.
     RenewPod {
         ordinal: u32,
@@ -171,7 +218,7 @@ pub struct ClaimMark {
 }
 
 impl OperationKind {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 9] = [
         Self::Bootstrap,
         Self::Adopt,
         Self::ScaleUp,
@@ -179,6 +226,8 @@ impl OperationKind {
         Self::Update,
         Self::Hibernate,
         Self::Wake,
+        Self::Replace,
+        Self::Recover,
     ];
 
     /// Whether the operation changes the number of members.
@@ -186,9 +235,9 @@ impl OperationKind {
         matches!(self, Self::ScaleUp | Self::ScaleDown)
     }
 
-    /// Whether the ensemble has served clients before the operation begins.
+    /// Whether the ensemble has served clients under its present id before the operation begins.
     pub(crate) const fn is_of_running(self) -> bool {
-        !matches!(self, Self::Bootstrap | Self::Adopt)
+        !matches!(self, Self::Bootstrap | Self::Adopt | Self::Recover)
     }
 
     /// The name in the status.
@@ -201,6 +250,8 @@ impl OperationKind {
             Self::Update => "Update",
             Self::Hibernate => "Hibernate",
             Self::Wake => "Wake",
+            Self::Replace => "Replace",
+            Self::Recover => "Recover",
         }
     }
 
@@ -228,6 +279,13 @@ impl Step {
             Self::SetServing => "SetServing",
             Self::DeleteClaim { .. } => "DeleteClaim",
             Self::DeleteStatefulSet { .. } => "DeleteStatefulSet",
+            Self::RecreateStatefulSet { .. } => "RecreateStatefulSet",
+            Self::Discard(_) => "DeleteClaimAndPod",
+            Self::SetAside { .. } => "SetAside",
+            Self::Recover { .. } => "Recover",
+            Self::ResizePod { .. } => "ResizePod",
+            Self::MarkResized { .. } => "MarkResized",
+            Self::RaiseApplyLevel { .. } => "RaiseApplyLevel",
             Self::RenewPod { .. } => "RenewPod",
             Self::RemovePod { .. } => "RemovePod",
             Self::PutBack { .. } => "PutBack",

@@ -1,8 +1,9 @@
 //! The reasons for waiting, with their text for a condition.
 
 use std::fmt;
+use std::time::Duration;
 
-use crate::EnsembleId;
+use crate::{EnsembleId, Fault, Hold};
 
 /// The reason why the plan waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,22 +32,34 @@ pub enum Reason {
     SeedLost,
     /// According to the claims the ensemble has served clients, but every disk is blank.
     DataLost,
-    /// The member has another disk than before.
-    DiskLost { ordinal: u32 },
-    /// These members came back with empty disks, and the others are not a majority.
+    /// The member is replaced after its fault has lasted for `patience`. Without one, a person decides.
+    Faulty { ordinal: u32, fault: Fault, patience: Option<Duration> },
+    /// These members have lost their disks, and the others are not a majority.
     DisksLost { ordinals: Vec<u32> },
     /// All members are up, but have elected no leader for too long.
     NoMajority,
     /// The disk was removed from the ensemble earlier, and there is no leader that could let it join again.
     DiskRetired { ordinal: u32 },
-    /// The disk cannot be read.
-    DiskCorrupt { ordinal: u32 },
+    /// A claim has to be replaced and its volume kept, but the operator may not change volumes.
+    VolumeNotKept { ordinal: u32 },
+    /// No claim is replaced, because the new one would get no volume.
+    StorageClassMissing,
+    /// A recovery waits for these members: they do not answer, and are not known to be lost.
+    MembersNotFenced { ordinals: Vec<u32> },
+    /// A recovery finds no disk to begin with.
+    NoSurvivor,
+    /// A recovery is not needed, because a majority has its data.
+    MajorityIntact,
+    /// Healthy members have an outdated template, and may not restart now.
+    UpdatePending(Hold),
+    /// The node has not applied the new CPU and memory of this pod yet.
+    Resizing { ordinal: u32 },
     /// The claims of these members are being deleted, and only their pods still keep the volumes.
     ClaimsBeingDeleted { ordinals: Vec<u32> },
     /// The spec asks for certain data to begin with, but claims that were kept hold other data.
     VolumesInTheWay { ordinals: Vec<u32> },
-    /// Claims that were kept have smaller volumes than the spec asks for.
-    VolumesTooSmall { ordinals: Vec<u32> },
+    /// These volumes do not have the size or the attributes of the spec yet.
+    VolumesChanging { ordinals: Vec<u32> },
     /// The archive to be restored, or the ZooKeeper files to be imported, are being checked.
     ArchivePending,
     /// The archive or the ZooKeeper files cannot be used.
@@ -64,6 +77,11 @@ pub enum Reason {
 }
 
 impl Reason {
+    /// A member whose disk is not replaced by itself.
+    pub const fn unusable(ordinal: u32, fault: Fault) -> Self {
+        Self::Faulty { ordinal, fault, patience: None }
+    }
+
     /// The CamelCase reason for conditions, events and metrics.
     pub const fn name(&self) -> &'static str {
         match self {
@@ -79,14 +97,23 @@ impl Reason {
             Self::IdentityConflict { .. } => "IdentityConflict",
             Self::SeedLost => "SeedLost",
             Self::DataLost => "DataLost",
-            Self::DiskLost { .. } => "DiskLost",
+            Self::Faulty { fault: Fault::DiskBlank | Fault::ClaimLost, .. } => "DiskLost",
+            Self::Faulty { fault: Fault::DiskCorrupt, .. } => "DiskCorrupt",
+            Self::Faulty { fault: Fault::NodeGone, .. } => "NodeLost",
+            Self::Faulty { fault: Fault::NodeAway | Fault::Maintenance | Fault::Outage, .. } => "NodeAway",
             Self::DisksLost { .. } => "DisksLost",
             Self::NoMajority => "NoMajority",
             Self::DiskRetired { .. } => "DiskRetired",
-            Self::DiskCorrupt { .. } => "DiskCorrupt",
+            Self::VolumeNotKept { .. } => "VolumeNotKept",
+            Self::StorageClassMissing => "StorageClassMissing",
+            Self::MembersNotFenced { .. } => "MembersNotFenced",
+            Self::NoSurvivor => "NoSurvivor",
+            Self::MajorityIntact => "MajorityIntact",
+            Self::UpdatePending(_) => "UpdatePending",
+            Self::Resizing { .. } => "Resizing",
             Self::ClaimsBeingDeleted { .. } => "ClaimsBeingDeleted",
             Self::VolumesInTheWay { .. } => "VolumesInTheWay",
-            Self::VolumesTooSmall { .. } => "VolumesTooSmall",
+            Self::VolumesChanging { .. } => "VolumesChanging",
             Self::ArchivePending => "ArchivePending",
             Self::ArchiveRefused => "ArchiveRefused",
             Self::Restoring => "Restoring",
@@ -104,14 +131,19 @@ impl Reason {
             Self::IdentityConflict { .. }
                 | Self::SeedLost
                 | Self::DataLost
-                | Self::DiskLost { .. }
+                | Self::Faulty {
+                    fault: Fault::DiskBlank | Fault::DiskCorrupt | Fault::ClaimLost | Fault::NodeGone,
+                    patience: None,
+                    ..
+                }
                 | Self::DisksLost { .. }
                 | Self::NoMajority
                 | Self::DiskRetired { .. }
-                | Self::DiskCorrupt { .. }
+                | Self::VolumeNotKept { .. }
+                | Self::StorageClassMissing
                 | Self::ClaimsBeingDeleted { .. }
                 | Self::VolumesInTheWay { .. }
-                | Self::VolumesTooSmall { .. }
+                | Self::NoSurvivor
                 | Self::ArchiveRefused
                 | Self::RestoreFailed
                 | Self::CanaryFailed
@@ -156,36 +188,61 @@ impl fmt::Display for Reason {
             Self::DataLost => formatter.write_str(
                 "the claims belong to an ensemble that has served clients, but every volume is empty: restore the volumes, or delete the claims to start empty",
             ),
-            Self::DiskLost { ordinal: 0 } => formatter.write_str(
-                "member 0 came back with an empty volume, and the other members still serve: make a backup now, then create the ensemble again from it",
-            ),
-            Self::DiskLost { ordinal } => write!(
+            Self::Faulty { ordinal, fault, patience: Some(patience) } => write!(
                 formatter,
-                "member {ordinal} came back with an empty volume, and the other members still serve: make a backup now, then scale to {} and up again, which replaces this member",
-                // The next smaller odd number of members that excludes this one.
-                (ordinal - 1) | 1
+                "member {ordinal} {fault}: the operator replaces the member after this has lasted for {} s",
+                patience.as_secs()
+            ),
+            Self::Faulty { ordinal, fault, patience: None } => write!(
+                formatter,
+                "member {ordinal} {fault}: the operator replaces the member only if you annotate its claim"
             ),
             Self::DisksLost { ordinals } => write!(
                 formatter,
-                "{} came back with empty volumes, so no majority of the members has its data: bring their volumes back, or create the ensemble again from a backup",
+                "the volumes of {} are empty, corrupt or lost, so no majority of the members has its data: bring these volumes back, create a ZkRecovery to continue with the data of another member, or create the ensemble again from a backup",
                 Pods(ordinals)
             ),
             Self::NoMajority => formatter.write_str(
-                "all members are up but elect no leader: either they do not reach each other on port 2888, which a NetworkPolicy can cause, or volumes of other members were lost; then create the ensemble again from a backup",
+                "all members are up but elect no leader: either they do not reach each other on port 2888, which a NetworkPolicy can cause, or volumes of other members were lost; then create a ZkRecovery",
             ),
             Self::DiskRetired { ordinal } => write!(
                 formatter,
                 "the volume of member {ordinal} was retired when the ensemble was scaled down, and the volumes of the present members are missing: restore the lost volumes, or delete the claims to start empty"
             ),
-            Self::DiskCorrupt { ordinal } => {
-                write!(
-                    formatter,
-                    "the volume of member {ordinal} cannot be read: the log of its pod names the file and the offset"
-                )
-            }
+            Self::VolumeNotKept { ordinal } => write!(
+                formatter,
+                "the claim of member {ordinal} has to be replaced, and the operator has no permission to keep its volume: set the reclaim policy of the PersistentVolume to Retain if you need it, then set spec.storage.retention.whenScaled to Delete"
+            ),
+            Self::StorageClassMissing => formatter.write_str(
+                "the storage class in spec.storage.storageClassName does not exist, so no volume is replaced: correct the name, or create the class",
+            ),
+            Self::MembersNotFenced { ordinals } => write!(
+                formatter,
+                "the recovery waits for an answer from {}. If a node is lost, switch it off and delete the Node or taint it as out of service. If a volume is lost, annotate its claim with zkensemble.dev/replace=true",
+                Pods(ordinals)
+            ),
+            Self::NoSurvivor => formatter.write_str(
+                "the recovery finds no member with data to begin with: correct spec.survivor of the ZkRecovery, or create the ensemble again from a backup",
+            ),
+            Self::MajorityIntact => formatter.write_str(
+                "nothing is recovered, because a majority of the members has its data: check that they reach each other on port 2888",
+            ),
+            Self::UpdatePending(Hold::Manual) => formatter.write_str(
+                "members have to restart, and spec.updatePolicy.type is Manual: change the annotation zkensemble.dev/restartedAt to begin",
+            ),
+            Self::UpdatePending(Hold::OutsideWindow) => formatter.write_str(
+                "members restart in the next maintenance window: change the annotation zkensemble.dev/restartedAt to begin now",
+            ),
+            Self::UpdatePending(Hold::OtherUpdates) => formatter.write_str(
+                "members restart after the updates of other ensembles, because of maxConcurrentUpdates in the operator's chart",
+            ),
+            Self::Resizing { ordinal } => write!(
+                formatter,
+                "waiting for the node to resize the pod of member {ordinal}: the pod is evicted if the node has no room"
+            ),
             Self::ClaimsBeingDeleted { ordinals } => write!(
                 formatter,
-                "the claims of {} are marked for deletion, and each volume is deleted as soon as its pod ends: do not delete or restart these pods, and back up now",
+                "the claims of {} are marked for deletion, and each volume is deleted as soon as its pod ends: do not delete or restart these pods, back up now, then annotate the claims with zkensemble.dev/replace=true",
                 Pods(ordinals)
             ),
             Self::VolumesInTheWay { ordinals } => write!(
@@ -193,9 +250,9 @@ impl fmt::Display for Reason {
                 "spec.bootstrap names data to begin with, but the claims of {} were kept and hold other data, so nothing was started: delete these claims to begin with the data of spec.bootstrap, or remove spec.bootstrap to go on with theirs",
                 Pods(ordinals)
             ),
-            Self::VolumesTooSmall { ordinals } => write!(
+            Self::VolumesChanging { ordinals } => write!(
                 formatter,
-                "the volumes of {} were kept and are smaller than spec.storage.size, and volumes cannot grow yet, so nothing was started: set spec.storage.size to their size",
+                "waiting for the storage driver to give the volumes of {} the size and attributes of spec.storage",
                 Pods(ordinals)
             ),
             Self::ArchivePending => {

@@ -8,8 +8,9 @@ use crate::converge::{finish, mark_as_used, scale};
 use crate::decide::{kept_replicas, raise};
 use crate::hibernate::wake;
 use crate::leaderless::without_leader;
+use crate::replace::Replacement;
 use crate::template::{good_revision, put_back};
-use crate::update::{out, update};
+use crate::update::{held_update, out, update};
 use crate::{
     Decision, Desired, EnsembleId, Leader, Observed, Operation, OperationKind, PodState, Reason, Step,
     min_available,
@@ -30,7 +31,8 @@ impl Way {
 
     /// Whether this is the latched operation, perhaps with another number of members than it began with.
     fn continues(&self, latched: Option<&Operation>) -> bool {
-        latched.is_some_and(|latched| latched.kind.is_scaling() == self.kind.is_scaling())
+        let family = |kind: OperationKind| (kind.is_scaling(), kind == OperationKind::Replace);
+        latched.is_some_and(|latched| family(latched.kind) == family(self.kind))
     }
 }
 
@@ -59,12 +61,35 @@ pub(crate) fn run(
         return wait;
     }
 
+    if let Some(uid) = &observed.outdated_set {
+        return Decision::Act(Step::RecreateStatefulSet { uid: uid.clone() });
+    }
+    let replacement = Replacement { observed, desired, latched, leader, ensemble_id };
+    match (choose(&replacement), replacement.next()) {
+        (step @ (Decision::Act(_) | Decision::Wait(Reason::BudgetPending)), _) => step,
+        (
+            cause @ Decision::Wait(Reason::ClaimsBeingDeleted { .. }),
+            Some(Decision::Wait(Reason::NotInSync { .. })),
+        ) => cause,
+        // A member that has to be replaced is the cause of most other waits.
+        (_, Some(cause @ Decision::Wait(_))) | (cause, _) => cause,
+    }
+}
+
+/// Chooses among the operations that are needed.
+fn choose(replacement: &Replacement<'_>) -> Decision {
+    let Replacement { observed, desired, latched, leader, ensemble_id } = *replacement;
+    let (replicas, is_whole) = (leader.voting_replicas(), !replacement.has_vacancy());
     // In order of preference.
-    let ways =
-        [update(observed, desired, latched, leader), scale(observed, desired, latched, leader, ensemble_id)];
+    let ways = [
+        update(observed, desired, latched, leader),
+        replacement.way(),
+        scale(observed, desired, latched, leader, ensemble_id).filter(|_| is_whole),
+    ];
     let (mut ways, others): (Vec<_>, Vec<_>) =
         ways.into_iter().flatten().partition(|way| way.continues(latched));
     if ways.is_empty()
+        && is_whole
         && latched.is_some()
         && let Some(replicas) = leader.settled()
     {
@@ -73,12 +98,13 @@ pub(crate) fn run(
         }
         return finish(observed, replicas, ensemble_id, leader);
     }
-    let scaling = ways.first().is_some_and(|way| way.kind.is_scaling());
+    let changes_voters = ways.first().is_some_and(|way| way.kind != OperationKind::Update);
     let passing = ways.first().is_some_and(|way| passes(observed, leader, &way.next));
     ways.extend(others);
     let acting = ways.iter().position(Way::acts).filter(|_| !passing);
     if acting.is_none()
-        && !scaling
+        && !changes_voters
+        && is_whole
         && let Some(step) = upkeep(observed, desired, leader)
     {
         return step;
@@ -92,7 +118,7 @@ pub(crate) fn run(
             let leaving = observed.claims_being_deleted(way.replicas.max(replicas)).map(Decision::Wait);
             help.or(leaving).unwrap_or(way.next)
         }
-        None => rest(observed, leader, ensemble_id),
+        None => rest(observed, desired, leader, ensemble_id),
     }
 }
 
@@ -186,7 +212,7 @@ pub(crate) fn set_budget(observed: &Observed, desired: &Desired, leader: &Leader
 }
 
 /// Returns the result if the spec asks for no change: `Done` if all members are well.
-fn rest(observed: &Observed, leader: &Leader, ensemble_id: EnsembleId) -> Decision {
+fn rest(observed: &Observed, desired: &Desired, leader: &Leader, ensemble_id: EnsembleId) -> Decision {
     let replicas = leader.voting_replicas();
     if let Some(unusable) = observed.unusable(leader, replicas) {
         return Decision::Wait(unusable);
@@ -203,6 +229,21 @@ fn rest(observed: &Observed, leader: &Leader, ensemble_id: EnsembleId) -> Decisi
         return Decision::Wait(Reason::CatchingUp { ordinals: behind });
     }
     // A user may have created a new claim for a volume that was kept. It needs its marks.
-    let done = if observed.put_back { Decision::Wait(Reason::CanaryFailed) } else { Decision::Done };
-    mark_as_used(observed, replicas, ensemble_id).unwrap_or(done)
+    mark_as_used(observed, replicas, ensemble_id)
+        .or_else(|| unmet(observed, desired, leader).map(Decision::Wait))
+        .or_else(|| observed.due_apply_level.map(|to| Decision::Act(Step::RaiseApplyLevel { to })))
+        .unwrap_or(Decision::Done)
+}
+
+/// Returns the part of the spec that healthy members do not have yet.
+fn unmet(observed: &Observed, desired: &Desired, leader: &Leader) -> Option<Reason> {
+    let changing = observed.claims.range(..leader.voting_replicas()).filter(|(_, claim)| claim.changing);
+    let ordinals: Vec<_> = changing.map(|(ordinal, _)| *ordinal).collect();
+    let reasons = [
+        observed.put_back.then_some(Reason::CanaryFailed),
+        observed.class_missing.then_some(Reason::StorageClassMissing),
+        (!ordinals.is_empty()).then_some(Reason::VolumesChanging { ordinals }),
+        held_update(observed, desired, leader).map(Reason::UpdatePending),
+    ];
+    reasons.into_iter().flatten().next()
 }

@@ -59,14 +59,15 @@ fn may_try(observed: &Observed, ordinal: u32) -> bool {
     let answers = |ordinal: u32| observed.disks.contains_key(&ordinal);
     let mut present = observed.pods.iter().filter(|(_, pod)| pod.revision == observed.update_revision);
     let proven = present.clone().any(|(ordinal, pod)| pod.state == PodState::Settled || answers(*ordinal));
-    let tried = present.any(|(ordinal, _)| holds_data(observed, *ordinal));
+    let tried =
+        present.any(|(ordinal, _)| holds_data(observed, *ordinal) && !observed.nodes.contains_key(ordinal));
     !holds_data(observed, ordinal) || proven || !tried || observed.disks.is_empty()
 }
 
-/// Whether this member may be a voter.
+/// Whether this member may be a voter, or replaces one.
 fn is_voter(observed: &Observed, ordinal: u32) -> bool {
     match observed.leader() {
-        Some(leader) => leader.votes_at(ordinal),
+        Some(leader) => ordinal < leader.voting_replicas() | 1,
         None => holds_data(observed, ordinal) || observed.replicas.is_some_and(|replicas| ordinal < replicas),
     }
 }
@@ -84,8 +85,11 @@ pub(crate) fn put_back(observed: &Observed, latched: Option<&Operation>) -> Opti
     let good = good_revision(observed).or_else(|| latched?.good.clone()).filter(|good| good != target)?;
     let tries = |pod: &Pod| pod.revision.as_ref() == Some(target) && pod.state != PodState::Leaving;
     let answers = |ordinal| observed.disks.contains_key(ordinal);
-    // A process that answers for an empty disk works. Its disk was lost, which is not the fault of the template.
-    let lost = |ordinal| observed.disks.get(ordinal).is_some_and(|disk| disk.state != DiskState::Member);
+    // A process that answers for an empty disk works. A lost disk or node is not the fault of the template.
+    let lost = |ordinal: &u32| {
+        observed.disks.get(ordinal).is_some_and(|disk| disk.state != DiskState::Member)
+            || observed.fault(*ordinal).is_some()
+    };
     let mut tried = observed.late.iter().filter(|ordinal| {
         is_voter(observed, **ordinal) && !lost(ordinal) && observed.pods.get(ordinal).is_none_or(tries)
     });
@@ -107,13 +111,15 @@ pub(crate) fn put_back(observed: &Observed, latched: Option<&Operation>) -> Opti
 }
 
 /// Whether any pod is ready. This shows that there is a leader, even if the operator cannot reach it.
-fn is_led(observed: &Observed) -> bool {
+pub(crate) fn is_led(observed: &Observed) -> bool {
     observed.pods.values().any(|pod| pod.state == PodState::Settled)
 }
 
 /// Returns the template that most working pods have, apart from the present one.
 pub(crate) fn good_revision(observed: &Observed) -> Option<Revision> {
-    most_used(observed, observed.outdated(u32::MAX))
+    let present = observed.update_revision.as_ref()?;
+    let others = observed.pods.iter().filter(|(_, pod)| pod.revision.as_ref() != Some(present));
+    most_used(observed, others.map(|(ordinal, pod)| (*ordinal, pod)))
 }
 
 /// Returns the template that most working pods have.

@@ -2,13 +2,13 @@
 //!
 //! The StatefulSet only creates pods, so each new pod has the present template. Before a pod is removed, the removal is
 //! latched together with the leader's commit index. The next pod is removed after the disk of this member has reached
-//! that index.
+//! that index. A pod that differs only in CPU and memory is resized in place instead, if Kubernetes allows it.
 
 use crate::converge::correct_address;
 use crate::running::{Way, set_budget};
 use crate::{
-    Decision, Desired, Leader, MemberId, Observed, Operation, OperationKind, Pod, PodState, Reason, Removal,
-    RemovalBy, Step,
+    Decision, Desired, Hold, Leader, MemberId, Observed, Operation, OperationKind, Pod, PodState, Reason,
+    Removal, RemovalBy, Resize, Step,
 };
 
 /// Returns the update that the present template asks for. `None` when every voter has it and the last one is back. For
@@ -24,23 +24,26 @@ pub(crate) fn update(
         // If the new pod has an outdated template too, it is replaced without waiting for it. The leader is replaced
         // last.
         Some(out) => {
-            let mut victims = victims(observed, leader).filter(|victim| victim.ordinal == out.ordinal);
+            let mut victims =
+                due_victims(observed, desired, leader).filter(|victim| victim.ordinal == out.ordinal);
             match victims.find(|victim| !victim.works || victim.member_id != leader.member_id) {
                 Some(again) => remove(observed, desired, leader, again),
                 None => Decision::Wait(Reason::Renewing { ordinal: out.ordinal }),
             }
         }
-        None => match next_victim(observed, leader) {
+        None => match next_victim(observed, desired, leader) {
             Some(victim) => remove(observed, desired, leader, victim),
-            None => correct_address(leader)?,
+            None => correct_address(observed, leader)?,
         },
     };
-    let unusable = observed.unusable(leader, replicas).map(Decision::Wait);
+    // The lost disk of one member does not keep the broken pod of another one.
+    let repairs = matches!(next, Decision::Act(Step::RemovePod { by: RemovalBy::Deletion, .. }));
+    let unusable = observed.unusable(leader, replicas).filter(|_| !repairs).map(Decision::Wait);
     Some(Way { kind: OperationKind::Update, replicas, next: unusable.unwrap_or(next) })
 }
 
 /// Returns the last removal until its member is back: on the same disk, ready, and in sync up to the latched index. The
-/// member also counts as back if its pod was not removed after all, or if it has left the ensemble.
+/// member also counts as back if its pod was not removed after all, or if it has left the ensemble or lost its disk or node.
 pub(crate) fn out<'a>(
     observed: &Observed,
     latched: Option<&'a Operation>,
@@ -55,44 +58,80 @@ pub(crate) fn out<'a>(
                 && member.matched_index >= removal.index
                 && observed.in_sync(leader, removal.member_id)
     });
-    (!is_back).then_some(removal)
+    (!is_back && observed.fault(removal.ordinal).is_none()).then_some(removal)
 }
 
 struct Victim<'a> {
     ordinal: u32,
     pod: &'a Pod,
     member_id: MemberId,
-    /// The member is in sync, or its pod is ready and only the operator cannot reach it.
     works: bool,
 }
 
-/// Returns the voters whose pods have an outdated template.
+impl Victim<'_> {
+    fn resize(&self) -> Resize {
+        if self.works { self.pod.resize } else { Resize::Impossible }
+    }
+
+    /// Returns why it must wait. Only the restart of a healthy member waits, and never that after a failed update.
+    fn hold(&self, observed: &Observed, desired: &Desired) -> Option<Hold> {
+        let may_wait = self.works && self.resize() == Resize::Impossible && !observed.put_back;
+        let of_spec = desired.hold.filter(|_| !self.pod.restart_asked);
+        of_spec.or((!desired.has_update_slot).then_some(Hold::OtherUpdates)).filter(|_| may_wait)
+    }
+}
+
+/// Returns why outdated members are not restarted now.
+pub(crate) fn held_update(observed: &Observed, desired: &Desired, leader: &Leader) -> Option<Hold> {
+    victims(observed, leader).find_map(|victim| victim.hold(observed, desired))
+}
+
+fn due_victims<'a>(
+    observed: &'a Observed,
+    desired: &'a Desired,
+    leader: &'a Leader,
+) -> impl Iterator<Item = Victim<'a>> {
+    victims(observed, leader).filter(|victim| victim.hold(observed, desired).is_none())
+}
+
+/// Returns the voters whose pods have an outdated template. A new pod does not help a member whose node is away.
 fn victims<'a>(observed: &'a Observed, leader: &'a Leader) -> impl Iterator<Item = Victim<'a>> {
-    let pods = observed.outdated(u32::MAX).filter(|(_, pod)| pod.state != PodState::Leaving);
+    let pods = observed
+        .outdated(u32::MAX)
+        .filter(|(ordinal, pod)| pod.state != PodState::Leaving && !observed.nodes.contains_key(ordinal));
     pods.filter_map(|(ordinal, pod)| {
         let member_id = leader.member_at(ordinal).filter(|id| leader.is_voter(*id))?;
-        let works = observed.in_sync(leader, member_id) || pod.state == PodState::Settled;
-        Some(Victim { ordinal, pod, member_id, works })
+        Some(Victim { ordinal, pod, member_id, works: observed.works(leader, ordinal) })
     })
 }
 
 /// Chooses the next voter: first members that do not work, then the follower that is furthest behind, and the leader
-/// last.
-fn next_victim<'a>(observed: &'a Observed, leader: &'a Leader) -> Option<Victim<'a>> {
+/// last. A follower whose resize has failed tries the template before others are resized.
+fn next_victim<'a>(observed: &'a Observed, desired: &'a Desired, leader: &'a Leader) -> Option<Victim<'a>> {
     // While voters change, only the pod of a member that does not work is removed. An ensemble with two voters needs
     // both, so it is scaled first.
     let may_spare = leader.voter_sets.len() == 1 && leader.voter_sets.iter().all(|set| set.len() != 2);
-    victims(observed, leader).filter(|victim| may_spare || !victim.works).min_by_key(|victim| {
+    let may_begin = |victim: &Victim<'_>| may_spare || !victim.works || victim.resize() != Resize::Impossible;
+    due_victims(observed, desired, leader).filter(may_begin).min_by_key(|victim| {
+        let has_begun = matches!(victim.resize(), Resize::Pending | Resize::Applied);
+        let (leads, is_resizable) =
+            (victim.member_id == leader.member_id, victim.resize() == Resize::Possible);
         let matched = leader.members.get(&victim.member_id).map_or(0, |member| member.matched_index);
-        (victim.works, victim.member_id == leader.member_id, matched, u32::MAX - victim.ordinal)
+        (victim.works, !has_begun, leads, is_resizable, matched, u32::MAX - victim.ordinal)
     })
 }
 
 fn remove(observed: &Observed, desired: &Desired, leader: &Leader, victim: Victim<'_>) -> Decision {
+    if let Some(step) = resize(observed, &victim) {
+        return step;
+    }
     let alone = leader.voter_sets.iter().all(|set| set.len() == 1);
     let voters = leader.members.iter().filter(|(id, _)| leader.is_voter(**id) && **id != victim.member_id);
     let mut others_out: Vec<_> =
         voters.filter(|(id, _)| !observed.in_sync(leader, **id)).map(|(_, member)| member.ordinal).collect();
+    // A member that is being replaced is out too. If it is late, it may need this update to find a node.
+    let is_vacant = |ordinal: &u32| !leader.votes_at(*ordinal) && !observed.late.contains(ordinal);
+    others_out.extend((0..leader.voting_replicas() | 1).filter(is_vacant));
     others_out.sort_unstable();
     // The operator takes down one member at a time. A member that is down already may be replaced if the quorum does
     // not need it.
@@ -120,6 +159,19 @@ fn remove(observed: &Observed, desired: &Desired, leader: &Leader, victim: Victi
     Decision::Act(Step::RemovePod { removal, by })
 }
 
+/// Returns the next step of a resize in place. It takes no member down, so it needs no quorum to spare.
+fn resize(observed: &Observed, victim: &Victim<'_>) -> Option<Decision> {
+    let (ordinal, uid) = (victim.ordinal, victim.pod.uid.clone());
+    Some(match victim.resize() {
+        Resize::Impossible => return None,
+        Resize::Possible => Decision::Act(Step::ResizePod { ordinal, uid }),
+        Resize::Pending => Decision::Wait(Reason::Resizing { ordinal }),
+        Resize::Applied => {
+            Decision::Act(Step::MarkResized { ordinal, uid, revision: observed.update_revision.clone()? })
+        }
+    })
+}
+
 /// Whether the other voters that are in sync are a quorum of every voter set.
 pub(crate) fn spared(observed: &Observed, leader: &Leader, victim: MemberId) -> bool {
     leader.voter_sets.iter().all(|set| {
@@ -130,7 +182,7 @@ pub(crate) fn spared(observed: &Observed, leader: &Leader, victim: MemberId) -> 
 
 /// Chooses the next leader: the most advanced voter that is in sync. Members that already have the new template are
 /// preferred.
-fn successor(observed: &Observed, leader: &Leader, from: MemberId) -> Option<MemberId> {
+pub(crate) fn successor(observed: &Observed, leader: &Leader, from: MemberId) -> Option<MemberId> {
     let candidates = leader
         .members
         .iter()

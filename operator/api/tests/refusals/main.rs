@@ -58,6 +58,22 @@ fn a_first_backup_cannot_be_asked_for_after_the_first_slot() {
     }
 }
 
+#[test]
+fn a_change_can_be_reverted_until_the_status_shows_that_it_is_final() {
+    let status = json!({"ensembleID": "0a", "replicas": 1, "storageSize": "2Gi", "oldestVersion": "0.10"});
+    let ensemble = |size: &str, version: &str| {
+        let spec = json!({"replicas": 1, "version": version, "storage": {"size": size}});
+        json!({"metadata": {"name": "zk"}, "spec": spec, "status": status})
+    };
+    let (schemas, before) = (schemas(), ensemble("20Gi", "0.11.0"));
+    for (size, version, accepted) in
+        [("2Gi", "0.10.0", true), ("2Gi", "1.0.0", true), ("1Gi", "0.11.0", false), ("2Gi", "0.9.7", false)]
+    {
+        let said = Validator::new().validate(&schemas["ZkEnsemble"], &ensemble(size, version), Some(&before));
+        assert_eq!(said.is_ok(), accepted, "{size} {version}: {said:?}");
+    }
+}
+
 /// The claims of a new ensemble are replaced. Later claims may hold data.
 #[test]
 fn volumes_can_change_until_the_ensemble_has_begun() {
@@ -67,13 +83,9 @@ fn volumes_can_change_until_the_ensemble_has_begun() {
     for (before, after, refusal) in [
         (json!({"size": "2Gi"}), json!({"size": "2048Mi"}), None),
         (json!({"size": "2Gi"}), json!({"size": 2_147_483_648_u64}), None),
-        (json!({"size": "2Gi"}), json!({"size": "20Gi"}), Some("storage.size cannot change yet")),
-        (json!({"size": 2_147_483_648_u64}), json!({"size": "1Gi"}), Some("storage.size cannot change yet")),
-        (
-            json!({"size": "2Gi"}),
-            json!({"size": "2Gi", "storageClassName": "fast"}),
-            Some("storageClassName cannot change"),
-        ),
+        (json!({"size": "2Gi"}), json!({"size": "20Gi"}), None),
+        (json!({"size": 2_147_483_648_u64}), json!({"size": "1Gi"}), Some("storage.size cannot be smaller")),
+        (json!({"size": "2Gi"}), json!({"size": "2Gi", "storageClassName": "fast"}), None),
         (
             json!({"size": "2Gi", "claimMetadata": {}}),
             json!({"size": "2Gi", "claimMetadata": {"annotations": {"backup": "yes"}}}),

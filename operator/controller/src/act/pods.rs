@@ -1,4 +1,4 @@
-//! Removes pods, so that new ones are created from the present template.
+//! Removes pods, so that new ones are created from the present template, or resizes them.
 //!
 //! Each removal has the uid of the observed pod as its precondition. The Eviction API also respects the budgets. A
 //! deletion does not, so it has the observed version as a second precondition.
@@ -9,10 +9,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1 as meta;
 use kube::api::{DeleteParams, ObjectMeta, PostParams, Preconditions};
 use kube::core::Status;
 use kube::{Api, ResourceExt};
-use zke_plan::{Removal, RemovalBy};
+use zke_plan::{Removal, RemovalBy, Revision};
 
 use crate::act::Actor;
 use crate::error::Error;
+use crate::resize;
 
 impl Actor<'_> {
     pub(super) async fn remove_pod(&self, removal: &Removal, by: RemovalBy) -> Result<(), Error> {
@@ -60,7 +61,17 @@ impl Actor<'_> {
         }
     }
 
-    fn pods(&self) -> Api<Pod> {
+    pub(super) async fn resize_pod(&self, ordinal: u32) -> Result<(), Error> {
+        let Some(pod) = self.look.pods.get(&ordinal) else { return Ok(()) };
+        resize::begin(&self.pods(), pod, &self.template.pods).await
+    }
+
+    pub(super) async fn mark_resized(&self, ordinal: u32, revision: &Revision) -> Result<(), Error> {
+        let Some(pod) = self.look.pods.get(&ordinal) else { return Ok(()) };
+        resize::finish(&self.pods(), pod, revision).await
+    }
+
+    pub(super) fn pods(&self) -> Api<Pod> {
         Api::namespaced(self.client.clone(), &self.ensemble.names.namespace)
     }
 }

@@ -326,6 +326,7 @@ spec:
     metadata:
       annotations:
         team: orders
+        zkensemble.dev/created-for: fast/5Gi/
       labels:
         app.kubernetes.io/managed-by: zke-operator
         app.kubernetes.io/name: zkd

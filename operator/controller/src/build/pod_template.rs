@@ -17,6 +17,7 @@ use crate::build::zoo_cfg::ZooCfg;
 use crate::ensemble::Ensemble;
 use crate::names::{ADMIN_PORT, CLIENT_PORT, HTTP_PORT, PEER_PORT};
 
+pub const CONTAINER: &str = "zkd";
 pub const DATA_PATH: &str = "/var/lib/zkd";
 /// Outside the configuration's folder, because no mount point can be created inside a read-only volume.
 pub const TLS_PATH: &str = "/etc/zkd-tls";
@@ -76,7 +77,7 @@ pub fn template(ensemble: &Ensemble, config: &ZooCfg) -> PodTemplateSpec {
 fn container(ensemble: &Ensemble) -> Container {
     let ports = [CLIENT_PORT, PEER_PORT, ADMIN_PORT, HTTP_PORT];
     Container {
-        name: "zkd".to_owned(),
+        name: CONTAINER.to_owned(),
         image: Some(ensemble.image()),
         image_pull_policy: ensemble.spec.image.pull_policy.map(|policy| format!("{policy:?}")),
         command: Some(["zkd", "--config", "/etc/zkd/zoo.cfg"].map(str::to_owned).to_vec()),

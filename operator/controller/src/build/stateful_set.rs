@@ -14,6 +14,7 @@ use kube::ResourceExt;
 use zke_api::TEMPLATE_ANNOTATION;
 
 use crate::build::pod_template::selector;
+use crate::claims::{CREATED_FOR_ANNOTATION, created_for, requested_bytes};
 use crate::ensemble::Ensemble;
 use crate::names::INSTANCE_LABEL;
 use crate::template::WantedTemplate;
@@ -70,20 +71,25 @@ pub fn stateful_set(
 
 /// Whether the claim settings of the spec have changed since the set was created.
 pub fn has_outdated_claims(ensemble: &Ensemble, set: &StatefulSet) -> bool {
-    set.annotations().get(CLAIMS_ANNOTATION).is_some_and(|asked| *asked != asked_of_claims(ensemble))
+    if let Some(asked) = set.annotations().get(CLAIMS_ANNOTATION) {
+        return *asked != asked_of_claims(ensemble);
+    }
+    // Release 0.1 did not write the annotation.
+    let settings = |claim: &PersistentVolumeClaim| {
+        let spec = claim.spec.clone().unwrap_or_default();
+        (requested_bytes(claim), spec.storage_class_name, spec.volume_attributes_class_name)
+    };
+    let template = set.spec.as_ref().and_then(|spec| spec.volume_claim_templates.as_ref()?.first());
+    template.is_some_and(|template| settings(template) != settings(&claim_template(ensemble)))
 }
 
 fn asked_of_claims(ensemble: &Ensemble) -> String {
     let storage = &ensemble.spec.storage;
     let metadata = &storage.claim_metadata;
     let asked = (&storage.size, &storage.storage_class_name, &metadata.labels, &metadata.annotations);
-    serde_json::to_string(&asked).expect("a spec is plain data")
-}
-
-/// Returns the size that a claim requests.
-pub fn requested_bytes(claim: &PersistentVolumeClaim) -> Option<u64> {
-    let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
-    zke_api::Quantity(requests.get("storage")?.0.clone()).as_u64()
+    // Without attributes, the text is that of earlier releases.
+    let attributes = storage.volume_attributes_class_name.as_deref().unwrap_or_default();
+    serde_json::to_string(&asked).expect("a spec is plain data") + attributes
 }
 
 fn claim_template(ensemble: &Ensemble) -> PersistentVolumeClaim {
@@ -91,17 +97,19 @@ fn claim_template(ensemble: &Ensemble) -> PersistentVolumeClaim {
     let mut labels = storage.claim_metadata.labels.clone();
     labels.extend(ensemble.names.labels());
     labels.remove(INSTANCE_LABEL);
-    let annotations = storage.claim_metadata.annotations.clone();
+    let mut annotations = storage.claim_metadata.annotations.clone();
+    annotations.insert(CREATED_FOR_ANNOTATION.to_owned(), created_for(storage));
     PersistentVolumeClaim {
         metadata: ObjectMeta {
             name: Some("data".to_owned()),
             labels: Some(labels),
-            annotations: (!annotations.is_empty()).then_some(annotations),
+            annotations: Some(annotations),
             ..ObjectMeta::default()
         },
         spec: Some(PersistentVolumeClaimSpec {
             access_modes: Some(vec!["ReadWriteOnce".to_owned()]),
             storage_class_name: storage.storage_class_name.clone(),
+            volume_attributes_class_name: storage.volume_attributes_class_name.clone(),
             resources: Some(VolumeResourceRequirements {
                 requests: Some([("storage".to_owned(), (&storage.size).into())].into()),
                 ..VolumeResourceRequirements::default()

@@ -3,16 +3,16 @@
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
-use zke_admin::v1::DiskState;
 use zke_api::condition::{self, condition};
 use zke_api::{MemberRole, MemberState, MemberStatus, OperationStatus, ZkEnsembleStatus};
-use zke_plan::{Decision, OperationKind, Reason};
+use zke_plan::{Decision, OperationKind, Reason, Step};
 
+use crate::claims;
 use crate::ensemble::Ensemble;
 use crate::observe::Look;
 use crate::status::counted;
 use crate::status::members::accepts_clients;
-use crate::status::trouble::together;
+use crate::status::trouble::{shortened, together};
 
 /// The operator cannot reach members whose pods are Ready.
 const UNREACHABLE: &str = "MembersUnreachable";
@@ -49,7 +49,7 @@ impl Report<'_> {
         let out = self.out(status);
         let degraded = initialized && serving == Holds::Yes && !out.is_empty();
         let settled = match self.decision {
-            Decision::Done => !degraded,
+            Decision::Done | Decision::Act(Step::RaiseApplyLevel { .. }) => !degraded,
             // All members serve, but a new leader still measures their progress, or one call to the leader has failed.
             Decision::Wait(Reason::CatchingUp { .. } | Reason::NoLeader) => {
                 let is_at_rest = status.operation.is_none() && !degraded;
@@ -114,7 +114,14 @@ impl Report<'_> {
     fn leaving_claims(&self) -> impl Iterator<Item = u32> {
         let leaving = |claim: &PersistentVolumeClaim| claim.metadata.deletion_timestamp.is_some();
         let claims = self.look.claims.iter().filter(move |(_, claim)| leaving(claim));
-        claims.map(|(ordinal, _)| *ordinal).filter(|ordinal| self.look.pods.contains_key(ordinal))
+        // The operator itself deletes the claims of members that have left the membership.
+        let is_member = |ordinal: u32| {
+            let pod = self.ensemble.names.pod(ordinal);
+            self.members.iter().all(|member| member.name != pod || member.role != MemberRole::Outside)
+        };
+        claims
+            .map(|(ordinal, _)| *ordinal)
+            .filter(move |ordinal| self.look.pods.contains_key(ordinal) && is_member(*ordinal))
     }
 
     fn available(&self, status: &mut ZkEnsembleStatus, initialized: bool) -> Holds {
@@ -250,20 +257,15 @@ impl Report<'_> {
         self.set(status, condition::CHANGE_ALLOWED, holds, reason, &message);
     }
 
-    /// Returns what the plan waits for. A disk that cannot be read reports no member id, so the plan may mistake it for
-    /// another disk.
     fn waits_for(&self) -> Option<Reason> {
         let Decision::Wait(reason) = self.decision else { return None };
-        Some(match reason {
-            Reason::DiskLost { ordinal } if self.is_corrupt(*ordinal) => {
-                Reason::DiskCorrupt { ordinal: *ordinal }
-            }
-            reason => reason.clone(),
-        })
+        Some(reason.clone())
     }
 
-    fn is_corrupt(&self, ordinal: u32) -> bool {
-        self.look.answers.get(&ordinal).is_some_and(|answer| answer.disk_state() == DiskState::Corrupt)
+    /// Returns the command that replaces a member at once.
+    fn replace_command(&self, ordinal: u32) -> String {
+        let (namespace, claim) = (&self.ensemble.names.namespace, self.ensemble.names.claim(ordinal));
+        format!("kubectl annotate pvc {claim} --namespace {namespace} {}=true", zke_api::REPLACE_ANNOTATION)
     }
 
     /// Returns the CamelCase reason for which the plan waits, and its message with details from the status and the
@@ -282,7 +284,23 @@ impl Report<'_> {
                 return (UNREACHABLE, self.troubles());
             }
             Reason::NoLeader if !self.cut_off.is_empty() => return (UNREACHABLE, self.troubles()),
-            reason if !reason.needs_help() || matches!(reason, Reason::DiskCorrupt { .. }) => {
+            Reason::Faulty { ordinal, .. } => Some(format!(
+                "{}To replace it now: {}",
+                self.troubles_first(),
+                self.replace_command(*ordinal)
+            )),
+            Reason::PodsPending { ordinals }
+                if self.ensemble.is_initialized()
+                    && let Some(ordinal) =
+                        ordinals.iter().find(|ordinal| self.look.volumes.forbidden.contains(ordinal)) =>
+            {
+                let advice = "The operator has no permission to check whether a node is lost. If it is";
+                Some(format!("{}{advice}: {}", self.troubles_first(), self.replace_command(*ordinal)))
+            }
+            Reason::VolumesChanging { .. } => {
+                self.look.claims_in_use().find_map(claims::progress).map(|said| shortened(&said))
+            }
+            reason if !reason.needs_help() || matches!(reason, Reason::DisksLost { .. }) => {
                 Some(self.troubles())
             }
             _ => None,
@@ -301,6 +319,12 @@ impl Report<'_> {
         let silent =
             |member: &&MemberStatus| matches!(member.state, MemberState::Unreachable | MemberState::Corrupt);
         why(self.members.iter().filter(silent))
+    }
+
+    /// Returns the same as the beginning of a longer text.
+    fn troubles_first(&self) -> String {
+        let troubles = self.troubles();
+        if troubles.is_empty() { troubles } else { troubles + ". " }
     }
 
     fn is_cut_off(&self, ordinal: u32) -> bool {
@@ -334,14 +358,18 @@ fn kind_reason(operation: &OperationStatus) -> &'static str {
         Some(OperationKind::Update) => "Updating",
         Some(OperationKind::Hibernate) => "Hibernating",
         Some(OperationKind::Wake) => "WakingUp",
+        Some(OperationKind::Replace) => "Replacing",
+        Some(OperationKind::Recover) => "Recovering",
         None => "Reconciling",
     }
 }
 
 fn describe_operation(operation: &OperationStatus) -> String {
-    let stays =
-        [OperationKind::Update, OperationKind::Hibernate, OperationKind::Wake].map(OperationKind::name);
-    let way = if stays.contains(&operation.type_.as_str()) { "of" } else { "to" };
+    let way = match OperationKind::from_name(&operation.type_) {
+        Some(OperationKind::Update | OperationKind::Hibernate | OperationKind::Wake) => "of",
+        Some(OperationKind::Replace | OperationKind::Recover) => "in an ensemble of",
+        _ => "to",
+    };
     let mut text = format!("{} {way} {}", operation.type_, counted(operation.replicas as usize, "member"));
     if let Some(step) = &operation.step {
         text += &format!(", step {step}");

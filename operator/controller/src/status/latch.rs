@@ -3,15 +3,22 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use zke_api::condition::{self, condition};
-use zke_api::{Expectation, OperationStatus, RejectedTemplate, RemovalStatus, ZkEnsembleStatus};
-use zke_plan::{Decision, MemberId, Operation, OperationKind, Removal, Revision, Step};
+use zke_api::{Expectation, OperationStatus, Recovered, RejectedTemplate, RemovalStatus, ZkEnsembleStatus};
+use zke_plan::{
+    ClaimRetention, Decision, Discard, MemberId, Operation, OperationKind, Removal, Revision, Step,
+};
 
 use crate::build::pod_template::TERMINATION_GRACE_PERIOD_S;
+use crate::claims::volume_name;
 use crate::ensemble::Ensemble;
 use crate::names::Names;
 use crate::observe::Look;
+use crate::status::members::log_end;
 use crate::status::{counted, trouble};
 use crate::template::WantedTemplate;
+
+/// The number of kept volumes, and of recoveries, in a status. Each kept volume costs one call in each reconciliation.
+const HISTORY_MAX: usize = 32;
 
 /// Returns the latched operation in the form that the plan needs. Also returns `None` if it cannot be parsed. The plan
 /// then examines the volumes again, as after the loss of the status.
@@ -59,6 +66,7 @@ pub(super) fn latch(
     now: Timestamp,
 ) {
     let Decision::Act(step) = decision else { return };
+    record_lasting_effect(status, ensemble, look, step, now);
     match step {
         Step::Begin(operation) => {
             status.ensemble_id = Some(operation.ensemble_id.to_string());
@@ -121,7 +129,7 @@ pub(super) fn latch(
                         operation.deadline = renewal_deadline(ensemble, now);
                     }
                 }
-                if matches!(step, Step::PutBack { .. }) && !again {
+                if matches!(step, Step::PutBack { .. } | Step::Discard(_)) && !again {
                     operation.deadline = renewal_deadline(ensemble, now);
                 }
                 operation.attempts = if again { operation.attempts.saturating_add(1) } else { 1 };
@@ -131,6 +139,52 @@ pub(super) fn latch(
             }
         }
     }
+}
+
+/// Records what a step leaves behind, and what cannot be observed after it.
+fn record_lasting_effect(
+    status: &mut ZkEnsembleStatus,
+    ensemble: &Ensemble,
+    look: &Look,
+    step: &Step,
+    now: Timestamp,
+) {
+    match step {
+        Step::Discard(discard) if discard.volume == ClaimRetention::Retain => {
+            append(
+                &mut status.kept_volumes,
+                look.claims.get(&discard.ordinal).and_then(volume_name).map(str::to_owned),
+            );
+        }
+        Step::RaiseApplyLevel { .. } => {
+            status.oldest_version = Some(ensemble.version.split('.').take(2).collect::<Vec<_>>().join("."));
+        }
+        Step::Begin(Operation { kind: OperationKind::Recover, seed: Some(seed), .. }) => {
+            let recovered = recovered(&ensemble.status, look, *seed, now);
+            append(&mut status.recoveries, recovered);
+            // The log of the new ensemble begins again at 1.
+            (status.config_index, status.commit_index) = (None, None);
+        }
+        _ => {}
+    }
+}
+
+fn recovered(status: &ZkEnsembleStatus, look: &Look, seed: MemberId, now: Timestamp) -> Option<Recovered> {
+    let survivor = look.answers.values().find(|answer| answer.member_id == seed.0)?;
+    let committed =
+        look.answers.values().map(|answer| answer.commit_index).chain(status.commit_index).max()?;
+    Some(Recovered {
+        time: Time(now),
+        previous_ensemble_id: status.ensemble_id.clone()?,
+        survivor: survivor.pod.clone(),
+        log: log_end(survivor)?,
+        lost_entries: committed.saturating_sub(survivor.last_log_index),
+    })
+}
+
+fn append<T: PartialEq>(history: &mut Vec<T>, entry: Option<T>) {
+    history.extend(entry.filter(|entry| !history.contains(entry)));
+    history.drain(..history.len().saturating_sub(HISTORY_MAX));
 }
 
 fn deadline(ensemble: &Ensemble, from: Timestamp) -> Time {
@@ -166,6 +220,8 @@ fn describe(ensemble: &Ensemble, step: &Step) -> (Option<String>, Option<Expecta
     match step {
         Step::Bootstrap { ordinal, member_id, .. }
         | Step::Restore { ordinal, member_id, .. }
+        | Step::Recover { ordinal, member_id, .. }
+        | Step::SetAside { ordinal, member_id }
         | Step::Join { ordinal, member_id, .. } => (Some(names.pod(*ordinal)), Some(disk(member_id))),
         Step::AddLearner { ordinal, member_id, config_index } => (
             Some(names.pod(*ordinal)),
@@ -181,12 +237,17 @@ fn describe(ensemble: &Ensemble, step: &Step) -> (Option<String>, Option<Expecta
             (Some(min_available.map_or("no budget".to_owned(), |least| format!("{least} available"))), None)
         }
         Step::MarkClaims { claims, .. } => (claims.first().map(|mark| names.claim(mark.ordinal)), None),
-        Step::DeleteClaim { ordinal, uid } => (
+        Step::DeleteClaim { ordinal, uid } | Step::Discard(Discard { ordinal, claim_uid: uid, .. }) => (
             Some(names.claim(*ordinal)),
             Some(Expectation { claim_uid: Some(uid.clone()), ..Expectation::default() }),
         ),
-        Step::DeleteStatefulSet { .. } => (Some(names.stateful_set()), None),
-        Step::RenewPod { ordinal, uid } => (
+        Step::RaiseApplyLevel { to } => (Some(format!("level {to}")), None),
+        Step::DeleteStatefulSet { .. } | Step::RecreateStatefulSet { .. } => {
+            (Some(names.stateful_set()), None)
+        }
+        Step::RenewPod { ordinal, uid }
+        | Step::ResizePod { ordinal, uid }
+        | Step::MarkResized { ordinal, uid, .. } => (
             Some(names.pod(*ordinal)),
             Some(Expectation { pod_uid: Some(uid.clone()), ..Expectation::default() }),
         ),

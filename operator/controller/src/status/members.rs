@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::{Resource, ResourceExt};
 use zke_admin::v1::{DiskState, LeaderStatusResponse, StatusResponse};
-use zke_api::{ENSEMBLE_ID_ANNOTATION, MemberRole, MemberState, MemberStatus, ZkEnsembleStatus};
+use zke_api::{ENSEMBLE_ID_ANNOTATION, LogEnd, MemberRole, MemberState, MemberStatus, ZkEnsembleStatus};
 use zke_plan::MemberId;
 
 use crate::ensemble::Ensemble;
@@ -73,10 +73,18 @@ pub(super) fn members(ensemble: &Ensemble, look: &Look, now: Timestamp) -> Vec<M
                 version: answer.map(|answer| answer.version.clone()),
                 config_hash: answer.map(|answer| answer.config_hash.clone()),
                 lag_entries,
+                // Without a majority the log stands still, so this value triggers no further reconciliation.
+                log: answer.filter(|answer| view.is_none() && !answer.ready).and_then(log_end),
                 message: trouble::of_member(look, ordinal, now),
             }
         })
         .collect()
+}
+
+/// Returns the last log entry of a member that could survive a recovery.
+pub(super) fn log_end(answer: &StatusResponse) -> Option<LogEnd> {
+    let end = LogEnd { term: answer.last_log_term, index: answer.last_log_index };
+    (answer.disk_state() == DiskState::Member && end.term > 0).then_some(end)
 }
 
 fn role(view: Option<&LeaderStatusResponse>, pod: &str) -> MemberRole {

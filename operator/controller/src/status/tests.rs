@@ -11,8 +11,6 @@ use zke_admin::v1::{DiskState, LeaderStatusResponse, StatusResponse};
 use zke_plan::{MemberId, Operation, OperationKind, Reason, Removal, Revision, Step};
 
 use super::*;
-use crate::observe::Complaints;
-use crate::restore::Restoration;
 
 mod kstatus;
 mod reasons;
@@ -82,21 +80,16 @@ fn look(up: &[u32]) -> Look {
         .collect();
     let leader = answers.get(&1).filter(|_| up.len() > 1).map(|status| LeaderStatusResponse {
         status: Some(status.clone()),
-        progress: (1..=3).map(|id| Progress { member_id: id, matched_index: 98, in_sync: true }).collect(),
+        progress: (1..=3)
+            .map(|id| Progress { member_id: id, matched_index: 98, in_sync: true, silent: false })
+            .collect(),
     });
     Look {
         stateful_set: Some(StatefulSet::default()),
-        budget: None,
         pods: (0..3).map(|ordinal| (ordinal, Pod::default())).collect(),
-        claims: BTreeMap::new(),
-        taken: BTreeMap::new(),
-        members: BTreeMap::new(),
         answers,
-        silent: BTreeMap::new(),
-        complaints: Complaints::default(),
-        restoration: Restoration::default(),
-        backups: None,
         leader: leader.map(|answer| (1, answer)),
+        ..Look::default()
     }
 }
 
@@ -157,7 +150,7 @@ fn a_lost_quorum_is_unavailable() {
 
 #[test]
 fn what_needs_somebody_is_stalled_and_not_reconciling() {
-    let wait = Decision::Wait(Reason::DiskLost { ordinal: 2 });
+    let wait = Decision::Wait(Reason::unusable(2, zke_plan::Fault::DiskBlank));
     let status = next(&ensemble(), &look(&[0, 1, 2]), &wait, now());
     let types: Vec<_> = conditions(&status).into_iter().map(|(type_, ..)| type_).collect();
     assert!(types.contains(&"Stalled") && !types.contains(&"Reconciling"), "{types:?}");

@@ -30,6 +30,7 @@ pub fn spec_digest(ensemble: &Ensemble) -> String {
         services: _,
         pod_disruption_budget: _,
         update_policy: _,
+        replace_policy: _,
         bootstrap: _,
         progress_deadline_seconds: _,
     } = &ensemble.spec;

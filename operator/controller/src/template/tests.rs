@@ -1,7 +1,5 @@
 //! Tests for the template during the life of an ensemble, with the real objects and a simulated StatefulSet controller.
 
-use std::collections::BTreeMap;
-
 use k8s_openapi::api::apps::v1::{ControllerRevision, StatefulSet, StatefulSetStatus};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference, Time};
@@ -15,8 +13,6 @@ use crate::build::config_map::config_map;
 use crate::build::controller_revision::controller_revision;
 use crate::build::zoo_cfg::ZooCfg;
 use crate::build::{pod_template, stateful_set};
-use crate::observe::Complaints;
-use crate::restore::Restoration;
 
 /// The function with which an operator release renders a template.
 type Release = fn(&Ensemble) -> Template;
@@ -66,17 +62,8 @@ impl Cluster {
         };
         Look {
             stateful_set: self.set.clone(),
-            budget: None,
             pods: (0..).zip(self.pods.iter().map(pod)).collect(),
-            claims: BTreeMap::new(),
-            taken: BTreeMap::new(),
-            members: BTreeMap::new(),
-            answers: BTreeMap::new(),
-            silent: BTreeMap::new(),
-            complaints: Complaints::default(),
-            restoration: Restoration::default(),
-            backups: None,
-            leader: None,
+            ..Look::default()
         }
     }
 

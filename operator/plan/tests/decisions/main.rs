@@ -2,6 +2,8 @@
 
 mod hibernate;
 mod membership;
+mod recover;
+mod replace;
 mod restore;
 mod situation;
 mod update;

@@ -156,7 +156,7 @@ fn a_newcomer_is_marked_joined_and_added_in_this_order() {
         config_index: 40,
     });
     newcomer(DiskState::Member, Some(OURS)).waits(Reason::MembershipUnclear { ordinal: 3 });
-    newcomer(DiskState::Corrupt, Some(OURS)).waits(Reason::DiskCorrupt { ordinal: 3 });
+    newcomer(DiskState::Corrupt, Some(OURS)).waits(Reason::unusable(3, Fault::DiskCorrupt));
     // A disk that was retired earlier: joining makes it blank, under another id, and then it is added like a new one.
     newcomer(DiskState::Retired, Some(OURS)).acts(Step::Join { ordinal: 3, member_id, ensemble_id: OURS });
 }
@@ -278,7 +278,7 @@ fn a_lost_disk_is_said_and_changes_nothing() {
         .with(|s| {
             s.observed.disks.insert(1, replacement);
         })
-        .waits(Reason::DiskLost { ordinal: 1 });
+        .waits(Reason::unusable(1, Fault::DiskBlank));
 }
 
 #[test]
@@ -328,16 +328,6 @@ fn claims_of_a_misspelt_storage_class_are_replaced_when_it_is_corrected() {
     }
     // The ensemble has begun.
     corrected(3).with(|s| s.operation.as_mut().expect("begun").seed = Some(member_id(0))).waits(silent());
-}
-
-#[test]
-fn kept_volumes_that_are_smaller_than_the_spec_asks_for_are_named() {
-    Situation::new(3)
-        .with(|s| {
-            let kept = Claim { too_small: true, ..claim(1, Some(OURS), true) };
-            s.observed.claims = [(0, claim(0, Some(OURS), true)), (1, kept)].into();
-        })
-        .waits(Reason::VolumesTooSmall { ordinals: vec![1] });
 }
 
 /// The ensemble was to grow to five members. There was no room, so it hibernated, and woke with three.

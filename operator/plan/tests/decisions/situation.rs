@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zke_plan::{
     Budget, Claim, ClaimRetention, Decision, Desired, Disk, DiskState, EnsembleId, JobState, Leader, Member,
-    MemberId, Observed, Operation, OperationKind, Pod, PodState, Reason, Revision, Step, plan,
+    MemberId, Observed, Operation, OperationKind, Pod, PodState, Reason, ReplacePolicy, Resize, Revision,
+    Step, plan,
 };
 
 pub const OURS: EnsembleId = EnsembleId(0xa);
@@ -48,6 +49,13 @@ impl Situation {
             put_back: false,
             archive_check: JobState::Absent,
             restore: JobState::Absent,
+            nodes: BTreeMap::new(),
+            fault_ages: BTreeMap::new(),
+            class_missing: false,
+            due_apply_level: None,
+            logs: BTreeMap::new(),
+            former_ids: BTreeSet::new(),
+            consent: None,
         };
         let desired = Desired {
             replicas: members,
@@ -56,6 +64,9 @@ impl Situation {
             budget: true,
             restore: false,
             when_scaled: ClaimRetention::Retain,
+            replace: ReplacePolicy::Manual,
+            hold: None,
+            has_update_slot: true,
         };
         Self { observed, desired, operation: None }
     }
@@ -132,7 +143,7 @@ pub fn member_id(ordinal: u32) -> MemberId {
 }
 
 pub fn in_sync(ordinal: u32) -> Member {
-    Member { ordinal, matched_index: 900, in_sync: true, moved: false }
+    Member { ordinal, matched_index: 900, in_sync: true, moved: false, silent: false }
 }
 
 pub fn disk(ordinal: u32, state: DiskState) -> Disk {
@@ -141,15 +152,7 @@ pub fn disk(ordinal: u32, state: DiskState) -> Disk {
 }
 
 pub fn claim(ordinal: u32, ensemble_id: Option<EnsembleId>, initialized: bool) -> Claim {
-    Claim {
-        uid: format!("uid-{ordinal}"),
-        ensemble_id,
-        initialized,
-        restored: false,
-        leaving: false,
-        created_empty: false,
-        too_small: false,
-    }
+    Claim { uid: format!("uid-{ordinal}"), ensemble_id, initialized, ..Claim::default() }
 }
 
 pub fn operation(kind: OperationKind, replicas: u32) -> Operation {
@@ -169,5 +172,11 @@ pub fn revision(name: &str) -> Revision {
 }
 
 pub fn pod(ordinal: u32, template: &str) -> Pod {
-    Pod { uid: format!("{template}-{ordinal}"), revision: Some(revision(template)), state: PodState::Settled }
+    Pod {
+        uid: format!("{template}-{ordinal}"),
+        revision: Some(revision(template)),
+        state: PodState::Settled,
+        resize: Resize::Impossible,
+        restart_asked: false,
+    }
 }

@@ -80,12 +80,12 @@ fn the_only_member_is_evicted_so_that_a_budget_of_its_owner_protects_it() {
 }
 
 #[test]
-fn two_voters_are_scaled_before_they_are_renewed() {
+fn two_voters_get_a_third_before_they_are_renewed() {
     let two = updating(2, 0..2).with(|s| {
         s.operation = None;
         s.desired.replicas = 3;
     });
-    let begun = Operation { good: Some(revision(OLD)), ..operation(OperationKind::ScaleUp, 3) };
+    let begun = Operation { good: Some(revision(OLD)), ..operation(OperationKind::Replace, 3) };
     two.acts(Step::Begin(begun));
 }
 
@@ -210,7 +210,7 @@ fn a_lost_disk_stops_an_update() {
         .with(|s| {
             s.observed.disks.insert(1, blank);
         })
-        .waits(Reason::DiskLost { ordinal: 1 });
+        .waits(Reason::unusable(1, zke_plan::Fault::DiskBlank));
 }
 
 #[test]
@@ -334,18 +334,8 @@ fn an_update_that_waits_for_a_lost_disk_does_not_hide_another_number_of_members(
     let lost = updating(3, 0..3).with(|s| {
         s.observed.disks.insert(2, blank);
     });
-    lost.waits(Reason::DiskLost { ordinal: 2 });
+    lost.waits(Reason::unusable(2, zke_plan::Fault::DiskBlank));
     let scaled = lost.with(|s| s.desired.replicas = 1);
     let begun = Operation { good: Some(revision(OLD)), ..operation(OperationKind::ScaleDown, 1) };
     scaled.acts(Step::Begin(begun));
-}
-
-#[test]
-fn the_advice_for_a_lost_disk_names_a_number_without_that_member() {
-    for (ordinal, said) in
-        [(0, "create the ensemble again"), (1, "to 1 "), (2, "to 1 "), (3, "to 3 "), (6, "to 5 ")]
-    {
-        let text = Reason::DiskLost { ordinal }.to_string();
-        assert!(text.contains(said), "{text}");
-    }
 }

@@ -1,7 +1,7 @@
 //! The simulated API server and its controllers: the status with its latch, the StatefulSet, claims, Jobs and delayed
 //! requests.
 
-use zke_plan::{Budget, ClaimRetention, JobState, Step};
+use zke_plan::{Budget, ClaimRetention, JobState, OperationKind, Step};
 
 use crate::people::Archive;
 use crate::template::Template;
@@ -54,7 +54,12 @@ impl World {
     }
 
     pub fn operator_crashes(&mut self) -> bool {
-        self.faults && self.random.one_in(10)
+        let crashes = self.faults && self.random.one_in(10);
+        // Most rounds end early because of a failed call, after which the process keeps its memory.
+        if crashes && self.random.one_in(10) {
+            self.fault_clocks = zke_plan::FaultClocks::default();
+        }
+        crashes
     }
 
     pub fn request_is_late(&mut self) -> bool {
@@ -72,6 +77,10 @@ impl World {
                 | Step::DeleteClaim { .. }
                 | Step::DeleteStatefulSet { .. }
                 | Step::RenewPod { .. }
+                | Step::RecreateStatefulSet { .. }
+                | Step::Discard(_)
+                | Step::ResizePod { .. }
+                | Step::MarkResized { .. }
                 | Step::RemovePod { .. }
                 | Step::CheckArchive
                 | Step::Restore { .. }
@@ -82,14 +91,20 @@ impl World {
     }
 
     /// Writes the latch, if the status has not changed since it was read.
-    pub fn latch(&mut self, read: &Status, step: &Step) -> bool {
+    pub fn latch(&mut self, read: &Status, step: &Step, seen: Seen) -> bool {
         if *read != self.status {
             return false;
         }
         self.note(&format!("{step:?}"));
         match step {
             Step::Begin(operation) => {
-                if self.status.initialized {
+                if let (OperationKind::Recover, Some(old), Some(seed)) =
+                    (operation.kind, operation.abandoned, operation.seed)
+                {
+                    self.assert_may_recover(old, seed, seen);
+                    self.status.former_ids.extend(self.status.ensemble_id);
+                    self.status.config_index = 0;
+                } else if self.status.initialized {
                     assert_eq!(
                         self.status.ensemble_id,
                         Some(operation.ensemble_id),
@@ -122,6 +137,15 @@ impl World {
                 let good_one = Template::of(failed).works() && !self.volume_lost;
                 assert!(!good_one, "a good template was taken back: {failed:?}");
                 self.status.put_back = Some((self.template, Template::of(good)));
+            }
+            Step::ChangeVoters { config_index, retire, .. }
+                if seen.endings == self.endings
+                    && read
+                        .operation
+                        .as_ref()
+                        .is_some_and(|latched| latched.kind == OperationKind::Replace) =>
+            {
+                self.assert_may_retire(*config_index, retire)
             }
             Step::ChangeVoters { .. }
             | Step::DeleteClaim { .. }
@@ -175,8 +199,10 @@ impl World {
                 self.add_learner(ordinal, member_id, config_index);
             }
             Step::TransferLeadership { to, term } => {
+                // A late call may name a member that was replaced since. The leader refuses it.
                 if let Some(ensemble) = self.led()
                     && ensemble.term == term
+                    && !ensemble.retired.contains(&to)
                 {
                     assert!(ensemble.is_voter(to), "leadership given to no voter");
                     ensemble.leader = Some(to);
@@ -199,6 +225,19 @@ impl World {
             Step::DeleteStatefulSet { uid } => self.delete_set(&uid),
             Step::RenewPod { ordinal, uid } => self.renew_pod(ordinal, &uid, request.seen),
             Step::RemovePod { removal, by } => self.remove_pod(&removal, by, request.seen),
+            Step::RecreateStatefulSet { uid } => {
+                drop(self.stateful_set.take_if(|set| set.uid.to_string() == uid))
+            }
+            Step::Discard(discard) => self.discard(&discard),
+            Step::SetAside { ordinal, member_id } => self.set_aside(ordinal, member_id),
+            Step::Recover { ordinal, member_id, ensemble_id } => {
+                self.recover(ordinal, member_id, ensemble_id)
+            }
+            Step::ResizePod { ordinal, uid } => self.resize_pod(ordinal, &uid),
+            Step::MarkResized { ordinal, uid, revision } => {
+                self.mark_resized(ordinal, &uid, Template::of(&revision))
+            }
+            Step::RaiseApplyLevel { .. } => unreachable!("all simulated versions have the same level"),
             Step::PutBack { .. } => unreachable!("latched, never sent"),
             Step::Begin(_) | Step::Finish { .. } => unreachable!("latched, never sent"),
         }

@@ -6,6 +6,7 @@
 //! (`world`). After the faults, the ensemble must reach the state that the spec asks for.
 
 mod api_server;
+mod losses;
 mod mutant;
 mod operator;
 mod outcome;
@@ -49,8 +50,17 @@ fn run_with(seed: u64, mutant: Option<Mutant>) -> World {
         if people.one_in(40) {
             world.change_template(&mut people);
         }
-        if people.one_in(100) {
+        if people.one_in(if world.status.initialized { 600 } else { 100 }) {
             world.change_storage();
+        }
+        if people.one_in(300) {
+            world.ask_to_replace(people.below(5) as u32);
+        }
+        if people.one_in(50) {
+            world.change_update_policy(&mut people);
+        }
+        if people.one_in(300) && world.status.initialized {
+            world.agree_to_recovery();
         }
         if people.one_in(150) {
             world.delete_and_create();
@@ -140,7 +150,7 @@ fn every_world_ends_ready_and_breaks_no_invariant() {
         seeds += 1;
     }
     println!("{taken} steps of {seeds} worlds, of which {ready} ended ready");
-    // The other runs lost a volume, which needs a person. They must stay the exception.
+    // The other runs lost all their data, which needs a backup. They must stay the exception.
     assert!(ready * 10 >= seeds * 8, "only {ready} of {seeds} runs ended ready");
 }
 
@@ -159,6 +169,13 @@ fn every_rule_that_is_broken_on_purpose_is_noticed() {
         });
         let (seed, said) = noticed.unwrap_or_else(|| panic!("{mutant:?} was not noticed"));
         println!("{mutant:?} is noticed with seed {seed}: {said}");
+    }
+}
+
+#[test]
+fn seeds_that_have_shown_faults_pass() {
+    for seed in [144, 150, 287, 1576, 2316, 3085, 3425, 5821, 7310, 9904, 13_407, 13_434, 15_651, 16_017] {
+        run(seed);
     }
 }
 

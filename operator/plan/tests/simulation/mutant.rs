@@ -2,10 +2,11 @@
 //! The simulation must notice each of them.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use zke_plan::{
-    ClaimRetention, Decision, Desired, JobState, Observed, Operation, OperationKind, Pod, Reason, Removal,
-    RemovalBy, Step,
+    ClaimRetention, Consent, Decision, Desired, Discard, JobState, NodeState, Observed, Operation,
+    OperationKind, Pod, Reason, Removal, RemovalBy, Resize, Step,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,10 +57,28 @@ pub enum Mutant {
     TakesWhatHasTheName,
     /// Claims are not marked with the id of their ensemble.
     MarksNothing,
+    /// A member is replaced as soon as its node is away.
+    ReplacesAtOnce,
+    /// A member on a cordoned node is replaced.
+    IgnoresMaintenance,
+    /// No fault ever lasts long enough.
+    NeverReplaces,
+    /// A claim is replaced while its disk still votes.
+    ReplacesClaimFirst,
+    /// An ensemble without a leader is recovered without a ZkRecovery.
+    RecoversWithoutConsent,
+    /// A recovery takes members that do not answer for lost.
+    RecoversWithoutFence,
+    /// A recovery begins with the oldest log.
+    RecoversOldestLog,
+    /// Healthy members restart outside of the maintenance windows.
+    IgnoresTheWindow,
+    /// A pod counts as resized before its node has answered.
+    TrustsTheResize,
 }
 
 impl Mutant {
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 32] = [
         Self::VotersNotInSync,
         Self::RollsWithoutWaiting,
         Self::RemovesWithoutLooking,
@@ -83,6 +102,15 @@ impl Mutant {
         Self::TrustsWhatItHasRead,
         Self::TakesWhatHasTheName,
         Self::MarksNothing,
+        Self::ReplacesAtOnce,
+        Self::IgnoresMaintenance,
+        Self::NeverReplaces,
+        Self::ReplacesClaimFirst,
+        Self::RecoversWithoutConsent,
+        Self::RecoversWithoutFence,
+        Self::RecoversOldestLog,
+        Self::IgnoresTheWindow,
+        Self::TrustsTheResize,
     ];
 
     /// Whether the mutant only prevents progress. All others must be noticed by the harm that they do, so they stop
@@ -92,6 +120,7 @@ impl Mutant {
             self,
             Self::RetiresNobody
                 | Self::NeverPutsBack
+                | Self::NeverReplaces
                 | Self::ForgetsMissingPods
                 | Self::ScalesBeforeAllElse
                 | Self::KeepsStuckPods
@@ -142,6 +171,22 @@ impl Mutant {
                 let keep = &mut observed.budget.min_available;
                 *keep = keep.map(|keep| keep + 1);
             }
+            Self::ReplacesAtOnce => observed.fault_ages.values_mut().for_each(|age| *age = Duration::MAX),
+            Self::IgnoresMaintenance => {
+                observed.nodes.values_mut().for_each(|node| *node = NodeState::NotReady)
+            }
+            Self::NeverReplaces => observed.fault_ages.clear(),
+            Self::RecoversWithoutConsent => observed.consent = Some(Consent { survivor: None }),
+            Self::RecoversWithoutFence if observed.consent.is_some() && observed.leader.is_none() => {
+                observed.claims.retain(|ordinal, _| observed.disks.contains_key(ordinal))
+            }
+            Self::RecoversOldestLog => observed.logs.values_mut().for_each(|log| log.index = !log.index),
+            Self::IgnoresTheWindow => desired.hold = None,
+            Self::TrustsTheResize => observed
+                .pods
+                .values_mut()
+                .filter(|pod| pod.resize == Resize::Pending)
+                .for_each(|pod| pod.resize = Resize::Applied),
             Self::TrustsTheArchive => observed.archive_check = JobState::Succeeded,
             Self::TrustsWhatItHasRead if operation.is_some() => {
                 observed.archive_check = JobState::Succeeded;
@@ -192,6 +237,20 @@ impl Mutant {
             }
             (Self::SparesOneTooMany, Decision::Act(Step::SetBudget { min_available: Some(keep) })) => {
                 Decision::Act(Step::SetBudget { min_available: Some(keep - 1) })
+            }
+            (Self::ReplacesClaimFirst, decision @ Decision::Act(Step::ChangeVoters { .. })) => {
+                let Some((ordinal, claim)) = observed.claims.iter().find(|(_, claim)| claim.replace_asked)
+                else {
+                    return decision;
+                };
+                let (ordinal, claim_uid, volume) = (*ordinal, claim.uid.clone(), ClaimRetention::Delete);
+                Decision::Act(Step::Discard(Discard {
+                    ordinal,
+                    claim_uid,
+                    volume,
+                    pod_uid: None,
+                    force: false,
+                }))
             }
             (_, decision) => decision,
         }

@@ -5,8 +5,7 @@ use zke_plan::{Decision, Observed, OperationKind, Step, plan};
 use crate::api_server::Request;
 use crate::world::World;
 
-/// Makes one round: observe, latch, take one step. A crash ends the round early. Nothing else is needed for a crash,
-/// because the operator keeps nothing in memory.
+/// Makes one round: observe, latch, take one step. A crash ends the round early.
 pub fn reconcile(world: &mut World) -> Decision {
     let latched = world.status();
     let (mut observed, seen) = world.observe();
@@ -19,6 +18,7 @@ pub fn reconcile(world: &mut World) -> Decision {
     if let Some(mutant) = mutant {
         decision = mutant.bend(&observed, operation.as_ref(), decision);
     } else if let Decision::Act(step) = &decision
+        && desired.hold.is_none()
         && operation.is_some_and(|operation| operation.kind == OperationKind::Update)
     {
         assert_leader_goes_last(&observed, step);
@@ -30,7 +30,7 @@ pub fn reconcile(world: &mut World) -> Decision {
 
     // The world may change between observation and write.
     world.maybe_tick();
-    if !world.latch(&latched, step) {
+    if !world.latch(&latched, step, seen) {
         return decision;
     }
     if matches!(step, Step::Begin(_) | Step::PutBack { .. } | Step::Finish { .. }) {

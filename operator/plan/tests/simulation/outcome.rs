@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use zke_plan::{EnsembleId, MemberId, Reason};
+use zke_plan::{DiskState, EnsembleId, MemberId, NodeState, Reason, ReplacePolicy};
 
 use crate::people::Archive;
 use crate::pods::Pod;
@@ -11,7 +11,7 @@ use crate::world::World;
 
 /// The complete list. In each situation, the condition Ready contains one of these texts, so that the person knows what
 /// to do.
-const SITUATIONS: [Situation; 13] = [
+const SITUATIONS: [Situation; 18] = [
     Situation {
         holds: World::asks_for_a_bad_archive,
         says: &["the data of spec.bootstrap cannot be used, so the ensemble has not begun"],
@@ -22,9 +22,17 @@ const SITUATIONS: [Situation; 13] = [
     },
     Situation {
         holds: World::has_claims_that_are_deleted,
-        says: &["are marked for deletion, and each volume is deleted as soon as its pod ends"],
+        says: &[
+            "are marked for deletion, and each volume is deleted as soon as its pod ends",
+            "waits for an answer",
+        ],
     },
-    Situation { holds: World::has_lost_a_volume, says: &["came back with an empty volume"] },
+    Situation { holds: World::may_not_replace, says: &["only if you annotate its claim"] },
+    Situation { holds: World::has_lost_a_quorum, says: &["to start"] },
+    Situation { holds: World::has_lost_a_node, says: &["If a node is lost, switch it off"] },
+    Situation { holds: |world| !world.template.works(), says: &["the recovery waits for an answer"] },
+    Situation { holds: World::has_no_survivor, says: &["finds no member with data to begin with"] },
+    Situation { holds: |world| !world.storage.exists(), says: &["correct the name, or create the class"] },
     Situation { holds: World::has_lost_a_quorum, says: &["no majority of the members has its data"] },
     Situation { holds: World::has_lost_a_quorum, says: &["all members are up but elect no leader"] },
     Situation {
@@ -76,9 +84,28 @@ impl World {
         self.volume_lost
     }
 
-    /// Whether the volumes of a majority of the voters no longer exist.
-    fn has_lost_a_quorum(&self) -> bool {
-        let disks: BTreeSet<MemberId> = self.volumes.values().map(|volume| volume.disk.member_id).collect();
+    fn has_lost_a_node(&self) -> bool {
+        self.volumes.values().any(|volume| volume.outage.is_some_and(|outage| outage.node != NodeState::Gone))
+    }
+
+    fn has_no_survivor(&self) -> bool {
+        let recovered = self.status.operation.as_ref().and_then(|operation| operation.abandoned);
+        let mut disks = self.volumes.values().filter(|volume| volume.works()).map(|volume| volume.disk);
+        !disks.any(|disk| {
+            disk.state == DiskState::Member && disk.ensemble_id == recovered.or(self.status.ensemble_id)
+        })
+    }
+
+    /// Whether the policy is `Manual`, several nodes are away, or there is no majority that could replace a member.
+    fn may_not_replace(&self) -> bool {
+        let away = self.volumes.values().filter(|volume| volume.outage.is_some()).count();
+        self.desired.replace == ReplacePolicy::Manual || away > 1 || self.has_lost_a_quorum()
+    }
+
+    /// Whether the volumes or nodes of a majority of the voters no longer exist.
+    pub(crate) fn has_lost_a_quorum(&self) -> bool {
+        let present = self.volumes.values().filter(|volume| volume.outage.is_none());
+        let disks: BTreeSet<MemberId> = present.map(|volume| volume.disk.member_id).collect();
         let ours = self.status.ensemble_id.and_then(|id| self.ensembles.get(&id));
         ours.is_some_and(|ensemble| {
             ensemble.voter_sets.iter().any(|set| set.intersection(&disks).count() * 2 <= set.len())
@@ -123,6 +150,11 @@ impl World {
             && self.status.operation.is_none()
             && ensemble.members.keys().all(|id| !self.misplaced.contains(id))
             && self.all_pods_are_of(self.template)
+            && self.volumes.range(..self.desired.replicas).all(|(_, volume)| {
+                volume.storage == self.storage
+                    && !volume.claim.replace_asked
+                    && ensemble.is_voter(volume.disk.member_id)
+            })
     }
 
     /// Checks that no pod is left, and that these volumes are.

@@ -1,7 +1,7 @@
 //! The simulated users: they delete the ensemble and create it again, ask for another archive, and do what the plan
 //! asks them to do.
 
-use zke_plan::{Budget, DiskState, EnsembleId, JobState, Operation, OperationKind, Reason};
+use zke_plan::{Budget, DiskState, EnsembleId, Hold, JobState, NodeState, Reason};
 
 use crate::random::Random;
 use crate::volumes::Storage;
@@ -46,13 +46,32 @@ impl World {
         self.note(&format!("the spec asks for {:?}", self.template));
     }
 
-    /// Changes the volumes that the spec asks for. The API server refuses this after the first voter was chosen.
+    /// Changes the volumes that the spec asks for.
     pub fn change_storage(&mut self) {
-        let is_new = |begun: &Operation| begun.kind == OperationKind::Bootstrap && begun.seed.is_none();
-        if self.status.ensemble_id.is_none() || self.status.operation.as_ref().is_some_and(is_new) {
-            self.storage = Storage((self.storage.0 | 1) + 1);
-            self.note(&format!("the spec asks for {:?}", self.storage));
+        self.storage = Storage((self.storage.0 | 1) + 1);
+        self.note(&format!("the spec asks for {:?}", self.storage));
+    }
+
+    /// Opens or closes a maintenance window, asks for a restart, or updates other ensembles.
+    pub fn change_update_policy(&mut self, people: &mut Random) {
+        self.desired.hold = people.one_in(4).then_some(Hold::OutsideWindow);
+        self.desired.has_update_slot = !people.one_in(8);
+        if people.one_in(3) {
+            self.restart_asked_after = self.minted;
         }
+    }
+
+    /// Annotates a claim. Returns whether this is new.
+    pub fn ask_to_replace(&mut self, ordinal: u32) -> bool {
+        self.note(&format!("claim {ordinal} is annotated"));
+        let claim = self.volumes.get_mut(&ordinal).map(|volume| &mut volume.claim);
+        claim.is_some_and(|claim| !std::mem::replace(&mut claim.replace_asked, true))
+    }
+
+    /// Creates a ZkRecovery, also if none is needed. Returns whether this is new.
+    pub fn agree_to_recovery(&mut self) -> bool {
+        self.note("a recovery is agreed to");
+        std::mem::replace(&mut self.consent, self.status.ensemble_id) != self.consent
     }
 
     /// Corrects the spec, so that it can be followed.
@@ -129,12 +148,18 @@ impl World {
                 self.note("the claim that does not belong here is deleted");
                 self.volumes.remove(ordinal);
             }
-            Reason::DiskLost { ordinal: 1.. } if !self.faults => {
-                let said = reason.to_string();
-                let to = [1, 3, 5].into_iter().find(|size| said.contains(&format!("scale to {size} ")));
-                let to = to.expect("the advice names a number of members");
-                let before = std::mem::replace(&mut self.desired.replicas, to);
-                return to < before;
+            Reason::DisksLost { .. } | Reason::NoMajority => return self.agree_to_recovery(),
+            Reason::PodsPending { .. } | Reason::NoLeader if self.has_lost_a_quorum() => {
+                return self.agree_to_recovery();
+            }
+            Reason::Faulty { ordinal, patience: None, .. } => return self.ask_to_replace(*ordinal),
+            Reason::ClaimsBeingDeleted { ordinals } => {
+                return ordinals.iter().any(|ordinal| self.ask_to_replace(*ordinal));
+            }
+            Reason::MembersNotFenced { .. } if !self.faults => {
+                let mut outages = self.volumes.values_mut().filter_map(|volume| volume.outage.as_mut());
+                return outages
+                    .any(|outage| std::mem::replace(&mut outage.node, NodeState::Gone) != NodeState::Gone);
             }
             _ => return false,
         }

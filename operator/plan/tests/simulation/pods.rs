@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zke_plan::{MemberId, PodState, Removal, RemovalBy, Revision};
+use zke_plan::{MemberId, PodState, Removal, RemovalBy, Resize, Revision};
 
 use crate::template::Template;
 use crate::volumes::Volume;
@@ -21,8 +21,12 @@ pub struct Pod {
     /// The tick at which its process started. `None` when it does not run.
     started: Option<u64>,
     ran: bool,
+    /// It ends when its node confirms that.
+    pub is_deleted: bool,
     /// The number of ticks for which it has been ready.
     ready: u32,
+    /// The template whose CPU and memory it was given last, and the tick, until it is marked as resized.
+    resizing: Option<(Template, u64)>,
 }
 
 impl Pod {
@@ -34,8 +38,20 @@ impl Pod {
         self.ready >= MIN_READY
     }
 
+    fn resize(&self, wanted: Template, ticks: u64) -> Resize {
+        match self.resizing.filter(|(to, _)| *to == wanted) {
+            _ if !self.template.resizes_to(wanted) => Resize::Impossible,
+            None => Resize::Possible,
+            Some((_, since)) if ticks < since + 2 => Resize::Pending,
+            // Its node has no room.
+            Some(_) if self.uid.is_multiple_of(3) => Resize::Impossible,
+            Some(_) => Resize::Applied,
+        }
+    }
+
     fn state(&self) -> PodState {
         match self.started {
+            _ if self.is_deleted => PodState::Leaving,
             // The kubelet restarts a process that has run before at once.
             None if self.ran => PodState::Running,
             None => PodState::Down,
@@ -83,13 +99,16 @@ impl World {
                     template: set.template,
                     started: None,
                     ran: false,
+                    is_deleted: false,
                     ready: 0,
+                    resizing: None,
                 });
             }
             let Some(pod) = &mut volume.pod else { continue };
             let starts = pod.started.is_none()
                 && pod.template.starts_at(*ordinal)
                 && pod.template.finds_a_node(&running)
+                && volume.outage.is_none()
                 && volume.storage.exists();
             if starts && (!self.faults || self.random.one_in(2)) {
                 (pod.started, pod.ran) = (Some(self.ticks), true);
@@ -176,7 +195,10 @@ impl World {
         pods.map(|(ordinal, pod)| {
             let seen = zke_plan::Pod {
                 uid: pod.uid.to_string(),
-                revision: Some(pod.template.revision()),
+                revision: Some(pod.template.revision())
+                    .filter(|_| pod.resizing.is_none() || pod.template != self.wanted_template()),
+                resize: pod.resize(self.wanted_template(), self.ticks),
+                restart_asked: pod.uid <= self.restart_asked_after,
                 state: pod.state(),
             };
             (ordinal, seen)
@@ -192,7 +214,23 @@ impl World {
 
     pub(crate) fn all_pods_are_of(&self, template: Template) -> bool {
         let mut pods = self.volumes.values().filter_map(|volume| volume.pod.as_ref());
-        pods.all(|pod| pod.template == template)
+        pods.all(|pod| pod.template == template && pod.resizing.is_none())
+    }
+
+    fn pod_mut(&mut self, ordinal: u32, uid: &str) -> Option<&mut Pod> {
+        self.volumes.get_mut(&ordinal)?.pod.as_mut().filter(|pod| pod.uid.to_string() == uid)
+    }
+
+    pub(crate) fn resize_pod(&mut self, ordinal: u32, uid: &str) {
+        let resizing = Some((self.wanted_template(), self.ticks));
+        self.pod_mut(ordinal, uid).into_iter().for_each(|pod| pod.resizing = resizing);
+    }
+
+    pub(crate) fn mark_resized(&mut self, ordinal: u32, uid: &str, to: Template) {
+        let ticks = self.ticks;
+        let Some(pod) = self.pod_mut(ordinal, uid) else { return };
+        assert_eq!(pod.resize(to, ticks), Resize::Applied, "a pod counts as resized, and is not");
+        (pod.template, pod.resizing) = (to, None);
     }
 
     /// Drains a node. Only the budget decides whether the pod may be evicted.
@@ -269,6 +307,12 @@ impl World {
             .as_ref()
             .is_some_and(|pod| u64::from(pod.ready) > self.ticks - seen.ticks + u64::from(MIN_READY));
         assert!(by == RemovalBy::Eviction || !served, "no budget was asked about {ordinal}, which serves");
+        let is_asked = volume.pod.as_ref().is_some_and(|pod| pod.uid <= self.restart_asked_after);
+        let is_held = self.desired.hold.is_some() && !is_asked || !self.desired.has_update_slot;
+        assert!(
+            !served || !is_held || self.stands_in().is_some(),
+            "{ordinal} is restarted while updates wait"
+        );
         let id = volume.disk.member_id;
         let keeps_up = self.ensembles.values().any(|ensemble| ensemble.serving && ensemble.keeps_up(id));
         let was_healthy = keeps_up && self.healthy().contains(&ordinal);
@@ -303,7 +347,7 @@ impl World {
     }
 
     fn assert_quorum(&self, what: &str) {
-        assert!(self.has_quorum(), "{what}: at least {:?}", self.enforced_budget);
+        assert!(self.has_quorum(), "{what}: at least {:?}\n{self:#?}", self.enforced_budget);
     }
 
     fn has_quorum(&self) -> bool {

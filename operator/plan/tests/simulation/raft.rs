@@ -89,6 +89,10 @@ impl World {
                     ordinal: *ordinal,
                     matched_index,
                     in_sync,
+                    silent: !self
+                        .volumes
+                        .values()
+                        .any(|volume| volume.works() && volume.disk.member_id == *id),
                     moved: self.misplaced.contains(id) != self.wrong_domain,
                 },
             )

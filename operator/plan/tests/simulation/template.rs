@@ -42,6 +42,11 @@ impl Template {
         self.0 % 8 != 7 && self.starts_at(ordinal)
     }
 
+    /// Whether the two differ only in CPU and memory.
+    pub fn resizes_to(self, other: Self) -> bool {
+        self.0 / 2 == other.0 / 2 && self.works()
+    }
+
     pub fn revision(self) -> Revision {
         Revision(self.0.to_string())
     }

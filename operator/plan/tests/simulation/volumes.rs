@@ -2,6 +2,7 @@
 
 use zke_plan::{Claim, Disk, DiskState, EnsembleId, MemberId};
 
+use crate::losses::Outage;
 use crate::people::Archive;
 use crate::pods::Pod;
 use crate::world::World;
@@ -28,12 +29,14 @@ pub(crate) struct Volume {
     pub disk: Disk,
     /// It belongs to another ensemble, and only has the name that a member's claim would get.
     pub is_foreign: bool,
-    /// It is retired, and becomes blank at the next start of its process.
+    /// It becomes blank at the next start of its process.
     pub renewing: bool,
     /// The uid of the pod and whether clients were accepted, at the last tick; and for how many ticks this has been
     /// unchanged without a ready pod.
     pub unready: ((Option<u64>, bool), u32),
     pub pod: Option<Pod>,
+    /// The trouble of the node that the volume is bound to.
+    pub outage: Option<Outage>,
 }
 
 impl World {
@@ -76,21 +79,14 @@ impl World {
         Volume {
             storage: set.map_or(self.storage, |set| set.storage),
             created_by: set.map(|set| set.uid),
-            claim: Claim {
-                uid: format!("{ordinal}-{}", self.minted),
-                ensemble_id: None,
-                initialized: false,
-                restored: false,
-                leaving: false,
-                created_empty: false,
-                too_small: false,
-            },
+            claim: Claim { uid: format!("{ordinal}-{}", self.minted), ..Claim::default() },
             restored_from: None,
             disk: Disk { state: DiskState::Blank, ensemble_id: None, member_id },
             is_foreign: false,
             renewing: false,
             unready: ((None, false), 0),
             pod: None,
+            outage: None,
         }
     }
 
@@ -107,6 +103,9 @@ impl World {
                 let replacement = self.blank_volume(ordinal);
                 self.volumes.insert(ordinal, replacement);
             }
+        }
+        if self.volumes_vanish && self.random.one_in(80) {
+            self.damage();
         }
         if self.volumes_vanish && self.random.one_in(200) {
             self.mark_for_deletion();
@@ -127,8 +126,13 @@ impl World {
         }
     }
 
+    /// Returns the claims, except those that are marked for deletion. The step that ends the pods is checked for those.
     pub fn uids_of_volumes(&self) -> Vec<String> {
-        self.volumes.values().map(|volume| volume.claim.uid.clone()).collect()
+        self.volumes
+            .values()
+            .filter(|volume| !volume.claim.leaving)
+            .map(|volume| volume.claim.uid.clone())
+            .collect()
     }
 
     pub(crate) fn has_disks(&self, id: EnsembleId) -> bool {

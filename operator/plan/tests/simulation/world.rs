@@ -1,9 +1,11 @@
 //! A small simulated Kubernetes with disks and Raft, which checks the invariants at every write.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use zke_plan::{
-    Budget, Claim, ClaimRetention, Desired, EnsembleId, JobState, MemberId, Observed, Operation, PodState,
+    Budget, Claim, ClaimRetention, Consent, Desired, EnsembleId, FaultClocks, JobState, MemberId, Observed,
+    Operation, PodState, ReplacePolicy,
 };
 
 use crate::api_server::{Request, StatefulSet};
@@ -14,6 +16,10 @@ use crate::random::Random;
 use crate::template::Template;
 use crate::volumes::{Storage, Volume};
 
+/// The time of one tick, for the plan's waiting times.
+pub(crate) const TICK: Duration = Duration::from_secs(15);
+pub(crate) const NODE_LOST_AFTER: Duration = Duration::from_secs(300);
+
 #[derive(Debug)]
 pub struct World {
     pub desired: Desired,
@@ -21,7 +27,7 @@ pub struct World {
     pub template: Template,
     pub(crate) former_template: Template,
     pub(crate) newest_template: Template,
-    /// The volumes that the spec asks for. They can change until the first voter is chosen.
+    /// The volumes that the spec asks for.
     pub storage: Storage,
     pub(crate) status: Status,
     pub(crate) stateful_set: Option<StatefulSet>,
@@ -44,9 +50,15 @@ pub struct World {
     /// Members whose address has this domain.
     pub(crate) misplaced: BTreeSet<MemberId>,
     pub(crate) faults: bool,
-    /// Volumes are lost in some runs only, because each loss may need a person.
+    /// Volumes are lost in some runs only, because a loss excuses some of the checks.
     pub(crate) volumes_vanish: bool,
     pub(crate) volume_lost: bool,
+    /// The memory of the operator's process.
+    pub(crate) fault_clocks: FaultClocks,
+    /// The ensemble whose recovery a person has agreed to.
+    pub(crate) consent: Option<EnsembleId>,
+    /// The last pod that existed when a person asked for a restart.
+    pub(crate) restart_asked_after: u64,
     /// The next leader that retires members stops before it removes them.
     pub leader_stops_half_way: bool,
     /// The rule of the plan that is broken in this run.
@@ -73,6 +85,7 @@ pub struct Status {
     pub(crate) replicas: Option<u32>,
     pub(crate) config_index: u64,
     pub operation: Option<Operation>,
+    pub(crate) former_ids: BTreeSet<EnsembleId>,
     /// The template that failed, and the good one that replaces it.
     pub(crate) put_back: Option<(Template, Template)>,
 }
@@ -99,6 +112,12 @@ impl World {
                 budget: true,
                 restore: archive.is_some(),
                 when_scaled,
+                replace: match seed % 7 {
+                    6 => ReplacePolicy::Manual,
+                    _ => ReplacePolicy::Automatic { node_lost_after: NODE_LOST_AFTER },
+                },
+                hold: None,
+                has_update_slot: true,
             },
             template: Template(0),
             former_template: Template(0),
@@ -118,8 +137,11 @@ impl World {
             wrong_domain: seed % 9 == 2,
             misplaced: BTreeSet::new(),
             faults: true,
-            volumes_vanish: random.one_in(8),
+            volumes_vanish: random.one_in(3),
             volume_lost: false,
+            fault_clocks: FaultClocks::default(),
+            consent: None,
+            restart_asked_after: 0,
             leader_stops_half_way: false,
             mutant: None,
             endings: 0,
@@ -138,6 +160,7 @@ impl World {
         self.source_runs = false;
         self.wrong_domain = false;
         self.late.clear();
+        (self.desired.hold, self.desired.has_update_slot) = (None, true);
     }
 
     pub fn is_faulty(&self) -> bool {
@@ -167,6 +190,7 @@ impl World {
     pub fn tick(&mut self) {
         self.ticks += 1;
         self.run_jobs();
+        self.run_nodes();
         self.run_volumes();
         self.run_pods();
         if self.faults {
@@ -201,7 +225,17 @@ impl World {
             .collect();
         let leader = answers().then(|| self.leader_view()).flatten();
         self.minted += 1;
-        let observed = Observed {
+        let mut observed = Observed {
+            nodes: self.seen_nodes(&disks),
+            logs: self.seen_logs(&disks),
+            fault_ages: BTreeMap::new(),
+            class_missing: !self.storage.exists(),
+            due_apply_level: None,
+            former_ids: self.status.former_ids.clone(),
+            consent: self
+                .consent
+                .filter(|id| self.status.ensemble_id == Some(*id))
+                .map(|_| Consent { survivor: None }),
             ensemble_id: self.status.ensemble_id,
             initialized: self.status.initialized,
             replicas: self.status.replicas,
@@ -224,6 +258,7 @@ impl World {
             archive_check: self.seen_check(),
             restore: self.seen_restore(),
         };
+        self.fault_clocks.note(&mut observed, TICK * self.ticks as u32);
         let stateful_set_version = self.stateful_set.as_ref().map_or(0, |set| set.version);
         let settled = observed.pods.values().any(|pod| pod.state == PodState::Settled);
         (observed, Seen { stateful_set_version, endings: self.endings, ticks: self.ticks, settled })
@@ -238,7 +273,8 @@ impl World {
             let restored = wanted.is_some() && volume.restored_from == wanted;
             let is_new = set.is_some() && volume.created_by == set;
             let created_empty = !volume.is_foreign && (is_new || !volume.storage.exists());
-            (*ordinal, Claim { restored, created_empty, ..volume.claim.clone() })
+            let outdated = volume.storage != self.storage;
+            (*ordinal, Claim { restored, created_empty, outdated, ..volume.claim.clone() })
         });
         claims.collect()
     }

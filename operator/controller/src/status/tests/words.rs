@@ -124,7 +124,8 @@ fn a_corrupt_disk_is_called_corrupt_with_file_and_offset() {
     };
     seen.answers.insert(2, corrupt);
     // The plan sees a member whose disk was replaced by one without an id.
-    let status = next(&ensemble(), &seen, &Decision::Wait(Reason::DiskLost { ordinal: 2 }), now());
+    let status =
+        next(&ensemble(), &seen, &Decision::Wait(Reason::unusable(2, zke_plan::Fault::DiskCorrupt)), now());
     let member = &status.members[2];
     let why = format!("the disk is corrupt: {detail}");
     assert_eq!((member.state, member.message.as_ref()), (MemberState::Corrupt, Some(&why)));

@@ -1,0 +1,121 @@
+//! When the operator restarts members, and when it replaces them.
+
+use kube::KubeSchema;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::{Deserialize, Serialize};
+
+use crate::schedule::{CRON, IS_CRON, time_zone};
+use crate::{Duration, duration};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct UpdatePolicy {
+    /// With Manual, healthy members restart only after the annotation zkensemble.dev/restartedAt has changed.
+    #[serde(default, rename = "type")]
+    pub type_: PolicyType,
+
+    /// Healthy members restart only in these windows, or after the annotation zkensemble.dev/restartedAt has changed. At any time when empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 8))]
+    pub maintenance_windows: Vec<MaintenanceWindow>,
+
+    /// For how long the previous version can be restored after all members run a version with a higher apply level.
+    #[serde(default = "finalize_after")]
+    pub finalize_after: Duration,
+
+    /// How long a renewed member must be ready before the next one may go.
+    #[serde(default = "min_ready_seconds")]
+    #[schemars(range(min = 0, max = 3_600))]
+    pub min_ready_seconds: u32,
+
+    /// When members get the pod template of a new operator release, which may have other probes, defaults or server settings.
+    #[serde(default)]
+    pub operator_template: OperatorTemplate,
+}
+
+impl Default for UpdatePolicy {
+    fn default() -> Self {
+        Self {
+            type_: PolicyType::default(),
+            maintenance_windows: Vec::new(),
+            finalize_after: finalize_after(),
+            min_ready_seconds: min_ready_seconds(),
+            operator_template: OperatorTemplate::default(),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum OperatorTemplate {
+    /// With the next change of this ZkEnsemble that restarts members. A new operator release restarts nobody by itself.
+    #[default]
+    OnUpdate,
+    /// At once: a new operator release may restart all members, one at a time.
+    Immediate,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum PolicyType {
+    #[default]
+    Automatic,
+    Manual,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct MaintenanceWindow {
+    /// When the window opens, as in a CronJob: "0 3 * * 6" is Saturday at 03:00.
+    #[schemars(length(min = 1, max = 120))]
+    #[x_kube(validation = Rule::new(CRON).message(IS_CRON))]
+    pub schedule: String,
+
+    /// For how long it stays open, from 5m to 168h.
+    #[schemars(schema_with = "window_schema")]
+    pub duration: Duration,
+
+    /// IANA name of the time zone in which the schedule is read, for example Europe/Berlin.
+    #[serde(default = "time_zone")]
+    #[schemars(length(min = 1, max = 64))]
+    pub time_zone: String,
+}
+
+/// When a member that has lost its disk or its node gets a new volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ReplacePolicy {
+    /// With Manual, such a member is replaced only after its claim has the annotation zkensemble.dev/replace=true.
+    #[serde(default, rename = "type")]
+    pub type_: PolicyType,
+
+    /// For how long a node may be NotReady before its member is replaced. At least 10s. A lost disk is replaced after two minutes.
+    #[serde(default = "node_lost_after")]
+    #[schemars(schema_with = "node_lost_schema")]
+    pub node_lost_after: Duration,
+}
+
+impl Default for ReplacePolicy {
+    fn default() -> Self {
+        Self { type_: PolicyType::default(), node_lost_after: node_lost_after() }
+    }
+}
+
+/// The operator checks a waiting update once a minute, so it could miss a much shorter window.
+fn window_schema(_: &mut SchemaGenerator) -> Schema {
+    duration::schema_between("5m", "168h", "the duration of a window must be from 5m to 168h, for example 2h")
+}
+
+fn node_lost_schema(_: &mut SchemaGenerator) -> Schema {
+    duration::schema_between("10s", "99999h", "nodeLostAfter must be at least 10s, for example 30m")
+}
+
+const fn finalize_after() -> Duration {
+    Duration::from_ms(60 * 60_000)
+}
+
+const fn node_lost_after() -> Duration {
+    Duration::from_ms(30 * 60_000)
+}
+
+const fn min_ready_seconds() -> u32 {
+    10
+}

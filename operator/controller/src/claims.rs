@@ -1,0 +1,191 @@
+//! Compares the claims of members with `spec.storage`, and changes their size and attributes in place.
+//!
+//! These changes take no member down and need no leader, so they also work when full volumes have stopped the ensemble.
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::api::{ObjectMeta, Patch};
+use kube::{Api, Client, ResourceExt};
+use serde_json::{Value, json};
+use zke_api::{Quantity, REPLACE_ANNOTATION, Storage};
+
+use crate::apply::as_operator;
+use crate::ensemble::Ensemble;
+use crate::error::Error;
+use crate::observe::Look;
+
+/// On a claim: the class, size and attributes that the spec asked for at its creation. A claim that a webhook has
+/// changed would otherwise be replaced again and again.
+pub const CREATED_FOR_ANNOTATION: &str = "zkensemble.dev/created-for";
+
+/// Returns the value of [`CREATED_FOR_ANNOTATION`].
+pub fn created_for(storage: &Storage) -> String {
+    let name = |name: &Option<String>| name.clone().unwrap_or_default();
+    format!(
+        "{}/{}/{}",
+        name(&storage.storage_class_name),
+        storage.size.0,
+        name(&storage.volume_attributes_class_name)
+    )
+}
+
+/// Asks Kubernetes for the size and the attributes of the spec. A claim that is refused delays no other.
+pub async fn adjust(client: &Client, ensemble: &Ensemble, look: &Look) -> Result<(), Error> {
+    let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &ensemble.names.namespace);
+    let storage = &ensemble.spec.storage;
+    let is_ours = |claim: &&PersistentVolumeClaim| ensemble.has_marked(*claim) && !ensemble.spec.suspend;
+    let mut result = Ok(());
+    for claim in look.claims_in_use().filter(is_ours) {
+        let Some(patch) = adjustment(storage, claim) else { continue };
+        let name = claim.name_any();
+        result = result.and(match api.patch(&name, &as_operator(), &Patch::Merge(patch)).await {
+            Ok(patched) if adjustment(storage, &patched).is_some() => Err(Error::Spec(
+                "this cluster ignores spec.storage.volumeAttributesClassName: remove the field, or use Kubernetes 1.34 or later".to_owned(),
+            )),
+            patched => patched.map(drop).map_err(Error::kubernetes(format!("applying spec.storage to PersistentVolumeClaim {name}"))),
+        });
+    }
+    result
+}
+
+fn adjustment(storage: &Storage, claim: &PersistentVolumeClaim) -> Option<Value> {
+    let size = capacity(claim).filter(|_| !may_be_replaced(storage, claim))?.as_u64();
+    let mut spec = Value::Null;
+    // This also lowers a request that the driver could not meet.
+    if size < storage.size.as_u64() && requested_bytes(claim) != storage.size.as_u64() {
+        spec["resources"]["requests"]["storage"] = json!(storage.size);
+    }
+    let attributes = &storage.volume_attributes_class_name;
+    if attributes.is_some() && claim.spec.as_ref()?.volume_attributes_class_name != *attributes {
+        spec["volumeAttributesClassName"] = json!(attributes);
+    }
+    (!spec.is_null()).then(|| json!({"metadata": {"uid": claim.uid()}, "spec": spec}))
+}
+
+/// Whether the volume does not have the size or the attributes of the spec yet.
+pub fn is_changing(storage: &Storage, claim: &PersistentVolumeClaim) -> bool {
+    let Some((size, status)) = capacity(claim).zip(claim.status.as_ref()) else { return false };
+    let attributes = &storage.volume_attributes_class_name;
+    size.as_u64() < storage.size.as_u64()
+        || attributes.is_some() && status.current_volume_attributes_class_name != *attributes
+}
+
+/// Returns what Kubernetes reports about the change of a volume.
+pub fn progress(claim: &PersistentVolumeClaim) -> Option<String> {
+    let status = claim.status.as_ref()?;
+    let condition = status.conditions.iter().flatten().max_by_key(|condition| condition.message.is_some());
+    let said = condition.map(|condition| condition.message.as_ref().unwrap_or(&condition.type_).clone());
+    let modification = status.modify_volume_status.as_ref().map(|modification| &modification.status);
+    let said =
+        said.or(modification.map(|state| format!("{state}: check that the VolumeAttributesClass exists")))?;
+    Some(format!("{}: {said}", claim.name_any()))
+}
+
+/// Whether only a new claim can be as the spec asks. A claim without a volume cannot be changed at all.
+pub fn is_outdated(storage: &Storage, claim: &PersistentVolumeClaim) -> bool {
+    let asked = claim.annotations().get(CREATED_FOR_ANNOTATION);
+    let class = claim.spec.as_ref().and_then(|spec| spec.storage_class_name.as_deref());
+    let classes = [class, asked.and_then(|asked| asked.split('/').next())];
+    storage.storage_class_name.as_deref().is_some_and(|wanted| !classes.contains(&Some(wanted)))
+        || volume_name(claim).is_none() && asked.is_some_and(|asked| *asked != created_for(storage))
+}
+
+pub fn is_replace_asked(claim: &PersistentVolumeClaim) -> bool {
+    claim.annotations().get(REPLACE_ANNOTATION).is_some_and(|value| value == "true")
+}
+
+pub fn is_lost(claim: &PersistentVolumeClaim) -> bool {
+    claim.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Lost")
+}
+
+/// Whether the claim itself gives a reason to replace it.
+pub fn may_be_replaced(storage: &Storage, claim: &PersistentVolumeClaim) -> bool {
+    is_replace_asked(claim) || is_outdated(storage, claim) || claim.metadata.deletion_timestamp.is_some()
+}
+
+/// The name of the claim's PersistentVolume, if it has one.
+pub fn volume_name(claim: &PersistentVolumeClaim) -> Option<&str> {
+    claim.spec.as_ref()?.volume_name.as_deref().filter(|_| !is_lost(claim))
+}
+
+/// The size of the claim's volume. `None` if there is none.
+pub fn capacity(claim: &PersistentVolumeClaim) -> Option<Quantity> {
+    Some(Quantity(claim.status.as_ref()?.capacity.as_ref()?.get("storage")?.0.clone()))
+}
+
+pub fn requested_bytes(claim: &PersistentVolumeClaim) -> Option<u64> {
+    let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
+    Quantity(requests.get("storage")?.0.clone()).as_u64()
+}
+
+/// Kubernetes sets this annotation on a claim before it creates a new volume for it, but not if an existing volume
+/// already fits.
+const PROVISIONER_ANNOTATION: &str = "volume.kubernetes.io/storage-provisioner";
+
+/// Whether the claim has no volume yet, or one that was created for it after this StatefulSet. A volume that existed
+/// before, or that is filled from another one, may hold data.
+pub fn is_created_empty(claim: &PersistentVolumeClaim, set: Option<&StatefulSet>) -> bool {
+    let Some(spec) = &claim.spec else { return false };
+    let is_chosen = spec.data_source.is_some() || spec.data_source_ref.is_some() || spec.selector.is_some();
+    let is_provisioned = claim.annotations().contains_key(PROVISIONER_ANNOTATION);
+    let created_at = |metadata: &ObjectMeta| metadata.creation_timestamp.as_ref().map(|time| time.0);
+    let is_new = set.is_some_and(|set| created_at(&claim.metadata) >= created_at(&set.metadata));
+    !is_chosen && (spec.volume_name.is_none() || is_new && is_provisioned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_claim_is_outdated_once_and_not_because_a_webhook_changed_it() {
+        for (storage, created_for, spec, expected) in [
+            (
+                "{size: 1Gi, storageClassName: fast}",
+                "slow/1Gi/",
+                "{storageClassName: slow, volumeName: v}",
+                true,
+            ),
+            (
+                "{size: 1Gi, storageClassName: fast}",
+                "fast/1Gi/",
+                "{storageClassName: other, volumeName: v}",
+                false,
+            ),
+            (
+                "{size: 2Gi, storageClassName: slow}",
+                "/1Gi/",
+                "{storageClassName: slow, volumeName: v}",
+                false,
+            ),
+            ("{size: 1Gi}", "slow/1Gi/", "{storageClassName: slow, volumeName: v}", false),
+            ("{size: 1Gi}", "slwo/1Gi/", "{storageClassName: slwo}", true),
+            ("{size: 1Gi}", "/1Ti/", "{}", true),
+        ] {
+            let claim = format!(
+                "{{metadata: {{annotations: {{{CREATED_FOR_ANNOTATION}: {created_for}}}}}, spec: {spec}}}"
+            );
+            let found = is_outdated(
+                &serde_saphyr::from_str(storage).unwrap(),
+                &serde_saphyr::from_str(&claim).unwrap(),
+            );
+            assert_eq!(found, expected, "{storage} {claim}");
+        }
+    }
+
+    #[test]
+    fn only_a_volume_that_was_created_for_the_claim_is_known_to_be_empty() {
+        let set = serde_saphyr::from_str("{metadata: {creationTimestamp: '2026-06-01T08:00:00Z'}}").unwrap();
+        let is_empty = |annotations: &str, spec: &str| {
+            let manifest = format!(
+                "{{metadata: {{creationTimestamp: '2026-06-01T09:00:00Z', annotations: {{{annotations}}}}}, spec: {spec}}}"
+            );
+            is_created_empty(&serde_saphyr::from_str(&manifest).unwrap(), Some(&set))
+        };
+        assert!(is_empty("", "{}"));
+        assert!(is_empty(&format!("{PROVISIONER_ANNOTATION}: csi.example.com"), "{volumeName: v}"));
+        // A user keeps the volume of a lost claim, and sets its `claimRef` to the next claim.
+        assert!(!is_empty("", "{volumeName: v}"));
+        assert!(!is_empty("", "{selector: {matchLabels: {disk: old}}}"));
+    }
+}

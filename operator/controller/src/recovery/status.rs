@@ -1,0 +1,202 @@
+//! Computes the status of a ZkRecovery from its spec and from the status of its ensemble. Pure.
+//!
+//! A ZkRecovery for an ensemble that serves is rejected permanently, so one that stays in Git never acts later.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use zke_api::RecoveryPhase::{Pending, Rejected, Running, Succeeded};
+use zke_api::condition::{self, condition};
+use zke_api::{
+    Candidate, Recovered, RecoveryPhase, ZkEnsemble, ZkEnsembleStatus, ZkRecovery, ZkRecoverySpec,
+    ZkRecoveryStatus,
+};
+
+pub(super) fn has_ended(status: &ZkRecoveryStatus) -> bool {
+    matches!(status.phase, Succeeded | Rejected)
+}
+
+pub(super) fn next(recovery: &ZkRecovery, ensemble: Option<&ZkEnsemble>, now: Timestamp) -> ZkRecoveryStatus {
+    let (spec, generation) = (&recovery.spec, recovery.metadata.generation);
+    let mut status =
+        ZkRecoveryStatus { observed_generation: generation, ..recovery.status.clone().unwrap_or_default() };
+    if has_ended(&status) {
+        return status;
+    }
+    let ensemble =
+        ensemble.filter(|ensemble| !ensemble.spec.hibernate).and_then(|ensemble| ensemble.status.as_ref());
+    let (phase, reason, message) = match ensemble.filter(|ensemble| ensemble.ensemble_id.is_some()) {
+        Some(ensemble) => {
+            follow(&mut status, spec, ensemble);
+            judge(&status, spec, ensemble, now)
+        }
+        None => {
+            let name = &spec.ensemble_ref.name;
+            (
+                Rejected,
+                "EnsembleNotRunning",
+                format!("ZkEnsemble {name} does not exist, has not begun, or hibernates. {FINAL}"),
+            )
+        }
+    };
+    status.phase = phase;
+    let holds = [
+        (condition::READY, phase == Succeeded),
+        (condition::RECONCILING, !has_ended(&status)),
+        (condition::STALLED, phase == Rejected),
+    ];
+    for (type_, holds) in holds {
+        if holds || type_ == condition::READY {
+            condition::set(
+                &mut status.conditions,
+                condition(type_, holds, reason, &message, generation, Time(now)),
+            );
+        } else {
+            condition::clear(&mut status.conditions, type_);
+        }
+    }
+    status
+}
+
+const FINAL: &str = "This ZkRecovery will never act: delete it";
+
+/// Copies the candidates until a survivor is chosen, and the result after that.
+fn follow(status: &mut ZkRecoveryStatus, spec: &ZkRecoverySpec, ensemble: &ZkEnsembleStatus) {
+    let is_ours = |done: &Recovered| Some(&done.previous_ensemble_id) == spec.confirm_ensemble_id.as_ref();
+    if status.phase == Running && ensemble.recoveries.iter().any(is_ours) {
+        // A survivor that was lost too has a successor.
+        status.result = ensemble.recoveries.last().cloned();
+        return;
+    }
+    let members = ensemble.members.iter();
+    status.candidates = members
+        .filter_map(|member| Some(Candidate { member: member.name.clone(), log: member.log? }))
+        .collect();
+    status.candidates.sort_by_key(|candidate| Reverse(candidate.log));
+}
+
+fn judge(
+    status: &ZkRecoveryStatus,
+    spec: &ZkRecoverySpec,
+    ensemble: &ZkEnsembleStatus,
+    now: Timestamp,
+) -> (RecoveryPhase, &'static str, String) {
+    let find = |type_| ensemble.conditions.iter().find(|known| known.type_ == type_);
+    let running = (
+        Running,
+        "Recovering",
+        find(condition::READY).map(|ready| ready.message.clone()).unwrap_or_default(),
+    );
+    match (&status.result, condition::is_true(&ensemble.conditions, condition::AVAILABLE)) {
+        (Some(result), true) => return (Succeeded, "Recovered", describe(result)),
+        (Some(_), false) => return running,
+        (None, true) => {
+            return (
+                Rejected,
+                "NotNeeded",
+                format!("the ensemble has a majority and serves clients. {FINAL}"),
+            );
+        }
+        (None, false) => {}
+    }
+    if !spec.accept_data_loss || spec.confirm_ensemble_id != ensemble.ensemble_id {
+        let id = ensemble.ensemble_id.as_deref().unwrap_or_default();
+        let message = format!(
+            "nothing is changed yet. Check status.candidates, then set spec.acceptDataLoss to true and spec.confirmEnsembleID to {id}"
+        );
+        return (Pending, "ConsentMissing", message);
+    }
+    if let Some(survivor) = &spec.survivor
+        && status.candidates.iter().all(|candidate| candidate.member != *survivor)
+    {
+        return (
+            Pending,
+            "SurvivorUnknown",
+            format!("{survivor} is not in status.candidates: correct or remove spec.survivor"),
+        );
+    }
+    let since = find(condition::AVAILABLE)
+        .filter(|available| available.status == "False")
+        .map(|available| available.last_transition_time.0);
+    match since.and_then(|since| since.checked_add(Duration::from(spec.min_wait)).ok()) {
+        Some(begin) if begin <= now => running,
+        Some(begin) => (
+            Pending,
+            "TooEarly",
+            format!(
+                "the lost members may still return: the recovery begins at {begin:.0}, after spec.minWait"
+            ),
+        ),
+        None => (
+            Pending,
+            "MembersUnreachable",
+            "the operator cannot reach the members, and they may still serve: see the ZkEnsemble".to_owned(),
+        ),
+    }
+}
+
+fn describe(Recovered { survivor, log, lost_entries, .. }: &Recovered) -> String {
+    let known = match lost_entries {
+        0 => "No later write is known, but the lost members may have acknowledged some".to_owned(),
+        lost => format!("At least {lost} later log entries are lost"),
+    };
+    format!(
+        "the ensemble serves with the data of {survivor}, up to log index {} of term {}. {known}. All sessions have ended",
+        log.index, log.term
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, from_value, json};
+
+    use super::*;
+
+    /// An ensemble whose condition Available has had this status since the time zero.
+    fn ensemble(available: &str) -> ZkEnsemble {
+        let member = |name, term, index| json!({"name": name, "role": "Unknown", "state": "CatchingUp", "log": {"term": term, "index": index}});
+        let available =
+            json!({"type": "Available", "status": available, "lastTransitionTime": "1970-01-01T00:00:00Z"});
+        let status = json!({"ensembleID": "0a", "members": [member("zk-0", 2, 90), member("zk-1", 3, 80)], "conditions": [available]});
+        from_value(
+            json!({"metadata": {}, "spec": {"replicas": 5, "storage": {"size": "1Gi"}}, "status": status}),
+        )
+        .unwrap()
+    }
+
+    fn recovery(field: &str, value: Value) -> ZkRecovery {
+        let mut spec =
+            json!({"ensembleRef": {"name": "zk"}, "confirmEnsembleID": "0a", "acceptDataLoss": true});
+        spec[field] = value;
+        ZkRecovery::new("now", from_value(spec).unwrap())
+    }
+
+    fn after_ten_minutes(recovery: &ZkRecovery, available: &str) -> ZkRecoveryStatus {
+        next(recovery, Some(&ensemble(available)), Timestamp::from_second(600).unwrap())
+    }
+
+    #[test]
+    fn a_recovery_runs_only_with_the_whole_consent() {
+        for (field, value, available, phase, reason) in [
+            ("survivor", json!("zk-0"), "False", Running, "Recovering"),
+            ("survivor", json!("zk-0"), "Unknown", Pending, "MembersUnreachable"),
+            ("survivor", json!("zk-4"), "False", Pending, "SurvivorUnknown"),
+            ("acceptDataLoss", json!(false), "False", Pending, "ConsentMissing"),
+            ("confirmEnsembleID", json!("0b"), "False", Pending, "ConsentMissing"),
+            ("minWait", json!("11m"), "False", Pending, "TooEarly"),
+        ] {
+            let status = after_ten_minutes(&recovery(field, value), available);
+            assert_eq!((status.phase, status.conditions[0].reason.as_str()), (phase, reason));
+            assert_eq!(status.candidates[0].member, "zk-1");
+        }
+    }
+
+    #[test]
+    fn a_recovery_of_an_ensemble_that_serves_never_acts_later() {
+        let mut early = recovery("minWait", json!("0s"));
+        early.status = Some(after_ten_minutes(&early, "True"));
+        assert_eq!(after_ten_minutes(&early, "False").phase, Rejected);
+    }
+}

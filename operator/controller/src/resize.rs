@@ -1,0 +1,184 @@
+//! Changes the CPU and memory of a running pod.
+//!
+//! A dry run lets the API server decide whether it allows a resize, so its rules are not repeated here. One annotation
+//! marks the pod before its amounts change, and another one names its template after the node has applied them.
+
+use std::collections::BTreeMap;
+
+use futures::future::join_all;
+use k8s_openapi::api::core::v1::{Pod, PodSpec, PodTemplateSpec, ResourceRequirements};
+use kube::api::{Patch, PatchParams};
+use kube::{Api, Client, ResourceExt};
+use serde_json::{Value, json};
+use zke_api::Quantity;
+use zke_plan::{Resize, Revision};
+
+use crate::apply::as_operator;
+use crate::build::pod_template::CONTAINER;
+use crate::ensemble::Ensemble;
+use crate::error::Error;
+use crate::observe::Look;
+use crate::pod_state;
+use crate::template::WantedTemplate;
+
+/// On a pod: its amounts may differ from those of its template.
+const RESIZING_ANNOTATION: &str = "zkensemble.dev/resizing";
+/// On a pod: the revision that counts in place of its label `controller-revision-hash`.
+pub const RESIZED_TO_ANNOTATION: &str = "zkensemble.dev/resized-to";
+const RESIZABLE: [&str; 2] = ["cpu", "memory"];
+
+/// The amounts of a container, by `requests` or `limits` and resource.
+type Amounts = BTreeMap<(&'static str, String), Quantity>;
+
+/// Finds the pods that can get the wanted template without a restart.
+pub async fn examine(
+    client: &Client,
+    ensemble: &Ensemble,
+    look: &Look,
+    template: &WantedTemplate,
+) -> BTreeMap<u32, Resize> {
+    let api = &Api::namespaced(client.clone(), &ensemble.names.namespace);
+    let pods = look.pods.iter().map(|(ordinal, pod)| async move {
+        let own = template.of_revision(&pod_state::revision(pod)?)?;
+        if *own == template.pods && !has_begun(pod) || !differs_only_in_amounts(own, &template.pods) {
+            return None;
+        }
+        let resize = match send(api, pod, &template.pods, as_operator().dry_run()).await {
+            Ok(resized) if has_begun(pod) && amounts_of(&resized.spec) == amounts_of(&pod.spec) => {
+                progress(pod)
+            }
+            // No pods/resize, another QoS class, a quota or a LimitRange.
+            Err(kube::Error::Api(status)) if [400, 403, 404, 405, 422].contains(&status.code) => {
+                Resize::Impossible
+            }
+            _ => Resize::Possible,
+        };
+        Some((*ordinal, resize))
+    });
+    join_all(pods).await.into_iter().flatten().collect()
+}
+
+pub fn has_begun(pod: &Pod) -> bool {
+    pod.annotations().contains_key(RESIZING_ANNOTATION)
+}
+
+pub async fn begin(api: &Api<Pod>, pod: &Pod, wanted: &PodTemplateSpec) -> Result<(), Error> {
+    annotate(api, pod, json!({RESIZING_ANNOTATION: "true"})).await?;
+    let resized = send(api, pod, wanted, as_operator()).await;
+    resized.map(drop).map_err(Error::kubernetes(format!("resizing pod {}", pod.name_any())))
+}
+
+pub async fn finish(api: &Api<Pod>, pod: &Pod, revision: &Revision) -> Result<(), Error> {
+    annotate(api, pod, json!({RESIZING_ANNOTATION: null, RESIZED_TO_ANNOTATION: revision.0})).await
+}
+
+async fn annotate(api: &Api<Pod>, pod: &Pod, annotations: Value) -> Result<(), Error> {
+    let (name, patch) = (pod.name_any(), json!({"metadata": {"uid": pod.uid(), "annotations": annotations}}));
+    let patched = api.patch(&name, &as_operator(), &Patch::Merge(patch)).await;
+    patched.map(drop).map_err(Error::kubernetes(format!("annotating pod {name}")))
+}
+
+async fn send(api: &Api<Pod>, pod: &Pod, wanted: &PodTemplateSpec, params: PatchParams) -> kube::Result<Pod> {
+    let mut container = json!({"name": CONTAINER});
+    for ((kind, resource), amount) in amounts_of(&wanted.spec) {
+        container["resources"][kind][resource] = json!(amount);
+    }
+    let patch = json!({"metadata": {"uid": pod.uid()}, "spec": {"containers": [container]}});
+    api.patch_subresource("resize", &pod.name_any(), &params, &Patch::Strategic(patch)).await
+}
+
+/// Whether only CPU and memory differ, and no request or limit is removed.
+fn differs_only_in_amounts(own: &PodTemplateSpec, wanted: &PodTemplateSpec) -> bool {
+    let rest = |template: &PodTemplateSpec| {
+        let (mut template, mut others) = (template.clone(), amounts_of(&template.spec));
+        others.retain(|(_, resource), _| !RESIZABLE.contains(&resource.as_str()));
+        template
+            .spec
+            .iter_mut()
+            .flat_map(|spec| &mut spec.containers)
+            .for_each(|container| container.resources = None);
+        (template, others)
+    };
+    let amounts = amounts_of(&wanted.spec);
+    rest(own) == rest(wanted) && amounts_of(&own.spec).keys().all(|key| amounts.contains_key(key))
+}
+
+/// Returns what the kubelet reports about the amounts in the spec of a pod.
+fn progress(pod: &Pod) -> Resize {
+    let mut containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+    let applied = containers
+        .find(|container| container.name == CONTAINER)
+        .and_then(|container| container.resources.as_ref());
+    let Some(applied) = applied.map(amounts) else { return Resize::Impossible };
+    let is_applied = |(key, amount): (_, &Quantity)| {
+        applied.get(key).and_then(Quantity::as_billionths) == amount.as_billionths()
+    };
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let has_failed = conditions.any(|condition| {
+        let is_current = condition.observed_generation.is_none()
+            || condition.observed_generation >= pod.metadata.generation;
+        // The reasons are Infeasible, Deferred and Error. A resize that makes progress has none.
+        is_current && condition.type_.starts_with("PodResize") && condition.reason.is_some()
+    });
+    match amounts_of(&pod.spec).iter().all(is_applied) {
+        true => Resize::Applied,
+        false if has_failed => Resize::Impossible,
+        false => Resize::Pending,
+    }
+}
+
+fn amounts_of(spec: &Option<PodSpec>) -> Amounts {
+    let container =
+        spec.iter().flat_map(|spec| &spec.containers).find(|container| container.name == CONTAINER);
+    container.and_then(|container| container.resources.as_ref()).map(amounts).unwrap_or_default()
+}
+
+/// A limit without a request is also the request, as for a new pod.
+fn amounts(resources: &ResourceRequirements) -> Amounts {
+    let lists =
+        [("limits", &resources.limits), ("requests", &resources.limits), ("requests", &resources.requests)];
+    let entries =
+        lists.into_iter().flat_map(|(kind, list)| list.iter().flatten().map(move |entry| (kind, entry)));
+    entries.map(|(kind, (resource, amount))| ((kind, resource.clone()), Quantity(amount.0.clone()))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::from_value;
+
+    use super::*;
+
+    #[test]
+    fn only_amounts_of_cpu_and_memory_change_in_place() {
+        let template = |image: &str, resources: Value| {
+            from_value(json!({"spec": {"containers": [{"name": CONTAINER, "image": image, "resources": resources}]}})).unwrap()
+        };
+        let own = template("a", json!({"requests": {"memory": "1Gi"}, "limits": {"memory": "2Gi"}}));
+        for (image, resources, expected) in [
+            ("a", json!({"limits": {"memory": "3Gi", "cpu": "1"}}), true),
+            ("b", json!({"limits": {"memory": "3Gi"}}), false),
+            ("a", json!({"requests": {"memory": "1Gi"}}), false),
+            ("a", json!({"limits": {"memory": "2Gi", "ephemeral-storage": "1Gi"}}), false),
+        ] {
+            assert_eq!(
+                differs_only_in_amounts(&own, &template(image, resources.clone())),
+                expected,
+                "{resources}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_node_without_room_ends_the_resize_but_an_old_refusal_does_not() {
+        for (applied, refused_generation, expected) in
+            [("2048Mi", 1, Resize::Applied), ("1Gi", 1, Resize::Pending), ("1Gi", 2, Resize::Impossible)]
+        {
+            let container =
+                |memory| json!([{"name": CONTAINER, "resources": {"requests": {"memory": memory}}}]);
+            let refusal = json!({"type": "PodResizePending", "reason": "Deferred", "observedGeneration": refused_generation});
+            let status = json!({"containerStatuses": container(applied), "conditions": [refusal]});
+            let pod = json!({"metadata": {"generation": 2}, "spec": {"containers": container("2Gi")}, "status": status});
+            assert_eq!(progress(&from_value(pod).unwrap()), expected);
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Measures the time in which an upgrade can be reverted. After it, the apply level is raised.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use zke_api::{UpgradeStatus, ZkEnsembleStatus};
+use zke_plan::Decision;
+
+use crate::ensemble::Ensemble;
+use crate::observe::Look;
+
+/// Returns the next apply level if its waiting time has passed.
+pub fn due_apply_level(ensemble: &Ensemble, look: &Look, now: Timestamp) -> Option<u32> {
+    let upgrade = current(ensemble, look)?;
+    (end(ensemble, upgrade.since.0) <= now).then_some(upgrade.apply_level)
+}
+
+pub(super) fn report_upgrade(
+    status: &mut ZkEnsembleStatus,
+    ensemble: &Ensemble,
+    look: &Look,
+    decision: &Decision,
+    now: Timestamp,
+) {
+    status.apply_level = look.answers.values().map(|answer| answer.apply_level).max().max(status.apply_level);
+    // The time begins when every member is updated and healthy.
+    let common = look.answers.values().map(|answer| answer.newest_apply_level).min();
+    let new = common
+        .filter(|_| *decision == Decision::Done && common > status.apply_level)
+        .map(|level| (level, now));
+    let known = current(ensemble, look).map(|known| (known.apply_level, known.since.0));
+    status.upgrade = known.or(new).map(|(apply_level, since)| UpgradeStatus {
+        version: ensemble.version.clone(),
+        apply_level,
+        since: Time(since),
+        revertible_until: Time(end(ensemble, since)),
+    });
+}
+
+/// Returns the upgrade in the status, unless it was reverted, replaced or finalized, or no member tries it.
+fn current<'a>(ensemble: &'a Ensemble, look: &Look) -> Option<&'a UpgradeStatus> {
+    let upgrade = ensemble.status.upgrade.as_ref()?;
+    let mut answers = look.answers.values().filter(|answer| answer.member_id != 0);
+    let is_next = answers.all(|answer| {
+        answer.apply_level < upgrade.apply_level && upgrade.apply_level <= answer.newest_apply_level
+    });
+    (is_next && upgrade.version == ensemble.version && !ensemble.spec.hibernate).then_some(upgrade)
+}
+
+/// In whole seconds, like every time in a status.
+fn end(ensemble: &Ensemble, since: Timestamp) -> Timestamp {
+    let wait_s = Duration::from(ensemble.spec.update_policy.finalize_after).as_secs();
+    since.checked_add(Duration::from_secs(wait_s)).unwrap_or(Timestamp::MAX)
+}

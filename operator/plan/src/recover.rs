@@ -1,0 +1,126 @@
+//! Recovers an ensemble whose majority is lost permanently, after a person has accepted the loss of data.
+//!
+//! First the lost members are fenced: their claims and pods are deleted, and their volumes are kept. Every remaining
+//! disk must answer, and together they must be no majority, so the old ensemble can never commit again. Then the disk
+//! with the newest log begins an ensemble under a new id. The other disks set their data aside, and join as new members.
+
+use std::cmp::Reverse;
+
+use crate::converge::{finish, mark_claims};
+use crate::decide::{kept_replicas, raise};
+use crate::leaderless::has_majority;
+use crate::replace::discard;
+use crate::running::known_replicas;
+use crate::template::{is_led, put_back};
+use crate::{
+    ClaimRetention, Decision, Desired, DiskState, EnsembleId, Fault, Leader, NodeState, Observed, Operation,
+    OperationKind, PodState, Reason, Step,
+};
+
+/// Returns the next step of a recovery. `None` if there is none.
+pub(crate) fn recover(
+    observed: &Observed,
+    desired: &Desired,
+    latched: Option<&Operation>,
+    ensemble_id: EnsembleId,
+) -> Option<Decision> {
+    let begun = latched.filter(|latched| latched.kind == OperationKind::Recover);
+    if let Some(leader) = observed.leader() {
+        return begun.map(|begun| serve(observed, begun, leader)).or_else(|| set_former_data_aside(observed));
+    }
+    if begun.is_none() && (observed.consent.is_none() || is_led(observed)) {
+        return None;
+    }
+    // Any marked claim may belong to a voter, also one without a pod.
+    let replicas = known_replicas(observed, latched)
+        .max(kept_replicas(observed))
+        .max(observed.stateful_set.unwrap_or(0));
+    let old_id = begun.and_then(|begun| begun.abandoned).unwrap_or(ensemble_id);
+    let next = raise(observed, replicas)
+        .or_else(|| put_back(observed, latched))
+        .or_else(|| convert(observed, begun?));
+    Some(next.unwrap_or_else(|| choose_survivor(observed, desired, replicas, old_id)))
+}
+
+/// Latches the surviving disk with a new ensemble id, after the lost members are fenced.
+fn choose_survivor(observed: &Observed, desired: &Desired, replicas: u32, old_id: EnsembleId) -> Decision {
+    let may_hold_data = |ordinal: &u32| {
+        observed.claims.get(ordinal).is_some_and(|claim| claim.ensemble_id.is_some() || !claim.created_empty)
+    };
+    let silent: Vec<_> = observed.silent(replicas).into_iter().filter(may_hold_data).collect();
+    let unknown: Vec<_> = silent.iter().copied().filter(|ordinal| !is_given_up(observed, *ordinal)).collect();
+    if !unknown.is_empty() {
+        return Decision::Wait(Reason::MembersNotFenced { ordinals: unknown });
+    }
+    let candidates = observed
+        .disks
+        .iter()
+        .filter(|(_, disk)| disk.state == DiskState::Member && disk.ensemble_id == Some(old_id));
+    let candidates = candidates
+        .filter_map(|(ordinal, disk)| Some((*ordinal, disk.member_id, observed.logs.get(ordinal)?)));
+    let asked = observed.consent.and_then(|consent| consent.survivor);
+    let allowed = candidates.filter(|(ordinal, ..)| asked.is_none_or(|asked| asked == *ordinal));
+    let Some((_, seed, _)) = allowed.min_by_key(|(.., log)| Reverse((log.term, log.index))) else {
+        return Decision::Wait(Reason::NoSurvivor);
+    };
+    if has_majority(observed, old_id) == Some(true) {
+        return Decision::Wait(Reason::MajorityIntact);
+    }
+    if !silent.is_empty() {
+        let step = silent.iter().find_map(|ordinal| fence(observed, desired, *ordinal));
+        return step.unwrap_or(Decision::Wait(Reason::MembersNotFenced { ordinals: silent }));
+    }
+    let operation = Operation::new(OperationKind::Recover, replicas, observed.fresh_ensemble_id);
+    Decision::Act(Step::Begin(Operation { seed: Some(seed), abandoned: Some(old_id), ..operation }))
+}
+
+/// Whether Kubernetes or a person has declared the volume of a silent member lost. Silence alone is not enough: the
+/// member may have the newest data, or may still serve clients.
+fn is_given_up(observed: &Observed, ordinal: u32) -> bool {
+    let is_down =
+        observed.pods.get(&ordinal).is_none_or(|pod| matches!(pod.state, PodState::Down | PodState::Leaving));
+    let is_asked = observed.claims.get(&ordinal).is_some_and(|claim| claim.replace_asked);
+    is_asked && is_down || matches!(observed.fault(ordinal), Some(Fault::NodeGone | Fault::ClaimLost))
+}
+
+/// Keeps the volume wherever the operator may, because it can hold writes that the survivor lacks.
+fn fence(observed: &Observed, desired: &Desired, ordinal: u32) -> Option<Decision> {
+    let volume = if observed.claims.get(&ordinal)?.volume_forbidden {
+        desired.when_scaled
+    } else {
+        ClaimRetention::Retain
+    };
+    discard(observed, ordinal, volume, observed.nodes.get(&ordinal) == Some(&NodeState::Gone))
+}
+
+/// Makes the latched disk the first voter of the new ensemble. `None` if this disk does not answer.
+fn convert(observed: &Observed, begun: &Operation) -> Option<Decision> {
+    let ensemble_id = begun.ensemble_id;
+    observed.disks.iter().find_map(|(ordinal, disk)| match disk.member_id {
+        _ if disk.ensemble_id == Some(ensemble_id) => Some(Decision::Wait(Reason::NoLeader)),
+        member_id if Some(member_id) == begun.seed && disk.state == DiskState::Member => {
+            Some(Decision::Act(Step::Recover { ordinal: *ordinal, member_id, ensemble_id }))
+        }
+        _ => None,
+    })
+}
+
+/// Accepts clients without waiting for the other members, whose nodes may be lost. They are vacancies from now on.
+fn serve(observed: &Observed, begun: &Operation, leader: &Leader) -> Decision {
+    let Operation { replicas, ensemble_id, .. } = *begun;
+    mark_claims(observed, 0, ensemble_id).unwrap_or_else(|| {
+        match finish(observed, leader.voting_replicas(), ensemble_id, leader) {
+            Decision::Act(Step::Finish { .. }) if observed.initialized => {
+                Decision::Act(Step::Begin(Operation::new(OperationKind::Replace, replicas, ensemble_id)))
+            }
+            step => step,
+        }
+    })
+}
+
+/// Makes a disk blank that still belongs to the ensemble before a recovery, also if it returns much later.
+fn set_former_data_aside(observed: &Observed) -> Option<Decision> {
+    let is_former = |id| observed.former_ids.contains(&id);
+    let (ordinal, disk) = observed.disks.iter().find(|(_, disk)| disk.ensemble_id.is_some_and(is_former))?;
+    Some(Decision::Act(Step::SetAside { ordinal: *ordinal, member_id: disk.member_id }))
+}

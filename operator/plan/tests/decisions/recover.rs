@@ -1,0 +1,78 @@
+//! What a recovery needs before it chooses a survivor.
+
+use zke_plan::{
+    ClaimRetention, Consent, Discard, Disk, DiskState, Log, MemberId, NodeState, Operation, OperationKind,
+    PodState, Reason, Step,
+};
+
+use crate::situation::{FRESH, OTHER, OURS, Situation, disk, ids, member_id};
+
+/// Of five members, 0 and 1 have their data. The others came back with empty disks.
+fn lost() -> Situation {
+    Situation::running(5).with(|s| {
+        (s.observed.leader, s.observed.consent) = (None, Some(Consent { survivor: None }));
+        s.observed.pods.values_mut().for_each(|pod| pod.state = PodState::Running);
+        s.observed.disks.extend((2..5).map(|ordinal| {
+            (ordinal, Disk { member_id: MemberId(ordinal.into()), ..disk(ordinal, DiskState::Blank) })
+        }));
+        s.observed.logs = [(0, log(4, 950)), (1, log(5, 900))].into();
+    })
+}
+
+fn log(term: u64, index: u64) -> Log {
+    Log { term, index, voter_sets: vec![ids(0..5)] }
+}
+
+#[test]
+fn the_newest_log_survives_unless_a_person_names_another() {
+    let begin = |ordinal| {
+        Step::Begin(Operation {
+            seed: Some(member_id(ordinal)),
+            abandoned: Some(OURS),
+            ..Operation::new(OperationKind::Recover, 5, FRESH)
+        })
+    };
+    let named = |survivor| lost().with(|s| s.observed.consent = Some(Consent { survivor }));
+    named(None).acts(begin(1));
+    named(Some(0)).acts(begin(0));
+    named(Some(2)).waits(Reason::NoSurvivor);
+    lost().with(|s| s.observed.consent = None).waits(Reason::DisksLost { ordinals: vec![2, 3, 4] });
+}
+
+#[test]
+fn a_silent_member_is_fenced_only_after_it_is_declared_lost_and_keeps_its_volume() {
+    let silent = |node| {
+        lost().with(|s| {
+            s.desired.when_scaled = ClaimRetention::Delete;
+            s.observed.disks.remove(&2);
+            s.observed.nodes.insert(2, node);
+        })
+    };
+    silent(NodeState::NotReady).waits(Reason::MembersNotFenced { ordinals: vec![2] });
+    let (claim_uid, pod_uid) = ("uid-2".to_owned(), Some("zk-new-2".to_owned()));
+    silent(NodeState::Gone).acts(Step::Discard(Discard {
+        ordinal: 2,
+        claim_uid,
+        volume: ClaimRetention::Retain,
+        pod_uid,
+        force: true,
+    }));
+}
+
+#[test]
+fn a_majority_with_its_data_is_not_recovered() {
+    let intact = lost().with(|s| {
+        s.observed.disks.insert(2, disk(2, DiskState::Member));
+        s.observed.logs.insert(2, log(5, 1));
+    });
+    intact.waits(Reason::MajorityIntact);
+}
+
+#[test]
+fn a_disk_of_the_old_ensemble_that_returns_sets_its_data_aside() {
+    let returned = Situation::running(3).with(|s| {
+        s.observed.former_ids.insert(OTHER);
+        s.observed.disks.insert(3, Disk { ensemble_id: Some(OTHER), ..disk(3, DiskState::Member) });
+    });
+    returned.acts(Step::SetAside { ordinal: 3, member_id: member_id(3) });
+}
