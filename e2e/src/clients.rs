@@ -109,8 +109,9 @@ fn is_binary(file: &Path, interpreter: &Path) -> bool {
 
 /// The shared libraries that the dynamic loader would load for `binaries`, including the loader
 /// itself.
-fn shared_libraries<'a>(binaries: impl Iterator<Item = &'a PathBuf>) -> Result<Vec<PathBuf>> {
-    let text = Program::new("ldd").args(binaries).output().context("find the libraries that Python loads")?;
+pub fn shared_libraries<'a>(binaries: impl Iterator<Item = &'a PathBuf>) -> Result<Vec<PathBuf>> {
+    let text =
+        Program::new("ldd").args(binaries).output().context("find the libraries that a program loads")?;
     // Lines look like `libm.so.6 => /lib/x86_64-linux-gnu/libm.so.6 (0x…)`. The loader's line has
     // no arrow.
     let library = |line: &str| {

@@ -31,8 +31,14 @@ pub struct Ensemble<'a> {
 impl<'a> Ensemble<'a> {
     /// Creates an ensemble with small volumes and waits until it is Ready.
     pub fn create(scenario: &'a Scenario, name: &str, replicas: u32) -> Result<Self> {
-        scenario.apply(&manifest(name, replicas))?;
-        let ensemble = Self::existing(scenario, name);
+        Self::of_manifest(scenario, &manifest(name, replicas))
+    }
+
+    /// Creates an ensemble and waits until it is Ready.
+    pub fn of_manifest(scenario: &'a Scenario, manifest: &Value) -> Result<Self> {
+        scenario.apply(manifest)?;
+        let ensemble =
+            Self::existing(scenario, manifest["metadata"]["name"].as_str().context("it has no name")?);
         ensemble.wait_until_ready()?;
         Ok(ensemble)
     }
@@ -70,6 +76,13 @@ impl<'a> Ensemble<'a> {
         let found = wait_for(&format!("{type_}: {reason} of zke/{}", self.name), READY_LIMIT, || {
             Ok(self.holds(type_)?.filter(|(found, _)| found == reason).map(|(_, message)| message))
         });
+        found.map_err(|error| error.context(self.explain()))
+    }
+
+    /// Waits until the status is as wanted, and returns it.
+    pub fn wait_for_status(&self, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Result<Value> {
+        let found =
+            wait_for(what, READY_LIMIT, || Ok(Some(self.object()?["status"].take()).filter(&is_wanted)));
         found.map_err(|error| error.context(self.explain()))
     }
 
@@ -158,15 +171,14 @@ impl<'a> Ensemble<'a> {
 
     /// Starts a client on this machine that writes until it is stopped.
     pub fn start_writer(&self, path: &str) -> Result<Writer<'_>> {
+        self.start_writer_at(&self.service_address()?, path)
+    }
+
+    /// Like [`start_writer`](Self::start_writer), for a client that knows only these members.
+    pub fn start_writer_at(&self, hosts: &str, path: &str) -> Result<Writer<'_>> {
         let fresh = |what: &str| self.scenario.fresh_file(&format!("{}-{what}", self.name));
         let (journal, log, history) = (fresh("journal")?, fresh("writer.log")?, fresh("history.jsonl")?);
-        let script = self
-            .scenario
-            .script("writer.py")
-            .arg(self.service_address()?)
-            .arg(path)
-            .arg(&journal)
-            .arg(&history);
+        let script = self.scenario.script("writer.py").arg(hosts).arg(path).arg(&journal).arg(&history);
         let child = Running(script.spawn(&log)?);
         Ok(Writer { ensemble: self, child, journal, log, history, path: path.to_owned() })
     }
@@ -222,6 +234,22 @@ impl Writer<'_> {
 
     /// Stops the writer. Checks that it kept its session and that no acknowledged write is missing.
     pub fn finish(mut self) -> Result<PathBuf> {
+        println!("{}", self.stop()?);
+        Ok(self.journal)
+    }
+
+    /// Does the same, and prints the row of an event in the table of docs/repair.md.
+    pub fn report(mut self, event: &str, without_redundancy: Duration) -> Result<()> {
+        self.wait_for_writes(100)?;
+        let judged = self.stop()?;
+        println!(
+            "| {event} | {judged} | no session lost | redundancy missing for {} s |",
+            without_redundancy.as_secs()
+        );
+        Ok(())
+    }
+
+    fn stop(&mut self) -> Result<String> {
         // If the writer ended early, its exit status shows it.
         let _ = kill_process(Pid::from_child(&self.child), Signal::TERM);
         let status = wait_for("the writer's end", WRITES_LIMIT, || Ok(self.child.try_wait()?))?;
@@ -232,8 +260,7 @@ impl Writer<'_> {
         let verify = scenario.script("verify.py").arg(self.ensemble.service_address()?).arg(&self.path);
         let verified = verify.arg(&self.journal).arg(&dump).output()?;
         println!("{}; {}", said.lines().last().unwrap_or_default(), verified.trim());
-        println!("{}", judge(&[&self.history, &dump])?);
-        Ok(self.journal)
+        judge(&[&self.history, &dump])
     }
 
     fn acknowledged(&self) -> usize {

@@ -23,6 +23,16 @@ pub fn containerd_socket(node: NodeNumber) -> String {
     format!("/run/zke/{}/containerd.sock", node.name())
 }
 
+/// The folder of a node's volume driver below `target/local`, with its socket and its mounted volumes.
+pub fn driver_folder(node: NodeNumber) -> String {
+    format!("nodes/{}/kubelet/plugins/volumes.zkensemble.dev", node.name())
+}
+
+/// The path in the cluster at which a node has mounted a PersistentVolume.
+pub fn mount_point(node: NodeNumber, volume: &str) -> String {
+    format!("{LOCAL}/{}/volumes/{volume}", driver_folder(node))
+}
+
 /// Writes the configuration files of the node's processes.
 pub(crate) fn configure(local: &Path, node: NodeNumber, machine: &Machine) -> Result<()> {
     let name = node.name();

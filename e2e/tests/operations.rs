@@ -49,7 +49,10 @@ fn a_rolling_update_renews_every_member_and_loses_nothing() -> Result<()> {
     let mut writer = ensemble.start_writer("/load")?;
     let changes = [
         ("another image", json!({"spec": {"version": "0.1.1-next"}})),
-        ("other resources", json!({"spec": {"resources": {"requests": {"memory": "80Mi"}}}})),
+        (
+            "another QoS class",
+            json!({"spec": {"resources": {"requests": null, "limits": {"cpu": "600m", "memory": "256Mi"}}}}),
+        ),
         ("another setting", json!({"spec": {"server": {"tickTime": "1s"}}})),
         (
             "a restart",

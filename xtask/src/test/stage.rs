@@ -21,11 +21,14 @@ pub const LIMIT: Duration = Duration::from_secs(45 * 60);
 const DENY: [&str; 4] = ["check", "bans", "licenses", "sources"];
 
 /// Tests with a namespace of their own, the longest first.
-const ENSEMBLES: [&str; 7] =
-    ["documents", "operations", "certificates", "backup", "ensemble", "import", "fields"];
+const ENSEMBLES: [&str; 8] =
+    ["documents", "life", "operations", "certificates", "backup", "ensemble", "import", "fields"];
 
-/// The tests among them that stop the operator. They would disturb the others.
-const ALONE: [&str; 1] = ["an_ensemble_serves_and_heals_without_its_operator"];
+/// The tests among them that stop the operator or a node. They would disturb the others.
+const ALONE: [&str; 2] = [
+    "an_ensemble_serves_and_heals_without_its_operator",
+    "replace::a_member_whose_node_is_lost_gets_a_volume_on_another_node",
+];
 
 /// Tests that change nodes, the operator or the ensemble of the quick start.
 const CLUSTER: [&str; 2] = ["local_cluster", "quickstart"];
@@ -119,7 +122,9 @@ impl Stage {
                 ensure!(deny.within(LIMIT).shown()?, "a dependency violates deny.toml");
                 Ok(())
             }
-            Self::Images => up::build(checkout, progress).map(drop),
+            Self::Images => {
+                up::build(checkout, progress).and_then(|_| zke_e2e::go::resizer(checkout, progress)).map(drop)
+            }
             Self::LifeCycle => {
                 local::parts(checkout, progress)?;
                 cargo_test_ignored(checkout, &["life_cycle"], 1)
@@ -133,7 +138,8 @@ impl Stage {
             Self::Cluster => {
                 up::up_here(checkout, progress)?;
                 let alone = ignored::take(&mut ignored::list(checkout, &ENSEMBLES)?, &ALONE)?;
-                let tests = [alone, ignored::list(checkout, &CLUSTER)?].concat();
+                // A lost node also disturbs the ensemble of the quick start, so its tests come first.
+                let tests = [ignored::list(checkout, &CLUSTER)?, alone].concat();
                 ignored::run(checkout, tests, 1, progress)
             }
             Self::Unit => run_cargo(checkout, &["test", "--locked", "--workspace", "--no-fail-fast"]),

@@ -1,0 +1,29 @@
+//! Tests what happens to an ensemble over the years: lost disks, nodes and majorities, full volumes, upgrades.
+//!
+//! One case of each kind runs by default. With `ZKE_FULL=1`, each member is lost in turn.
+
+mod member;
+mod recovery;
+mod replace;
+mod upgrade;
+mod volumes;
+
+use anyhow::{Context, Result, ensure};
+use zke_e2e::document;
+use zke_e2e::scenario::Scenario;
+use zke_kit::document::{commands, section};
+
+/// The name of the ensemble in the documentation.
+const NAME: &str = "quickstart";
+
+fn is_full() -> bool {
+    std::env::var_os("ZKE_FULL").is_some()
+}
+
+/// Runs the commands of one section of docs/repair.md.
+fn follow_the_page(scenario: &Scenario, heading: &str) -> Result<()> {
+    let page = document::read(scenario, "docs/repair.md")?;
+    let commands = commands(section(&page, heading).with_context(|| format!("find {heading}"))?);
+    ensure!(!commands.is_empty(), "{heading} has no commands");
+    document::run_commands(scenario, &commands)
+}

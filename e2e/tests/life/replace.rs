@@ -1,0 +1,152 @@
+//! Members get new disks, while a client of the other members writes.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+use zke_e2e::ensemble::{Ensemble, manifest};
+use zke_e2e::network::NodeNumber;
+use zke_e2e::scenario::Scenario;
+
+use crate::member::Member;
+use crate::{NAME, follow_the_page, is_full};
+
+const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
+
+/// Runs `harm`, and checks that exactly the `victims` are replaced. Returns the members before and after.
+fn expect_replacement(
+    scenario: &Scenario,
+    event: &str,
+    victims: &[usize],
+    harm: impl FnOnce(&[Member]) -> Result<()>,
+) -> Result<[Vec<Member>; 2]> {
+    let ensemble = Ensemble::existing(scenario, NAME);
+    let before = Member::all(scenario)?;
+    let others: Vec<_> = before.iter().filter(|member| !victims.contains(&member.ordinal)).collect();
+    let hosts: Vec<_> = others.iter().map(|member| member.address.as_str()).collect();
+    let mut writer =
+        ensemble.start_writer_at(&hosts.join(","), &format!("/load-{}", before[victims[0]].id))?;
+    writer.wait_for_writes(200)?;
+    let begun = Instant::now();
+    harm(&before)?;
+    victims.iter().try_for_each(|victim| before[*victim].wait_until_replaced(&ensemble).map(drop))?;
+    let without_redundancy = begun.elapsed();
+    ensemble.wait_until_ready()?;
+    writer.report(&format!("{event}: {victims:?} of {}", before.len()), without_redundancy)?;
+    let after = Member::all(scenario)?;
+    ensure!(
+        others.iter().all(|member| after.contains(member)),
+        "others were touched: {before:#?} {after:#?}"
+    );
+    Ok([before, after])
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test"]
+fn lost_and_corrupt_disks_are_replaced_without_a_person() -> Result<()> {
+    let scenario = Scenario::open("lost-disks")?;
+    let ensemble = Ensemble::create(&scenario, NAME, 5)?;
+    let [before, after] = expect_replacement(&scenario, "a lost and a corrupt disk", &[0, 4], |members| {
+        members[4].corrupt_disk(&scenario)?;
+        members[0].lose_disk(&scenario)?;
+        println!("{}", ensemble.wait_for_reason("Degraded", "DiskCorrupt")?);
+        println!("{}", ensemble.wait_for_reason("Reconciling", "DiskLost")?);
+        Ok(())
+    })?;
+    after[4].on_volume(&scenario, &format!("grep --quiet damage set-aside-{}-log-*", before[4].id))?;
+    if is_full() {
+        ensemble.scale(3)?;
+        ensemble.wait_for_pods(3)?;
+        for ordinal in 0..3 {
+            expect_replacement(&scenario, "a lost disk", &[ordinal], |members| {
+                members[ordinal].lose_disk(&scenario)
+            })?;
+        }
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test"]
+fn a_member_is_replaced_on_request_and_its_volume_is_kept() -> Result<()> {
+    let scenario = Scenario::open("replaced")?;
+    let ensemble = Ensemble::create(&scenario, NAME, 3)?;
+    for _ in 0..if is_full() { 5 } else { 1 } {
+        let [before, _] = expect_replacement(&scenario, "on request", &[1], |_| {
+            follow_the_page(&scenario, "### On request")
+        })?;
+        let kept = &before[1].volume;
+        ensure!(ensemble.object()?["status"]["keptVolumes"] == json!([kept]));
+        let volume = scenario.json(&format!("get pv {kept}"))?;
+        ensure!(volume["spec"]["persistentVolumeReclaimPolicy"] == "Retain", "{volume:#}");
+        scenario.run(&format!("delete pv {kept}"))?;
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test"]
+fn a_member_whose_node_is_lost_gets_a_volume_on_another_node() -> Result<()> {
+    for ordinal in 0..if is_full() { 3 } else { 1 } {
+        let scenario = Scenario::open(&format!("lost-node-{ordinal}"))?;
+        let mut manifest = manifest(NAME, 3);
+        manifest["spec"]["storage"]["storageClassName"] = json!("zke-node-bound");
+        manifest["spec"]["scheduling"] = json!({"spread": "Node"});
+        manifest["spec"]["replacePolicy"] = json!({"nodeLostAfter": "10s"});
+        let ensemble = Ensemble::of_manifest(&scenario, &manifest)?;
+        let is_tainted = ordinal == 2;
+        let event = if is_tainted { "a node out of service" } else { "a node that stays away" };
+        let [before, after] = expect_replacement(&scenario, event, &[ordinal], |members| {
+            let (victim, node) = (&members[ordinal], members[ordinal].node.name());
+            let _outage = Outage::begin(&scenario, victim.node)?;
+            println!("{}", ensemble.wait_for_reason("Reconciling", "NodeAway")?);
+            sleep(Duration::from_secs(15));
+            let status = ensemble.object()?["status"].take();
+            ensure!(
+                status["voters"] == 3 && status["operation"].is_null(),
+                "replaced during maintenance: {status:#}"
+            );
+            scenario.run(&if is_tainted {
+                format!("taint node {node} {OUT_OF_SERVICE}")
+            } else {
+                format!("uncordon {node}")
+            })?;
+            victim.wait_until_replaced(&ensemble).map(drop)
+        })?;
+        ensure!(before[ordinal].node != after[ordinal].node);
+    }
+    Ok(())
+}
+
+/// A cordoned node without its network. It comes back, with its processes, when this value is dropped.
+struct Outage<'a> {
+    scenario: &'a Scenario,
+    node: NodeNumber,
+}
+
+impl<'a> Outage<'a> {
+    fn begin(scenario: &'a Scenario, node: NodeNumber) -> Result<Self> {
+        let (outage, name) = (Self { scenario, node }, node.name());
+        // Kubernetes would take five minutes to move the operator.
+        scenario.kubectl.run(&format!("drain {name} --pod-selector=app.kubernetes.io/name=zke-operator"))?;
+        outage.set_link("down")?;
+        Ok(outage)
+    }
+
+    fn set_link(&self, state: &str) -> Result<()> {
+        let at_the_bridge = self.scenario.cluster.enter(self.node)?.args(["nsenter", "--net=/proc/1/ns/net"]);
+        at_the_bridge.args(["ip", "link", "set", &self.node.name(), state]).run()
+    }
+}
+
+impl Drop for Outage<'_> {
+    fn drop(&mut self) {
+        let name = self.node.name();
+        // The taint may be absent. If anything else fails, the next steps of the test fail too.
+        let _ = self.set_link("up");
+        let _ = self.scenario.run(&format!("taint node {name} {OUT_OF_SERVICE}-"));
+        let _ = self.scenario.run(&format!("uncordon {name}"));
+        let _ = self.scenario.run(&format!("wait --for=condition=Ready node/{name} --timeout=100s"));
+    }
+}

@@ -1,0 +1,93 @@
+//! Updates that need no restart, that wait for a person, and that are reverted.
+
+use std::fs;
+use std::time::Instant;
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+use zke_e2e::clients::shared_libraries;
+use zke_e2e::ensemble::{Ensemble, manifest};
+use zke_e2e::image::Image;
+use zke_e2e::scenario::Scenario;
+use zke_kit::build;
+use zke_kit::program::Program;
+use zke_kit::progress::Progress;
+
+use crate::NAME;
+use crate::member::Member;
+
+const OLD_VERSION: &str = "0.0.5";
+const OLD_LEVEL: u32 = 2;
+
+/// Imports a server that refuses every apply level above [`OLD_LEVEL`]. Only the build for tests can be limited so.
+fn import_old_version(scenario: &Scenario) -> Result<()> {
+    let built = build::programs(&scenario.checkout, &["client"], &Progress::default())?.join("zkd");
+    let folder = scenario.file("program");
+    fs::create_dir_all(&folder)?;
+    Program::new("strip").arg(&built).arg("-o").arg(folder.join("zkd")).run()?;
+    let image = Image::of_program(&format!("ghcr.io/zkensemble/zkd:{OLD_VERSION}"), &folder.join("zkd"))?;
+    let libraries = shared_libraries([&built].into_iter())?;
+    let image =
+        libraries.iter().fold(image, |image, library| image.file(&library.to_string_lossy(), library));
+    scenario.cluster.import(&image.env(&format!("ZKE_APPLY_LEVEL={OLD_LEVEL}")))
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test"]
+fn an_upgrade_can_be_reverted_until_it_is_finalized() -> Result<()> {
+    let scenario = Scenario::open("way-back")?;
+    import_old_version(&scenario)?;
+    let mut manifest = manifest(NAME, 3);
+    manifest["spec"]["version"] = json!(OLD_VERSION);
+    let ensemble = Ensemble::of_manifest(&scenario, &manifest)?;
+    let (writer, begun) = (ensemble.start_writer("/load")?, Instant::now());
+    for version in [env!("CARGO_PKG_VERSION"), OLD_VERSION, env!("CARGO_PKG_VERSION")] {
+        ensemble.patch(&json!({"spec": {"version": version}}))?;
+        ensemble.wait_until_ready()?;
+        let status = ensemble.object()?["status"].take();
+        let is_revertible = status["upgrade"]["revertibleUntil"].is_string();
+        ensure!(status["applyLevel"] == OLD_LEVEL && is_revertible == (version != OLD_VERSION), "{status:#}");
+    }
+    ensemble.patch(&json!({"spec": {"updatePolicy": {"finalizeAfter": "1s"}}}))?;
+    ensemble.wait_for_status("a higher apply level", |status| {
+        status["applyLevel"] != OLD_LEVEL && status["upgrade"].is_null()
+    })?;
+    let refused = ensemble.patch(&json!({"spec": {"version": OLD_VERSION}}));
+    ensure!(format!("{refused:?}").contains("finalizeAfter has passed"), "{refused:?}");
+    writer.report("an upgrade, reverted and repeated", begun.elapsed())
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test"]
+fn resources_change_in_place_and_a_restart_waits_for_a_person() -> Result<()> {
+    let scenario = Scenario::open("in-place")?;
+    let mut manifest = manifest(NAME, 1);
+    manifest["spec"]["resources"]["limits"] = json!({"memory": "300Mi"});
+    manifest["spec"]["updatePolicy"]["type"] = json!("Manual");
+    let ensemble = Ensemble::of_manifest(&scenario, &manifest)?;
+    let before = Member::all(&scenario)?;
+    // The second change returns to the template in the label of the pod.
+    for (cpu, memory) in [("80m", "400Mi"), ("50m", "300Mi")] {
+        ensemble.patch(
+            &json!({"spec": {"resources": {"requests": {"cpu": cpu}, "limits": {"memory": memory}}}}),
+        )?;
+        ensemble.wait_until_ready()?;
+        let container = ensemble.pods()?[0]["status"]["containerStatuses"][0].take();
+        let applied = json!({"requests": {"cpu": cpu, "memory": "64Mi"}, "limits": {"memory": memory}});
+        ensure!(container["resources"] == applied && container["restartCount"] == 0, "{container:#}");
+    }
+    // No node has so many processors, and a limit cannot be removed in place.
+    for resources in
+        [json!({"requests": {"cpu": "4000"}}), json!({"requests": {"cpu": "50m"}, "limits": null})]
+    {
+        ensemble.patch(&json!({"spec": {"resources": resources}}))?;
+        let generation = ensemble.object()?["metadata"]["generation"].take();
+        ensemble.wait_for_status("the new spec", |status| status["observedGeneration"] == generation)?;
+        ensemble.wait_for_reason("Reconciling", "UpdatePending")?;
+    }
+    ensure!(Member::all(&scenario)? == before, "the member was restarted");
+    scenario.run(&format!("annotate zke {NAME} zkensemble.dev/restartedAt=now"))?;
+    ensemble.wait_until_ready()?;
+    ensure!(ensemble.pods()?[0]["spec"]["containers"][0]["resources"]["limits"].is_null());
+    Ok(())
+}

@@ -1,0 +1,104 @@
+//! Volumes grow, get other attributes, and move to another storage class.
+
+use std::fs::{self, File};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest};
+use zke_e2e::go;
+use zke_e2e::kubectl::wait_for;
+use zke_e2e::network::NODES;
+use zke_e2e::node::driver_folder;
+use zke_e2e::scenario::Scenario;
+use zke_kit::process::{Running, attached};
+use zke_kit::progress::Progress;
+
+use crate::member::Member;
+use crate::{NAME, follow_the_page, is_full};
+
+const DRIVER: &str = "volumes.zkensemble.dev";
+
+fn create_class(scenario: &Scenario, name: &str) -> Result<String> {
+    scenario.apply(&json!({
+        "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": name},
+        "provisioner": DRIVER, "allowVolumeExpansion": true,
+    }))
+}
+
+fn start_resizer(scenario: &Scenario) -> Result<Running> {
+    let mut resizer = attached();
+    resizer.arg(go::resizer(&scenario.checkout, &Progress::default())?);
+    // The whole path may be too long for a socket.
+    resizer
+        .current_dir(scenario.cluster.state().join(driver_folder(NODES[0])))
+        .arg("--csi-address=/proc/self/cwd/csi.sock");
+    resizer.arg("--kubeconfig").arg(scenario.cluster.kubeconfig());
+    Ok(Running(resizer.stderr(File::create(scenario.file("resizer.log"))?).spawn()?))
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test"]
+fn volumes_grow_when_full_and_under_load() -> Result<()> {
+    let scenario = Scenario::open("growth")?;
+    let _resizer = start_resizer(&scenario)?;
+    create_class(&scenario, "expandable")?;
+    scenario.apply(&json!({
+        "apiVersion": "storage.k8s.io/v1", "kind": "VolumeAttributesClass", "metadata": {"name": "more-iops"},
+        "driverName": DRIVER, "parameters": {"iops": "9000"},
+    }))?;
+    let mut manifest = manifest(NAME, 3);
+    manifest["spec"]["storage"] = json!({"size": "300Mi", "storageClassName": "expandable"});
+    let ensemble = Ensemble::of_manifest(&scenario, &manifest)?;
+    let (before, hosts) = (Member::all(&scenario)?, ensemble.service_address()?);
+    for member in &before {
+        member
+            .on_volume(&scenario, "fallocate --length $(($(df --output=avail . | tail -1) - 512))K other")?;
+    }
+    let accepts_nodes = || scenario.script("hello.py").arg(&hosts).succeeds();
+    wait_for("a refused write", READY_LIMIT, || Ok((!accepts_nodes()).then_some(())))?;
+    ensemble.patch(&json!({"spec": {"storage": {"size": "1Gi"}}}))?;
+    ensemble.wait_until_ready()?;
+    wait_for("an accepted write", READY_LIMIT, || Ok(accepts_nodes().then_some(())))?;
+
+    let writer = ensemble.start_writer("/load")?;
+    follow_the_page(&scenario, "### Size and speed")?;
+    writer.report("volumes grow", Duration::ZERO)?;
+    ensure!(Member::all(&scenario)? == before, "members were restarted");
+    for member in &before {
+        member.on_volume(&scenario, "test $(df --output=size -m . | tail -1) -gt 1900")?;
+        let recorded = scenario.cluster.state().join(format!("volumes/{}.xfs.parameters", member.volume));
+        ensure!(fs::read_to_string(recorded)? == r#"{"iops":"9000"}"#);
+    }
+    ensure!(ensemble.patch(&json!({"spec": {"storage": {"size": "1Gi"}}})).is_err(), "volumes may shrink");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test"]
+fn the_storage_class_changes_after_mistakes_that_replace_nothing() -> Result<()> {
+    change_class(1)?;
+    if is_full() { change_class(3) } else { Ok(()) }
+}
+
+fn change_class(replicas: u32) -> Result<()> {
+    let scenario = Scenario::open(&format!("other-class-{replicas}"))?;
+    create_class(&scenario, "fast")?;
+    let ensemble = Ensemble::create(&scenario, NAME, replicas)?;
+    let before = Member::all(&scenario)?;
+    // The default class cannot grow.
+    ensemble.patch(&json!({"spec": {"storage": {"size": "2Gi"}}}))?;
+    println!("{}", ensemble.wait_for_reason("Stalled", "KubernetesRefused")?);
+    ensemble.patch(&json!({"spec": {"storage": {"size": "1Gi", "storageClassName": "fsat"}}}))?;
+    ensemble.wait_for_reason("Stalled", "StorageClassMissing")?;
+    ensure!(Member::all(&scenario)? == before, "a mistake has changed members");
+
+    let (writer, begun) = (ensemble.start_writer("/load")?, Instant::now());
+    follow_the_page(&scenario, "### Another storage class")?;
+    writer.report(&format!("another storage class for {replicas}"), begun.elapsed())?;
+    ensemble.wait_for_pods(before.len())?;
+    for member in Member::all(&scenario)? {
+        ensure!(scenario.json(&format!("get pv {}", member.volume))?["spec"]["storageClassName"] == "fast");
+    }
+    Ok(())
+}
