@@ -32,10 +32,10 @@ fn recover(replicas: u32, lost: &[usize]) -> Result<()> {
     follow_the_page(&scenario, "### Give your consent")?;
     println!("no client was served for {} s", begun.elapsed().as_secs());
 
+    println!("{}", ensemble.verify("/before", &journal)?.trim());
     let writer = ensemble.start_writer("/after")?;
     ensemble.wait_until_ready()?;
     writer.report(&format!("after the recovery of {lost:?} of {replicas}"), begun.elapsed())?;
-    println!("{}", ensemble.verify("/before", &journal)?.trim());
     ensure!(ensemble.object()?["status"]["recoveries"][0]["previousEnsembleID"] == old_id);
     for survivor in before.iter().filter(|member| !lost.contains(&member.ordinal)) {
         survivor.on_volume(&scenario, &format!("ls set-aside-{}-log-*", survivor.id))?;

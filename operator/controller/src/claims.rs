@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use zke_api::{Quantity, REPLACE_ANNOTATION, Storage};
 
 use crate::apply::as_operator;
+use crate::build::stateful_set::has_outdated_claims;
 use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::observe::Look;
@@ -36,16 +37,34 @@ pub async fn adjust(client: &Client, ensemble: &Ensemble, look: &Look) -> Result
     let is_ours = |claim: &&PersistentVolumeClaim| ensemble.has_marked(*claim) && !ensemble.spec.suspend;
     let mut result = Ok(());
     for claim in look.claims_in_use().filter(is_ours) {
-        let Some(patch) = adjustment(storage, claim) else { continue };
+        let Some(patch) = stamp(ensemble, look, claim).or_else(|| adjustment(storage, claim)) else {
+            continue;
+        };
+        let is_adjustment = patch.get("spec").is_some();
         let name = claim.name_any();
         result = result.and(match api.patch(&name, &as_operator(), &Patch::Merge(patch)).await {
-            Ok(patched) if adjustment(storage, &patched).is_some() => Err(Error::Spec(
+            Ok(patched) if is_adjustment && adjustment(storage, &patched).is_some() => Err(Error::Spec(
                 "this cluster ignores spec.storage.volumeAttributesClassName: remove the field, or use Kubernetes 1.34 or later".to_owned(),
             )),
             patched => patched.map(drop).map_err(Error::kubernetes(format!("applying spec.storage to PersistentVolumeClaim {name}"))),
         });
     }
     result
+}
+
+/// Gives a claim of an earlier release the class that its StatefulSet was created for. An upgrade of the operator
+/// therefore replaces no member, whatever class the claim has.
+fn stamp(ensemble: &Ensemble, look: &Look, claim: &PersistentVolumeClaim) -> Option<Value> {
+    let set =
+        look.stateful_set.as_ref().filter(|_| !claim.annotations().contains_key(CREATED_FOR_ANNOTATION))?;
+    let mut storage = ensemble.spec.storage.clone();
+    if has_outdated_claims(ensemble, set) {
+        let template = set.spec.as_ref()?.volume_claim_templates.as_ref()?.first()?;
+        storage.storage_class_name.clone_from(&template.spec.as_ref()?.storage_class_name);
+    }
+    Some(
+        json!({"metadata": {"uid": claim.uid(), "annotations": {CREATED_FOR_ANNOTATION: created_for(&storage)}}}),
+    )
 }
 
 fn adjustment(storage: &Storage, claim: &PersistentVolumeClaim) -> Option<Value> {
@@ -83,11 +102,12 @@ pub fn progress(claim: &PersistentVolumeClaim) -> Option<String> {
 
 /// Whether only a new claim can be as the spec asks. A claim without a volume cannot be changed at all.
 pub fn is_outdated(storage: &Storage, claim: &PersistentVolumeClaim) -> bool {
-    let asked = claim.annotations().get(CREATED_FOR_ANNOTATION);
-    let class = claim.spec.as_ref().and_then(|spec| spec.storage_class_name.as_deref());
-    let classes = [class, asked.and_then(|asked| asked.split('/').next())];
+    let Some((asked, spec)) = claim.annotations().get(CREATED_FOR_ANNOTATION).zip(claim.spec.as_ref()) else {
+        return false;
+    };
+    let classes = [spec.storage_class_name.as_deref(), asked.split('/').next()];
     storage.storage_class_name.as_deref().is_some_and(|wanted| !classes.contains(&Some(wanted)))
-        || volume_name(claim).is_none() && asked.is_some_and(|asked| *asked != created_for(storage))
+        || spec.volume_name.is_none() && *asked != created_for(storage)
 }
 
 pub fn is_replace_asked(claim: &PersistentVolumeClaim) -> bool {
@@ -95,7 +115,11 @@ pub fn is_replace_asked(claim: &PersistentVolumeClaim) -> bool {
 }
 
 pub fn is_lost(claim: &PersistentVolumeClaim) -> bool {
-    claim.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Lost")
+    phase(claim) == Some("Lost")
+}
+
+fn phase(claim: &PersistentVolumeClaim) -> Option<&str> {
+    claim.status.as_ref()?.phase.as_deref()
 }
 
 /// Whether the claim itself gives a reason to replace it.
@@ -103,9 +127,9 @@ pub fn may_be_replaced(storage: &Storage, claim: &PersistentVolumeClaim) -> bool
     is_replace_asked(claim) || is_outdated(storage, claim) || claim.metadata.deletion_timestamp.is_some()
 }
 
-/// The name of the claim's PersistentVolume, if it has one.
+/// The name of the claim's PersistentVolume, if it is bound. A claim that is not may name the volume of anybody.
 pub fn volume_name(claim: &PersistentVolumeClaim) -> Option<&str> {
-    claim.spec.as_ref()?.volume_name.as_deref().filter(|_| !is_lost(claim))
+    claim.spec.as_ref()?.volume_name.as_deref().filter(|_| phase(claim) == Some("Bound"))
 }
 
 /// The size of the claim's volume. `None` if there is none.
@@ -136,6 +160,19 @@ pub fn is_created_empty(claim: &PersistentVolumeClaim, set: Option<&StatefulSet>
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_claim_that_the_operator_did_not_create_is_not_trusted() {
+        let claim = serde_saphyr::from_str(
+            "{spec: {storageClassName: gp3, volumeName: theirs}, status: {phase: Pending}}",
+        )
+        .unwrap();
+        assert!(!is_outdated(
+            &serde_saphyr::from_str("{size: 1Gi, storageClassName: fast}").unwrap(),
+            &claim
+        ));
+        assert_eq!(volume_name(&claim), None);
+    }
 
     #[test]
     fn a_claim_is_outdated_once_and_not_because_a_webhook_changed_it() {

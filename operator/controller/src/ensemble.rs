@@ -83,10 +83,12 @@ impl Ensemble {
             && condition::is_true(&self.status.conditions, condition::READY)
     }
 
-    /// Whether the claim is marked with the id of this ensemble.
+    /// Whether the claim is marked with the id of this ensemble, or with its id before a recovery.
     pub fn has_marked(&self, claim: &impl ResourceExt) -> bool {
-        self.has_begun()
-            && claim.annotations().get(ENSEMBLE_ID_ANNOTATION) == self.status.ensemble_id.as_ref()
+        let former = self.status.recoveries.iter().map(|done| &done.previous_ensemble_id);
+        former
+            .chain(&self.status.ensemble_id)
+            .any(|id| claim.annotations().get(ENSEMBLE_ID_ANNOTATION) == Some(id))
     }
 
     /// Whether an update is in progress and has not passed its deadline.

@@ -25,6 +25,8 @@ pub struct PodClocks(BTreeMap<u32, (Standing, Instant)>);
 #[derive(Debug, PartialEq, Eq)]
 struct Standing {
     uid: Option<String>,
+    /// It changes when the pod is resized.
+    generation: Option<i64>,
     is_ready: bool,
     since: Option<Timestamp>,
     /// Whether clients are accepted. No pod is ready before that.
@@ -41,6 +43,7 @@ impl PodClocks {
             let since = pod.and_then(ready).and_then(|ready| ready.last_transition_time.as_ref());
             let standing = Standing {
                 uid: pod.and_then(ResourceExt::uid),
+                generation: pod.and_then(|pod| pod.metadata.generation),
                 is_ready: pod.is_some_and(is_ready),
                 since: since.map(|time| time.0),
                 initialized,

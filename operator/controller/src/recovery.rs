@@ -42,6 +42,8 @@ pub async fn watch(namespaces: &[Option<&str>], context: &Arc<Context>) {
 /// is none.
 pub async fn consent(client: &Client, ensemble: &Ensemble) -> Option<Consent> {
     let id = ensemble.status.ensemble_id.as_ref()?;
+    // The id changes when a survivor is chosen. If that one fails too, the consent for the old id still counts.
+    let old_id = ensemble.status.operation.as_ref().and_then(|operation| operation.abandoned_id.as_ref());
     let api: Api<Guarded> = Api::namespaced(client.clone(), &ensemble.names.namespace);
     let listed = api.list(&ListParams::default()).await.ok()?;
     let running = listed.into_iter().filter_map(|recovery| recovery.0.ok()).filter(
@@ -50,7 +52,10 @@ pub async fn consent(client: &Client, ensemble: &Ensemble) -> Option<Consent> {
             status.is_some_and(|status| status.phase == RecoveryPhase::Running)
                 && metadata.deletion_timestamp.is_none()
                 && spec.ensemble_ref.name == ensemble.names.name
-                && spec.confirm_ensemble_id.as_ref() == Some(id)
+                && spec
+                    .confirm_ensemble_id
+                    .as_ref()
+                    .is_some_and(|confirmed| confirmed == id || Some(confirmed) == old_id)
         },
     );
     let survivor = match running.min_by_key(ResourceExt::creation_timestamp)?.spec.survivor {

@@ -10,6 +10,8 @@ use crate::{DiskState, NodeState, Observed, ReplacePolicy};
 
 /// The time after which a lost disk is replaced. A person can still undo a wrong mount or taint before.
 pub const LOST_AFTER: Duration = Duration::from_secs(120);
+/// A fault keeps its age for this long while failed calls hide it. The operator observes it at least once a minute.
+const UNSEEN_MAX: Duration = Duration::from_secs(90);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
@@ -75,19 +77,34 @@ impl Observed {
 
 /// Since when each member has had its fault. An operator that has just started counts from zero, which only delays.
 #[derive(Clone, Debug, Default)]
-pub struct FaultClocks(BTreeMap<(u32, String), (Fault, Duration)>);
+pub struct FaultClocks(BTreeMap<u32, FaultClock>);
+
+#[derive(Clone, Debug)]
+struct FaultClock {
+    fault: Fault,
+    claim_uid: String,
+    since: Duration,
+    last_seen: Duration,
+}
 
 impl FaultClocks {
     /// Records the faults in `observed`, and sets its `fault_ages`. `now` is the time on a monotonic clock.
     pub fn note(&mut self, observed: &mut Observed, now: Duration) {
-        let faults = observed.claims.iter().filter_map(|(ordinal, claim)| {
-            let (key, fault) = ((*ordinal, claim.uid.clone()), observed.fault(*ordinal)?);
-            let same = self.0.get(&key).copied().filter(|(known, _)| *known == fault);
-            Some((key, same.unwrap_or((fault, now))))
+        let clocks = observed.claims.iter().filter_map(|(ordinal, claim)| {
+            let known = self.0.remove(ordinal).filter(|known| known.claim_uid == claim.uid);
+            let clock = match observed.fault(*ordinal) {
+                Some(fault) => {
+                    let since = known.filter(|known| known.fault == fault).map_or(now, |known| known.since);
+                    FaultClock { fault, claim_uid: claim.uid.clone(), since, last_seen: now }
+                }
+                None if observed.disks.contains_key(ordinal) => return None,
+                None => known.filter(|known| now.saturating_sub(known.last_seen) < UNSEEN_MAX)?,
+            };
+            Some((*ordinal, clock))
         });
-        self.0 = faults.collect();
-        let ages = self.0.iter().map(|((ordinal, _), (_, since))| (*ordinal, now.saturating_sub(*since)));
-        observed.fault_ages = ages.collect();
+        self.0 = clocks.collect();
+        observed.fault_ages =
+            self.0.iter().map(|(ordinal, clock)| (*ordinal, now.saturating_sub(clock.since))).collect();
     }
 }
 

@@ -48,6 +48,8 @@ pub enum Reason {
     MembersNotFenced { ordinals: Vec<u32> },
     /// A recovery finds no disk to begin with.
     NoSurvivor,
+    /// This member has data, but runs a version that neither reports its log nor can recover.
+    VersionTooOld { ordinal: u32 },
     /// A recovery is not needed, because a majority has its data.
     MajorityIntact,
     /// Healthy members have an outdated template, and may not restart now.
@@ -108,6 +110,7 @@ impl Reason {
             Self::StorageClassMissing => "StorageClassMissing",
             Self::MembersNotFenced { .. } => "MembersNotFenced",
             Self::NoSurvivor => "NoSurvivor",
+            Self::VersionTooOld { .. } => "VersionTooOld",
             Self::MajorityIntact => "MajorityIntact",
             Self::UpdatePending(_) => "UpdatePending",
             Self::Resizing { .. } => "Resizing",
@@ -144,6 +147,7 @@ impl Reason {
                 | Self::ClaimsBeingDeleted { .. }
                 | Self::VolumesInTheWay { .. }
                 | Self::NoSurvivor
+                | Self::VersionTooOld { .. }
                 | Self::ArchiveRefused
                 | Self::RestoreFailed
                 | Self::CanaryFailed
@@ -222,7 +226,11 @@ impl fmt::Display for Reason {
                 Pods(ordinals)
             ),
             Self::NoSurvivor => formatter.write_str(
-                "the recovery finds no member with data to begin with: correct spec.survivor of the ZkRecovery, or create the ensemble again from a backup",
+                "the recovery finds no member with data to begin with: create a ZkRecovery without spec.survivor, or create the ensemble again from a backup",
+            ),
+            Self::VersionTooOld { ordinal } => write!(
+                formatter,
+                "member {ordinal} has data, but its version cannot recover: set spec.version to that of the operator, and delete the pod"
             ),
             Self::MajorityIntact => formatter.write_str(
                 "nothing is recovered, because a majority of the members has its data: check that they reach each other on port 2888",

@@ -50,16 +50,27 @@ fn choose_survivor(observed: &Observed, desired: &Desired, replicas: u32, old_id
     let silent: Vec<_> = observed.silent(replicas).into_iter().filter(may_hold_data).collect();
     let unknown: Vec<_> = silent.iter().copied().filter(|ordinal| !is_given_up(observed, *ordinal)).collect();
     if !unknown.is_empty() {
-        return Decision::Wait(Reason::MembersNotFenced { ordinals: unknown });
+        // A chosen survivor restarts. Its claim must not be given up for that.
+        let restarts = observed.ensemble_id != Some(old_id) && observed.nodes.is_empty();
+        return Decision::Wait(if restarts {
+            Reason::PodsPending { ordinals: unknown }
+        } else {
+            Reason::MembersNotFenced { ordinals: unknown }
+        });
     }
     let candidates = observed
         .disks
         .iter()
         .filter(|(_, disk)| disk.state == DiskState::Member && disk.ensemble_id == Some(old_id));
+    if let Some((ordinal, _)) = candidates.clone().find(|(ordinal, _)| !observed.logs.contains_key(ordinal)) {
+        return Decision::Wait(Reason::VersionTooOld { ordinal: *ordinal });
+    }
     let candidates = candidates
         .filter_map(|(ordinal, disk)| Some((*ordinal, disk.member_id, observed.logs.get(ordinal)?)));
-    let asked = observed.consent.and_then(|consent| consent.survivor);
-    let allowed = candidates.filter(|(ordinal, ..)| asked.is_none_or(|asked| asked == *ordinal));
+    let may_survive = |ordinal| {
+        observed.consent.is_some_and(|consent| consent.survivor.is_none_or(|asked| asked == ordinal))
+    };
+    let allowed = candidates.filter(|(ordinal, ..)| may_survive(*ordinal));
     let Some((_, seed, _)) = allowed.min_by_key(|(.., log)| Reverse((log.term, log.index))) else {
         return Decision::Wait(Reason::NoSurvivor);
     };

@@ -75,7 +75,10 @@ impl Victim<'_> {
 
     /// Returns why it must wait. Only the restart of a healthy member waits, and never that after a failed update.
     fn hold(&self, observed: &Observed, desired: &Desired) -> Option<Hold> {
-        let may_wait = self.works && self.resize() == Resize::Impossible && !observed.put_back;
+        // One missed answer or one restart of the process does not make a pod broken.
+        let is_broken = self.pod.state == PodState::Down || observed.late.contains(&self.ordinal);
+        let may_wait =
+            (self.works || !is_broken) && self.resize() == Resize::Impossible && !observed.put_back;
         let of_spec = desired.hold.filter(|_| !self.pod.restart_asked);
         of_spec.or((!desired.has_update_slot).then_some(Hold::OtherUpdates)).filter(|_| may_wait)
     }
@@ -165,10 +168,11 @@ fn resize(observed: &Observed, victim: &Victim<'_>) -> Option<Decision> {
     Some(match victim.resize() {
         Resize::Impossible => return None,
         Resize::Possible => Decision::Act(Step::ResizePod { ordinal, uid }),
-        Resize::Pending => Decision::Wait(Reason::Resizing { ordinal }),
-        Resize::Applied => {
+        // The next member waits until this one has been ready with the new amounts for as long as after a restart.
+        Resize::Applied if victim.pod.state == PodState::Settled => {
             Decision::Act(Step::MarkResized { ordinal, uid, revision: observed.update_revision.clone()? })
         }
+        Resize::Pending | Resize::Applied => Decision::Wait(Reason::Resizing { ordinal }),
     })
 }
 

@@ -156,17 +156,23 @@ fn record_lasting_effect(
                 look.claims.get(&discard.ordinal).and_then(volume_name).map(str::to_owned),
             );
         }
-        Step::RaiseApplyLevel { .. } => {
-            status.oldest_version = Some(ensemble.version.split('.').take(2).collect::<Vec<_>>().join("."));
-        }
+        Step::RaiseApplyLevel { .. } => finalize(status, ensemble),
         Step::Begin(Operation { kind: OperationKind::Recover, seed: Some(seed), .. }) => {
             let recovered = recovered(&ensemble.status, look, *seed, now);
             append(&mut status.recoveries, recovered);
             // The log of the new ensemble begins again at 1.
-            (status.config_index, status.commit_index) = (None, None);
+            status.config_index = None;
+            // A new ensemble begins at the newest apply level.
+            if status.upgrade.is_some() {
+                finalize(status, ensemble);
+            }
         }
         _ => {}
     }
+}
+
+fn finalize(status: &mut ZkEnsembleStatus, ensemble: &Ensemble) {
+    status.oldest_version = Some(ensemble.version.split('.').take(2).collect::<Vec<_>>().join("."));
 }
 
 fn recovered(status: &ZkEnsembleStatus, look: &Look, seed: MemberId, now: Timestamp) -> Option<Recovered> {

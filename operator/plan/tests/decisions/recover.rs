@@ -76,3 +76,22 @@ fn a_disk_of_the_old_ensemble_that_returns_sets_its_data_aside() {
     });
     returned.acts(Step::SetAside { ordinal: 3, member_id: member_id(3) });
 }
+
+#[test]
+fn a_member_whose_log_is_unknown_is_not_passed_over() {
+    lost().with(|s| drop(s.observed.logs.remove(&1))).waits(Reason::VersionTooOld { ordinal: 1 });
+}
+
+#[test]
+fn no_second_survivor_is_chosen_without_consent() {
+    let begun = Operation {
+        seed: Some(member_id(4)),
+        abandoned: Some(OURS),
+        ..Operation::new(OperationKind::Recover, 5, OTHER)
+    };
+    let failed = lost().with(|s| {
+        (s.operation, s.observed.ensemble_id, s.observed.consent) = (Some(begun), Some(OTHER), None);
+        s.observed.former_ids.insert(OURS);
+    });
+    failed.waits(Reason::NoSurvivor);
+}

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use zke_plan::{
-    ClaimRetention, Discard, Fault, Hold, LOST_AFTER, NodeState, OperationKind, PodState, Reason,
-    ReplacePolicy, Step,
+    ClaimRetention, Discard, Fault, FaultClocks, Hold, LOST_AFTER, NodeState, OperationKind, PodState,
+    Reason, ReplacePolicy, Step,
 };
 
 use crate::situation::{Situation, ids, member_id, operation};
@@ -86,4 +86,18 @@ fn a_healthy_member_keeps_its_vote_until_nothing_is_in_the_way() {
         .with(|s| s.operation = Some(operation(OperationKind::Replace, 3)))
         .acts(Step::TransferLeadership { to: member_id(2), term: 5 });
     asked(1, 0).acts(Step::Begin(operation(OperationKind::ScaleUp, 3)));
+}
+
+#[test]
+fn one_failed_call_does_not_restart_the_time_of_a_fault() {
+    let faulty = || away(&[1], NodeState::NotReady, Duration::ZERO);
+    let hidden = || faulty().with(|s| s.observed.nodes.clear());
+    for (between, second, age_s) in [(hidden(), 60, 200), (hidden(), 120, 0), (Situation::running(5), 60, 0)]
+    {
+        let (mut clocks, mut last) = (FaultClocks::default(), faulty().observed);
+        clocks.note(&mut last, Duration::ZERO);
+        clocks.note(&mut between.observed.clone(), Duration::from_secs(second));
+        clocks.note(&mut last, Duration::from_secs(200));
+        assert_eq!(last.fault_ages[&1].as_secs(), age_s);
+    }
 }

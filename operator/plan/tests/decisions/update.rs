@@ -1,8 +1,8 @@
 //! Tests for replacing pods after a change of the template.
 
 use zke_plan::{
-    Budget, Decision, Disk, DiskState, MemberId, Operation, OperationKind, PodState, Reason, Removal,
-    RemovalBy, Step,
+    Budget, Decision, Disk, DiskState, Hold, MemberId, Operation, OperationKind, PodState, Reason, Removal,
+    RemovalBy, Resize, Step,
 };
 
 use crate::situation::{NEW, OLD, Situation, disk, member_id, operation, pod, revision};
@@ -338,4 +338,34 @@ fn an_update_that_waits_for_a_lost_disk_does_not_hide_another_number_of_members(
     let scaled = lost.with(|s| s.desired.replicas = 1);
     let begun = Operation { good: Some(revision(OLD)), ..operation(OperationKind::ScaleDown, 1) };
     scaled.acts(Step::Begin(begun));
+}
+
+#[test]
+fn a_hold_delays_neither_a_broken_pod_nor_the_return_to_the_good_template() {
+    let held = || updating(3, [2]).with(|s| (s.operation, s.desired.hold) = (None, Some(Hold::Manual)));
+    let silent = |state| {
+        held().with(|s| {
+            s.observed.disks.remove(&2);
+            s.observed.pods.entry(2).and_modify(|pod| pod.state = state);
+        })
+    };
+    let begun = operation(OperationKind::Update, 3);
+    held().waits(Reason::UpdatePending(Hold::Manual));
+    silent(PodState::Running).waits(Reason::PodsPending { ordinals: vec![2] });
+    silent(PodState::Down).acts(Step::Begin(begun.clone()));
+    held()
+        .with(|s| s.observed.put_back = true)
+        .acts(Step::Begin(Operation { good: Some(revision(OLD)), ..begun }));
+}
+
+#[test]
+fn a_resized_member_must_stay_ready_before_the_next_one_is_resized() {
+    let resized = updating(3, 0..3).with(|s| {
+        s.observed.pods.values_mut().for_each(|pod| pod.resize = Resize::Possible);
+        s.observed
+            .pods
+            .entry(0)
+            .and_modify(|pod| (pod.resize, pod.state) = (Resize::Applied, PodState::Running));
+    });
+    resized.waits(Reason::Resizing { ordinal: 0 });
 }

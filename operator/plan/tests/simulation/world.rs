@@ -234,7 +234,13 @@ impl World {
             former_ids: self.status.former_ids.clone(),
             consent: self
                 .consent
-                .filter(|id| self.status.ensemble_id == Some(*id))
+                .filter(|id| {
+                    [
+                        self.status.ensemble_id,
+                        self.status.operation.as_ref().and_then(|begun| begun.abandoned),
+                    ]
+                    .contains(&Some(*id))
+                })
                 .map(|_| Consent { survivor: None }),
             ensemble_id: self.status.ensemble_id,
             initialized: self.status.initialized,

@@ -65,7 +65,8 @@ impl Recover {
     }
 }
 
-const NEXT: &str = "Start this server first, then the others with directories that contain only myid";
+const NEXT: &str = "Start this server, and wait until it logs \"waiting for clients\". Only then start the others, with \
+    directories that contain only myid: a majority of empty servers would otherwise begin an empty ensemble";
 
 /// Locks a directory. A misspelt one is not created.
 fn open(dir: &Path) -> Outcome<RealDisk> {
