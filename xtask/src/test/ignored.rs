@@ -1,6 +1,6 @@
 //! Runs tests that plain `cargo test` ignores, each as a process of its own.
 //!
-//! So a fixed number of tests runs at any time until the end, whatever programs they are in, and the
+//! So the wanted number of tests runs at any time until the end, whatever programs they are in, and the
 //! output of each test is printed as one block.
 
 use std::path::{Path, PathBuf};
@@ -68,10 +68,16 @@ pub fn take(tests: &mut Vec<Test>, names: &[&str]) -> Result<Vec<Test>> {
 }
 
 /// Runs the tests, and fails if one of them does.
-pub fn run(checkout: &Checkout, tests: Vec<Test>, at_a_time: usize, progress: &Progress) -> Result<()> {
+pub fn run(
+    checkout: &Checkout,
+    tests: Vec<Test>,
+    at_a_time: impl Fn() -> usize,
+    progress: &Progress,
+) -> Result<()> {
     let log = |test: &Test| checkout.path("target/test-logs").join(&test.name).with_extension("log");
-    let next =
-        |waiting: &[Test], running: &[Test]| (running.len() < at_a_time && !waiting.is_empty()).then_some(0);
+    let next = |waiting: &[Test], running: &[Test]| {
+        (running.len() < at_a_time() && !waiting.is_empty()).then_some(0)
+    };
     let work = |test: &Test| {
         let program = Program::new(&test.program)
             .args(["--ignored", "--nocapture", "--exact", &test.name])
@@ -84,7 +90,7 @@ pub fn run(checkout: &Checkout, tests: Vec<Test>, at_a_time: usize, progress: &P
     };
     let count = tests.len();
     let mut failed = Vec::new();
-    progress.step(&format!("{count} tests, {at_a_time} at a time"), |step| {
+    progress.step(&format!("{count} tests"), |step| {
         let ended = |test: &Test, elapsed: Duration, outcome: Result<()>| {
             step.print(&block(&test.name, elapsed, &outcome, &log(test)));
             if outcome.is_err() {

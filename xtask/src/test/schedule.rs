@@ -4,6 +4,9 @@
 
 use super::stage::{Stage, Use};
 
+/// Exists while a stage runs for each core. After that, the tests on the local Kubernetes can use the free one.
+pub const BUSY_MARK: &str = "target/test-logs/all-cores-busy";
+
 /// The number of stages that run side by side.
 ///
 /// Two stages use two cores almost completely. With more stages, members and pods would miss their time limits, and the

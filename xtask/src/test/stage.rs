@@ -10,7 +10,7 @@ use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 use zke_kit::{packages, python};
 
-use super::ignored;
+use super::{ignored, schedule};
 use crate::{differences, gaps, kazoo, local, migration, torture, up};
 
 /// Below the limit of continuous integration for a whole run.
@@ -33,7 +33,7 @@ const ALONE: [&str; 2] = [
 /// Tests that change nodes, the operator or the ensemble of the quick start.
 const CLUSTER: [&str; 2] = ["local_cluster", "quickstart"];
 
-/// These tests mostly wait for pods and time limits.
+/// These tests mostly wait for pods and time limits. One more runs while a core is free.
 const ENSEMBLES_AT_A_TIME: usize = 2;
 
 /// A part of the test command. The order is that of a whole run.
@@ -133,14 +133,16 @@ impl Stage {
                 up::up_here(checkout, progress)?;
                 let mut tests = ignored::list(checkout, &ENSEMBLES)?;
                 ignored::take(&mut tests, &ALONE)?;
-                ignored::run(checkout, tests, ENSEMBLES_AT_A_TIME, progress)
+                let at_a_time =
+                    || ENSEMBLES_AT_A_TIME + usize::from(!checkout.path(schedule::BUSY_MARK).exists());
+                ignored::run(checkout, tests, at_a_time, progress)
             }
             Self::Cluster => {
                 up::up_here(checkout, progress)?;
                 let alone = ignored::take(&mut ignored::list(checkout, &ENSEMBLES)?, &ALONE)?;
                 // A lost node also disturbs the ensemble of the quick start, so its tests come first.
                 let tests = [ignored::list(checkout, &CLUSTER)?, alone].concat();
-                ignored::run(checkout, tests, 1, progress)
+                ignored::run(checkout, tests, || 1, progress)
             }
             Self::Unit => run_cargo(checkout, &["test", "--locked", "--workspace", "--no-fail-fast"]),
             Self::Kazoo => kazoo::run(checkout, &kazoo::Options::default(), progress),
