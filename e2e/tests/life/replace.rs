@@ -92,7 +92,11 @@ fn a_member_whose_node_is_lost_gets_a_volume_on_another_node() -> Result<()> {
         let scenario = Scenario::open(&format!("lost-node-{ordinal}"))?;
         let mut manifest = manifest(NAME, 3);
         manifest["spec"]["storage"]["storageClassName"] = json!("zke-node-bound");
-        manifest["spec"]["scheduling"] = json!({"spread": "Node"});
+        // One member on each node, until a node is lost.
+        manifest["spec"]["scheduling"]["topologySpreadConstraints"] = json!([{
+            "maxSkew": 1, "topologyKey": "kubernetes.io/hostname",
+            "whenUnsatisfiable": "DoNotSchedule", "nodeTaintsPolicy": "Honor",
+        }]);
         manifest["spec"]["replacePolicy"] = json!({"nodeLostAfter": "10s"});
         let ensemble = Ensemble::of_manifest(&scenario, &manifest)?;
         let is_tainted = ordinal == 2;

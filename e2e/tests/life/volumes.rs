@@ -51,6 +51,7 @@ fn volumes_grow_when_full_and_under_load() -> Result<()> {
     manifest["spec"]["storage"] = json!({"size": "300Mi", "storageClassName": "expandable"});
     let ensemble = Ensemble::of_manifest(&scenario, &manifest)?;
     let (before, hosts) = (Member::all(&scenario)?, ensemble.service_address()?);
+    before[0].on_volume(&scenario, "touch set-aside-old")?;
     for member in &before {
         member
             .on_volume(&scenario, "fallocate --length $(($(df --output=avail . | tail -1) - 512))K other")?;
@@ -60,6 +61,8 @@ fn volumes_grow_when_full_and_under_load() -> Result<()> {
     ensemble.patch(&json!({"spec": {"storage": {"size": "1Gi"}}}))?;
     ensemble.wait_until_ready()?;
     wait_for("an accepted write", READY_LIMIT, || Ok(accepts_nodes().then_some(())))?;
+
+    before[0].on_volume(&scenario, "test ! -e set-aside-old")?;
 
     let writer = ensemble.start_writer("/load")?;
     follow_the_page(&scenario, "### Size and speed")?;

@@ -11,7 +11,9 @@ use tempfile::TempDir;
 use tonic::transport::Channel;
 use zke_admin::tls::{ClientIdentity, connect};
 use zke_admin::v1::admin_client::AdminClient;
-use zke_admin::v1::{DiskState, SetServingRequest, StatusRequest, StatusResponse, TakeControlRequest};
+use zke_admin::v1::{
+    DiskState, SetAsideRequest, SetServingRequest, StatusRequest, StatusResponse, TakeControlRequest,
+};
 use zke_client::raw::{self, Raw};
 use zke_kit::ports::free_ports;
 use zke_kit::server::Server;
@@ -96,6 +98,10 @@ impl Operator {
 
     pub fn status(&mut self) -> StatusResponse {
         self.runtime.block_on(self.member.status(StatusRequest {})).unwrap().into_inner()
+    }
+
+    fn set_aside(&mut self, expect_member_id: u64) -> Result<(), tonic::Status> {
+        self.runtime.block_on(self.member.set_aside(SetAsideRequest { expect_member_id })).map(drop)
     }
 
     pub fn let_clients_in(&mut self) {
@@ -198,4 +204,35 @@ fn a_job_fills_a_blank_disk_and_each_identity_does_its_own() {
     let artifact = backup(&for_backup, "late").succeeded();
     assert_eq!(artifact["ensembleID"], ensemble.as_str());
     assert_eq!(artifact["memberID"], member_id.as_str());
+
+    let refused = operator.set_aside(blank.member_id).unwrap_err();
+    assert!(refused.message().contains("serves clients"), "{refused}");
+    expect_damaged_snapshot_to_be_set_aside(server, || {
+        Operator::connect(&address, &temp.path().join("operator"))
+    });
+}
+
+fn expect_damaged_snapshot_to_be_set_aside(mut server: Server, connect: impl Fn() -> Operator) {
+    server.kill().unwrap();
+    let files = server.data().read_dir().unwrap().map(|file| file.unwrap().path());
+    let snapshot = files.filter(|file| text(file).contains("/snapshot-")).max().unwrap();
+    let mut content = fs::read(&snapshot).unwrap();
+    let middle = content.len() / 2;
+    content[middle] ^= 1;
+    fs::write(&snapshot, content).unwrap();
+    server.launch().unwrap();
+    let mut operator = connect();
+    let status = operator.status();
+    assert!(
+        status.disk_state() == DiskState::Corrupt && status.disk_detail.contains("snapshot-"),
+        "{status:?}"
+    );
+    // The process may restart before it answers.
+    let answer = operator.set_aside(0);
+    let begun = Instant::now();
+    while snapshot.exists() {
+        assert!(begun.elapsed() < Duration::from_secs(30), "{answer:?}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    assert_eq!(connect().status().disk_state(), DiskState::Blank);
 }
