@@ -26,8 +26,9 @@ fn away(ordinals: &[u32], node: NodeState, age: Duration) -> Situation {
 }
 
 fn asked(members: u32, ordinal: u32) -> Situation {
-    Situation::running(members)
-        .with(|s| drop(s.observed.claims.entry(ordinal).and_modify(|claim| claim.replace_asked = true)))
+    Situation::running(members).with(|s| {
+        s.observed.claims.entry(ordinal).and_modify(|claim| claim.replace_asked = true);
+    })
 }
 
 #[test]

@@ -226,7 +226,7 @@ impl World {
             Step::RenewPod { ordinal, uid } => self.renew_pod(ordinal, &uid, request.seen),
             Step::RemovePod { removal, by } => self.remove_pod(&removal, by, request.seen),
             Step::RecreateStatefulSet { uid } => {
-                drop(self.stateful_set.take_if(|set| set.uid.to_string() == uid))
+                self.stateful_set.take_if(|set| set.uid.to_string() == uid);
             }
             Step::Discard(discard) => self.discard(&discard),
             Step::SetAside { ordinal, member_id } => self.set_aside(ordinal, member_id),

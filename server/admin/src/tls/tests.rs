@@ -129,6 +129,18 @@ impl Admin for EchoIdentity {
     ) -> Result<Response<SetServingResponse>, Status> {
         Err(Status::permission_denied("not part of this test"))
     }
+    async fn raise_apply_level(
+        &self,
+        _: Request<RaiseApplyLevelRequest>,
+    ) -> Result<Response<RaiseApplyLevelResponse>, Status> {
+        Err(Status::permission_denied("not part of this test"))
+    }
+    async fn set_aside(&self, _: Request<SetAsideRequest>) -> Result<Response<SetAsideResponse>, Status> {
+        Err(Status::permission_denied("not part of this test"))
+    }
+    async fn recover(&self, _: Request<RecoverRequest>) -> Result<Response<RecoverResponse>, Status> {
+        Err(Status::permission_denied("not part of this test"))
+    }
 }
 
 async fn serve(config: Arc<ServerConfig>) -> String {
