@@ -28,9 +28,9 @@ final class Caches {
 
     private static void curatorCache(Recipe recipe) throws Exception {
         CuratorCache cache = recipe.closing(CuratorCache.build(recipe.client(), recipe.path));
-        SortedMap<String, String> heard = new ConcurrentSkipListMap<>();
+        SortedMap<String, ChildData> heard = new ConcurrentSkipListMap<>();
         cache.listenable().addListener(CuratorCacheListener.builder()
-                .forCreatesAndChanges((old, now) -> heard.put(now.getPath(), text(now)))
+                .forCreatesAndChanges((old, now) -> heard.put(now.getPath(), now))
                 .forDeletes(old -> heard.remove(old.getPath()))
                 .build());
         cache.start();
@@ -40,7 +40,18 @@ final class Caches {
             cache.stream().forEach(node -> found.put(node.getPath(), text(node)));
             return found.equals(wanted);
         });
-        await("the events tell the same", () -> heard.equals(wanted));
+        await("the events tell the same", () -> heard.keySet().equals(wanted.keySet())
+                && cache.stream().allMatch(node -> isLastEvent(heard.get(node.getPath()), node)));
+    }
+
+    /**
+     * Checks the last event of a node. CuratorCache compares only versions: if a node is deleted and created again
+     * during a lost connection and reaches the same version, the cache has the new data but calls no listener.
+     */
+    private static boolean isLastEvent(ChildData heard, ChildData node) {
+        return heard != null
+                && heard.getStat().getVersion() == node.getStat().getVersion()
+                && (text(heard).equals(text(node)) || heard.getStat().getCzxid() < node.getStat().getCzxid());
     }
 
     private static void treeCache(Recipe recipe) throws Exception {

@@ -7,6 +7,7 @@ import static dev.zkensemble.e2e.Recipe.same;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
@@ -21,6 +22,7 @@ import org.apache.zookeeper.CreateMode;
 import org.apache.zookeeper.KeeperException;
 import org.apache.zookeeper.OpResult;
 import org.apache.zookeeper.Watcher;
+import org.apache.zookeeper.Watcher.Event.KeeperState;
 import org.apache.zookeeper.ZooDefs;
 import org.apache.zookeeper.ZooKeeper;
 import org.apache.zookeeper.data.Stat;
@@ -48,29 +50,32 @@ final class Framework {
                 new PersistentNode(client, CreateMode.EPHEMERAL, false, path, "data".getBytes(), true));
         node.start();
         require(node.waitForInitialCreate(Recipe.PATIENCE_S, TimeUnit.SECONDS), "the node is made");
-        long first = client.getZookeeperClient().getZooKeeper().getSessionId();
+        ZooKeeper first = client.getZookeeperClient().getZooKeeper();
+        long firstId = first.getSessionId();
+        byte[] password = first.getSessionPasswd();
         other.delete().quietly().forPath(path);
         await("it is made again when deleted", () -> other.checkExists().forPath(path) != null);
-        end(client);
+        await("the session ends", () -> end(client, firstId, password));
         await("it is made again in another session", () -> {
             Stat stat = other.checkExists().forPath(path);
-            return stat != null && stat.getEphemeralOwner() != first;
+            return stat != null && stat.getEphemeralOwner() != firstId;
         });
     }
 
-    private static void end(CuratorFramework client) throws Exception {
-        ZooKeeper session = client.getZookeeperClient().getZooKeeper();
-        CountDownLatch connected = new CountDownLatch(1);
-        Watcher whenConnected = event -> {
-            if (event.getState() == Watcher.Event.KeeperState.SyncConnected) {
-                connected.countDown();
-            }
-        };
+    /**
+     * Tries to close a session, and returns whether it had already ended. A close is lost if the server restarts or the
+     * owner of the session reconnects first, and the client does not report that.
+     */
+    private static boolean end(CuratorFramework client, long session, byte[] password) throws Exception {
+        CompletableFuture<KeeperState> answer = new CompletableFuture<>();
         ZooKeeper twin = new ZooKeeper(
-                client.getZookeeperClient().getCurrentConnectionString(), session.getSessionTimeout(),
-                whenConnected, session.getSessionId(), session.getSessionPasswd());
-        require(connected.await(Recipe.PATIENCE_S, TimeUnit.SECONDS), "the session is taken up");
-        twin.close();
+                client.getZookeeperClient().getCurrentConnectionString(), Recipe.SESSION_TIMEOUT_MS,
+                event -> answer.complete(event.getState()), session, password);
+        try {
+            return answer.get(Recipe.PATIENCE_S, TimeUnit.SECONDS) == KeeperState.Expired;
+        } finally {
+            twin.close();
+        }
     }
 
     private static void persistentTtlNode(Recipe recipe) throws Exception {
@@ -78,6 +83,7 @@ final class Framework {
         PersistentTtlNode node = new PersistentTtlNode(recipe.client(), recipe.path, 1_000, "data".getBytes());
         node.start();
         require(node.waitForInitialCreate(Recipe.PATIENCE_S, TimeUnit.SECONDS), "the node is made");
+        Recipe.catchUp(other);
         same(new String(other.getData().forPath(recipe.path)), "data");
         node.close();
         await("it goes after its time", () -> other.checkExists().forPath(recipe.path) == null);
@@ -191,6 +197,6 @@ final class Framework {
         inside.setData().compressed().forPath("/node", data);
         require(client.getData().forPath(recipe.path + "/node").length < data.length, "it was compressed");
         same(new String(inside.getData().decompressed().forPath("/node")), new String(data));
-        inside.delete().guaranteed().deletingChildrenIfNeeded().forPath("/node");
+        inside.delete().quietly().guaranteed().deletingChildrenIfNeeded().forPath("/node");
     }
 }

@@ -2,14 +2,13 @@ package dev.zkensemble.e2e;
 
 import static dev.zkensemble.e2e.Recipe.require;
 
-import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.Callable;
+import java.util.concurrent.CompletionService;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ExecutorCompletionService;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
-import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.apache.curator.framework.CuratorFramework;
@@ -46,7 +45,7 @@ final class Locks {
         together(recipe, client -> {
             InterProcessLock lock = maker.make(client);
             for (int turn = 0; turn < TURNS; turn++) {
-                require(lock.acquire(Recipe.PATIENCE_S, TimeUnit.SECONDS), "the lock is granted");
+                acquire(lock);
                 require(inside.incrementAndGet() == 1, "one alone holds the lock");
                 Thread.sleep(5);
                 inside.decrementAndGet();
@@ -58,8 +57,8 @@ final class Locks {
     private static void enteredTwice(Recipe recipe) throws Exception {
         InterProcessMutex mine = new InterProcessMutex(recipe.client(), recipe.path);
         InterProcessMutex other = new InterProcessMutex(recipe.client(), recipe.path);
-        mine.acquire();
-        mine.acquire();
+        acquire(mine);
+        acquire(mine);
         mine.release();
         require(!other.acquire(200, TimeUnit.MILLISECONDS), "it is held until it was released as often as acquired");
         Recipe.await("who gave up left no node", () -> mine.getParticipantNodes().size() == 1);
@@ -89,12 +88,12 @@ final class Locks {
         together(recipe, client -> {
             InterProcessReadWriteLock lock = new InterProcessReadWriteLock(client, recipe.path);
             for (int turn = 0; turn < TURNS; turn++) {
-                lock.readLock().acquire();
+                acquire(lock.readLock());
                 readers.incrementAndGet();
                 require(writers.get() == 0, "nobody writes while one reads");
                 readers.decrementAndGet();
                 lock.readLock().release();
-                lock.writeLock().acquire();
+                acquire(lock.writeLock());
                 require(writers.incrementAndGet() == 1 && readers.get() == 0, "who writes is alone");
                 writers.decrementAndGet();
                 lock.writeLock().release();
@@ -102,11 +101,15 @@ final class Locks {
         });
         InterProcessReadWriteLock first = new InterProcessReadWriteLock(recipe.client(), recipe.path);
         InterProcessReadWriteLock second = new InterProcessReadWriteLock(recipe.client(), recipe.path);
-        first.readLock().acquire();
+        acquire(first.readLock());
         require(second.readLock().acquire(Recipe.PATIENCE_S, TimeUnit.SECONDS), "two read at the same time");
         require(!second.writeLock().acquire(100, TimeUnit.MILLISECONDS), "nobody writes then");
         first.readLock().release();
         second.readLock().release();
+    }
+
+    private static void acquire(InterProcessLock lock) throws Exception {
+        require(lock.acquire(Recipe.PATIENCE_S, TimeUnit.SECONDS), "the lock is granted");
     }
 
     private interface Contender {
@@ -117,16 +120,17 @@ final class Locks {
     private static void together(Recipe recipe, Contender contender) throws Exception {
         ExecutorService threads = Executors.newFixedThreadPool(CONTENDERS);
         try {
-            List<Callable<Void>> calls = new ArrayList<>();
+            CompletionService<Void> calls = new ExecutorCompletionService<>(threads);
             for (int at = 0; at < CONTENDERS; at++) {
                 CuratorFramework client = recipe.client();
-                calls.add(() -> {
+                calls.submit(() -> {
                     contender.run(client);
                     return null;
                 });
             }
-            for (Future<Void> outcome : threads.invokeAll(calls)) {
-                outcome.get();
+            // The first failure counts. That contender may have left a node, for which the others would wait in vain.
+            for (int at = 0; at < CONTENDERS; at++) {
+                calls.take().get();
             }
         } catch (ExecutionException failed) {
             if (failed.getCause() instanceof Error) {

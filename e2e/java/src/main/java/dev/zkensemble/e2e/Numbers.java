@@ -61,7 +61,10 @@ final class Numbers {
         other.start();
         VersionedValue<Integer> old = other.getVersionedValue();
         mine.setCount(7);
-        await("the other hears of it", () -> other.getCount() == 7);
+        // After a lost reply, the count is set twice. The other must have seen the second write.
+        int version = mine.getVersionedValue().getVersion();
+        await("the other hears of it", () -> other.getVersionedValue().getVersion() == version);
+        same(other.getCount(), 7);
         require(!other.trySetCount(old, 8), "who knows an old count does not set a new one");
         // After a lost reply, Curator tries again, finds its own value, and reports that it did not set it.
         require(other.trySetCount(other.getVersionedValue(), 9) || other.getCount() == 9, "who knows the count sets it");

@@ -18,12 +18,11 @@ import org.apache.curator.framework.recipes.queue.QueueSerializer;
 import org.apache.curator.framework.recipes.queue.SimpleDistributedQueue;
 import org.apache.curator.framework.state.ConnectionState;
 
-/**
- * Tests queues. With a lock path, they deliver each item at least once, which is the best possible if connections are
- * lost.
- */
+/** Tests queues. With a lock path, they never lose an item, but may deliver it twice. */
 final class Queues {
     private static final int ITEMS = 10;
+    /** Much less than all items, so that lost replies cannot empty the simple queue. */
+    private static final int TAKEN = 3;
 
     static void list(Map<String, Recipe.Test> tests) {
         tests.put("DistributedQueue", Queues::queue);
@@ -42,7 +41,7 @@ final class Queues {
         for (int item = 0; item < ITEMS; item++) {
             producer.put(String.valueOf(item));
         }
-        await("each item arrives", () -> consumer.items.stream().distinct().count() == ITEMS);
+        awaitItems(recipe, consumer, ITEMS);
     }
 
     private static void priorityQueue(Recipe recipe) throws Exception {
@@ -54,7 +53,7 @@ final class Queues {
         require(producer.flushPuts(Recipe.PATIENCE_S, TimeUnit.SECONDS), "all are in the queue");
         Consumer consumer = new Consumer();
         recipe.closing(builder(recipe, consumer).buildPriorityQueue(0)).start();
-        await("each item arrives", () -> consumer.items.stream().distinct().count() == ITEMS);
+        awaitItems(recipe, consumer, ITEMS);
     }
 
     private static void delayQueue(Recipe recipe) throws Exception {
@@ -63,7 +62,8 @@ final class Queues {
         queue.start();
         long begun = System.currentTimeMillis();
         queue.put("later", begun + 300);
-        await("it arrives", () -> consumer.items.contains("later"));
+        awaitItems(recipe, consumer, 1);
+        require(consumer.items.stream().allMatch("later"::equals), "it arrives unchanged");
         require(System.currentTimeMillis() >= begun + 300, "it arrives no sooner than it should");
     }
 
@@ -71,13 +71,35 @@ final class Queues {
         CuratorFramework other = recipe.client();
         SimpleDistributedQueue producer = new SimpleDistributedQueue(recipe.client(), recipe.path);
         SimpleDistributedQueue consumer = new SimpleDistributedQueue(other, recipe.path);
-        require(producer.offer("first".getBytes()) && producer.offer("second".getBytes()), "both are in the queue");
+        for (int item = 0; item < ITEMS; item++) {
+            require(producer.offer(new byte[] {(byte) item}), "it is in the queue");
+        }
         Recipe.catchUp(other);
-        same(new String(consumer.peek()), "first");
-        same(new String(consumer.take()), "first");
-        byte[] next = consumer.poll(Recipe.PATIENCE_S, TimeUnit.SECONDS);
-        // An offer without a reply was repeated, so the same item may follow.
-        require(next != null && List.of("first", "second").contains(new String(next)), "the next one follows");
+        same((int) consumer.peek()[0], 0);
+        int before = 0;
+        for (int taken = 0; taken < TAKEN; taken++) {
+            byte[] next = consumer.poll(Recipe.PATIENCE_S, TimeUnit.SECONDS);
+            require(next != null && next[0] >= before, "the items follow in order");
+            // After a lost reply, an offer adds its item twice, and a poll skips the item that it has deleted.
+            require(Math.abs(next[0] - taken) <= recipe.retries(), "only a lost reply repeats or skips an item");
+            before = next[0];
+        }
+    }
+
+    /**
+     * Waits for this number of different items. If the reply to the creation of a lock is lost, Curator takes its own
+     * lock for that of another consumer. Such an item must still be in the queue, locked until the session ends.
+     */
+    private static void awaitItems(Recipe recipe, Consumer consumer, int count) throws Exception {
+        CuratorFramework client = recipe.client();
+        await("each item arrives, or stays locked after a lost reply", () -> {
+            long missing = count - consumer.items.stream().distinct().count();
+            if (missing == 0 || missing > recipe.retries()) {
+                return missing == 0;
+            }
+            List<String> left = client.getChildren().forPath(recipe.path + "/items");
+            return left.size() >= missing && client.getChildren().forPath(recipe.path + "/locks").containsAll(left);
+        });
     }
 
     private static QueueBuilder<String> builder(Recipe recipe, Consumer consumer) {

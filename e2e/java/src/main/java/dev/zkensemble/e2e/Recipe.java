@@ -2,6 +2,8 @@ package dev.zkensemble.e2e;
 
 import java.util.concurrent.Callable;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+import org.apache.curator.RetrySleeper;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.retry.RetryUntilElapsed;
@@ -12,7 +14,7 @@ import org.apache.curator.retry.RetryUntilElapsed;
  */
 final class Recipe {
     /** Longer than the restart of a member, so that only sessions end that a test ends. */
-    private static final int SESSION_TIMEOUT_MS = 20_000;
+    static final int SESSION_TIMEOUT_MS = 20_000;
     private static final int CONNECTION_TIMEOUT_MS = 5_000;
     static final String ROOT = "/recipes";
     /** The time limit of each wait: enough for a restart and an election on a busy machine. */
@@ -22,6 +24,7 @@ final class Recipe {
     final String path;
     private final AutoCloseable[] opened = new AutoCloseable[16];
     private int count;
+    private final AtomicInteger retries = new AtomicInteger();
 
     interface Test {
         void run(Recipe recipe) throws Exception;
@@ -41,10 +44,21 @@ final class Recipe {
         CuratorFramework client = builder.connectString(hosts)
                 .sessionTimeoutMs(SESSION_TIMEOUT_MS)
                 .connectionTimeoutMs(CONNECTION_TIMEOUT_MS)
-                .retryPolicy(new RetryUntilElapsed(PATIENCE_S * 1_000, 100))
+                .retryPolicy(new RetryUntilElapsed(PATIENCE_S * 1_000, 100) {
+                    @Override
+                    public boolean allowRetry(int count, long elapsedMs, RetrySleeper sleeper) {
+                        retries.incrementAndGet();
+                        return super.allowRetry(count, elapsedMs, sleeper);
+                    }
+                })
                 .build();
         client.start();
         return closing(client);
+    }
+
+    /** The number of requests that Curator has sent again in this test. No more replies than this were lost. */
+    int retries() {
+        return retries.get();
     }
 
     /**

@@ -10,9 +10,7 @@ import org.apache.zookeeper.KeeperException;
  *
  * <p>If the reply to a write is lost, the write may have been executed or not. Curator then tries again, and finds the
  * result of its first attempt: a node that exists, is missing, or has another version. Such an error is correct, so the
- * test starts again on another path. The same is done for Curator's own NullPointerException: if two connections are
- * lost while one protected node is created, its nested retry loops, which share their state, end without a path. A
- * wrong result of a recipe ends the program.
+ * test starts again on another path. A wrong result of a recipe ends the program, and the last line names the recipe.
  */
 public final class Recipes {
     private static final String RESTARTS_BEGIN = "from here on servers may restart";
@@ -38,22 +36,41 @@ public final class Recipes {
         System.exit(0);
     }
 
-    private static void run(String hosts, String name, Recipe.Test test) throws Exception {
+    private static void run(String hosts, String name, Recipe.Test test) {
         long begun = System.nanoTime();
+        try {
+            runToResult(hosts, name, test);
+        } catch (Exception | AssertionError failure) {
+            failure.printStackTrace(System.out);
+            System.out.println("FAILED " + name + ": " + failure);
+            System.exit(1);
+        }
+        System.out.printf("%5d ms  %s%n", (System.nanoTime() - begun) / 1_000_000, name);
+    }
+
+    private static void runToResult(String hosts, String name, Recipe.Test test) throws Exception {
         for (int tried = 1; ; tried++) {
             Recipe recipe = new Recipe(hosts, name + "-" + tried);
             try {
                 test.run(recipe);
-                System.out.printf("%5d ms  %s%n", (System.nanoTime() - begun) / 1_000_000, name);
                 return;
-            } catch (KeeperException | NullPointerException unclear) {
-                System.out.println("          " + name + " begins again: " + unclear.getMessage());
-                if (tried == TRIES) {
-                    throw unclear;
+            } catch (Exception failure) {
+                if (tried == TRIES || !(failure instanceof KeeperException || isMissingPath(failure, recipe))) {
+                    throw failure;
                 }
+                System.out.println("          " + name + " begins again: " + failure.getMessage());
             } finally {
                 recipe.close();
             }
         }
+    }
+
+    /**
+     * Recognises a bug of Curator: if two connections are lost while one protected node is created, its nested retry
+     * loops, which share their state, return null as the path.
+     */
+    static boolean isMissingPath(Exception failure, Recipe recipe) {
+        boolean isNull = failure instanceof NullPointerException || "Path cannot be null".equals(failure.getMessage());
+        return isNull && recipe.retries() >= 2;
     }
 }
