@@ -1,6 +1,6 @@
 //! Runs Curator's recipes while the members restart one after the other.
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use zke_kit::checkout::Checkout;
 use zke_kit::ensemble::Ensemble;
 use zke_kit::java::Java;
@@ -44,8 +44,14 @@ fn curators_recipes_work_while_members_restart() -> Result<()> {
             break status;
         }
     };
+    if !status.success() {
+        // The failed recipe comes last, because only the end of a long output may be kept.
+        println!("{}", ensemble.last_log_lines());
+        let failed = |lines: &[String]| lines.iter().find(|line| line.starts_with("FAILED ")).cloned();
+        let failed = recipes.wait(Mark::default(), &format!("a recipe caused {status}"), failed)?;
+        bail!("{}after {restarts} restarts: {failed}", transcript(&recipes.lines()));
+    }
     println!("{}{restarts} restarts", transcript(&recipes.lines()));
-    ensure!(status.success(), "the recipes ended with {status}; {}", ensemble.last_log_lines());
     ensure!(restarts >= 3, "the recipes ended before each member was restarted");
     Ok(())
 }
