@@ -116,7 +116,8 @@ impl<R: AsyncRuntime> Reconciler<R> {
             return self.configure(configuration.version(), lines).await;
         }
         let members = self.known_members();
-        let plan = plan::next(&configuration, &members, self.core.member.id().0);
+        let unfinished = self.core.membership().get_joint_config().get(1).cloned();
+        let plan = plan::next(&configuration, &members, unfinished.as_ref(), self.core.member.id().0);
         if let Some(change) = plan.change {
             tracing::info!(?change, version = %configuration.version(), "the membership follows the configuration");
             self.carry_out(change).await?;

@@ -36,13 +36,22 @@ pub(super) enum Change {
     Voters { voters: BTreeSet<u64>, retire: BTreeSet<u64> },
 }
 
-/// The next step for the leader `me`.
-pub(super) fn next(configuration: &Configuration, members: &BTreeMap<u64, Known>, me: u64) -> Plan {
+/// The next step for the leader `me`. `unfinished` has the new voters of a joint change that was interrupted.
+pub(super) fn next(
+    configuration: &Configuration,
+    members: &BTreeMap<u64, Known>,
+    unfinished: Option<&BTreeSet<u64>>,
+    me: u64,
+) -> Plan {
     let is_member =
         |server: &&Server| members.values().any(|known| known.node.pod == PeerNode::of(server).pod);
+    // During a joint change that only adds voters, the wanted members already vote. But every write still needs a
+    // majority of the old voters.
+    let finish =
+        || unfinished.map(|voters| Change::Voters { voters: voters.clone(), retire: BTreeSet::new() });
     Plan {
         invite: configuration.servers().filter(|server| !is_member(server)).cloned().collect(),
-        change: moved(configuration, members).or_else(|| voters(configuration, members, me)),
+        change: moved(configuration, members).or_else(|| voters(configuration, members, me)).or_else(finish),
     }
 }
 
@@ -158,7 +167,7 @@ mod tests {
 
     /// The plan of member 1 as the leader.
     fn planned(wanted: &str, there: &str) -> String {
-        show(&next(&configuration(wanted), &members(there), 1))
+        show(&next(&configuration(wanted), &members(there), None, 1))
     }
 
     #[test]
@@ -191,9 +200,15 @@ mod tests {
         }
         let mut elsewhere = members("1 2 3");
         elsewhere.get_mut(&2).expect("it is there").node.address = "old:1".to_owned();
-        assert_eq!(show(&next(&configuration("1 2 3"), &elsewhere, 1)), "2 is at h2:1");
+        assert_eq!(show(&next(&configuration("1 2 3"), &elsewhere, None, 1)), "2 is at h2:1");
         let nowhere = configured("server.1=h1:1:2\nserver.2=0.0.0.0:1:2\nserver.3=h3:1:2\n".to_owned());
-        assert_eq!(show(&next(&nowhere, &elsewhere, 1)), "");
+        assert_eq!(show(&next(&nowhere, &elsewhere, None, 1)), "");
+    }
+
+    #[test]
+    fn an_interrupted_change_that_only_adds_voters_is_finished() {
+        let (all, new) = ("1 2 3 4 5", (1..=5).collect());
+        assert_eq!(show(&next(&configuration(all), &members(all), Some(&new), 1)), "1 2 3 4 5 vote");
     }
 
     #[test]
@@ -225,7 +240,7 @@ mod tests {
             let mut there = members(&start.iter().map(|id| format!("{id} ")).collect::<String>());
             let mut leader = *start.iter().next().expect("one at least");
             for _ in 0..40 {
-                let plan = next(&configuration, &there, leader);
+                let plan = next(&configuration, &there, None, leader);
                 if plan == Plan::default() {
                     break;
                 }
