@@ -13,7 +13,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft_rt_tokio::TokioRuntime;
 use parking_lot::RwLock;
 use zke_storage::Disk;
-use zke_tree::{Command, LogIndex, Origin, State};
+use zke_tree::{Command, Configuration, LogIndex, Origin, State};
 
 use crate::acceptor::Acceptor;
 use crate::addresses::Addresses;
@@ -185,6 +185,11 @@ impl<R: AsyncRuntime> Ensemble<R> {
     /// `patience`. Observers that are not there yet do not matter.
     pub async fn settled(&self, patience: Duration) {
         configuration::settled(&self.parts.core, patience).await;
+    }
+
+    /// The last applied index, and the content of `/zookeeper/config` at it. Never blocks the thread.
+    pub async fn configuration(&self) -> (LogIndex, Option<Configuration>) {
+        self.parts.core.replica.look::<R, _>(|state: &State| (state.applied().0, state.configuration())).await
     }
 
     /// Logs once how this server's file differs from the configuration of the ensemble. Call this when the

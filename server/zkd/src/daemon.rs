@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicI64;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use zke_consensus::Ensemble;
 use zke_front::clients::Clients;
 use zke_front::hub::Hub;
@@ -12,7 +13,7 @@ use zke_front::stats::Stats;
 use zke_tree::Term;
 
 use crate::access::Access;
-use crate::config::Config;
+use crate::config::{Config, Listen};
 use crate::open_files;
 use crate::seats::Seats;
 use crate::turns::Turns;
@@ -24,6 +25,8 @@ const TRACE_MASK: i64 = 306;
 pub struct Daemon {
     pub clients: Arc<Clients>,
     pub config: Config,
+    /// The address for clients in plain text: that of `config`, until `reconfig` changes it.
+    pub(crate) client_address: watch::Sender<Option<Listen>>,
     pub access: Arc<Access>,
     pub seats: Arc<Seats>,
     /// Limits requests for long lists.
@@ -49,6 +52,7 @@ impl Daemon {
         let clients = Clients::new(ensemble, hub, stats, options, Arc::clone(&access.known), random);
         Arc::new(Self {
             clients,
+            client_address: watch::Sender::new(config.clients.clone()),
             config,
             access: Arc::new(access),
             seats,
@@ -63,6 +67,11 @@ impl Daemon {
     /// as it is polled.
     pub async fn run(&self) {
         tokio::join!(self.clients.run(), self.access.follow_files());
+    }
+
+    /// The settings, with the address at which clients are served now.
+    pub(crate) fn current_config(&self) -> Config {
+        Config { clients: self.client_address.borrow().clone(), ..self.config.clone() }
     }
 
     /// How long this process has led in `term`, counted from the first call for that term.

@@ -73,7 +73,7 @@ pub async fn answer(word: [u8; 4], argument: &[u8], daemon: &Daemon, asker: &Gue
         "mntr" => monitor::mntr(&view::server(daemon).await, &clients.stats),
         "conf" => {
             let configuration = clients.ensemble.state().read().configuration();
-            configuration::conf(&daemon.config, &view::server(daemon).await, configuration.as_ref())
+            configuration::conf(&daemon.current_config(), &view::server(daemon).await, configuration.as_ref())
         }
         "dirs" => dirs(&view::server(daemon).await),
         "cons" => in_turn(word, daemon, || sessions::cons(&all_clients())).await,

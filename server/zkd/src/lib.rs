@@ -22,6 +22,7 @@ pub mod logging;
 pub mod metrics;
 mod old_data;
 pub mod open_files;
+mod own_line;
 mod peer_port;
 pub mod seats;
 pub mod shutdown;

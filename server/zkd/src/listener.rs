@@ -5,6 +5,7 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +28,8 @@ const SEND_BUFFER_BYTES: usize = 128 << 10;
 /// Pause after a failed accept: the process or the system has no more files or memory, and only waiting helps. Clients
 /// wait longer than this before they give up.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
+/// Pause before a port that `reconfig` has chosen is tried again.
+const BIND_RETRY: Duration = Duration::from_secs(1);
 /// The system's errors for `::` if IPv6 is switched off.
 const NO_SUCH_FAMILY: i32 = rustix::io::Errno::AFNOSUPPORT.raw_os_error();
 const NO_SUCH_ADDRESS: i32 = rustix::io::Errno::ADDRNOTAVAIL.raw_os_error();
@@ -71,12 +74,23 @@ pub fn bind_address(address: SocketAddr) -> io::Result<TcpListener> {
 pub async fn run(socket: TcpListener, entrance: Entrance, daemon: Arc<Daemon>, workers: Arc<Workers>) {
     let clients = &daemon.clients;
     let mut connections = JoinSet::new();
+    let mut port = Port::Open(socket);
+    let mut address = daemon.client_address.subscribe();
+    if *address.borrow() != daemon.config.clients {
+        address.mark_changed();
+    }
     loop {
         tokio::select! {
             biased;
             () = clients.stop.cancelled() => break,
             Some(ended) = connections.join_next() => report(ended),
-            accepted = socket.accept() => match accepted {
+            Ok(()) = address.changed(), if entrance != Entrance::Tls => {
+                if let Some(address) = address.borrow_and_update().clone() {
+                    // The old socket is closed first, because the new address may have the same port.
+                    port = Port::Opening(Box::pin(bind_when_free(address)));
+                }
+            }
+            accepted = port.accept() => match accepted {
                 Ok((stream, peer)) => admit(&mut connections, &daemon, &workers, entrance, stream, peer),
                 Err(error) => {
                     clients.turned_away.log(None, &Reason::System(error));
@@ -85,7 +99,7 @@ pub async fn run(socket: TcpListener, entrance: Entrance, daemon: Arc<Daemon>, w
             },
         }
     }
-    drop(socket);
+    drop(port);
     clients.hub.drain();
     let drained = timeout(DRAIN_TIMEOUT, async {
         while let Some(ended) = connections.join_next().await {
@@ -95,6 +109,43 @@ pub async fn run(socket: TcpListener, entrance: Entrance, daemon: Arc<Daemon>, w
     if drained.await.is_err() {
         tracing::warn!(connections = connections.len(), "closing connections with unanswered requests");
         connections.shutdown().await;
+    }
+}
+
+/// The socket of a listener, which `reconfig` can move.
+enum Port {
+    Open(TcpListener),
+    Opening(Pin<Box<dyn Future<Output = TcpListener> + Send>>),
+}
+
+impl Port {
+    /// Waits for the next connection. Nothing is lost if the call is cancelled.
+    async fn accept(&mut self) -> io::Result<(TcpStream, SocketAddr)> {
+        loop {
+            match self {
+                Port::Open(socket) => return socket.accept().await,
+                Port::Opening(opening) => *self = Port::Open(opening.await),
+            }
+        }
+    }
+}
+
+async fn bind_when_free(address: Listen) -> TcpListener {
+    let mut bound = bind(&address).await;
+    if let Err(error) = &bound {
+        tracing::error!(
+            %error,
+            "cannot listen for clients on {address}: trying again every second. Free this port, or choose another one \
+             with reconfig"
+        );
+    }
+    loop {
+        if let Ok(socket) = bound {
+            tracing::info!(%address, "waiting for clients");
+            return socket;
+        }
+        sleep(BIND_RETRY).await;
+        bound = bind(&address).await;
     }
 }
 

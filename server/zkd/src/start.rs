@@ -38,7 +38,7 @@ use crate::daemon::Daemon;
 use crate::entrance::Entrance;
 use crate::tls::{TlsError, member};
 use crate::workers::{self, Workers};
-use crate::{http, listener, old_data, peer_port, shutdown};
+use crate::{http, listener, old_data, own_line, peer_port, shutdown};
 
 /// On one thread, tasks wake each other without a system call. With two threads, a single write on three members took a
 /// tenth more CPU, and was answered in 0.49 ms instead of 0.46. Long work has threads of its own.
@@ -136,7 +136,7 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<Ended> {
     };
     members.expect_no_ensemble_of_one(&ensemble.members().await)?;
     if let Some(peers) = peers {
-        raft.spawn(grpc::serve(peers, security, ensemble.clone()));
+        raft.spawn(grpc::serve(peers, security.clone(), ensemble.clone()));
     }
     let patience_ms = i64::from(config.client_options.tick_ms) * i64::from(config.init_limit_ticks);
     let patience = Duration::from_millis(patience_ms.unsigned_abs());
@@ -152,6 +152,12 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<Ended> {
         hub.audit.get_or_init(|| audit);
     }
     let daemon = Daemon::new(ensemble.clone(), hub, stats, config, access);
+    if let Membership::Servers { my_id, .. } = &members
+        && let Some((peers, _)) = members.peer_address()
+        && daemon.config.reconfig_enabled
+    {
+        raft.spawn(own_line::follow(Arc::clone(&daemon), *my_id, peers, security));
+    }
     let clients = &daemon.clients;
     let entrances = entrances(&daemon.config).await?;
     let workers = Arc::new(Workers::start().context("cannot start the threads that serve clients")?);
@@ -388,8 +394,13 @@ impl Membership {
 
     /// Opens the port for other members; `None` for a standalone server.
     async fn bind(&self) -> anyhow::Result<Option<TcpListener>> {
+        let Some((address, retry)) = self.peer_address() else { return Ok(None) };
+        peer_port::bind(&address, retry).await.map(Some)
+    }
+
+    fn peer_address(&self) -> Option<(Listen, BindRetry)> {
         let (host, port, retry) = match self {
-            Membership::Alone => return Ok(None),
+            Membership::Alone => return None,
             Membership::Servers { my_id, servers, listening, .. } => {
                 let own = &own_server(*my_id, servers).peer;
                 let host = (!listening.everywhere).then(|| own.host.clone());
@@ -397,7 +408,7 @@ impl Membership {
             }
             Membership::Managed(managed) => (None, managed.peer_port, BindRetry::default()),
         };
-        peer_port::bind(&Listen { host, port }, retry).await.map(Some)
+        Some((Listen { host, port }, retry))
     }
 
     fn security(&self) -> Result<Security, TlsError> {

@@ -31,7 +31,17 @@ pub(super) fn differences(file: &[Server], configuration: &Configuration) -> Opt
                     server.peer, known.peer
                 ))
             }
-            Some(_) => {}
+            Some(known) => {
+                if let (Some(own), Some(shown)) = (&server.clients, &known.clients)
+                    && own.port != shown.port
+                {
+                    found.push(format!(
+                        "{name} has the client port {} in the file, and {} in /zookeeper/config: it starts with the \
+                         port in its own file",
+                        own.port, shown.port
+                    ));
+                }
+            }
         }
     }
     let is_missing = |server: &&Server| file.iter().all(|other| other.id != server.id);
@@ -95,6 +105,9 @@ mod tests {
     fn only_what_differs_is_told() {
         let alike = file(&["server.1=0.0.0.0:1:2", "server.2=b:1:9", "server.3=c:1:2"]);
         assert_eq!(differences(&alike, &three()), None);
+        let port = file(&["server.1=a:1:2;3", "server.2=b:1:2;4", "server.3=c:1:2"]);
+        let told = differences(&port, &three()).expect("they differ");
+        assert!(told.starts_with("server.2 has the client port 4 in the file, and 3 in"), "{told}");
         let other = file(&["server.1=a:1:2:observer", "server.2=x:1:2", "server.4=d:1:2"]);
         assert_eq!(
             differences(&other, &three()).expect("they differ"),

@@ -146,7 +146,7 @@ async fn answer(
     let clients = &*daemon.clients;
     let turns = &daemon.turns;
     Ok(match name {
-        "configuration" => answers::configuration(&daemon.config),
+        "configuration" => answers::configuration(&daemon.current_config()),
         "connections" => {
             turns.take(|| answers::connections(&lists::clients(clients))).await.ok_or_else(too_many)?
         }
@@ -193,7 +193,7 @@ async fn answer(
             let made = turns.take(|| answers::watches_by_path(&lists::watches_by_path(clients)));
             made.await.ok_or_else(too_many)?
         }
-        "zabstate" => answers::zabstate(&daemon.config, &clients.ensemble.status()),
+        "zabstate" => answers::zabstate(&daemon.current_config(), &clients.ensemble.status()),
         "connection_stat_reset" => {
             four_letter::reset_connections(clients);
             Map::new()

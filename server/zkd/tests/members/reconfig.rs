@@ -1,14 +1,18 @@
 //! Clients add, remove and restore servers by reconfig, even the leader.
 
+use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
 use zke_client::raw::{self, Raw};
+use zke_kit::ensemble::server_line;
+use zke_kit::ports::free_ports;
 use zke_wire::{ErrorCode, EventKind, OpCode, Request, Response};
 
 use crate::members::Members;
 
-/// The super user `super:test`, as ZooKeeper's users configure it.
-const ENABLED: &str = "reconfigEnabled=true\n\
+/// The super user `super:test`, as ZooKeeper's users configure it. The clients here send no pings and never reconnect,
+/// so sessions and leases are long enough for the waits and elections of a busy machine.
+const ENABLED: &str = "reconfigEnabled=true\nminSessionTimeout=30000\n\
                        DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n";
 
 fn reconfig(joining: Option<&str>, leaving: Option<&str>) -> Request {
@@ -143,4 +147,36 @@ fn a_blank_disk_in_the_place_of_a_lost_one_says_how_it_is_brought_in() {
         let (mut there, _) = Raw::connect(members.client(lost));
         assert_eq!(raw::data_of(there.call(raw::get("/before"))).0, "data");
     }
+}
+
+#[test]
+fn a_server_moves_to_the_ports_of_its_new_line_and_keeps_its_clients() {
+    let mut members = Members::start_configured(ENABLED);
+    let mut old_client = client(&members, 0);
+    let old_address = members.client(0);
+    wait_until("there is a configuration", || {
+        !raw::data_of(old_client.call(raw::get("/zookeeper/config"))).0.is_empty()
+    });
+    let ports @ [peers, _, clients] = <[u16; 3]>::try_from(free_ports(3).unwrap()).unwrap();
+    let occupied = TcpListener::bind(("127.0.0.1", clients)).unwrap();
+    old_client.call(raw::create("/before", "", 0)).unwrap();
+    old_client.call(reconfig(Some(&server_line(1, ports)), None)).unwrap();
+    wait_until("it reports the occupied port", || members[0].log().contains("cannot listen for clients"));
+    TcpStream::connect(old_address).expect_err("the old port is closed");
+    old_client.call(raw::create("/after", "", 0)).unwrap();
+
+    drop(occupied);
+    members[0].address.set_port(clients);
+    members[0].wait_serving().unwrap();
+    client(&members, 0).call(raw::get("/after")).unwrap();
+    assert!(members[0].say("conf").starts_with(&format!("clientPort={clients}\n")));
+
+    // The quorum needs the moved server, and the other one has the new address in its file.
+    let old_peers = members.peer(0).address;
+    members[1].edit(|text| text.replace(&old_peers, &format!("127.0.0.1:{peers}"))).unwrap();
+    wait_until("members can connect", || TcpStream::connect(("127.0.0.1", peers)).is_ok());
+    members[2].kill().unwrap();
+    members[1].kill().unwrap();
+    members[1].start().unwrap();
+    client(&members, 1).call(raw::create("/with-two", "", 0)).unwrap();
 }
