@@ -99,6 +99,8 @@ struct Inner {
     sasl: Exchange,
     /// The answer to a change of the ensemble, until the ensemble has changed.
     held: Option<Box<Held>>,
+    /// Whether an answer was ever held back.
+    has_changed_ensemble: bool,
     fifo: Fifo<Proposed, Asked>,
     /// Size of the requests in `fifo`.
     outstanding_bytes: usize,
@@ -196,6 +198,7 @@ impl Connection {
                 identities_in_log: None,
                 sasl: Exchange::default(),
                 held: None,
+                has_changed_ensemble: false,
                 fifo: Fifo::default(),
                 outstanding_bytes: 0,
                 outbox: Unsent::default(),
@@ -263,6 +266,19 @@ impl Connection {
         if inner.ending < Ending::Flushing {
             inner.end(Ending::Cut, &self.signals, &self.stats);
         }
+    }
+
+    /// Cuts the connection because this member stops serving. A client whose reconfig may have caused that still gets
+    /// its answer.
+    pub fn lose_server(&self) {
+        let inner = self.inner.lock();
+        let is_answered = inner.has_changed_ensemble && inner.fifo.is_empty();
+        drop(inner);
+        if !is_answered {
+            return self.end(Ending::Cut);
+        }
+        self.release();
+        self.end(Ending::Flushing);
     }
 
     /// Whether the connection takes further requests.

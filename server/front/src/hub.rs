@@ -210,7 +210,7 @@ impl Hub {
 
     pub fn cut_all(&self) {
         for connection in self.connections() {
-            connection.end(Ending::Cut);
+            connection.lose_server();
         }
     }
 

@@ -90,6 +90,7 @@ impl Connection {
         let Arrival { xid, received, .. } = arrival;
         let response = replies::of_write(applied);
         if matches!(applied.result, Ok(Reply::Reconfigured { .. })) {
+            inner.has_changed_ensemble = true;
             inner.held = Some(Box::new(Held { xid, zxid: applied.zxid, response }));
         } else {
             self.push(&mut inner, 1, |_, out| response.encode(xid, applied.zxid, out));

@@ -124,6 +124,16 @@ fn what_is_refused_changes_nothing_and_a_server_that_never_came_can_leave() {
     assert_eq!(client.reply(OpCode::Reconfig).0.err, Some(ErrorCode::BadVersion));
 }
 
+#[test]
+fn a_client_that_removes_its_own_server_gets_the_answer() {
+    let members = Members::start_configured(ENABLED);
+    let leader = members.leader().unwrap();
+    let mut client = client(&members, leader);
+    client.call(raw::create("/before", "", 0)).unwrap();
+    assert_eq!(lines(client.call(reconfig(None, Some(&(leader + 1).to_string())))).len(), 2);
+    wait_until("the removed server closes the connection", || client.hung_up());
+}
+
 /// Tests the lowest server, which begins ensembles, and another one.
 #[test]
 fn a_blank_disk_in_the_place_of_a_lost_one_says_how_it_is_brought_in() {
