@@ -30,8 +30,26 @@ const SETTINGS: Settings = Settings {
     ],
 };
 
-#[derive(Args, Debug, Default)]
+/// The same for ensembles. The limits are longer, so that a short pause stops no member.
+/// An expiry still takes less than the 20 s for which the other sessions of a program may be silent.
+const ENSEMBLE_SETTINGS: Settings = Settings {
+    zoo_cfg: "tickTime=500\nminSessionTimeout=12000\nmaxSessionTimeout=60000\nforceSync=no\nenforceQuota=true\n\
+              extendedTypesEnabled=true\ninitLimit=60\nsyncLimit=60\n",
+    ..SETTINGS
+};
+
+/// The short comparison runs beside other tests, where an election can take seconds. It waits for no
+/// expiry, so sessions can be long enough for members to keep their clients for 20 s without a leader.
+const QUICK_ENSEMBLE_SETTINGS: Settings = Settings {
+    zoo_cfg: "tickTime=5000\nminSessionTimeout=60000\nforceSync=no\nenforceQuota=true\nextendedTypesEnabled=true\n",
+    ..SETTINGS
+};
+
+#[derive(Args, Debug)]
 pub struct Options {
+    /// Number of servers on each side. Clients connect and reconnect to any of them.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
+    members: u8,
     /// Approximate number of operations that clients send.
     #[arg(long, default_value_t = QUICK_OPERATIONS)]
     operations: usize,
@@ -48,24 +66,35 @@ pub struct Options {
 
 /// Takes much less than a minute.
 const QUICK_OPERATIONS: usize = 4_000;
+/// Ends before the first program that waits for an expiry.
+const QUICK_ENSEMBLE_OPERATIONS: usize = 600;
 
-impl Options {
-    /// The options of `cargo xtask test`.
-    pub fn quick() -> Options {
-        Options { operations: QUICK_OPERATIONS, seed: 1, steps: None, differences: 1 }
+/// Runs the short comparisons of `cargo xtask test`: single servers, then ensembles of three.
+pub fn quick(checkout: &Checkout, progress: &Progress) -> Result<()> {
+    for (members, operations, settings) in
+        [(1, QUICK_OPERATIONS, &SETTINGS), (3, QUICK_ENSEMBLE_OPERATIONS, &QUICK_ENSEMBLE_SETTINGS)]
+    {
+        let options = Options { members, operations, seed: 1, steps: None, differences: 1 };
+        compare(checkout, &options, settings, progress)?;
     }
+    Ok(())
 }
 
 pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Result<()> {
+    let settings = if options.members == 1 { &SETTINGS } else { &ENSEMBLE_SETTINGS };
+    compare(checkout, options, settings, progress)
+}
+
+fn compare(checkout: &Checkout, options: &Options, settings: &Settings, progress: &Progress) -> Result<()> {
     packages::install_programs(&[&[("setpriv", "util-linux")][..], &zookeeper::NEEDS].concat(), progress)?;
     let jars = zookeeper::fetch(progress)?;
     let binaries = build::programs(checkout, &["client", "runner"], progress)?;
     let programs = Programs { zkd: binaries.join("zkd"), zookeeper: Some(jars) };
     let folder = Folder::create(&checkout.cargo_target().join("differences"))?;
-    let start = |product| servers::start(product, 1, &programs, &SETTINGS, folder.path());
+    let start = |product| servers::start(product, options.members, &programs, settings, folder.path());
     let (zookeeper, zkd) = (start(Product::ZooKeeper)?, start(Product::Zkd)?);
     let mut runner = Program::new(binaries.join("zke-differential"))
-        .args(["--zookeeper", &zookeeper[0].address.to_string(), "--zkd", &zkd[0].address.to_string()])
+        .args(["--zookeeper", &zookeeper.hosts(), "--zkd", &zkd.hosts()])
         .args(["--operations", &options.operations.to_string(), "--seed", &options.seed.to_string()])
         .args(["--differences", &options.differences.to_string()])
         .within(RUN_LIMIT);

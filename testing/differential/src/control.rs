@@ -63,6 +63,11 @@ impl Control {
         Ok(header.zxid)
     }
 
+    /// The last zxid that the server has applied.
+    pub fn zxid(&mut self) -> Result<Zxid> {
+        Ok(self.ask(&Request::Exists { path: "/".to_owned(), watch: false })?.0.zxid)
+    }
+
     /// Waits for the end of the session that owns this ephemeral node.
     pub fn wait_gone(&mut self, ephemeral: &str) -> Result<()> {
         let begun = Instant::now();

@@ -56,7 +56,7 @@ const THEMES: [Theme; 10] = [
     Theme::Quota,
 ];
 
-pub fn program(seed: u64, root: &str) -> Program {
+pub fn program(seed: u64, root: &str, members: usize) -> Program {
     let mut random = StdRng::seed_from_u64(seed);
     let theme = THEMES[random.random_range(0..THEMES.len())];
     let clients = match theme {
@@ -64,7 +64,7 @@ pub fn program(seed: u64, root: &str) -> Program {
         Theme::Sessions | Theme::Quota => random.random_range(1..=2),
         Theme::Watches | Theme::Access => random.random_range(1..=3),
     };
-    let mut maker = Maker { random, root, theme, clients, steps: Vec::new() };
+    let mut maker = Maker { random, root, members, theme, clients, steps: Vec::new() };
     maker.begin();
     let steps = maker.random.random_range(STEPS);
     // Use a program in the middle, so that a short run includes an expiry but does not start with
@@ -77,12 +77,13 @@ pub fn program(seed: u64, root: &str) -> Program {
             _ => maker.step(),
         }
     }
-    Program { seed, root: root.to_owned(), steps: maker.steps.into_iter().enumerate().collect() }
+    Program { seed, root: root.to_owned(), members, steps: maker.steps.into_iter().enumerate().collect() }
 }
 
 struct Maker<'a> {
     random: StdRng,
     root: &'a str,
+    members: usize,
     theme: Theme,
     clients: usize,
     steps: Vec<Step>,
@@ -401,15 +402,15 @@ mod tests {
     #[test]
     fn a_seed_is_the_whole_program() {
         for seed in 0..50 {
-            assert_eq!(program(seed, "/root"), program(seed, "/root"));
-            assert_ne!(program(seed, "/root"), program(seed + 1, "/root"));
+            assert_eq!(program(seed, "/root", 1), program(seed, "/root", 1));
+            assert_ne!(program(seed, "/root", 1), program(seed + 1, "/root", 1));
         }
     }
 
     #[test]
     fn every_operation_occurs_within_a_few_programs() {
         let asked: BTreeSet<i32> = (0..300)
-            .flat_map(|seed| program(seed, "/root").steps)
+            .flat_map(|seed| program(seed, "/root", 1).steps)
             .filter_map(|(_, step)| match step.action {
                 Action::Ask(request) => Some(request.op().number()),
                 _ => None,

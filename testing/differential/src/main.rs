@@ -1,8 +1,9 @@
 //! `zke-differential` sends random client requests to Apache ZooKeeper and to zkd, and compares the
 //! results.
 //!
-//! `cargo xtask differences` starts the two servers, which must be new, used by nothing else, and
-//! configured alike. Everything that a client can see is compared: see [`show`] for the exceptions.
+//! `cargo xtask differences` starts the two servers or ensembles, which must be new, used by nothing
+//! else, and configured alike. Everything that a client can see is compared:
+//! see [`show`] for the exceptions.
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test that cannot go on fails"))]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ use crate::program::{Action, Program};
 
 mod control;
 mod generate;
+mod members;
 mod pair;
 mod program;
 mod run;
@@ -29,10 +31,12 @@ const PROGRAMS_PER_LINE: usize = 300;
 
 #[derive(Parser, Debug)]
 struct Arguments {
-    #[arg(long)]
-    zookeeper: SocketAddr,
-    #[arg(long)]
-    zkd: SocketAddr,
+    /// The addresses of all members, the leader first.
+    #[arg(long, required = true, value_delimiter = ',')]
+    zookeeper: Vec<SocketAddr>,
+    /// The same number of addresses.
+    #[arg(long, required = true, value_delimiter = ',')]
+    zkd: Vec<SocketAddr>,
     /// Run programs until clients have sent this many operations.
     #[arg(long, default_value_t = 3_000)]
     operations: usize,
@@ -60,7 +64,7 @@ fn main() -> ExitCode {
 
 /// Returns whether there was no difference.
 fn run(arguments: &Arguments) -> Result<bool> {
-    let mut pair = Pair::connect(arguments.zookeeper, arguments.zkd)?;
+    let mut pair = Pair::connect(&arguments.zookeeper, &arguments.zkd)?;
     if let Some(steps) = &arguments.steps {
         let numbers: BTreeSet<usize> = steps.iter().copied().collect();
         let difference = pair.run(arguments.seed, Some(&numbers))?.difference;

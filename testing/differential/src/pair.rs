@@ -7,18 +7,22 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 
 use crate::generate;
-use crate::program::Program;
-use crate::run::{LEFT_OPEN, Seen, Server};
+use crate::members::Members;
+use crate::program::{Action, Program};
+use crate::run::{LEFT_OPEN, Seen, run};
 
 /// Time limit for the search for the shortest program. The difference is reported in any case.
 const SHRINKING: Duration = Duration::from_secs(120);
+/// Zxids of two epochs have no comparable distance, so a program runs again after an election. A
+/// busy machine causes one now and then, but not this many in a row.
+const ELECTIONS_MAX: usize = 10;
 
 pub struct Pair {
-    zookeeper: Server,
-    zkd: Server,
+    zookeeper: Members,
+    zkd: Members,
     /// The number of runs so far, which gives each program its own root.
     runs: u64,
 }
@@ -40,22 +44,39 @@ pub struct Outcome {
 }
 
 impl Pair {
-    pub fn connect(zookeeper: SocketAddr, zkd: SocketAddr) -> Result<Pair> {
+    pub fn connect(zookeeper: &[SocketAddr], zkd: &[SocketAddr]) -> Result<Pair> {
+        ensure!(zookeeper.len() == zkd.len(), "both sides need the same number of members");
         Ok(Pair {
-            zookeeper: Server::connect(zookeeper).context("begin a session with ZooKeeper")?,
-            zkd: Server::connect(zkd).context("begin a session with zkd")?,
+            zookeeper: Members::connect(zookeeper).context("begin a session with ZooKeeper")?,
+            zkd: Members::connect(zkd).context("begin a session with zkd")?,
             runs: 0,
         })
     }
 
     /// Runs the program of a seed, or only some of its steps.
     pub fn run(&mut self, seed: u64, only: Option<&BTreeSet<usize>>) -> Result<Outcome> {
+        for _ in 0..ELECTIONS_MAX {
+            let epochs = self.epochs()?;
+            let outcome = self.run_once(seed, only)?;
+            if self.epochs()? == epochs {
+                return Ok(outcome);
+            }
+            println!("a new leader was elected: the program of seed {seed} runs again");
+        }
+        bail!("a new leader was elected in each of {ELECTIONS_MAX} runs of the program of seed {seed}")
+    }
+
+    fn epochs(&mut self) -> Result<[u32; 2]> {
+        Ok([self.zookeeper.newest_zxid()?.epoch(), self.zkd.newest_zxid()?.epoch()])
+    }
+
+    fn run_once(&mut self, seed: u64, only: Option<&BTreeSet<usize>>) -> Result<Outcome> {
         self.runs += 1;
-        let whole = generate::program(seed, &format!("/d{:07}", self.runs));
+        let whole = generate::program(seed, &format!("/d{:07}", self.runs), self.zkd.count());
         let program = only.map_or_else(|| whole.clone(), |numbers| whole.only(numbers));
         let (zookeeper, zkd) = thread::scope(|scope| {
-            let zookeeper = scope.spawn(|| self.zookeeper.run(&program));
-            let zkd = self.zkd.run(&program);
+            let zookeeper = scope.spawn(|| run(&mut self.zookeeper, &program));
+            let zkd = run(&mut self.zkd, &program);
             (zookeeper.join(), zkd)
         });
         let zookeeper = zookeeper.map_err(|_| anyhow!("the thread of ZooKeeper's side panicked"))?;
@@ -110,7 +131,11 @@ impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "DIFFERENCE below {}", self.program.root)?;
         for (number, step) in &self.program.steps {
-            writeln!(f, "  {number:>3} {step}")?;
+            write!(f, "  {number:>3} {step}")?;
+            if matches!(step.action, Action::Connect { .. } | Action::Reconnect { .. }) {
+                write!(f, " to member {}", self.program.member(*number, step.client))?;
+            }
+            writeln!(f)?;
         }
         for (name, seen) in [("ZooKeeper", &self.zookeeper), ("zkd", &self.zkd)] {
             match seen {
@@ -124,7 +149,8 @@ impl fmt::Display for Difference {
             }
         }
         let numbers: Vec<String> = self.program.steps.iter().map(|(number, _)| number.to_string()).collect();
-        write!(f, "again: --seed {} --steps {}", self.program.seed, numbers.join(","))
+        let Program { members, seed, .. } = self.program;
+        write!(f, "again: --members {members} --seed {seed} --steps {}", numbers.join(","))
     }
 }
 

@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use bytes::Bytes;
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
 use zke_wire::{OpCode, Request};
 
 /// Steps in order, with their numbers in the complete program.
@@ -15,6 +17,8 @@ pub struct Program {
     pub seed: u64,
     /// All nodes are below this path, or below the same path under `/zookeeper/quota`.
     pub root: String,
+    /// The number of members on each side.
+    pub members: usize,
     pub steps: Vec<(usize, Step)>,
 }
 
@@ -59,11 +63,21 @@ impl Program {
     /// The program with only these steps.
     pub fn only(&self, numbers: &BTreeSet<usize>) -> Program {
         let steps = self.steps.iter().filter(|(number, _)| numbers.contains(number)).cloned().collect();
-        Program { seed: self.seed, root: self.root.clone(), steps }
+        Program { seed: self.seed, root: self.root.clone(), members: self.members, steps }
     }
 
     pub fn clients(&self) -> usize {
         self.steps.iter().map(|(_, step)| step.client + 1).max().unwrap_or_default()
+    }
+
+    /// The member to which a client connects in the step with this number.
+    pub fn member(&self, number: usize, client: usize) -> usize {
+        // A session that will expire stays on one member. In ZooKeeper, a late report of its
+        // previous member would restore its previous timeout.
+        let expires =
+            self.steps.iter().any(|(_, step)| step.client == client && step.action == Action::Expire);
+        let number = if expires { 0 } else { number as u64 };
+        StdRng::seed_from_u64(self.seed.rotate_left(32) ^ number).random_range(0..self.members)
     }
 
     /// Groups of steps that are sent together.
@@ -118,6 +132,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn sessions_move_between_all_members() {
+        let mut moves = BTreeSet::new();
+        for program in (1..30).map(|seed| crate::generate::program(seed, "/root", 3)) {
+            for (number, step) in &program.steps {
+                if step.client == 0 && matches!(step.action, Action::Reconnect { .. }) {
+                    moves.insert((program.member(0, 0), program.member(*number, 0)));
+                }
+            }
+        }
+        assert_eq!(moves.len(), 9, "{moves:?}");
+    }
+
+    #[test]
     fn steps_are_joined_only_if_the_result_does_not_depend_on_timing() {
         let ask = |client, joined, request| Step { client, joined, action: Action::Ask(request) };
         let steps = [
@@ -128,8 +155,12 @@ mod tests {
             ask(1, true, Request::Ping),
             ask(1, false, Request::Ping),
         ];
-        let program =
-            Program { seed: 0, root: String::new(), steps: steps.into_iter().enumerate().collect() };
+        let program = Program {
+            seed: 0,
+            root: String::new(),
+            members: 1,
+            steps: steps.into_iter().enumerate().collect(),
+        };
         let numbers = |program: &Program| -> Vec<Vec<usize>> {
             program.batches().map(|batch| batch.iter().map(|(number, _)| *number).collect()).collect()
         };

@@ -1,18 +1,19 @@
-//! Runs a program on one server and records what each client sees.
+//! Runs a program on one server or ensemble and records what each client sees.
 //!
-//! After each batch of steps, every client sends a ping. Before its reply, a server has queued
-//! every event that the batch caused. The order of events and replies therefore depends only on the
-//! server, not on timing.
+//! After each batch of steps, all members catch up and every client sends a ping. Before its reply,
+//! a server has queued every event that the batch caused. The order of events and replies therefore
+//! depends only on the server, not on timing.
 
 use std::net::SocketAddr;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use zke_client::new_session;
 use zke_client::raw::{Next, Raw};
 use zke_wire::{Acl, ConnectRequest, ConnectResponse, OpCode, Request, SessionId, Zxid, xid};
 
-use crate::control::{Control, dial};
+use crate::control::dial;
+use crate::members::Members;
 use crate::program::{Action, AsWho, Program, Step};
 use crate::show::{Message, Names, Unanswered};
 
@@ -21,12 +22,6 @@ pub const LEFT_OPEN: &str = "the previous connection stays open";
 
 /// Below the minimum of the servers, which therefore grant their minimum.
 const SHORTEST_MS: i32 = 1;
-
-/// One server, which is used for all programs.
-pub struct Server {
-    address: SocketAddr,
-    control: Control,
-}
 
 /// An observation, which must be the same on both servers.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,32 +32,26 @@ pub struct Seen {
     pub text: String,
 }
 
-impl Server {
-    pub fn connect(address: SocketAddr) -> Result<Server> {
-        Ok(Server { address, control: Control::connect(address)? })
+/// # Errors
+/// If a member cannot be used at all. Wrong replies are recorded instead.
+pub fn run(members: &mut Members, program: &Program) -> Result<Vec<Seen>> {
+    let base = members.control(0).begin(&program.root)?;
+    let clients = (0..program.clients()).map(|_| Client::default()).collect();
+    let mut run = Run { members, program, names: Names::since(base), clients, seen: Vec::new() };
+    for batch in program.batches() {
+        run.batch(batch).with_context(|| format!("run {batch:?}"))?;
     }
-
-    /// # Errors
-    /// If the server cannot be used at all. Wrong replies are recorded instead.
-    pub fn run(&mut self, program: &Program) -> Result<Vec<Seen>> {
-        let base = self.control.begin(&program.root)?;
-        let clients = (0..program.clients()).map(|_| Client::default()).collect();
-        let names = Names::since(base);
-        let mut run = Run { server: self, root: &program.root, names, clients, seen: Vec::new() };
-        for batch in program.batches() {
-            run.batch(batch)?;
-        }
-        run.close_sessions()?;
-        run.dump()?;
-        let seen = run.seen;
-        self.control.clear(&program.root)?;
-        Ok(seen)
+    run.close_sessions()?;
+    for member in 0..program.members {
+        run.dump(member)?;
     }
+    run.members.control(0).clear(&program.root)?;
+    Ok(run.seen)
 }
 
 struct Run<'a> {
-    server: &'a mut Server,
-    root: &'a str,
+    members: &'a mut Members,
+    program: &'a Program,
     names: Names,
     clients: Vec<Client>,
     seen: Vec<Seen>,
@@ -73,6 +62,8 @@ struct Client {
     /// The session as the server granted it, until it is known to have ended.
     session: Option<ConnectResponse>,
     connection: Option<Raw>,
+    /// The member that last granted the session.
+    server: Option<SocketAddr>,
     xid: i32,
     asked: Unanswered,
     messages: Vec<Message>,
@@ -82,7 +73,7 @@ impl Run<'_> {
     fn batch(&mut self, batch: &[(usize, Step)]) -> Result<()> {
         let Some((number, step)) = batch.last() else { return Ok(()) };
         let client = step.client;
-        let server = self.server.address;
+        let server = self.members.address(self.program.member(*number, client));
         match &step.action {
             Action::Connect { timeout_ms, read_only } => {
                 if self.clients[client].session.is_none() {
@@ -94,30 +85,35 @@ impl Run<'_> {
                 self.clients[client].reconnect(server, *timeout_ms, *as_who, &mut self.names)?;
             }
             Action::Disconnect => self.clients[client].connection = None,
-            Action::Expire => self.expire(client)?,
+            Action::Expire => self.expire(client, server)?,
             Action::Ask(_) | Action::Malformed { .. } | Action::Bytes(_) => {
                 self.clients[client].ask(batch.iter().map(|(_, step)| &step.action), &mut self.names);
             }
         }
-        for client in &mut self.clients {
-            client.settle(&mut self.names);
-        }
+        self.settle()?;
         let unordered = batch.iter().any(|(_, step)| step.action.ends_a_session());
         self.write_down(Some(*number), unordered);
         Ok(())
     }
 
+    fn settle(&mut self) -> Result<()> {
+        self.members.catch_up()?;
+        for client in &mut self.clients {
+            client.settle(&mut self.names);
+        }
+        Ok(())
+    }
+
     /// Reconnects with the shortest timeout, creates an ephemeral node that shows the session's
     /// existence, and disconnects.
-    fn expire(&mut self, client: usize) -> Result<()> {
-        let server = self.server.address;
+    fn expire(&mut self, client: usize, server: SocketAddr) -> Result<()> {
         let own = &mut self.clients[client];
         if own.session.is_none() {
             return Ok(());
         }
         own.connection = None;
         own.reconnect(server, SHORTEST_MS, AsWho::Itself, &mut self.names)?;
-        let path = format!("{}-expires", self.root);
+        let path = format!("{}-expires", self.program.root);
         let create = Request::Create {
             path: path.clone(),
             data: None,
@@ -128,7 +124,8 @@ impl Run<'_> {
         own.ask([&Action::Ask(create)].into_iter(), &mut self.names);
         own.settle(&mut self.names);
         own.connection = None;
-        self.server.control.wait_gone(&path)
+        self.members.catch_up()?;
+        self.members.control(0).wait_gone(&path)
     }
 
     /// Closes the remaining sessions, which would otherwise expire during a later program.
@@ -136,26 +133,24 @@ impl Run<'_> {
         for at in 0..self.clients.len() {
             let client = &mut self.clients[at];
             if client.session.is_some() && client.connection.is_none() {
-                client.reconnect(self.server.address, 30_000, AsWho::Itself, &mut self.names)?;
+                client.reconnect(self.members.address(0), 30_000, AsWho::Itself, &mut self.names)?;
             }
             if client.connection.is_some() {
                 client.ask([&Action::Ask(Request::Close)].into_iter(), &mut self.names);
             }
-            for client in &mut self.clients {
-                client.settle(&mut self.names);
-            }
+            self.settle()?;
             self.write_down(None, true);
         }
         Ok(())
     }
 
-    fn dump(&mut self) -> Result<()> {
-        for reply in self.server.control.dump(self.root)? {
+    fn dump(&mut self, member: usize) -> Result<()> {
+        for reply in self.members.control(member).dump(&self.program.root)? {
             let mut asked = Unanswered::from([(reply.xid, reply.request.op())]);
             let message = self.names.message(&reply.frame, &mut asked);
             // Remove the xid: the runner's own xids differ if one server needed more attempts.
             let text = message.text.replacen(&format!("xid {} ", reply.xid), "", 1);
-            let text = format!("{:?}: {text}", reply.request);
+            let text = format!("member {member}, {:?}: {text}", reply.request);
             self.seen.push(Seen { step: None, client: self.clients.len(), text });
         }
         Ok(())
@@ -207,6 +202,7 @@ impl Client {
         let number = names.sessions.iter().position(|session| *session == granted.session_id);
         self.note(format!("session {number:?}, {length} bytes, {timeout_ms} ms, {read_only:?}"));
         self.session = Some(granted);
+        self.server = Some(server);
         self.connection = Some(connection);
         self.asked.clear();
         Ok(())
@@ -234,6 +230,7 @@ impl Client {
             ..new_session(timeout_ms)
         };
         let before = self.connection.take();
+        let moves = self.server != Some(server);
         self.connect(server, &request, names)?;
         match (before, as_who) {
             // ZooKeeper closes the session's connection before it checks the password; zkd does
@@ -242,6 +239,8 @@ impl Client {
             (Some(before), AsWho::FromTheFuture) if self.connection.is_none() => {
                 self.connection = Some(before)
             }
+            // ZooKeeper leaves a connection to another member open until its next write.
+            (Some(_), _) if moves => {}
             (Some(before), _) => self.read_to_end(before, names),
         }
         if self.connection.is_none() && as_who == AsWho::Itself {

@@ -151,7 +151,7 @@ impl Stage {
                 cargo_test_ignored(checkout, &["torture"], 2)
             }
             Self::Clients => cargo_test_ignored(checkout, &["clients"], 2),
-            Self::Differences => differences::run(checkout, &differences::Options::quick(), progress),
+            Self::Differences => differences::quick(checkout, progress),
             Self::Migration => migration::run(checkout, &migration::Options::default(), progress),
             Self::Gaps => gaps::test(checkout, progress),
             Self::Disks => {

@@ -32,7 +32,12 @@ impl Maker<'_> {
             let op = *[0, 2_000, 10, 99, 23, 108, -5].choose(&mut self.random).unwrap_or(&0);
             return (op, self.noise());
         }
-        let ops: Vec<OpCode> = OpCode::ALL.iter().copied().filter(|op| !NOT_HERE.contains(op)).collect();
+        // An ensemble of ZooKeeper never answers a write that it cannot decode, see
+        // docs/differences.md.
+        let is_write =
+            |op: &OpCode| HAVE_LISTS.contains(op) || matches!(op, OpCode::Delete | OpCode::SetData);
+        let is_compared = |op: &OpCode| !NOT_HERE.contains(op) && (self.members == 1 || !is_write(op));
+        let ops: Vec<OpCode> = OpCode::ALL.iter().copied().filter(is_compared).collect();
         let op = *ops.choose(&mut self.random).unwrap_or(&OpCode::Exists);
         let mut body = self.body(op);
         match self.random.random_range(0..10) {
