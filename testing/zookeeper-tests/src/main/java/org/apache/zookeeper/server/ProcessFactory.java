@@ -16,7 +16,7 @@ import org.apache.zookeeper.server.quorum.QuorumPeerConfig;
 public abstract class ProcessFactory extends ServerCnxnFactory {
     private static final long LISTEN_MS = 30_000;
 
-    private InetSocketAddress address;
+    private volatile InetSocketAddress address;
     private int maxClientCnxns;
     private ServerProcess process;
     /** For the counters that a test reads. */
@@ -95,7 +95,7 @@ public abstract class ProcessFactory extends ServerCnxnFactory {
 
     @Override
     public void reconfigure(InetSocketAddress address) {
-        throw new UnsupportedOperationException();
+        this.address = address;
     }
 
     @Override

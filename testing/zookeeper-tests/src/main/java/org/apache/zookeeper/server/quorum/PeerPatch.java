@@ -2,6 +2,7 @@ package org.apache.zookeeper.server.quorum;
 
 import java.lang.invoke.MethodHandles;
 import net.bytebuddy.ByteBuddy;
+import net.bytebuddy.asm.Advice;
 import net.bytebuddy.description.type.TypeDescription;
 import net.bytebuddy.dynamic.ClassFileLocator;
 import net.bytebuddy.implementation.MethodCall;
@@ -29,6 +30,7 @@ public final class PeerPatch {
             .intercept(MethodCall.invoke(PeerPatch.class.getMethod("run", Thread.class)).withThis())
             .method(ElementMatchers.named("shutdown").and(ElementMatchers.takesArguments(0)))
             .intercept(MethodCall.invoke(PeerPatch.class.getMethod("shutdown", Thread.class)).withThis())
+            .visit(Advice.to(CurrentLine.class).on(ElementMatchers.named("getQuorumAddress")))
             .make()
             .getBytes();
         MethodHandles.lookup().defineClass(changed);
@@ -40,5 +42,13 @@ public final class PeerPatch {
 
     public static void shutdown(Thread peer) {
         PeerProcess.shutdown(peer);
+    }
+
+    /** Runs before a test reads the address of a peer, which it may do right after a reconfig. */
+    static final class CurrentLine {
+        @Advice.OnMethodEnter
+        static void enter(@Advice.This Thread peer) {
+            PeerProcess.followReconfig(peer);
+        }
     }
 }

@@ -54,7 +54,11 @@ final class PeerProcess {
                 ADDRESSES.computeIfAbsent(peer, any -> new InetSocketAddress("127.0.0.1", any.getClientPort()));
             ProcessFactory.started(client);
             while (process.isRunning()) {
-                show(peer, ServerProcess.ask(client, "srvr"));
+                String reply = ServerProcess.ask(ADDRESSES.get(peer), "srvr");
+                show(peer, reply);
+                if (reply.isEmpty()) {
+                    followReconfig(peer);
+                }
                 Thread.sleep(LOOK_MS);
             }
         } catch (IOException e) {
@@ -70,6 +74,32 @@ final class PeerProcess {
         ServerProcess process = RUNNING.remove(peer);
         if (process != null) {
             process.stop();
+        }
+    }
+
+    /** Gives a peer the addresses that it has in the newest configuration of the running servers. */
+    static synchronized void followReconfig(Thread thread) {
+        QuorumPeer peer = (QuorumPeer) thread;
+        if (!QuorumPeerConfig.isReconfigEnabled() || !RUNNING.containsKey(peer) || FILES.containsKey(peer)) {
+            return;
+        }
+        ADDRESSES.forEach((other, address) -> {
+            String reply = RUNNING.containsKey(other) ? ServerProcess.ask(address, "conf") : "";
+            int lines = reply.indexOf("\nserver.");
+            if (lines < 0 || !reply.contains("\nversion=")) {
+                return;
+            }
+            try {
+                // The peer ignores a version that is not newer than its own.
+                peer.setQuorumVerifier(peer.configFromString(reply.substring(lines)), false);
+            } catch (IOException | QuorumPeerConfig.ConfigException e) {
+                throw new IllegalStateException("cannot read the configuration of a server", e);
+            }
+        });
+        QuorumPeer.QuorumServer own = peer.getView().get(peer.getMyId());
+        if (own != null && own.clientAddr != null) {
+            peer.cnxnFactory.reconfigure(own.clientAddr);
+            ADDRESSES.put(peer, own.clientAddr);
         }
     }
 
