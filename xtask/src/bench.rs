@@ -16,6 +16,7 @@ use zke_kit::checkout::Checkout;
 use zke_kit::ensemble::Ensemble;
 use zke_kit::program::Program;
 use zke_kit::progress::{Progress, Step};
+use zke_kit::server::Server;
 use zke_kit::{build, packages};
 
 use crate::folder::Folder;
@@ -28,6 +29,7 @@ use plan::{Part, Plan, Turn};
 use report::{Figure, Measured, Record, Report};
 use shape::{Op, Shape};
 
+mod large_state;
 pub mod machine;
 mod plan;
 mod plot;
@@ -61,6 +63,9 @@ pub struct Options {
     /// Number of nodes in the large tree.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..))]
     nodes: u32,
+    /// Size of the data in each node of the large tree.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(8..=100_000))]
+    node_bytes: u32,
     /// Run only this workload: operation, bytes, connections and window, such as set-100-16x16. Can
     /// be repeated.
     #[arg(long = "shape", value_name = "SHAPE")]
@@ -102,15 +107,22 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
         warm_ups: Vec::new(),
         records: Vec::new(),
         figures: Vec::new(),
+        large_state: Vec::new(),
     };
     let turns = plan.turns();
     for (at, turn) in turns.iter().enumerate() {
         progress.step(&format!("{}/{} {turn}", at + 1, turns.len()), |step| {
-            let mut servers =
-                servers::start(turn.product, turn.members, &programs, &SETTINGS, folder.path())?;
+            let mut servers = if turn.part == Part::LargeState {
+                let command = servers::command(turn.product, &programs, &SETTINGS)?;
+                large_state::start(&command, turn.members.into(), folder.path())?
+            } else {
+                servers::start(turn.product, turn.members, &programs, &SETTINGS, folder.path())?
+            };
             let measured = match turn.part {
                 Part::Workloads => workloads(&binaries, &servers, &plan, turn, step, &mut report),
                 Part::LargeTree => large_tree(&binaries, &mut servers, &plan, turn, &mut report),
+                Part::LargeState => large_state::run(&binaries, &mut servers, &plan, step)
+                    .map(|events| report.large_state.extend(events)),
                 Part::LeaderKill => gaps::leader_kill(&mut servers, turn.product, &binaries)
                     .map(|longest_ms| report.figures.push(turn.figure(Figure::LeaderKillMs, longest_ms))),
             };
@@ -162,14 +174,7 @@ fn large_tree(
     turn: &Turn,
     report: &mut Report,
 ) -> Result<()> {
-    #[derive(Deserialize)]
-    struct Filled {
-        server_rss_mib: f64,
-    }
-    let words = ["--op", "fill", "--keys", &plan.nodes.to_string()].map(str::to_owned);
-    let filled: Filled =
-        run_generator(binaries, servers, words, FILL_LIMIT).context("create a large tree")?;
-    report.figures.push(turn.figure(Figure::LargeTreeMib, filled.server_rss_mib));
+    report.figures.push(turn.figure(Figure::LargeTreeMib, fill(binaries, servers, plan)?));
     // The first one leads. The others serve while it is down.
     let member = servers.last_mut().context("there are no servers")?;
     member.kill()?;
@@ -177,6 +182,16 @@ fn large_tree(
     member.start()?;
     report.figures.push(turn.figure(Figure::RestartS, begun.elapsed().as_secs_f64()));
     Ok(())
+}
+
+/// Creates the large tree. Returns the memory of all servers after that, in MiB.
+fn fill(binaries: &Path, servers: &[Server], plan: &Plan) -> Result<f64> {
+    #[derive(Deserialize)]
+    struct Filled {
+        server_rss_mib: f64,
+    }
+    let filled = run_generator::<Filled>(binaries, servers, plan.tree_arguments("fill"), FILL_LIMIT);
+    Ok(filled.context("create a large tree")?.server_rss_mib)
 }
 
 fn run_load(
@@ -197,12 +212,12 @@ fn run_load(
 /// Runs the load generator on all members, and parses its output.
 fn run_generator<T: DeserializeOwned>(
     binaries: &Path,
-    servers: &Ensemble,
+    servers: &[Server],
     words: impl IntoIterator<Item = String>,
     limit: Duration,
 ) -> Result<T> {
     let mut program = Program::new(binaries.join("zke-load")).within(limit).args(words);
-    for server in servers.iter() {
+    for server in servers {
         let (address, pid) = (server.address.to_string(), server.pid()?.to_string());
         program = program.args(["--server", &address, "--pid", &pid]);
     }

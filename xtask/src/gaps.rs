@@ -31,7 +31,7 @@ use writers::Writers;
 
 mod busy;
 mod report;
-mod writers;
+pub mod writers;
 
 const MEMBERS: u8 = 3;
 /// Each write is flushed before it is acknowledged, which is the default of both.

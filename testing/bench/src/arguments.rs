@@ -27,8 +27,8 @@ pub struct Arguments {
     /// of sessions that are opened at the same time.
     #[arg(long, default_value = "16")]
     pub window: NonZeroUsize,
-    /// Number of nodes for set and get; missing ones are created before the measurement. For fill,
-    /// the number of new nodes.
+    /// Number of nodes for set and get; missing ones are created before the measurement. For fill
+    /// and overwrite, the number of nodes in the large tree.
     #[arg(long, default_value = "10000")]
     pub keys: NonZeroUsize,
     /// Time under load before the measurement starts.
@@ -55,6 +55,8 @@ pub enum Op {
     Open,
     /// Create a large tree, and print only the memory of the servers after that.
     Fill,
+    /// setData on random nodes of that tree, up to 10,000 per second, until this process is killed.
+    Overwrite,
 }
 
 impl Arguments {

@@ -37,6 +37,7 @@ async fn run(arguments: &Arguments) -> anyhow::Result<String> {
         Op::Watch => serde_json::to_string(&watch::run(arguments).await?),
         Op::Open => serde_json::to_string(&sessions::run(arguments).await?),
         Op::Fill => serde_json::to_string(&nodes::fill(arguments).await?),
+        Op::Overwrite => match nodes::overwrite(arguments).await? {},
     };
     line.context("cannot print the outcome")
 }

@@ -1,16 +1,17 @@
-//! Creates nodes as fast as the servers allow.
+//! Creates nodes as fast as the servers allow, and overwrites those of the large tree.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use tokio::time::{sleep, timeout};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use zke_client::{Connection, Message};
 use zke_wire::{Acl, ErrorCode, MultiResult, Request, Response};
 
 use crate::arguments::Arguments;
 use crate::processes::Memory;
-use crate::sessions::{SETTLE, open_one};
+use crate::sessions::{SETTLE, open_one, reply};
 
 /// Maximum number of pending requests.
 pub const WINDOW: usize = 256;
@@ -21,6 +22,10 @@ const FOLDER_NODES: usize = 1_000;
 /// Creates in each multi, to save time. With more, a million nodes would be fewer log entries than
 /// the 100,000 after which both servers take a snapshot.
 const MULTI_NODES: usize = 8;
+const OVERWRITES_PER_MS: usize = 10;
+/// The distance between two nodes that are overwritten one after the other. A large prime reaches all nodes, in an
+/// order that no cache helps with.
+const OVERWRITE_STRIDE: usize = 2_654_435_761;
 
 /// The op `fill`. Returns the memory of the servers at the end.
 pub async fn fill(arguments: &Arguments) -> Result<Memory> {
@@ -31,6 +36,30 @@ pub async fn fill(arguments: &Arguments) -> Result<Memory> {
     connection.close().await?;
     sleep(SETTLE).await;
     Memory::now(&arguments.pids)
+}
+
+/// The op `overwrite`. Returns only after an error.
+pub async fn overwrite(arguments: &Arguments) -> Result<Infallible> {
+    let mut connection = open_one(arguments.servers[0], OVERWRITES_PER_MS).await?;
+    let data = Bytes::from(vec![b'y'; arguments.bytes as usize]);
+    let mut ticks = interval(Duration::from_millis(1));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    let mut number = 0;
+    loop {
+        ticks.tick().await;
+        while connection.has_room() {
+            number = (number + OVERWRITE_STRIDE) % arguments.keys;
+            connection.send(&Request::SetData {
+                path: path_of(number),
+                data: Some(data.clone()),
+                version: -1,
+            })?;
+        }
+        while connection.unanswered() > 0 {
+            let result = reply(&mut connection).await?;
+            ensure!(result.is_ok(), "a node could not be overwritten: {result:?}");
+        }
+    }
 }
 
 /// Sends these creates. Nodes that exist already are not an error.
@@ -66,17 +95,21 @@ fn are_there(result: &Result<Response, ErrorCode>) -> bool {
 /// The requests for a tree of two levels, in the order in which they must be sent.
 fn large_tree(nodes: usize, data: &Bytes) -> impl Iterator<Item = Request> {
     let folders = (0..nodes).step_by(FOLDER_NODES).flat_map(move |first| {
-        let folder = format!("{FILL_ROOT}/{first:08}");
         let last = nodes.min(first + FOLDER_NODES);
-        let parent = create(folder.clone(), Bytes::new());
+        let parent = create(format!("{FILL_ROOT}/{first:08}"), Bytes::new());
         let multis = (first..last).step_by(MULTI_NODES).map(move |first| {
             let numbers = first..last.min(first + MULTI_NODES);
-            let ops = numbers.map(|number| create(format!("{folder}/{number:08}"), data.clone())).collect();
+            let ops = numbers.map(|number| create(path_of(number), data.clone())).collect();
             Request::Multi { ops }
         });
         std::iter::once(parent).chain(multis)
     });
     std::iter::once(create(FILL_ROOT.to_owned(), Bytes::new())).chain(folders)
+}
+
+/// The path of a leaf of the large tree.
+fn path_of(number: usize) -> String {
+    format!("{FILL_ROOT}/{:08}/{number:08}", number - number % FOLDER_NODES)
 }
 
 pub fn create(path: String, data: Bytes) -> Request {

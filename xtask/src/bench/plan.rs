@@ -3,7 +3,6 @@
 use std::fmt;
 use std::time::Duration;
 
-use clap::ValueEnum as _;
 use serde::Serialize;
 
 use super::Options;
@@ -46,7 +45,8 @@ pub struct Plan {
     /// A tree is filled fewer times, because that takes minutes.
     large_tree_rounds: u32,
     pub shapes: Vec<Shape>,
-    pub nodes: u32,
+    nodes: u32,
+    node_bytes: u32,
     /// The longest warm-up of a server.
     pub warm_up_limit: Duration,
     /// Time under load before each measurement.
@@ -64,6 +64,9 @@ pub enum Part {
     LargeTree,
     /// The longest pause of writers after the leader was killed.
     LeaderKill,
+    /// A snapshot, a restart and a new member with many nodes, while clients write. Runs only if it is named, once,
+    /// and only with zkd.
+    LargeState,
 }
 
 /// One server with one part.
@@ -82,6 +85,7 @@ pub struct Description {
     ramp_ms: u64,
     profile: &'static str,
     pub large_tree_nodes: u32,
+    pub large_tree_node_bytes: u32,
 }
 
 pub fn of(options: &Options) -> Plan {
@@ -89,18 +93,20 @@ pub fn of(options: &Options) -> Plan {
     let rounds = options.rounds.unwrap_or(if quick { 2 } else { 3 });
     let usual_ms = if quick { 700 } else { 4_000 };
     let parts = match (&options.parts[..], &options.shapes[..]) {
-        ([], []) => Part::value_variants().to_vec(),
+        ([], []) => vec![Part::Workloads, Part::LargeTree, Part::LeaderKill],
         ([], _) => vec![Part::Workloads],
         (parts, _) => parts.to_vec(),
     };
+    let only = options.only.or((parts == [Part::LargeState]).then_some(Product::Zkd));
     Plan {
-        products: options.only.map_or(vec![Product::ZooKeeper, Product::Zkd], |only| vec![only]),
+        products: only.map_or(vec![Product::ZooKeeper, Product::Zkd], |only| vec![only]),
         members: if options.members.is_empty() { vec![1, 3] } else { options.members.clone() },
         parts,
         rounds,
         large_tree_rounds: if quick { 1 } else { rounds },
         shapes: if options.shapes.is_empty() { usual_shapes(quick) } else { options.shapes.clone() },
         nodes: options.nodes,
+        node_bytes: options.node_bytes,
         warm_up_limit: Duration::from_secs(if quick { 30 } else { 120 }),
         ramp: Duration::from_millis(if quick { 200 } else { 1_000 }),
         measure: options
@@ -127,13 +133,21 @@ impl Plan {
                     Part::Workloads => true,
                     Part::LargeTree => round < self.large_tree_rounds,
                     Part::LeaderKill => members >= MEMBERS_FOR_LEADER_KILL,
+                    Part::LargeState => round == 0,
                 };
                 for &part in self.parts.iter().filter(is_due) {
                     turns.extend(self.products.iter().map(|&product| Turn { product, members, part }));
                 }
             }
         }
+        turns.retain(|turn| turn.part != Part::LargeState || turn.product == Product::Zkd);
         turns
+    }
+
+    /// The arguments for the load generator, for an operation on the large tree.
+    pub fn tree_arguments(&self, op: &str) -> [String; 6] {
+        ["--op", op, "--keys", &self.nodes.to_string(), "--bytes", &self.node_bytes.to_string()]
+            .map(str::to_owned)
     }
 
     pub fn describe(&self) -> Description {
@@ -144,6 +158,7 @@ impl Plan {
             ramp_ms: ms(self.ramp),
             profile: self.profile,
             large_tree_nodes: self.nodes,
+            large_tree_node_bytes: self.node_bytes,
         }
     }
 }
@@ -160,6 +175,7 @@ impl fmt::Display for Turn {
             Part::Workloads => "workloads",
             Part::LargeTree => "large tree",
             Part::LeaderKill => "kill of the leader",
+            Part::LargeState => "large state",
         };
         let plural = if self.members == 1 { "" } else { "s" };
         write!(f, "{} with {} member{plural}: {part}", self.product.name(), self.members)
@@ -188,6 +204,16 @@ mod tests {
         let parts: Vec<_> = turns.iter().map(|turn| (turn.members, turn.part)).collect();
         use Part::{LargeTree, LeaderKill, Workloads};
         assert_eq!(parts, [(1, Workloads), (1, LargeTree), (3, Workloads), (3, LargeTree), (3, LeaderKill)]);
+    }
+
+    #[test]
+    fn a_large_state_is_measured_once_and_only_with_zkd() {
+        let options =
+            Options { members: vec![1], parts: vec![Part::LargeState, Part::LeaderKill], ..quick() };
+        assert_eq!(
+            of(&options).turns(),
+            [Turn { product: Product::Zkd, members: 1, part: Part::LargeState }]
+        );
     }
 
     #[test]

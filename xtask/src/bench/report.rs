@@ -7,6 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
+use super::large_state::Event;
 use super::machine::Machine;
 use super::plan::Description;
 use super::plot::{self, Panel};
@@ -74,6 +75,7 @@ pub struct Report {
     pub warm_ups: Vec<WarmUp>,
     pub records: Vec<Record>,
     pub figures: Vec<FigureRecord>,
+    pub large_state: Vec<Event>,
 }
 
 /// A pair of columns of the table, for ZooKeeper and zkd.
@@ -128,6 +130,9 @@ impl Report {
         if !self.figures.is_empty() {
             let _ = write!(text, "\n{}", self.single_figures());
         }
+        if !self.large_state.is_empty() {
+            let _ = write!(text, "\n{}", self.events());
+        }
         text
     }
 
@@ -135,14 +140,24 @@ impl Report {
         let Machine { cores, processor, kernel, fdatasyncs_per_s } = &self.machine;
         let others = || self.records.iter().map(|record| record.measured.others_cores);
         let mut text = format!(
-            "{cores} cores ({processor}), Linux {kernel}, a disk with {} fdatasyncs of 4 KiB per second. Other programs \
-             used {:.2} cores in the median run, and {:.2} at most. Medians of alternating rounds. Of each pair, the \
-             first value is that of Apache ZooKeeper {} ({HEAP}), and the ratio is zkd / ZooKeeper.\n",
+            "{cores} cores ({processor}), Linux {kernel}, a disk with {} fdatasyncs of 4 KiB per second.\n",
             number(*fdatasyncs_per_s),
-            median(others()).unwrap_or_default(),
-            others().fold(0.0, f64::max),
-            zookeeper::VERSION,
         );
+        if let Some(usual) = median(others()) {
+            let most = others().fold(0.0, f64::max);
+            let _ = writeln!(
+                text,
+                "Other programs used {usual:.2} cores in the median run, and {most:.2} at most."
+            );
+        }
+        if !self.records.is_empty() || !self.figures.is_empty() {
+            let _ = writeln!(
+                text,
+                "Medians of alternating rounds. Of each pair, the first value is that of Apache ZooKeeper {} ({HEAP}), and \
+                 the ratio is zkd / ZooKeeper.",
+                zookeeper::VERSION,
+            );
+        }
         for WarmUp { product, members, seconds, cpu_us_per_write, .. } in
             self.warm_ups.iter().filter(|warm_up| !warm_up.is_steady)
         {
@@ -191,6 +206,23 @@ impl Report {
             let mut row = vec![self.name(figure), members.to_string()];
             row.extend(pair.map(shown));
             row.push(ratio(pair));
+            table.push(row);
+        }
+        aligned(&table)
+    }
+
+    fn events(&self) -> String {
+        let nodes = number(self.plan.large_tree_nodes.into());
+        let tree = format!("{nodes} nodes of {} bytes", self.plan.large_tree_node_bytes);
+        let head =
+            [&tree, "members", "seconds", "memory, MiB", "at most", "longest pause, ms", "sessions lost"];
+        let mut table = vec![head.map(str::to_owned).to_vec()];
+        for event in &self.large_state {
+            let mut row = vec![event.name.to_owned(), event.members.to_string()];
+            row.extend(
+                [event.seconds, event.memory_mib, event.peak_memory_mib, event.longest_gap_ms].map(number),
+            );
+            row.push(event.sessions_lost.to_string());
             table.push(row);
         }
         aligned(&table)
@@ -342,7 +374,7 @@ mod tests {
             fdatasyncs_per_s: 9_000.0,
         };
         let plan = plan::of(&Options { nodes: 1_000_000, ..Options::default() }).describe();
-        Report { machine, plan, warm_ups: Vec::new(), records, figures: Vec::new() }
+        Report { machine, plan, warm_ups: Vec::new(), records, figures: Vec::new(), large_state: Vec::new() }
     }
 
     fn record(product: Product, ops_per_s: f64) -> Record {

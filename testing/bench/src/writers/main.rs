@@ -36,8 +36,8 @@ const CALM_GAP: Duration = Duration::from_millis(250);
 /// The minimum time after a fault, because a process takes a moment to shut down.
 const CALM_EARLIEST: Duration = Duration::from_secs(1);
 /// Time limit until all write, at the start and after the fault. ZooKeeper waits ten seconds for a
-/// leader that hangs.
-const CALM_LIMIT: Duration = Duration::from_secs(90);
+/// leader that hangs, and a single server with gigabytes of nodes may need minutes to start.
+const CALM_LIMIT: Duration = Duration::from_secs(300);
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 /// Time limit for the last replies and for closing the sessions.
 const END_LIMIT: Duration = Duration::from_secs(10);

@@ -1,0 +1,176 @@
+//! Measures what takes long with a very large tree: a snapshot, a restart, and a new member.
+//!
+//! Only zkd is measured. The new member is an observer, so a single voter is enough, and the machine needs memory for
+//! only two copies of the tree.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::thread::sleep;
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Context, Result, ensure};
+use serde::Serialize;
+use zke_kit::ensemble::Ensemble;
+use zke_kit::process::{Running, attached};
+use zke_kit::progress::Step;
+use zke_kit::server::Server;
+
+use super::plan::Plan;
+use crate::gaps::writers::Writers;
+
+/// With a fifth of the usual `snapCount`, one snapshot of a large tree follows the other. This is the worst case for a
+/// new member, because the log is purged after each of them.
+const ZOO_CFG: &str = "snapCount=20000\n";
+/// Time limit for each event: several times what a tree of 5 GiB takes on two cores.
+const EVENT_LIMIT: Duration = Duration::from_secs(600);
+const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The measurements of one event.
+#[derive(Debug, Serialize)]
+pub struct Event {
+    pub name: &'static str,
+    /// Without the new one.
+    pub members: usize,
+    pub seconds: f64,
+    /// The resident memory of the member that does the work, at the end.
+    pub memory_mib: f64,
+    pub peak_memory_mib: f64,
+    /// The longest time between two acknowledged writes of one session.
+    pub longest_gap_ms: f64,
+    /// Their timeout is 4 s.
+    pub sessions_lost: u32,
+}
+
+/// Starts `voters` servers, of which the first one leads. One more server is configured as an observer, but not started.
+pub fn start(command: &[String], voters: usize, folder: &Path) -> Result<Ensemble> {
+    let mut servers = Ensemble::configure(command, voters + 1, ZOO_CFG, folder)?;
+    let line = &servers.lines[voters];
+    for server in servers.iter() {
+        server.edit(|text| text.replace(line, &line.replace("participant", "observer")))?;
+    }
+    let observer = servers.servers.remove(voters);
+    let leader = servers.start_all()?;
+    servers.swap(0, leader);
+    servers.servers.push(observer);
+    Ok(servers)
+}
+
+/// Creates the tree on the servers of [`start`], and measures all events.
+pub fn run(binaries: &Path, servers: &mut [Server], plan: &Plan, step: &Step) -> Result<Vec<Event>> {
+    let voters = servers.len() - 1;
+    step.detail("create the tree");
+    super::fill(binaries, &servers[..voters], plan)?;
+    let mut scene = Scene { binaries, servers, voters, plan, step };
+    let snapshot = scene.under_load(|scene| scene.measure("snapshot", 0, next_snapshot))?;
+    let restart = scene.measure("restart after a kill", voters - 1, |server| {
+        server.kill()?;
+        start_until_serving(server)
+    })?;
+    let new_member = scene.under_load(|scene| scene.measure("new member", voters, start_until_serving))?;
+    Ok(vec![snapshot, restart, new_member])
+}
+
+struct Scene<'a> {
+    binaries: &'a Path,
+    servers: &'a mut [Server],
+    voters: usize,
+    plan: &'a Plan,
+    step: &'a Step,
+}
+
+impl Scene<'_> {
+    /// Overwrites random nodes of the tree during `work`.
+    fn under_load(&mut self, work: impl FnOnce(&mut Self) -> Result<Event>) -> Result<Event> {
+        let mut command = attached();
+        command.arg(self.binaries.join("zke-load")).args(self.plan.tree_arguments("overwrite"));
+        command.args(["--server", &self.servers[0].address.to_string()]);
+        let mut load = Running(command.spawn().context("start the load generator")?);
+        let event = work(self)?;
+        ensure!(load.try_wait()?.is_none(), "the load generator stopped; see its error above");
+        Ok(event)
+    }
+
+    /// Measures an event at one member while clients write to all voters. `event` returns its duration.
+    fn measure(
+        &mut self,
+        name: &'static str,
+        member: usize,
+        event: impl FnOnce(&mut Server) -> Result<Duration>,
+    ) -> Result<Event> {
+        self.step.detail(name);
+        let voters = &self.servers[..self.voters];
+        let addresses: Vec<_> = voters.iter().map(|server| server.address).collect();
+        let mut writers = Writers::start(&self.binaries.join("zke-writers"), &addresses, self.voters - 1)?;
+        writers.mark()?;
+        let server = &mut self.servers[member];
+        let seconds = event(server).with_context(|| format!("measure a {name}"))?.as_secs_f64();
+        let (memory_mib, peak_memory_mib) = (status_mib(server, "VmRSS:")?, status_mib(server, "VmHWM:")?);
+        writers.wait_calm()?;
+        let writers = writers.end()?.writers;
+        ensure!(writers.iter().all(|writer| writer.stale == 0), "a writer read stale data during a {name}");
+        let sessions_lost = writers.iter().map(|writer| writer.sessions_lost).sum();
+        let longest_gap_ms = writers.iter().map(|writer| writer.longest_gap_ms).fold(0.0, f64::max);
+        self.step.print(&format!(
+            "{name}: {seconds:.1} s, {peak_memory_mib:.0} MiB at most, longest pause {longest_gap_ms:.0} ms\n"
+        ));
+        Ok(Event {
+            name,
+            members: self.voters,
+            seconds,
+            memory_mib,
+            peak_memory_mib,
+            longest_gap_ms,
+            sessions_lost,
+        })
+    }
+}
+
+/// Waits until the server has begun and finished a snapshot. Returns for how long the file was written.
+fn next_snapshot(server: &mut Server) -> Result<Duration> {
+    // See proc_pid_clear_refs(5).
+    fs::write(format!("/proc/{}/clear_refs", server.pid()?), "5").context("reset the peak of memory")?;
+    let since = SystemTime::now();
+    wait(server, |server| {
+        let Some(file) = newest_snapshot(server.data())? else { return Ok(None) };
+        let file = fs::metadata(file)?;
+        let (begun, ended) = (file.created()?, file.modified()?);
+        Ok((begun >= since).then(|| ended.duration_since(begun).unwrap_or_default()))
+    })
+}
+
+/// The names are described in `docs/disk-format.md`.
+fn newest_snapshot(folder: &Path) -> Result<Option<PathBuf>> {
+    let mut newest = None;
+    for file in fs::read_dir(folder)? {
+        let file = file?;
+        if file.file_name().to_string_lossy().starts_with("snapshot-") && file.path().extension().is_none() {
+            newest = newest.max(Some(file.path()));
+        }
+    }
+    Ok(newest)
+}
+
+fn start_until_serving(server: &mut Server) -> Result<Duration> {
+    let begun = Instant::now();
+    server.launch()?;
+    wait(server, |server| Ok(server.mode().map(|_| begun.elapsed())))
+}
+
+fn wait(server: &mut Server, look: impl Fn(&Server) -> Result<Option<Duration>>) -> Result<Duration> {
+    let begun = Instant::now();
+    loop {
+        if let Some(duration) = look(server)? {
+            return Ok(duration);
+        }
+        ensure!(server.is_running()?, "the server has ended");
+        ensure!(begun.elapsed() < EVENT_LIMIT, "it has not finished after {} s", EVENT_LIMIT.as_secs());
+        sleep(LOOK_INTERVAL);
+    }
+}
+
+fn status_mib(server: &Server, field: &str) -> Result<f64> {
+    let file = format!("/proc/{}/status", server.pid()?);
+    let status = fs::read_to_string(&file).with_context(|| format!("read {file}"))?;
+    let kib = status.lines().find_map(|line| line.strip_prefix(field)?.split_whitespace().next());
+    Ok(kib.with_context(|| format!("find {field} in {file}"))?.parse::<f64>()? / 1_024.0)
+}
