@@ -4,17 +4,18 @@
 //! Every change updates the digest and gives the original node to a running snapshot. Access,
 //! versions and names are not checked here; callers do that.
 
+mod counters;
+mod linking;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::{iter, mem};
 
-use foldhash::fast::FixedState;
-use hashbrown::HashMap;
 use zke_wire::{SessionId, Stat, Zxid, perms};
 
 use crate::access_list::AccessList;
 use crate::acl_table::AclTable;
-use crate::age::{Age, Now};
+use crate::age::Now;
 use crate::arena::{Arena, Slot};
 use crate::capture::Capture;
 use crate::child_table::ChildTable;
@@ -24,6 +25,8 @@ use crate::owner::Owner;
 use crate::quota_text::QuotaText;
 use crate::record;
 use crate::wide::{ChildNames, WideNodes};
+
+pub use linking::Join;
 
 pub(crate) struct Tree {
     pub nodes: Arena<Node>,
@@ -60,57 +63,6 @@ impl Place {
     fn child(self, slot: Slot, name: &[u8]) -> Place {
         let path_hash = Digest::new(self.path_hash).bytes(name).value();
         Place { slot, path_hash, path_len: self.path_len + 1 + name.len() }
-    }
-}
-
-/// Runs two functions, at the same time or one after the other. This crate has no threads of its
-/// own.
-pub type Join<'a> = &'a dyn Fn(&mut (dyn FnMut() + Send), &mut (dyn FnMut() + Send));
-
-/// Sums over all nodes of a tree.
-struct Counted {
-    parents: Parents,
-    /// The total size of all paths and all data.
-    size_bytes: u64,
-    digest: u64,
-    /// Large nodes, with the digests of their contents.
-    large: Vec<(Slot, u64)>,
-}
-
-/// The nodes that have children.
-struct Parents {
-    /// Each after its own parent.
-    places: Vec<Place>,
-    // Used for lookups only, never iterated.
-    by_slot: HashMap<Slot, Place, FixedState>,
-}
-
-impl Parents {
-    fn new() -> Self {
-        Self { places: vec![Place::ROOT], by_slot: HashMap::from_iter([(Slot::FIRST, Place::ROOT)]) }
-    }
-
-    /// Returns the place of a node that has children, or `None` if it cannot be reached from the
-    /// root.
-    fn place(&mut self, nodes: &Arena<Node>, slot: Slot) -> Option<Place> {
-        let mut unknown = Vec::new();
-        let mut next = slot;
-        let mut place = loop {
-            if let Some(known) = self.by_slot.get(&next) {
-                break *known;
-            }
-            if unknown.len() == nodes.len() {
-                return None;
-            }
-            unknown.push(next);
-            next = nodes[next].parent?;
-        };
-        for slot in unknown.into_iter().rev() {
-            place = place.child(slot, nodes[slot].name_bytes());
-            self.places.push(place);
-            self.by_slot.insert(slot, place);
-        }
-        Some(place)
     }
 }
 
@@ -451,72 +403,6 @@ impl Tree {
             }
     }
 
-    /// Links nodes that have a parent but were not linked yet: adds them to the child table, to the
-    /// lists of children, to the counters and to the digest. There must be no free slots.
-    ///
-    /// # Errors
-    /// If two children of a node have the same name, or a node cannot be reached from the root.
-    pub fn link_all(&mut self, join: Join<'_>) -> Result<(), &'static str> {
-        let slots = (0..self.nodes.end()).filter_map(Slot::from_index);
-        let mut children = ChildTable::with_capacity(self.len());
-        let (mut are_distinct, mut counted) = (false, None);
-        let tree = &*self;
-        join(
-            &mut || {
-                are_distinct = slots.clone().skip(1).all(|slot| children.insert_new(&tree.nodes, slot));
-            },
-            &mut || counted = tree.count(slots.clone()),
-        );
-        if !are_distinct {
-            return Err("name: two children share it");
-        }
-        let Counted { parents, size_bytes, digest, large } =
-            counted.ok_or("parents: they lead round in a circle")?;
-        self.children = children;
-        self.size_bytes += size_bytes;
-        self.digest = digest;
-        for (slot, digest) in large {
-            self.nodes[slot].keep_digest(digest);
-        }
-        for slot in slots {
-            self.register(slot, None);
-            if let Some(parent) = self.nodes[slot].parent {
-                self.attach(slot, parent);
-                if !parents.by_slot.contains_key(&slot) {
-                    let bytes = self.nodes[slot].data_len() as i64;
-                    self.extra_mut(parent).change_below(1, bytes);
-                }
-            }
-        }
-        // Children before their parents, so that each subtree is complete when it is added.
-        for place in parents.places.into_iter().rev() {
-            if let Some(parent) = self.nodes[place.slot].parent {
-                let (nodes, bytes) = self.subtree(place.slot);
-                self.extra_mut(parent).change_below(nodes as i32, bytes as i64);
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns `None` if a node cannot be reached from the root.
-    fn count(&self, slots: impl Iterator<Item = Slot>) -> Option<Counted> {
-        let mut counted = Counted { parents: Parents::new(), size_bytes: 0, digest: 0, large: Vec::new() };
-        for slot in slots {
-            let node = &self.nodes[slot];
-            let place = match node.parent {
-                Some(parent) => counted.parents.place(&self.nodes, parent)?.child(slot, node.name_bytes()),
-                None => Place::ROOT,
-            };
-            let content = self.content_digest(place);
-            if node.is_large() {
-                counted.large.push((slot, content));
-            }
-            counted.size_bytes += (place.path_len + node.data_len()) as u64;
-            counted.digest = counted.digest.wrapping_add(content).wrapping_add(self.stat_digest(place));
-        }
-        Some(counted)
-    }
-
     /// Gives a node that has a parent a slot, and adds it to all tables and counters.
     fn place(&mut self, parent: Place, node: Node, name: &str, quota_text: Option<Box<QuotaText>>) -> Place {
         let slot = self.nodes.insert(node);
@@ -545,60 +431,6 @@ impl Tree {
             siblings.map(|slot| (slot, nodes[slot].name()))
         };
         wide.added(parent, (slot, nodes[slot].name()), count, all);
-    }
-
-    /// Updates the number of nodes and bytes of data below all ancestors of this node. The
-    /// arguments may be negative.
-    fn change_below(&mut self, slot: Slot, nodes: i32, bytes: i64) {
-        let mut next = self.nodes[slot].parent;
-        while let Some(slot) = next {
-            self.extra_mut(slot).change_below(nodes, bytes);
-            next = self.nodes[slot].parent;
-        }
-    }
-
-    /// Adds a node to the counters and the digest. `quota_text` is the result of
-    /// [`count_out`](Self::count_out) if this undoes a change, because the text may be long.
-    fn count_in(&mut self, place: Place, quota_text: Option<Box<QuotaText>>) {
-        let node = self.node(place);
-        self.size_bytes += (place.path_len + node.data_len()) as u64;
-        self.register(place.slot, quota_text);
-        let content = self.content_digest(place);
-        self.nodes[place.slot].keep_digest(content);
-        self.digest = self.digest.wrapping_add(content).wrapping_add(self.stat_digest(place));
-    }
-
-    /// Adds a node to the tables of its kind: those of owners and quotas.
-    fn register(&mut self, slot: Slot, quota_text: Option<Box<QuotaText>>) {
-        let node = &self.nodes[slot];
-        match self.owner_of(node) {
-            Owner::Nobody => {}
-            Owner::Session(_) => self.ephemerals += 1,
-            owner @ (Owner::Container | Owner::Ttl { .. }) => {
-                self.transient.insert(slot);
-                self.ttl_nodes += usize::from(owner != Owner::Container);
-            }
-        }
-        let quota_text = quota_text.map(|text| *text);
-        if let Some(text) = quota_text.or_else(|| QuotaText::of(node.name_bytes(), node.data())) {
-            self.quota_texts.insert(slot, text);
-        }
-    }
-
-    fn count_out(&mut self, place: Place) -> Option<Box<QuotaText>> {
-        let node = self.node(place);
-        self.size_bytes -= (place.path_len + node.data_len()) as u64;
-        match self.owner_of(self.node(place)) {
-            Owner::Nobody => {}
-            Owner::Session(_) => self.ephemerals -= 1,
-            owner @ (Owner::Container | Owner::Ttl { .. }) => {
-                self.transient.remove(&place.slot);
-                self.ttl_nodes -= usize::from(owner != Owner::Container);
-            }
-        }
-        self.digest =
-            self.digest.wrapping_sub(self.content_digest(place)).wrapping_sub(self.stat_digest(place));
-        self.quota_texts.remove(&place.slot).map(Box::new)
     }
 
     fn unlink(&mut self, parent: Slot, slot: Slot) {
@@ -642,29 +474,5 @@ impl Tree {
             let bytes = image.len();
             self.capture.keep(slot, image, bytes);
         }
-    }
-
-    /// Separate from the digest of the other fields, so that a new child does not require hashing
-    /// its parent's data.
-    fn content_digest(&self, place: Place) -> u64 {
-        if let Some(digest) = self.node(place).kept_digest() {
-            return digest;
-        }
-        let data = self.node(place).data();
-        let digest = Digest::new(1).word(place.path_hash).word(data.is_some().into());
-        digest.bytes(data.unwrap_or_default()).value()
-    }
-
-    fn stat_digest(&self, place: Place) -> u64 {
-        let node = self.node(place);
-        let Stamps { czxid, mzxid, ctime_ms, mtime_ms, version } = node.stamps();
-        let extra = self.extra_since(node, czxid);
-        let versions = (u64::from(version as u32) << 32) | u64::from(extra.aversion as u32);
-        let times = [czxid, mzxid, extra.pzxid, ctime_ms, mtime_ms];
-        let digest = Digest::new(2).word(place.path_hash).word(versions).word(self.acls.digest(node.acl));
-        let digest = digest.signed(extra.cversion).signed(extra.owner);
-        // Apply level 1 has no ages, and its digests must stay the same.
-        let digest = if extra.written == Age::ZERO { digest } else { digest.word(extra.written.ms()) };
-        times.into_iter().fold(digest, Digest::signed).value()
     }
 }
