@@ -6,9 +6,10 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 
+use futures::{Stream, TryStreamExt as _, stream};
 use openraft::impls::EntryPayload;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{AsyncRuntime, LogState, OptionalSend, RaftLogReader};
@@ -117,31 +118,43 @@ pub struct LogView<L: LogDriver> {
     reader: LogReader<L::Disk>,
 }
 
+impl<L: LogDriver> LogView<L> {
+    /// Reads as many entries from the start of `range` as fit into a replication request.
+    async fn first_of<R: AsyncRuntime>(&self, range: Range<u64>) -> io::Result<Vec<RaftEntry>> {
+        if L::IS_INLINE || self.reader.is_in_memory(range.start) {
+            return read(&self.reader, range, REPLICATION_BYTES_MAX);
+        }
+        // Heartbeats must not wait for the disk.
+        let reader = self.reader.clone();
+        R::spawn_blocking(move || read(&reader, range, REPLICATION_BYTES_MAX)).await?
+    }
+}
+
 impl<R: AsyncRuntime, L: LogDriver> RaftLogReader<TypeConfig<R>> for LogView<L> {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
     ) -> io::Result<Vec<RaftEntry>> {
-        let start = match range.start_bound() {
-            Bound::Included(start) => *start,
-            Bound::Excluded(before) => before.saturating_add(1),
-            Bound::Unbounded => 0,
-        };
-        let end = match range.end_bound() {
-            Bound::Included(last) => last.saturating_add(1),
-            Bound::Excluded(end) => *end,
-            Bound::Unbounded => u64::MAX,
-        };
-        read(&self.reader, start, end, usize::MAX)
+        read(&self.reader, indexes(range), usize::MAX)
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<RaftEntry>> {
-        if L::IS_INLINE || self.reader.is_in_memory(start) {
-            return read(&self.reader, start, end, REPLICATION_BYTES_MAX);
-        }
-        // A member was away and needs entries from the disk. Heartbeats must not wait for the disk.
-        let reader = self.reader.clone();
-        R::spawn_blocking(move || read(&reader, start, end, REPLICATION_BYTES_MAX)).await?
+        self.first_of::<R>(start..end).await
+    }
+
+    /// Reads the entries to apply in parts, because after a start they can take gigabytes. None of them is purged
+    /// meanwhile: Raft purges only what an applied state contains.
+    async fn entries_stream<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+        &mut self,
+        range: RB,
+    ) -> impl Stream<Item = io::Result<RaftEntry>> + OptionalSend {
+        let (view, Range { start, end }) = (&*self, indexes(range));
+        let parts = stream::try_unfold(start, move |start| async move {
+            let entries = if start < end { view.first_of::<R>(start..end).await? } else { Vec::new() };
+            let next = entries.last().map(|last| last.log_id.index + 1);
+            io::Result::Ok(next.map(|next| (stream::iter(entries.into_iter().map(Ok)), next)))
+        });
+        parts.try_flatten()
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<RaftVote>> {
@@ -154,13 +167,26 @@ impl<R: AsyncRuntime, L: LogDriver> RaftLogReader<TypeConfig<R>> for LogView<L> 
     }
 }
 
+fn indexes(range: impl RangeBounds<u64>) -> Range<u64> {
+    let start = match range.start_bound() {
+        Bound::Included(start) => *start,
+        Bound::Excluded(before) => before.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(last) => last.saturating_add(1),
+        Bound::Excluded(end) => *end,
+        Bound::Unbounded => u64::MAX,
+    };
+    start..end
+}
+
 fn read<D: zke_storage::Disk>(
     reader: &LogReader<D>,
-    start: u64,
-    end: u64,
+    range: Range<u64>,
     bytes_max: usize,
 ) -> io::Result<Vec<RaftEntry>> {
-    let entries = reader.entries(start..end, bytes_max).map_err(io::Error::other)?;
+    let entries = reader.entries(range, bytes_max).map_err(io::Error::other)?;
     entries.into_iter().map(to_raft_entry).collect()
 }
 
@@ -194,3 +220,35 @@ fn to_raft_entry(entry: Entry) -> io::Result<RaftEntry> {
 
 #[cfg(test)]
 mod suite;
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use openraft_rt_tokio::TokioRuntime;
+    use zke_storage::{Log, LogOptions, LogThread, SimDisk};
+    use zke_tree::MemberId;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn entries_to_apply_are_read_in_parts() {
+        let options =
+            LogOptions { segment_bytes: 2 << 20, tail_cache_bytes: 0, ..LogOptions::new(MemberId(1)) };
+        let (mut log, _) = Log::open(SimDisk::new(1), options).unwrap();
+        let mut view = LogView::<LogThread<SimDisk>> { reader: log.reader() };
+        let payload = Payload::Proposal(vec![7; REPLICATION_BYTES_MAX / 3].into());
+        let mut append = |indexes: Range<u64>| {
+            let entry = |index| Entry { id: LogId { term: 1, index }, payload: payload.clone() };
+            log.append(&indexes.map(entry).collect::<Vec<_>>());
+            log.flush().unwrap();
+        };
+        append(0..5);
+        let entries = RaftLogReader::<TypeConfig<TokioRuntime>>::entries_stream(&mut view, 1..8).await;
+        let mut indexes = pin!(entries.map_ok(|entry| entry.log_id.index));
+        assert_eq!(indexes.try_next().await.unwrap(), Some(1));
+        // A stream that has read everything by now would end without these.
+        append(5..9);
+        assert_eq!(indexes.try_collect::<Vec<_>>().await.unwrap(), [2, 3, 4, 5, 6, 7]);
+    }
+}
