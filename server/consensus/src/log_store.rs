@@ -219,7 +219,7 @@ fn to_raft_entry(entry: Entry) -> io::Result<RaftEntry> {
 }
 
 #[cfg(test)]
-mod suite;
+pub(crate) mod suite;
 
 #[cfg(test)]
 mod tests {

@@ -247,7 +247,8 @@ impl Replica {
         let mut state = self.state.write();
         let index = installed.applied().0;
         assert!(index >= state.applied().0, "Raft installs only snapshots that are ahead of what is applied");
-        *state = installed;
+        // Dropped after the lock is released, because freeing millions of nodes takes seconds.
+        let _old = std::mem::replace(&mut *state, installed);
         self.age.hear(state.now().age);
         *self.glance.lock() = Glance::of(&state);
         *self.applied.lock() = applied;

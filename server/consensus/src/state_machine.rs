@@ -96,13 +96,11 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
         snapshot: SnapshotHandle,
     ) -> io::Result<()> {
         let (replica, meta) = (self.replica.clone(), meta.clone());
-        let install = move || {
-            let state = snapshot.load()?;
-            replica.expect_level(state.apply_level())?;
-            replica.replace(state, (meta.last_log_id, meta.last_membership));
-            Ok(())
-        };
-        self.apply.run(install).await?
+        let state = self.apply.run(move || snapshot.load()).await??;
+        replica.expect_level(state.apply_level())?;
+        // A snapshot or an archive that is being written needs the old state until it is complete.
+        let replace = move || replica.replace(state, (meta.last_log_id, meta.last_membership));
+        self.snapshots.worker().run(replace).await
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {
@@ -165,9 +163,38 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use openraft_rt_tokio::TokioRuntime;
     use zke_storage::{LogId, SimDisk, SnapshotFingerprint, SnapshotStore};
 
     use super::*;
+    use crate::log_store::suite::blank_replica;
+    use crate::types::log_id;
+
+    #[tokio::test]
+    async fn a_state_is_replaced_only_after_its_snapshot_is_written() {
+        let store = SnapshotStore::open(SimDisk::new(1), 1).unwrap();
+        let snapshots = Arc::new(Snapshots::new(store, Worker::thread("snapshot").unwrap(), Worker::Inline));
+        let (leader, replica) = (blank_replica(), blank_replica());
+        leader.apply(RaftEntry { log_id: log_id(1, 1), payload: EntryPayload::Blank }).unwrap();
+        let RaftSnapshot { meta, snapshot } = snapshots.build(leader).await.unwrap();
+        let give_back = Arc::new(|_| Ok(false));
+        let mut machine =
+            StateMachine::new(replica.clone(), snapshots.clone(), Worker::Inline, Arc::default(), give_back);
+
+        let mut begun = replica.state().write().snapshot_begin();
+        let (resume, paused) = std::sync::mpsc::sync_channel(1);
+        let old = replica.clone();
+        let write = snapshots.worker().run(move || {
+            paused.recv().unwrap();
+            old.state().write().snapshot_next(&mut begun, &mut Vec::new(), usize::MAX)
+        });
+        let install =
+            RaftStateMachine::<TypeConfig<TokioRuntime>>::install_snapshot(&mut machine, &meta, snapshot);
+        let (is_complete, installed, ()) = futures::join!(write, install, async { resume.send(()).unwrap() });
+        installed.unwrap();
+        assert!(is_complete.unwrap());
+        assert_eq!(replica.applied_index(), 1);
+    }
 
     #[test]
     fn a_full_volume_is_known_by_its_error() {

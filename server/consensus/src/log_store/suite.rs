@@ -47,6 +47,13 @@ impl Observer for Nobody {
     fn drain_touched(&self, _: &mut Vec<SessionId>) {}
 }
 
+pub(crate) fn blank_replica() -> Arc<Replica> {
+    let origin = Origin { member: MEMBER, incarnation: 1 };
+    let proposals = Arc::new(Proposals::new(origin));
+    let age = AgeClock::new(Arc::new(SystemClock));
+    Arc::new(Replica::new(State::new(), Default::default(), origin, 1, age, proposals, Arc::new(Nobody)))
+}
+
 /// Creates a store for each test of the suite, on an empty disk of its own and with the given driver.
 struct OnDisk<L> {
     drive: fn(Log<RealDisk>) -> L,
@@ -61,17 +68,12 @@ impl<L: LogDriver> StoreBuilder<Config, Begun<L>, StateMachine, TempDir> for OnD
         let (log, _) = Log::open(disk.clone(), options).expect("an empty disk opens");
         let snapshots = SnapshotStore::open(disk, snapshots::KEEP).expect("an empty disk opens");
         let snapshots = Arc::new(Snapshots::new(snapshots, (self.worker)(), (self.worker)()));
-        let origin = Origin { member: MEMBER, incarnation: 1 };
-        let proposals = Arc::new(Proposals::new(origin));
-        let age = AgeClock::new(Arc::new(SystemClock));
-        let replica =
-            Replica::new(State::new(), Default::default(), origin, 1, age, proposals, Arc::new(Nobody));
-        let replica = Arc::new(replica);
         let log =
             LogStore::new((self.drive)(log), Arc::new(Flushes::new(Arc::new(SystemClock))), Arc::default());
         let log = Begun { log, first: 0 };
         let give_back = Arc::new(|_| Ok(false));
-        let machine = StateMachine::new(replica, snapshots, (self.worker)(), Arc::default(), give_back);
+        let machine =
+            StateMachine::new(blank_replica(), snapshots, (self.worker)(), Arc::default(), give_back);
         Ok((folder, log, machine))
     }
 }
