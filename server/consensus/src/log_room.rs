@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use tokio::sync::Notify;
 use zke_storage::log::SEGMENT_OVERHEAD_BYTES;
-use zke_storage::{Disk, LogReader, Reserve};
+use zke_storage::{Disk, LogReader, Reserve, StorageError};
 
 use crate::shares::Shares;
 
@@ -20,6 +20,8 @@ trait Files: Send + Sync {
     fn bytes_after(&self, index: u64) -> u64;
     /// See [`LogReader::last_before`].
     fn last_before(&self, index: u64, bytes: u64) -> Option<u64>;
+    /// See [`Reserve::give_back`].
+    fn give_back(&self, bytes: u64) -> Result<bool, StorageError>;
 }
 
 struct FilesOf<D: Disk> {
@@ -41,6 +43,10 @@ impl<D: Disk> Files for FilesOf<D> {
 
     fn last_before(&self, index: u64, bytes: u64) -> Option<u64> {
         self.log.last_before(index, bytes)
+    }
+
+    fn give_back(&self, bytes: u64) -> Result<bool, StorageError> {
+        self.reserve.give_back(bytes)
     }
 }
 
@@ -163,6 +169,11 @@ impl LogRoom {
     /// See [`LogReader::last_before`].
     pub(crate) fn last_before(&self, index: u64, bytes: u64) -> Option<u64> {
         self.files.last_before(index, bytes)
+    }
+
+    /// See [`Reserve::give_back`].
+    pub(crate) fn give_back(&self, bytes: u64) -> Result<bool, StorageError> {
+        self.files.give_back(bytes)
     }
 }
 

@@ -25,6 +25,7 @@ use zke_tree::MemberId;
 
 use crate::addresses::Addresses;
 use crate::codec;
+use crate::core::detach;
 use crate::looks::HEARTBEAT_INTERVAL_MS;
 use crate::member::Member;
 use crate::peer::{self, FrameStream, Hello, StreamKind, Transport as _};
@@ -364,9 +365,19 @@ impl<R: AsyncRuntime> NetSnapshot<TypeConfig<R>> for PeerClient<R> {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig<R>>, StreamingError<TypeConfig<R>>> {
         let send = async {
+            let begun = R::Instant::now();
             let file = snapshot.snapshot.outgoing().await?;
             let stream = transfer::in_time::<R, _>(self.open(StreamKind::Snapshot)).await??;
-            transfer::send::<R>(stream, Header::of(vote, snapshot.meta, file.fingerprint()), &file).await
+            let header = Header::of(vote, snapshot.meta, file.fingerprint());
+            let vote = transfer::send::<R>(stream, header, &file).await?;
+            // The handle keeps the log after the snapshot. The member gets as much time to receive these entries as
+            // it took to write them.
+            let (handle, took) = (snapshot.snapshot, begun.elapsed());
+            detach::<R>(async move {
+                R::sleep(took).await;
+                drop(handle);
+            });
+            io::Result::Ok(vote)
         };
         tokio::select! {
             biased;

@@ -5,10 +5,12 @@
 //! This module connects both to openraft.
 
 use std::io::{self, Read, Write};
-use std::sync::Arc;
+use std::mem;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use openraft::Snapshot;
+use parking_lot::Mutex;
 use zke_storage::{
     Disk, DiskFile, LogId, SnapshotFingerprint, SnapshotMeta, SnapshotReader, SnapshotReceiver,
     SnapshotSource, SnapshotStore, SnapshotWriter,
@@ -42,11 +44,13 @@ pub struct Snapshots {
     worker: Worker,
     /// A separate thread, so that transfers do not wait while a snapshot is written.
     transfers: Worker,
+    /// Cloned for each handle that is given out to be sent: the clones are counted.
+    senders: Mutex<Arc<()>>,
 }
 
 impl Snapshots {
     pub fn new<D: Disk>(store: SnapshotStore<D>, worker: Worker, transfers: Worker) -> Snapshots {
-        Snapshots { files: Arc::new(store), worker, transfers }
+        Snapshots { files: Arc::new(store), worker, transfers, senders: Mutex::default() }
     }
 
     /// Loads and checks the newest snapshot. `None` if there is none.
@@ -66,7 +70,13 @@ impl Snapshots {
     pub(crate) fn current(&self) -> io::Result<Option<RaftSnapshot>> {
         let Some(last) = self.files.newest()? else { return Ok(None) };
         let (meta, _) = self.files.read(last)?;
-        Ok(Some(Snapshot { meta: to_raft(&meta)?, snapshot: self.handle(last) }))
+        let snapshot = SnapshotHandle { _sender: Some(self.senders.lock().clone()), ..self.handle(last) };
+        Ok(Some(Snapshot { meta: to_raft(&meta)?, snapshot }))
+    }
+
+    /// Counts the handles that [`Snapshots::current`] has returned since the last call, and that still exist.
+    pub(crate) fn take_senders(&self) -> Weak<()> {
+        Arc::downgrade(&mem::take(&mut *self.senders.lock()))
     }
 
     /// Writes a snapshot of the current replica while further entries are applied.
@@ -120,7 +130,7 @@ impl Snapshots {
     }
 
     fn handle(&self, last: LogId) -> SnapshotHandle {
-        SnapshotHandle { files: self.files.clone(), transfers: self.transfers.clone(), last }
+        SnapshotHandle { files: self.files.clone(), transfers: self.transfers.clone(), last, _sender: None }
     }
 }
 
@@ -160,6 +170,8 @@ pub struct SnapshotHandle {
     files: Arc<dyn Files>,
     transfers: Worker,
     last: LogId,
+    /// See [`Snapshots::take_senders`].
+    _sender: Option<Arc<()>>,
 }
 
 impl SnapshotHandle {

@@ -145,10 +145,9 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Op
         log_room: Arc::new(LogRoom::new(log.reader(), log.reserve())),
         flushes: flushes.clone(),
     };
-    let reserve = log.reserve();
-    let give_back = Arc::new(move |bytes| reserve.give_back(bytes));
+    let log_room = volume_watch.log_room.clone();
     let state_machine =
-        StateMachine::new(replica.clone(), snapshots.clone(), apply, solitude.clone(), give_back);
+        StateMachine::new(replica.clone(), snapshots.clone(), apply, solitude.clone(), log_room);
     let reader = log.reader();
     let is_full: IsFull = Box::new(move || reader.waits_for_space());
     let raft = match drivers {

@@ -10,6 +10,7 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{AsyncRuntime, OptionalSend};
 use zke_storage::StorageError;
 
+use crate::log_room::LogRoom;
 use crate::replica::Replica;
 use crate::snapshots::{RaftSnapshot, SnapshotHandle, Snapshots};
 use crate::solitude::{self, Solitude};
@@ -24,15 +25,16 @@ const APPLY_ENTRIES_MAX: usize = 256;
 /// room.
 const FULL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// See [`zke_storage::Reserve::give_back`].
-pub(crate) type GiveBack = Arc<dyn Fn(u64) -> Result<bool, StorageError> + Send + Sync>;
+/// The time between two checks of a new snapshot that waits for the transfer of an older one. Writes may wait for as
+/// long when the log is full.
+const TRANSFER_INTERVAL: Duration = Duration::from_millis(20);
 
 pub struct StateMachine {
     replica: Arc<Replica>,
     snapshots: Arc<Snapshots>,
     apply: Worker,
     solitude: Arc<Solitude>,
-    give_back: GiveBack,
+    log_room: Arc<LogRoom>,
 }
 
 impl StateMachine {
@@ -41,9 +43,9 @@ impl StateMachine {
         snapshots: Arc<Snapshots>,
         apply: Worker,
         solitude: Arc<Solitude>,
-        give_back: GiveBack,
+        log_room: Arc<LogRoom>,
     ) -> StateMachine {
-        StateMachine { replica, snapshots, apply, solitude, give_back }
+        StateMachine { replica, snapshots, apply, solitude, log_room }
     }
 }
 
@@ -86,7 +88,7 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
         Builder {
             replica: self.replica.clone(),
             snapshots: self.snapshots.clone(),
-            give_back: self.give_back.clone(),
+            log_room: self.log_room.clone(),
         }
     }
 
@@ -119,7 +121,20 @@ fn bytes_of(entry: &RaftEntry) -> usize {
 pub struct Builder {
     replica: Arc<Replica>,
     snapshots: Arc<Snapshots>,
-    give_back: GiveBack,
+    log_room: Arc<LogRoom>,
+}
+
+impl Builder {
+    /// Waits until no older snapshot is being sent, or the log is short of room.
+    ///
+    /// Raft purges the log when it gets the new snapshot. A member that is receiving an older one would then need the
+    /// new one too, and would never catch up if snapshots are written faster than they are transferred.
+    async fn wait_for_transfers<R: AsyncRuntime>(&self) {
+        let senders = self.snapshots.take_senders();
+        while senders.strong_count() > 0 && !self.log_room.is_short() {
+            R::sleep(TRANSFER_INTERVAL).await;
+        }
+    }
 }
 
 impl<R: AsyncRuntime> RaftSnapshotBuilder<TypeConfig<R>> for Builder {
@@ -136,7 +151,7 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<TypeConfig<R>> for Builder {
                     // A snapshot that is shorter than the reserve of the log frees more of the log than it
                     // takes.
                     let bytes = self.replica.glance().snapshot_bytes;
-                    if (self.give_back)(bytes).map_err(io::Error::other)? {
+                    if self.log_room.give_back(bytes).map_err(io::Error::other)? {
                         continue;
                     }
                     if !std::mem::replace(&mut waits, true) {
@@ -144,7 +159,11 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<TypeConfig<R>> for Builder {
                     }
                     R::sleep(FULL_INTERVAL).await;
                 }
-                built => return built,
+                Err(error) => return Err(error),
+                Ok(snapshot) => {
+                    self.wait_for_transfers::<R>().await;
+                    return Ok(snapshot);
+                }
             }
         }
     }
@@ -164,7 +183,7 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 #[cfg(test)]
 mod tests {
     use openraft_rt_tokio::TokioRuntime;
-    use zke_storage::{LogId, SimDisk, SnapshotFingerprint, SnapshotStore};
+    use zke_storage::{Log, LogId, LogOptions, SimDisk, SnapshotFingerprint, SnapshotStore};
 
     use super::*;
     use crate::log_store::suite::blank_replica;
@@ -177,9 +196,11 @@ mod tests {
         let (leader, replica) = (blank_replica(), blank_replica());
         leader.apply(RaftEntry { log_id: log_id(1, 1), payload: EntryPayload::Blank }).unwrap();
         let RaftSnapshot { meta, snapshot } = snapshots.build(leader).await.unwrap();
-        let give_back = Arc::new(|_| Ok(false));
+        let options = LogOptions { segment_bytes: 4_096, ..LogOptions::new(Default::default()) };
+        let (log, _) = Log::open(SimDisk::new(1), options).unwrap();
+        let log_room = Arc::new(LogRoom::new(log.reader(), log.reserve()));
         let mut machine =
-            StateMachine::new(replica.clone(), snapshots.clone(), Worker::Inline, Arc::default(), give_back);
+            StateMachine::new(replica.clone(), snapshots.clone(), Worker::Inline, Arc::default(), log_room);
 
         let mut begun = replica.state().write().snapshot_begin();
         let (resume, paused) = std::sync::mpsc::sync_channel(1);

@@ -1,5 +1,5 @@
 //! A member that is far behind receives a snapshot over streams that break, and loses power during
-//! the transfer.
+//! the transfer. Or the leader writes newer snapshots during the transfer.
 
 use std::time::Duration;
 
@@ -69,4 +69,38 @@ fn a_snapshot_over_streams_that_break_is_sent_little_more_than_once() {
         let installs = lines.iter().filter(|line| line.to_string().contains("installed a snapshot")).count();
         assert_eq!(installs, 1, "seed {seed}: {lines:#?}");
     }
+}
+
+#[test]
+fn one_transfer_is_enough_although_newer_snapshots_are_written_meanwhile() {
+    let options = Options { snapshot_log_bytes: 64 << 10, ..Options::default() };
+    let lines = world::run_with(1, options, move |world| async move {
+        let leader = world.start_with_session(3).await;
+        let behind = (leader + 1) % 3;
+        world.end(behind, End::Kill).await;
+        write_until_snapshot(&world, leader, "early").await;
+        // Slow enough to hold the transfer up after its begin.
+        world.network().set_weather(Weather { latency_us: 40_000..40_001, ..Weather::default() });
+        world.boot(behind).await;
+        let receives = || world.files(behind).iter().any(|file| file.starts_with("partial-"));
+        world.wait_until("the transfer begins", DEADLINE, receives).await;
+        world.cut_off(behind);
+        world.network().set_weather(Weather::default());
+        write_until_snapshot(&world, leader, "late").await;
+        world.heal();
+        world.wait_equal(DEADLINE).await;
+    });
+    let installs = lines.iter().filter(|line| line.to_string().contains("installed a snapshot")).count();
+    assert_eq!(installs, 1, "{lines:#?}");
+}
+
+/// Fills several segments of the log, and waits for as long as a snapshot and a purge take.
+async fn write_until_snapshot(world: &World, leader: usize, name: &str) {
+    let newest = || world.files(leader).into_iter().filter(|file| file.starts_with("snapshot-")).max();
+    let before = newest();
+    for node in 0..8 {
+        world.propose_and_wait(leader, create_with(format!("/{name}-{node}"), vec![7; 32 << 10])).await;
+    }
+    world.sleep(Duration::from_secs(4)).await;
+    assert!(newest() > before);
 }

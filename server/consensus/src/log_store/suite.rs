@@ -24,6 +24,7 @@ use super::{LogStore, LogView};
 use crate::age_clock::AgeClock;
 use crate::clock::SystemClock;
 use crate::flush_watch::Flushes;
+use crate::log_room::LogRoom;
 use crate::proposals::Proposals;
 use crate::replica::{Observer, Replica};
 use crate::snapshots::{self, Snapshots};
@@ -68,12 +69,12 @@ impl<L: LogDriver> StoreBuilder<Config, Begun<L>, StateMachine, TempDir> for OnD
         let (log, _) = Log::open(disk.clone(), options).expect("an empty disk opens");
         let snapshots = SnapshotStore::open(disk, snapshots::KEEP).expect("an empty disk opens");
         let snapshots = Arc::new(Snapshots::new(snapshots, (self.worker)(), (self.worker)()));
+        let log_room = Arc::new(LogRoom::new(log.reader(), log.reserve()));
         let log =
             LogStore::new((self.drive)(log), Arc::new(Flushes::new(Arc::new(SystemClock))), Arc::default());
         let log = Begun { log, first: 0 };
-        let give_back = Arc::new(|_| Ok(false));
         let machine =
-            StateMachine::new(blank_replica(), snapshots, (self.worker)(), Arc::default(), give_back);
+            StateMachine::new(blank_replica(), snapshots, (self.worker)(), Arc::default(), log_room);
         Ok((folder, log, machine))
     }
 }
