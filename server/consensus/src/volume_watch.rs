@@ -103,18 +103,23 @@ impl VolumeWatch {
                 }
             }
             self.wait_written(core, written).await;
-            self.log_room.review();
         }
     }
 
     /// Waits until the volumes have to be checked again. `written` is the number of operations that the log had got at
     /// the last check. If it gets more, the next check is soon: between two checks, a fast disk writes less than the
     /// reserve holds.
+    ///
+    /// The log is also reviewed after the first interval without writes, which is the best moment for a snapshot.
     async fn wait_written<R: AsyncRuntime>(&self, core: &Core<R>, written: u64) {
-        for _ in 0..LOOKS_WHILE_IDLE {
+        for look in 1..=LOOKS_WHILE_IDLE {
             core.looks.next(LOOK_INTERVAL_MS).await;
             let writes = self.flushes.begun() != written || self.log_room.is_wanted();
-            if writes || self.space.is_low() || core.is_stopping() {
+            let is_due = writes || self.space.is_low() || core.is_stopping() || look == LOOKS_WHILE_IDLE;
+            if is_due || look == 1 {
+                self.log_room.review();
+            }
+            if is_due {
                 return;
             }
         }

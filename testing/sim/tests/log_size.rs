@@ -47,3 +47,19 @@ fn the_size_of_the_log_is_bounded_for_entries_of_any_size() {
         });
     }
 }
+
+#[test]
+fn a_long_log_gets_its_snapshot_within_a_second_after_the_last_write() {
+    world::run(0, |world| async move {
+        let member = world.start_with_session(1).await;
+        let has_snapshot = || world.files(member).iter().any(|file| file.starts_with("snapshot-"));
+        // A little more than the 32 MiB from which a quiet moment is used.
+        for _ in 0..70 {
+            let data = Some(Bytes::from(vec![7; 512 << 10]));
+            let op = WriteOp::SetData { path: "/zookeeper/quota".to_owned(), data, version: -1 };
+            world.propose_and_wait(member, commands::write(op)).await;
+        }
+        assert!(!has_snapshot());
+        assert!(world.holds_within(Duration::from_secs(1), has_snapshot).await);
+    });
+}
