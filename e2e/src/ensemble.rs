@@ -238,7 +238,7 @@ impl Writer<'_> {
         Ok(self.journal)
     }
 
-    /// Does the same, and prints the row of an event in the table of docs/repair.md.
+    /// Does the same, and prints the figures of an event as a row of a table.
     pub fn report(mut self, event: &str, without_redundancy: Duration) -> Result<()> {
         self.wait_for_writes(100)?;
         let judged = self.stop()?;
