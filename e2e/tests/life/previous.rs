@@ -15,8 +15,8 @@ use zke_kit::progress::Progress;
 
 use crate::is_full;
 
-const LEVEL_FILE: &str = "server/tree/src/level.rs";
-const LEVEL_CONSTANT: &str = "const NEWEST_APPLY_LEVEL: u32 = ";
+/// The commit of the previous server, and its apply level. After the first release, this is that release.
+const PREVIOUS: (&str, u32) = ("95eb9b7dbb76656bc9ed7654b615b955cf182a77", 4);
 
 /// The level to which the present program is limited. Only the build for tests can be limited.
 const LIMITED_LEVEL: u32 = 2;
@@ -26,7 +26,7 @@ const BUILD_LIMIT: Duration = Duration::from_secs(1_800);
 
 /// Imports the image as this version, and returns its highest apply level.
 ///
-/// With `ZKE_FULL`, its program is that of the last commit before the newest level. Otherwise it is the present program,
+/// With `ZKE_FULL`, its program is built from the commit [`PREVIOUS`]. Otherwise it is the present program,
 /// limited to a lower level, which cannot show that an older program reads the present files and messages.
 pub fn import(scenario: &Scenario, version: &str) -> Result<u32> {
     let (program, level) = if is_full() {
@@ -46,15 +46,7 @@ pub fn import(scenario: &Scenario, version: &str) -> Result<u32> {
 }
 
 fn build_from_history(checkout: &Checkout) -> Result<(PathBuf, u32)> {
-    let git = || Program::new("git").directory(checkout.root());
-    let parents =
-        git().args(["log", "-1", "--format=%P", "-G", LEVEL_CONSTANT, "--", LEVEL_FILE]).output()?;
-    let commit =
-        parents.split_whitespace().next().context("this test needs the history: git fetch --unshallow")?;
-    let source = git().args(["show", &format!("{commit}:{LEVEL_FILE}")]).output()?;
-    let level = source.split_once(LEVEL_CONSTANT).and_then(|(_, rest)| rest.split(';').next()?.parse().ok());
-    let level = level.with_context(|| format!("find the apply level of {commit}"))?;
-    println!("the previous server is that of commit {commit}, with apply level {level}");
+    let (commit, level) = PREVIOUS;
     let folder = cache()?.join(format!("zkd-{commit}"));
     make_once(&folder, |folder| build_commit(checkout, commit, folder))?;
     Ok((folder.join("zkd"), level))
@@ -64,7 +56,8 @@ fn build_commit(checkout: &Checkout, commit: &str, output: &Path) -> Result<()> 
     let sources = tempfile::tempdir_in(output)?;
     let tool = |name| Program::new(name).directory(sources.path()).within(BUILD_LIMIT);
     tool("git").args(["clone", "--quiet", "--no-checkout"]).arg(checkout.root()).arg(".").run()?;
-    tool("git").args(["checkout", "--quiet", commit]).run()?;
+    let checked_out = tool("git").args(["checkout", "--quiet", commit]).run();
+    checked_out.context("this test needs the history: run `git fetch --unshallow`")?;
     tool("cargo").args(["build", "--locked", "--package", "zkd", "--target-dir", "target"]).run()?;
     fs::copy(sources.path().join("target/debug/zkd"), output.join("zkd")).context("copy zkd").map(drop)
 }
