@@ -298,7 +298,7 @@ fn objects_of_others_are_named_and_left_alone() -> Result<()> {
         let named = wait_for("the name of an object that is in the way", READY_LIMIT, || {
             let (reason, message) = ensemble.wait_for_condition("Stalled")?;
             let is_named = |((kind, name), _): &((String, String), Value)| {
-                message.starts_with(&format!("{kind} {name} is there already"))
+                message.starts_with(&format!("{kind} {name} exists already"))
             };
             Ok(left.iter().position(is_named).filter(|_| reason == "NameTaken"))
         })?;

@@ -96,7 +96,7 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
     };
     match result {
         Err(error) if error.is_transient() => {
-            tracing::info!(backup = run.request.name, error = error.chain(), "looking again");
+            tracing::info!(backup = run.request.name, error = error.chain(), "checking again");
             Ok(Action::requeue(AT_ONCE))
         }
         Err(error) => {

@@ -22,7 +22,7 @@ pub enum Error {
     )]
     Predecessor { object: String },
     #[error(
-        "{object} is there already and does not belong to ZkEnsemble {ensemble}, which needs that name: nothing was changed. Delete it, or give the ZkEnsemble another name"
+        "{object} exists already and does not belong to ZkEnsemble {ensemble}, which needs that name: nothing was changed. Delete it, or give the ZkEnsemble another name"
     )]
     NameTaken { object: String, ensemble: String },
     #[error("Secret {secret} has no usable {key}: delete the Secret, and the operator makes another one")]

@@ -75,11 +75,11 @@ pub fn of_change(before: &ZkEnsembleStatus, after: &ZkEnsembleStatus) -> Vec<Eve
             CaPhase::TrustingBoth => {
                 "the CA of the members' certificates is replaced: members begin to trust the new one"
             }
-            CaPhase::IssuingNew => "every member trusts the new CA: they get certificates of it",
+            CaPhase::IssuingNew => "every member trusts the new CA: they get certificates signed by it",
             CaPhase::ForgettingOld => {
-                "every member uses a certificate of the new CA: they forget the old one"
+                "every member uses a certificate of the new CA: they stop trusting the old one"
             }
-            CaPhase::Settled => "every member has forgotten the old CA",
+            CaPhase::Settled => "no member trusts the old CA any longer",
         };
         events.push(event(EventType::Normal, "ReplacingCA", note.to_owned()));
     }

@@ -227,7 +227,7 @@ async fn explain(client: &Client, subject: &str, job: &Job) -> Result<Option<Str
     let pods = pods_of(client, job).await?;
     if outcome::state(job) == OfJob::Failed {
         let complaint = outcome::complaint_of(job, &pods);
-        let again = "; correct the spec, or delete the Job to have it tried again";
+        let again = "; correct the spec, or delete the Job to try again";
         return Ok(Some(format!("{subject}: {}: {}{again}", complaint.reason, complaint.message)));
     }
     let told = obstacle::read(client, job, &pods).await;

@@ -93,7 +93,7 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
     let run = Run { context: &context, schedules: &schedules, backups, schedule };
     match run.once().await {
         Err(error) if error.is_transient() => {
-            tracing::info!(schedule = run.schedule.name_any(), error = error.chain(), "looking again");
+            tracing::info!(schedule = run.schedule.name_any(), error = error.chain(), "checking again");
             Ok(Action::requeue(AT_ONCE))
         }
         Err(error) => {
@@ -252,7 +252,7 @@ fn timetable(spec: &ZkBackupScheduleSpec) -> Result<Timetable, String> {
         spec.schedule.parse().map_err(|error: zke_plan::InvalidCron| format!("spec.schedule: {error}"))?;
     let zone = time_zone(&spec.time_zone).ok_or_else(|| {
         format!(
-            "spec.timeZone: {:?} is no time zone: write an IANA name such as UTC or Europe/Berlin",
+            "spec.timeZone: {:?} is not a time zone: write an IANA name such as UTC or Europe/Berlin",
             spec.time_zone
         )
     })?;

@@ -188,7 +188,7 @@ impl fmt::Display for Waiting<'_> {
         match self {
             Self::EnsembleMissing => formatter.write_str("there is no ZkEnsemble of this name"),
             Self::NotInitialized => formatter.write_str("the ensemble has not served a client yet"),
-            Self::NotAvailable => formatter.write_str("the ensemble has no leader and quorum that serve"),
+            Self::NotAvailable => formatter.write_str("the ensemble does not serve: it has no leader or no quorum"),
             Self::Unreachable => formatter.write_str(
                 "the operator cannot reach the ensemble's members, so it does not know from which one to take the backup: see the condition Available of the ZkEnsemble",
             ),

@@ -34,7 +34,9 @@ pub struct Cron {
 pub enum InvalidCron {
     #[error("a schedule has five fields (minute hour day month weekday), as in \"0 3 * * *\"; this has {0}")]
     Fields(usize),
-    #[error("{text:?} is no {field}: write {least}-{most}, *, a list 1,2, a range 1-5 or a step */5")]
+    #[error(
+        "{text:?} is not a valid {field}: write {least}-{most}, *, a list 1,2, a range 1-5 or a step */5"
+    )]
     Field { field: &'static str, text: String, least: u32, most: u32 },
     #[error("{0:?} is unknown: there are @hourly, @daily, @weekly, @monthly and @yearly")]
     Word(String),
@@ -325,7 +327,7 @@ mod tests {
             assert!(!error.to_string().is_empty(), "{text}");
         }
         let error = "61 * * * *".parse::<Cron>().unwrap_err().to_string();
-        assert!(error.contains("\"61\" is no minute: write 0-59"), "{error}");
+        assert!(error.contains("\"61\" is not a valid minute: write 0-59"), "{error}");
     }
 
     #[test]

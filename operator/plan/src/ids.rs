@@ -17,7 +17,7 @@ pub struct Revision(pub String);
 
 /// The text is not a valid id.
 #[derive(Debug, thiserror::Error)]
-#[error("{text:?} is no id of {digits} hex digits")]
+#[error("{text:?} is not an id of {digits} hex digits")]
 pub struct InvalidId {
     text: String,
     digits: usize,

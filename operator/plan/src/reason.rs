@@ -203,7 +203,7 @@ impl fmt::Display for Reason {
             ),
             Self::DisksLost { ordinals } => write!(
                 formatter,
-                "the volumes of {} are empty, corrupt or lost, so no majority of the members has its data: bring these volumes back, create a ZkRecovery to continue with the data of another member, or create the ensemble again from a backup",
+                "the volumes of {} are empty, corrupt or lost, so no majority of the members has its data: restore these volumes, create a ZkRecovery to continue with the data of another member, or create the ensemble again from a backup",
                 Pods(ordinals)
             ),
             Self::NoMajority => formatter.write_str(
@@ -255,7 +255,7 @@ impl fmt::Display for Reason {
             ),
             Self::VolumesInTheWay { ordinals } => write!(
                 formatter,
-                "spec.bootstrap names data to begin with, but the claims of {} were kept and hold other data, so nothing was started: delete these claims to begin with the data of spec.bootstrap, or remove spec.bootstrap to go on with theirs",
+                "spec.bootstrap names data to begin with, but the claims of {} were kept and hold other data, so nothing was started: delete these claims to begin with the data of spec.bootstrap, or remove spec.bootstrap to keep the data of the claims",
                 Pods(ordinals)
             ),
             Self::VolumesChanging { ordinals } => write!(

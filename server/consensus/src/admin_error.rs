@@ -4,7 +4,7 @@ use crate::member::AdoptError;
 
 #[derive(Debug, thiserror::Error)]
 pub enum AdminError {
-    #[error("this member does not lead{}", leader.as_ref().map(|name| format!("; ask {name}")).unwrap_or_default())]
+    #[error("this member is not the leader{}", leader.as_ref().map(|name| format!("; ask {name}")).unwrap_or_default())]
     NotLeader { leader: Option<String> },
     #[error("refused: {found}; read the status before you retry")]
     Precondition { found: String },

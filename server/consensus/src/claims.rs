@@ -19,7 +19,7 @@ pub(crate) const NOT_THE_LEADER: ErrorCode = ErrorCode::NoAuth;
 pub(crate) enum WrongBatch {
     #[error("it cannot be decoded: does that member run a version that is too new?")]
     Corrupt(#[from] CorruptProposal),
-    #[error("it is in the name of another member, or its numbers are not those that were announced")]
+    #[error("it names another member, or its numbers differ from the announced ones")]
     Contradiction,
 }
 

@@ -230,7 +230,7 @@ pub(crate) async fn settled<R: AsyncRuntime>(core: &Core<R>, patience: Duration)
     };
     if R::timeout(patience, settled).await.is_err() {
         tracing::warn!(
-            "the ensemble is not yet what its configuration says: servers that join are not in sync"
+            "the ensemble does not match its configuration yet: the joining servers are not in sync"
         );
     }
 }
@@ -251,7 +251,7 @@ pub(crate) async fn compare_with_file<R: AsyncRuntime>(core: &Core<R>) {
         if let Some(configuration) = configuration {
             if let Some(differences) = file::differences(first, &configuration) {
                 tracing::warn!(
-                    "the ensemble is not what this server's file says, and stays as it is: {differences}"
+                    "the ensemble differs from this server's file, and is not changed: {differences}"
                 );
             }
             return;

@@ -142,7 +142,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         if !voters.contains_key(&me) {
             let names: Vec<_> = voters.values().map(|node| node.name.as_str()).collect();
             return Ok(Some(format!(
-                "one of these has to begin the ensemble that was agreed on: {}",
+                "one of these servers must create the agreed ensemble: {}",
                 names.join(", ")
             )));
         }

@@ -151,7 +151,7 @@ impl Stalls {
         let before = std::mem::replace(&mut *self.reason.lock(), stalled);
         match (before, stalled) {
             (None, Some(reason)) => tracing::error!("{reason}"),
-            (Some(_), None) => tracing::info!("writes end again"),
+            (Some(_), None) => tracing::info!("writes complete again"),
             _ => {}
         }
         before.is_none() && stalled.is_some()

@@ -196,7 +196,7 @@ pub(crate) fn decide(
         let missing = missing(listed, answers);
         if let Some((other, _)) = present.iter().find(|(_, answer)| answer.record.met_another()) {
             return wait(format!(
-                "{} has met an ensemble, whose data is on servers that are missing: {missing}; start them, or give {} an \
+                "{} has seen an existing ensemble, but the servers with its data are missing: {missing}; start them, or give {} an \
                  empty directory if that ensemble is lost",
                 other.node.name, other.node.name
             ));
@@ -223,12 +223,12 @@ fn outside(me: &str, own: Option<MemberId>, name: &str, known: Option<MemberId>)
             format!("this disk belongs to the ensemble of {name}: waiting for its leader")
         }
         Some(known) => format!(
-            "this disk is blank, and the ensemble of {name} knows {me} by another disk, {known}: bring that back; or, if it is \
-             lost, ask for `reconfig -remove {number}` and then for `reconfig -add` with the line of {me}"
+            "this disk is blank, and the ensemble of {name} knows {me} by another disk, {known}: mount that disk again; or, if \
+             it is lost, run `reconfig -remove {number}` and then `reconfig -add` with the line of {me}"
         ),
         None => format!(
-            "this disk is blank, and {name} is in an ensemble that does not know {me} yet: its leader brings {me} in if \
-             /zookeeper/config lists it; if not, ask for `reconfig -add` with its line"
+            "this disk is blank, and {name} is in an ensemble that does not know {me} yet: its leader adds {me} if \
+             /zookeeper/config lists it; if not, run `reconfig -add` with its line"
         ),
     }
 }

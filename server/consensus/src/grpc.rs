@@ -391,7 +391,7 @@ impl Service {
         let Some(name) = caller.uri.as_deref().and_then(|uri| credentials.identities.pod(uri)) else {
             let caller = caller.uri.as_deref().unwrap_or("a certificate without an identity");
             return Err(Status::permission_denied(format!(
-                "{caller} is no member: this port is for members"
+                "{caller} is not a member: this port is for members"
             )));
         };
         if credentials.refuses(caller.issue) {

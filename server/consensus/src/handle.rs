@@ -246,7 +246,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             }
             index = self.parts.serving.divergence().found() => {
                 self.parts.leadership.leave_diverged().await;
-                format!("after entry {} a majority of the members has another state than this one", index.0)
+                format!("after entry {} the state of this member differs from the majority's", index.0)
             }
         }
     }

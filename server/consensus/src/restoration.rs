@@ -72,7 +72,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         drop(turn);
         parts.core.member.adopt(ensemble, DiskState::Restoring)?;
         if parts.core.member.identity().state != DiskState::Restoring {
-            return Err(precondition("this disk was brought into that ensemble in another way meanwhile"));
+            return Err(precondition("this disk has meanwhile joined that ensemble in another way"));
         }
         parts.core.restart.notify_one();
         Ok(())
@@ -188,7 +188,7 @@ fn read(archive: impl Read) -> io::Result<State> {
     let state = snapshots::restore(&mut archive)?;
     let (index, term) = state.applied();
     if (header.zxid, header.last.index, header.last.term) != (state.last_zxid(), index.0, term.0) {
-        return Err(io::Error::other("its header reports another state than its content"));
+        return Err(io::Error::other("its header does not match its content"));
     }
     Ok(state)
 }

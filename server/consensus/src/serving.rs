@@ -31,9 +31,9 @@ pub enum Serving {
 pub enum NotServing {
     #[error("this disk was retired from its ensemble: it has to be replaced under a new id")]
     Retired,
-    #[error("a majority of the members has another state than this one: its disk has to be replaced")]
+    #[error("the state of this member differs from the majority's: its disk has to be replaced")]
     Diverged,
-    #[error("this disk is blank and waits to be brought into an ensemble")]
+    #[error("this disk is blank and waits to be added to an ensemble")]
     Blank,
     #[error("the ensemble is starting and does not accept any clients yet")]
     NotYet,

@@ -335,7 +335,7 @@ impl<D: Disk> Receiving for SnapshotReceiver<D> {
         let received = SnapshotReceiver::verify(*self).map_err(io::Error::other)?;
         if to_raft(received.meta())? != *announced {
             received.discard();
-            return Err(io::Error::other("the leader sent another snapshot than it announced"));
+            return Err(io::Error::other("the snapshot from the leader differs from the announced one"));
         }
         received.publish().map(|_| ()).map_err(io::Error::other)
     }

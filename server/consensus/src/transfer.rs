@@ -177,7 +177,7 @@ fn answer(frame: Option<Bytes>) -> io::Result<Answer> {
 }
 
 fn out_of_turn(answer: &Answer) -> io::Error {
-    io::Error::other(format!("the other end of a snapshot's transfer said {answer:?}, which does not fit"))
+    io::Error::other(format!("unexpected answer during a snapshot transfer: {answer:?}"))
 }
 
 #[cfg(test)]
@@ -322,7 +322,7 @@ mod tests {
             (&Header { file_bytes: 3, ..header.clone() }, &[b"abc"], "is corrupt"),
             (&Header { file_bytes: 0, ..header.clone() }, &[], "is corrupt"),
             (&Header { file_bytes: 1 << 60, ..header.clone() }, &[&bytes], "closed the stream"),
-            (&other_members, &[&bytes], "another snapshot than it announced"),
+            (&other_members, &[&bytes], "differs from the announced one"),
             (&of_nothing, &[&bytes], "of nothing"),
         ] {
             let disk = SimDisk::new(2);
@@ -338,11 +338,11 @@ mod tests {
         let (len, from) = (sender().await.2.len() as u64, |offset| Answer::From { offset }.encode());
         let (working, done) = (Answer::Working.encode(), |term| Answer::Done { vote: vote(term) }.encode());
         for (frames, complaint) in [
-            (&[from(len + 1)][..], "does not fit"),
-            (&[from(u64::MAX)], "does not fit"),
-            (&[working.clone(), from(0), from(0)], "does not fit"),
-            (&[done(3)], "does not fit"),
-            (&[from(len), from(len)], "does not fit"),
+            (&[from(len + 1)][..], "unexpected answer"),
+            (&[from(u64::MAX)], "unexpected answer"),
+            (&[working.clone(), from(0), from(0)], "unexpected answer"),
+            (&[done(3)], "unexpected answer"),
+            (&[from(len), from(len)], "unexpected answer"),
             (&[Bytes::from_static(b"\x09")], "cannot decode"),
             (&[Bytes::new()], "cannot decode"),
             (&[from(0), working.clone()], "closed the stream"),

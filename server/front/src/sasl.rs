@@ -50,7 +50,7 @@ pub enum SaslError {
     Mismatch(&'static str),
     #[error("cannot authenticate by SASL: unknown user or wrong password")]
     Denied,
-    #[error("cannot authenticate by SASL again: a connection does so once")]
+    #[error("cannot authenticate by SASL again: it is allowed only once per connection")]
     Over,
 }
 

@@ -45,7 +45,7 @@ pub struct ArchiveHeader {
 /// attempt.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
-    #[error("{file} is no archive: its header is wrong; use a .{EXTENSION} file that zkd wrote")]
+    #[error("{file} is not an archive: its header is wrong; use a .{EXTENSION} file that zkd wrote")]
     NotAnArchive { file: String },
     #[error("{file} is damaged at byte {offset}: {what}; copy it again or use another archive")]
     Damaged { file: String, offset: u64, what: &'static str },
@@ -53,7 +53,7 @@ pub enum ArchiveError {
         "{file} is cut short: the part at byte {offset} is incomplete; copy it again or use another archive"
     )]
     Cut { file: String, offset: u64 },
-    #[error("{file} goes on after its end at byte {offset}; copy it again or use another archive")]
+    #[error("{file} has extra data after its end at byte {offset}; copy it again or use another archive")]
     Appended { file: String, offset: u64 },
     #[error("{file} has archive format {found}, this build reads only up to {supported}; use a newer build")]
     Newer { file: String, found: u8, supported: u8 },

@@ -203,7 +203,7 @@ impl<R: io::Read> BlockReader<R> {
         let content_bytes = self.fetch(8)?;
         if chain(self.crc, 0, &content_bytes) != crc || self.content_bytes.to_le_bytes() != content_bytes[..]
         {
-            return Err(self.damaged("the trailer does not fit what is before it"));
+            return Err(self.damaged("the trailer does not match the data before it"));
         }
         self.offset += TRAILER_BYTES as u64;
         match self.fetch(1) {

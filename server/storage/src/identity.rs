@@ -74,7 +74,7 @@ impl Identity {
         let corrupt = |what: &str| StorageError::corrupt(FILE, 0, what);
         let mut fields = Fields(&content);
         let (Some(MAGIC), Some(version)) = (fields.array(), fields.u8()) else {
-            return Err(corrupt("this is no identity of a disk"));
+            return Err(corrupt("this is not an identity file"));
         };
         // Check the version before the checksum, which may be in another place in a newer version.
         if version > VERSION {
@@ -112,8 +112,7 @@ impl Identity {
     /// # Errors
     /// If the state on this disk is known to differ from the ensemble's.
     pub fn expect_agreement(&self) -> Result<(), StorageError> {
-        let what =
-            "a majority of the ensemble has another state than this disk: replace it with an empty one";
+        let what = "the state of this disk differs from the majority's: replace it with an empty one";
         if self.state == DiskState::Diverged { Err(StorageError::corrupt(FILE, 0, what)) } else { Ok(()) }
     }
 

@@ -121,10 +121,10 @@ fn an_invalid_archive_changes_nothing() {
         let cases = [
             (flipped, "damaged at byte"),
             (archive[..archive.len() - 1].to_vec(), "cut short"),
-            ([&archive[..], b"x"].concat(), "goes on after its end"),
+            ([&archive[..], b"x"].concat(), "has extra data after its end"),
             (pack(&header, content), "bad"),
             (Vec::new(), "cut short"),
-            (pack(&other_zxid, &content_of(&archive)), "another state"),
+            (pack(&other_zxid, &content_of(&archive)), "does not match its content"),
         ];
         for (bytes, reason) in cases {
             let error = restore(&world, member, bytes).await.expect_err(reason);

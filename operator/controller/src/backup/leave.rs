@@ -67,7 +67,7 @@ pub async fn leave(context: &Context, object: &ZkBackup) -> Result<Action, Error
             };
             say_goodbye(context, object, archive.as_deref(), farewell, complaint).await;
             drop_finalizer(client, object).await?;
-            tracing::info!(backup = request.name, ?farewell, "a backup has gone");
+            tracing::info!(backup = request.name, ?farewell, "a backup was deleted");
             // The Job's pod would prevent the deletion of the claim. A failed Job is kept for a while, for its log.
             if let Some(job) = remover.filter(|job| outcome::state(job) != JobState::Failed) {
                 delete_job(client, &job, PropagationPolicy::Background).await?;

@@ -91,7 +91,7 @@ fn complaint(request: &Request, look: &Look, failure: Failure) -> Complaint {
         let mut message = format!("not done within {} s", request.spec.deadline_seconds);
         let conditions = &request.status.conditions;
         if let Some(last) = conditions.iter().find(|condition| condition.type_ == condition::READY) {
-            message += &format!("; at last: {}", last.message);
+            message += &format!("; last status: {}", last.message);
         }
         Complaint { reason: "DeadlineExceeded".to_owned(), message }
     })
@@ -111,7 +111,7 @@ impl Report<'_> {
     }
 
     fn succeeded(&mut self, artifact: zke_api::Artifact) {
-        let message = format!("{} holds the ensemble as of zxid {}", artifact.path, artifact.zxid);
+        let message = format!("{} contains the data up to zxid {}", artifact.path, artifact.zxid);
         self.status.artifact = Some(artifact);
         self.ends(BackupPhase::Succeeded);
         self.set(condition::READY, true, "Succeeded", message);

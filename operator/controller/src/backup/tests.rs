@@ -239,7 +239,7 @@ fn a_deadline_says_what_was_waited_for() {
     let job = ended("Failed", "DeadlineExceeded", "Job was active longer than specified deadline");
     let status = seen(&request, Some(job), Vec::new(), 601);
     assert_eq!(ready(&status).0, "DeadlineExceeded");
-    assert!(ready(&status).1.contains("not done within 600 s; at last: its pod cannot be scheduled"));
+    assert!(ready(&status).1.contains("not done within 600 s; last status: its pod cannot be scheduled"));
 }
 
 #[test]

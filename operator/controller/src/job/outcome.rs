@@ -150,7 +150,7 @@ fn last_words(pod: &Pod) -> Option<Complaint> {
     let name = pod.name_any();
     // The reason from the node (Evicted, Shutdown, …) explains more than the signal that ended the process.
     if let Some(reason) = status.reason.as_deref() {
-        let message = status.message.as_deref().unwrap_or("no more is known");
+        let message = status.message.as_deref().unwrap_or("no details are known");
         return Some(complaint(word(reason), format!("pod {name} was ended: {message}")));
     }
     let Some(terminated) = terminated else {

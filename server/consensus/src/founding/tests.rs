@@ -71,7 +71,7 @@ fn a_blank_server_founds_only_where_there_is_nothing() {
         // No server is missing, so none can have the data.
         assert_eq!(decided("bbmbb", has_waited), "found, turn 0");
         assert!(decided("b---e", has_waited).contains("server.5 is in an ensemble"));
-        assert!(decided("bm-b-", has_waited).starts_with("server.2 has met an ensemble"));
+        assert!(decided("bm-b-", has_waited).starts_with("server.2 has seen an existing ensemble"));
         assert!(
             decided("b-b--", has_waited).starts_with("servers are missing: server.2 at h2:1 (no answer)")
         );

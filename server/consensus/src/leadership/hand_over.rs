@@ -47,7 +47,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             }
         });
         let Ok(to) = matching.await else {
-            return Err(precondition("no voter has everything this leader has"));
+            return Err(precondition("no voter has caught up with this leader"));
         };
         self.core.raft.trigger().transfer_leader(to).await.map_err(failed)?;
         let mut metrics = self.core.raft.server_metrics();

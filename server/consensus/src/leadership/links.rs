@@ -172,7 +172,7 @@ impl<R: AsyncRuntime> Leadership<R> {
                 tracing::error!(
                     ?members,
                     index = seen.index.0,
-                    "these members have another state than a majority"
+                    "the state of these members differs from the majority's"
                 );
                 state.links_of(&members)
             }

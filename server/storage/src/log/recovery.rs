@@ -204,7 +204,7 @@ impl Replay {
             Record::TruncateAfter(after) => index.truncate_after(after),
             Record::Purge(upto) => index.purge(upto),
             Record::Head(_) | Record::Closed => {
-                return Err("a record that only a segment's edge may have".to_owned());
+                return Err("this record is allowed only at the start or end of a segment".to_owned());
             }
         }
         .map_err(|misfit| misfit.to_string())
@@ -274,7 +274,7 @@ fn make_durable<F: DiskFile>(
     while at < tail.offset {
         let len = (tail.offset - at).min(CHUNK_BYTES);
         if let Some(bytes) = window.get(at, len as usize)? {
-            segment.file.write_at(at, bytes).map_err(failed("write again the end of"))?;
+            segment.file.write_at(at, bytes).map_err(failed("rewrite the end of"))?;
         }
         at += len;
     }

@@ -100,7 +100,7 @@ fn check_header(
     let (magic, version, owner, first, bytes) =
         parse().ok_or_else(|| malformed("the header is too short"))?;
     if magic != MAGIC {
-        return Err(malformed("this is no segment of a log"));
+        return Err(malformed("this is not a log segment"));
     }
     // Check the version before the checksum, because a newer version may have another header.
     if version[0] > VERSION {
@@ -114,10 +114,10 @@ fn check_header(
         return Err(StorageError::Foreign { file: name.to_owned(), expected, found });
     }
     if first != first_seq {
-        return Err(malformed("the header names another first record than the file name"));
+        return Err(malformed("the header and the file name disagree on the first record"));
     }
     if !(HEADER_BYTES as u64..=u64::from(u32::MAX)).contains(&bytes) {
-        return Err(malformed("no segment has the length that the header names"));
+        return Err(malformed("the segment length in the header is not valid"));
     }
     Ok(bytes)
 }

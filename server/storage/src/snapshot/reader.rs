@@ -54,7 +54,7 @@ fn into_storage(name: &str, BlockError { offset, flaw }: BlockError) -> StorageE
         Flaw::Newer { found } => {
             return StorageError::Version { file: name.to_owned(), found, supported: FORMAT.version };
         }
-        Flaw::OtherFormat => "this is no snapshot",
+        Flaw::OtherFormat => "this is not a snapshot",
         Flaw::Short => "the file ends too early",
         Flaw::Excess => "there are bytes after the trailer",
         Flaw::Damaged(what) => what,

@@ -213,9 +213,9 @@ fn what_is_no_good_archive_is_refused_with_the_reason() {
     let cases = [
         ("flipped", flipped, "Corrupt", "is damaged at byte"),
         ("cut", good[..good.len() - 5].to_vec(), "Corrupt", "is cut short"),
-        ("longer", [&good[..], b"x"].concat(), "Corrupt", "goes on after its end"),
+        ("longer", [&good[..], b"x"].concat(), "Corrupt", "has extra data after its end"),
         ("newer", newer, "NewerFormat", "has archive format 9"),
-        ("another", b"another kind of file altogether".to_vec(), "Corrupt", "is no archive"),
+        ("another", b"another kind of file altogether".to_vec(), "Corrupt", "is not an archive"),
         ("empty", Vec::new(), "Corrupt", "is cut short"),
     ];
     let restored = temp.path().join("restored");

@@ -23,7 +23,10 @@ fn a_member_with_another_state_ends_says_why_and_does_not_start_again() {
     }
     let status = members[wrong].wait_end().unwrap();
     let said = members[wrong].log();
-    assert!(!status.success() && said.contains("has another state than this one"), "{status}; {said}");
+    assert!(
+        !status.success() && said.contains("this member differs from the majority's"),
+        "{status}; {said}"
+    );
 
     members[wrong].launch().unwrap();
     let status = members[wrong].wait_end().unwrap();
