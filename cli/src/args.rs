@@ -1,4 +1,4 @@
-//! The commands and their help texts. The arguments of a command are beside its code.
+//! The commands and their help texts. The arguments of each command are defined in its module.
 
 use std::time::Duration;
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Error, Result};
 
-/// Returned as an error, it ends the program without a message.
+/// An exit code. If it is returned as an error, the program ends without a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{self:?}")]
 pub enum Exit {
@@ -41,7 +41,7 @@ impl Exit {
     }
 }
 
-/// Returns an error with its causes, without those that a library has already put into its own message.
+/// Formats an error with its causes. Omits causes that a library has already included in its own message.
 pub fn sentence(error: &Error) -> String {
     let join =
         |text: String, cause: String| if text.contains(&cause) { text } else { format!("{text}: {cause}") };
@@ -65,7 +65,8 @@ pub async fn interruptible<T>(work: impl Future<Output = Result<T>>) -> Result<T
     }
 }
 
-/// Tokio never restores the default action of a signal. This needs a thread, because printing blocks the main one.
+/// Exits at an unhandled Ctrl-C, because Tokio never restores the default action of a signal. Needs its own thread,
+/// because printing blocks the main thread.
 fn exit_at_unhandled_interrupt() {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
     while runtime.block_on(tokio::signal::ctrl_c()).is_ok() {

@@ -25,7 +25,8 @@ fn of<T>(member: &str, values: impl IntoIterator<Item = T>) -> impl Iterator<Ite
     values.into_iter().map(|value| Of { member: member.to_owned(), value })
 }
 
-/// Returns a note if the ensemble has more members than those that have answered. In Kubernetes, all are asked.
+/// Returns a note if some members are missing from the answers. Not needed in Kubernetes, where all members are
+/// queried.
 fn left_out(target: &Target<'_>, answered: &[Summary]) -> Option<String> {
     let peers = answered.iter().flat_map(|one| &one.peers).map(|peer| peer.name.as_str());
     let missing: BTreeSet<_> = peers.filter(|name| answered.iter().all(|one| one.name != *name)).collect();

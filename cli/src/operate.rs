@@ -28,7 +28,7 @@ use crate::reach::cluster::{Managed, condition, is_observed};
 const POLL_MIN: Duration = Duration::from_millis(200);
 const POLL_MAX: Duration = Duration::from_secs(2);
 
-/// The result, or what is still missing.
+/// The result of one poll: the final value, or the reason to keep waiting.
 type Polled<T> = Result<ControlFlow<T, String>>;
 
 #[derive(Args)]
@@ -42,7 +42,7 @@ pub struct Wait {
 }
 
 impl Wait {
-    /// Follows the operator's work on the object `name`, and prints the sentence with which `look` ends.
+    /// Waits for the operator's work on the object `name`, and prints the final message of `look`.
     async fn follow(
         &self,
         name: &str,
@@ -59,8 +59,8 @@ impl Wait {
     }
 }
 
-/// Calls `look` until it has a result, also while a server is unavailable. Without a terminal, each new reason to wait is
-/// one line.
+/// Calls `look` until it returns a result, even while a server is unavailable. Without a terminal, prints one line for
+/// each new reason to wait.
 async fn until<T>(bar: &ProgressBar, limit: Duration, mut look: impl AsyncFnMut() -> Polled<T>) -> Result<T> {
     let begun = Instant::now();
     loop {
@@ -83,7 +83,7 @@ async fn until<T>(bar: &ProgressBar, limit: Duration, mut look: impl AsyncFnMut(
     }
 }
 
-/// Ends when a custom resource is Ready for its present spec, and fails when it needs a person.
+/// Checks whether a custom resource is Ready for its current spec. Fails if manual action is needed.
 fn readiness(object: &Value) -> Polled<()> {
     let Some(ready) = condition(object, READY).filter(|_| is_observed(object)) else { return unseen() };
     match condition(object, STALLED).filter(|stalled| stalled.status == "True") {
@@ -97,7 +97,7 @@ fn unseen<T>() -> Polled<T> {
     Ok(Continue("waiting for the operator".to_owned()))
 }
 
-/// Does `work`, and then removes the annotation that it has set, so that the request cannot act much later.
+/// Runs `work`, then removes the annotation that `work` has set, so that the request cannot take effect much later.
 async fn withdrawing<T>(
     managed: Option<&Managed>,
     annotation: &str,
@@ -121,7 +121,7 @@ fn data_dir(place: &Place) -> Result<&Path> {
     })
 }
 
-/// Runs a command of the installed `zkd`, which knows the format of its files. Returns its report and its message.
+/// Runs a command of the installed `zkd`, which can read its own file format. Returns its report and its message.
 fn zkd(command: &str, arguments: impl FnOnce(&mut Command) -> &mut Command) -> Result<(Value, String)> {
     let beside = env::current_exe().ok().map(|own| own.with_file_name("zkd")).filter(|path| path.exists());
     let mut program = Command::new(beside.unwrap_or_else(|| "zkd".into()));

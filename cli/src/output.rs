@@ -25,7 +25,7 @@ pub enum Format {
     Yaml,
 }
 
-/// A reader such as `head` has stopped early, which is no failure.
+/// The reader of the output, such as `head`, has stopped early. This is not a failure.
 #[derive(Debug, thiserror::Error)]
 #[error("standard output was closed")]
 pub struct ReaderLeft;

@@ -1,4 +1,4 @@
-//! Finds the ensemble that the arguments name, and asks its members.
+//! Finds the ensemble that the arguments name, and queries its members.
 
 pub mod cluster;
 pub mod login;
@@ -53,7 +53,7 @@ pub struct Place {
     login: Login,
 }
 
-/// An ensemble, as far as the arguments name it.
+/// The ensemble and the members that the arguments select.
 pub struct Target<'a> {
     pub place: &'a Place,
     /// `None` outside Kubernetes.
@@ -98,7 +98,7 @@ impl Place {
 }
 
 impl Target<'_> {
-    /// Asks all members for their state at once. One that the arguments name twice appears once, with its admin socket.
+    /// Queries the state of all members at once. A member that is named twice appears once, with its admin socket.
     pub async fn survey(&self) -> Vec<(&Member, Result<Summary>)> {
         let mut answers =
             join_all(self.members.iter().map(async |member| (member, member.summary().await))).await;
@@ -118,7 +118,7 @@ impl Target<'_> {
 /// Returns the answers, and warns of the missing ones.
 ///
 /// # Errors
-/// The first one, if no member has answered.
+/// The first error, if no member has answered.
 pub fn answered<T>(answers: Vec<(&Member, Result<T>)>) -> Result<Vec<(&Member, T)>> {
     let (mut good, mut errors) = (Vec::new(), Vec::new());
     for (member, answer) in answers {

@@ -1,6 +1,7 @@
 //! The commands for znodes. They use only the client protocol, so ACLs apply, and they work with Apache ZooKeeper.
 //!
-//! Input is read before the session begins, and results are printed after its end: a slow pipe must not expire it.
+//! Input is read before the session begins, and results are printed after it ends, so a slow pipe cannot make it
+//! expire.
 
 mod document;
 mod read;
@@ -72,7 +73,7 @@ pub async fn run(target: &Target<'_>, command: Command, format: Format) -> Resul
     }
 }
 
-/// Does `work` in a session, and closes that in any case, so that it does not count as expired.
+/// Runs `work` in a session. Always closes the session, so that it does not count as expired.
 async fn in_session<T>(target: &Target<'_>, work: impl AsyncFnOnce(&mut Session) -> Result<T>) -> Result<T> {
     let mut session = Session::open(target).await?;
     let result = crate::exit::interruptible(work(&mut session)).await;
@@ -103,7 +104,7 @@ fn input(file: &Path) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The decoder chooses the kind of an answer by its request, so this cannot happen.
+/// Returns the error for an answer of the wrong kind. This cannot happen: the request determines how it is decoded.
 fn wrong_answer<T>() -> Result<T> {
     bail!("the server sent an answer of another kind")
 }

@@ -1,7 +1,7 @@
 //! Reads objects through one long-running `kubectl proxy`, for tests that poll.
 //!
-//! Each start of kubectl takes 50 to 100 ms of processor time. Some tests that poll with it take a whole core from the
-//! cluster.
+//! Each start of kubectl takes 50 to 100 ms of processor time. A few tests that poll with kubectl would take a whole
+//! core from the cluster.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
@@ -20,7 +20,7 @@ use crate::kubectl::wait_for;
 const LIMIT: Duration = Duration::from_secs(60);
 const SOCKET: &str = "socket";
 
-/// A proxy that only this user can reach. It ends when this value is dropped, or with the thread that started it.
+/// A proxy that only this user can reach. It is stopped when this value is dropped or the starting thread ends.
 #[derive(Debug)]
 pub struct ApiProxy {
     _process: Running,

@@ -58,7 +58,7 @@ impl<'a> CertManager<'a> {
         self.wait_until_ready(&object, |revision| *revision != before).map(drop)
     }
 
-    /// Waits until an object is Ready with a wanted revision, and returns the revision.
+    /// Waits until an object is Ready with a revision that `is_wanted` accepts, and returns the revision.
     fn wait_until_ready(&self, object: &str, is_wanted: impl Fn(&Value) -> bool) -> Result<Value> {
         wait_for(&format!("a Ready {object}"), READY_LIMIT, || {
             let found = self.scenario.json(&format!("get {object}"))?;

@@ -15,8 +15,8 @@ const ROOT: &str = "zkensemble";
 /// logs the missing feature.
 const CONTROLLERS: [&str; 5] = ["cpuset", "cpu", "io", "memory", "pids"];
 
-/// All pods together get as much of a busy machine as this many other processes. With the default of one, compilers and
-/// tests would leave them a tenth of it, and the operator would lose its Lease.
+/// The CPU weight of all pods together, as a multiple of the weight of one process. With the default of one, compilers
+/// and tests would leave the pods a tenth of a busy machine, and the operator would lose its Lease.
 const WEIGHT: u32 = 8;
 
 /// The `cgroupRoot` of a node's kubelet.
@@ -66,8 +66,7 @@ pub fn exists() -> Result<bool> {
     Ok(hierarchies()?.iter().any(|hierarchy| hierarchy.path.join(ROOT).exists()))
 }
 
-/// Removes a cgroup with its children. Only the folders can be removed, not the control files, so
-/// children come first.
+/// Removes a cgroup and its children, children first. Only the folders can be removed, not the control files.
 fn remove_tree(cgroup: &Path) -> Result<()> {
     let entries = match fs::read_dir(cgroup) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),

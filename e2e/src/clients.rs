@@ -22,7 +22,7 @@ pub const IMAGE: &str = "zkensemble.dev/clients:1";
 /// The folder with the scripts in the image.
 pub const SCRIPTS: &str = "/opt/clients";
 
-/// The path of Python in the image, wherever the interpreter itself is.
+/// The path of Python in the image. It does not depend on where the interpreter is installed.
 pub const PYTHON: &str = "/usr/local/bin/zke-python";
 
 const SITE: &str = "/opt/site";

@@ -1,9 +1,8 @@
 //! Controls the local cluster from outside: starts it, finds it, loads images, and stops it.
 //!
-//! There is no pid file that could be outdated. The command line of the cluster's first process
-//! contains this checkout's state folder, which identifies it. If `up` is killed at any point, it
-//! leaves either a cluster with which the next `up` continues, or remains that the next `up` or
-//! `down` removes.
+//! There is no pid file that could be outdated. The command line of the cluster's first process contains this
+//! checkout's state folder, which identifies it. If `up` is killed at any point, it leaves either a cluster that the
+//! next `up` can use, or leftovers that the next `up` or `down` removes.
 
 use std::ffi::OsStr;
 use std::fs::{self, File, TryLockError};
@@ -26,14 +25,13 @@ use crate::node::{self, containerd_socket};
 use crate::pki::Pki;
 use crate::{cgroup, host_link};
 
-/// The argument that makes a program with this crate the cluster's first process. The state folder
-/// follows.
+/// The argument that makes a program run as the cluster's first process. The next argument is the state folder.
 pub const INSIDE: &str = "cluster-inside";
 
-/// The start takes about 5 s, but much longer on a busy machine with a cold disk cache.
+/// Time limit for the start, which takes about 5 s, but much longer on a busy machine with a cold disk cache.
 const START_LIMIT: Duration = Duration::from_secs(180);
 
-/// The kernel needs a moment to remove mounts and loop devices.
+/// Time limit for stopping the cluster. The kernel needs a moment to remove mounts and loop devices.
 const END_LIMIT: Duration = Duration::from_secs(30);
 
 const STORAGE: &str = include_str!("../kubernetes/storage.yaml");
@@ -46,7 +44,7 @@ pub struct Cluster {
     kubectl: PathBuf,
 }
 
-/// Held while a command changes the cluster, so that two commands do not conflict.
+/// The lock that a command holds while it changes the cluster, so that two commands do not conflict.
 #[derive(Debug)]
 pub struct Lock(#[expect(dead_code, reason = "closing the file releases the lock")] File);
 
@@ -153,7 +151,7 @@ impl Cluster {
         Ok(found)
     }
 
-    /// Imports an image on every node that does not have exactly this one.
+    /// Imports an image on every node that does not have exactly this image yet.
     pub fn import(&self, image: &Image) -> Result<()> {
         let archive = image.archive()?;
         for node in NODES {

@@ -16,7 +16,7 @@ pub(crate) const ETCD_PORT: u16 = 2379;
 /// The name of the administrator's kubeconfig in `target/local`.
 pub const ADMIN_KUBECONFIG: &str = "kubeconfig";
 
-/// Writes the configuration files of the processes.
+/// Writes the configuration files of the control plane.
 pub(crate) fn configure(local: &Path) -> Result<()> {
     write_kubeconfig(&local.join(ADMIN_KUBECONFIG), "admin")?;
     for identity in ["kube-controller-manager", "kube-scheduler", "kube-proxy"] {
@@ -42,7 +42,7 @@ fn corefile() -> String {
     )
 }
 
-/// Runs without fsync, because the data is temporary.
+/// The etcd component. It runs without fsync, because the data is temporary.
 pub(crate) fn etcd(program: &Path) -> Component {
     let url = format!("http://{CONTROL_PLANE}:{ETCD_PORT}");
     Component {
@@ -84,7 +84,7 @@ pub(crate) fn api_server() -> Component {
             "--authorization-mode=Node,RBAC".to_owned(),
             "--enable-admission-plugins=NodeRestriction".to_owned(),
             "--allow-privileged=true".to_owned(),
-            // Its bookkeeping costs CPU time for each request, and there is only one tenant.
+            // Priority and fairness costs CPU time for each request, and there is only one tenant.
             "--enable-priority-and-fairness=false".to_owned(),
         ],
     )

@@ -9,7 +9,7 @@ use zke_kit::program::Program;
 
 use crate::scenario::Scenario;
 
-/// The longest wait in the documentation is five minutes.
+/// Time limit for one command. The longest wait in the documentation is five minutes.
 const COMMAND_LIMIT: Duration = Duration::from_secs(330);
 
 /// Runs every command of a page. Stops at the first one that fails.

@@ -18,7 +18,7 @@ use crate::scenario::Scenario;
 /// seconds, or minutes on a busy machine.
 pub const READY_LIMIT: Duration = Duration::from_secs(240);
 
-/// A continuous writer gets about ten writes per second acknowledged.
+/// Time limit for a writer's progress. About ten of its writes are acknowledged per second.
 const WRITES_LIMIT: Duration = Duration::from_secs(120);
 
 /// An ensemble in a scenario's namespace.
@@ -79,7 +79,7 @@ impl<'a> Ensemble<'a> {
         found.map_err(|error| error.context(self.explain()))
     }
 
-    /// Waits until the status is as wanted, and returns it.
+    /// Waits until `is_wanted` accepts the status, and returns the status.
     pub fn wait_for_status(&self, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Result<Value> {
         let found =
             wait_for(what, READY_LIMIT, || Ok(Some(self.object()?["status"].take()).filter(&is_wanted)));
@@ -126,8 +126,8 @@ impl<'a> Ensemble<'a> {
         Ok(pods["items"].as_array().cloned().unwrap_or_default())
     }
 
-    /// Waits until this number of pods is left. The change of the membership is complete before,
-    /// but Kubernetes may give a pod its full grace period to end.
+    /// Waits until this number of pods is left. This can take longer than the membership change, because Kubernetes may
+    /// give a pod its full grace period.
     pub fn wait_for_pods(&self, wanted: usize) -> Result<()> {
         let settled = || Ok((self.pods()?.len() == wanted).then_some(()));
         let waited = wait_for(&format!("{wanted} pods of zke/{}", self.name), READY_LIMIT, settled);
@@ -164,7 +164,7 @@ impl<'a> Ensemble<'a> {
         Ok(self.pods()?.iter().filter_map(name).collect::<Vec<_>>().join(","))
     }
 
-    /// Deletes pods immediately, like the failure of a node.
+    /// Deletes pods immediately, to simulate the failure of a node.
     pub fn delete_pods(&self, pods: &[String]) -> Result<()> {
         self.scenario.run(&format!("delete pod {} --wait=false", pods.join(" "))).map(drop)
     }
@@ -188,8 +188,8 @@ impl<'a> Ensemble<'a> {
         Ok(Writer { ensemble: self, child, journal, log, history, path: path.to_owned() })
     }
 
-    /// Runs several clients with requests of all kinds for this long, whose sessions end and start
-    /// again, while `meanwhile` changes the ensemble. Then all checks judge what the clients saw.
+    /// Runs several clients for `seconds` while `meanwhile` changes the ensemble, then runs all checks on their
+    /// history. The clients send requests of all kinds, and their sessions end and start again.
     pub fn judge_mixed_load(&self, seconds: u32, meanwhile: impl FnOnce() -> Result<()>) -> Result<()> {
         let (log, history) = (self.scenario.file("mixed.log"), self.scenario.fresh_file("mixed.jsonl")?);
         // Use the Service, because a restarted pod has another address.
@@ -243,8 +243,8 @@ impl Writer<'_> {
         Ok(self.journal)
     }
 
-    /// Does the same, and prints the figures of an event as a row of a table. Returns the longest
-    /// time without an acknowledged write.
+    /// Stops and checks the writer like `finish`, and prints the measurements for `event` as a table row. Returns the
+    /// longest time without an acknowledged write.
     pub fn report(mut self, event: &str, without_redundancy: Duration) -> Result<Duration> {
         self.wait_for_writes(40)?;
         let (judged, gap) = self.stop()?;

@@ -1,7 +1,7 @@
 //! Enforces NetworkPolicies with the firewall of kube-router: one process in the network of each node.
 //!
-//! Only the pods of one test and of the operator are filtered, so other tests can run at the same time. For the
-//! firewall, pods of other namespaces have no labels.
+//! Only the pods of one test and of the operator are filtered, so other tests can run at the same time. The firewall
+//! does not see the labels of pods in other namespaces.
 
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
@@ -43,14 +43,14 @@ impl Firewall {
             command.args(["--", "env", &format!("PATH={}", tools.display())]).arg(&program);
             command.arg("--kubeconfig").arg(cluster.kubeconfig());
             command.args(["--hostname-override", &node.name(), "--service-cluster-ip-range", SERVICES]);
-            // The period repairs a round that has failed.
+            // The periodic sync repairs the rules after a failed sync.
             command.args([
                 "--iptables-sync-period=30s",
                 &format!("--namespaces={},zke-system", scenario.namespace),
             ]);
             command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(File::create(&log)?);
             firewall.processes.push(Running(command.spawn().context("start kube-router")?));
-            // This rule is written at the end of the first round.
+            // kube-router writes this rule at the end of its first sync.
             let rules = || cluster.enter(node)?.arg("iptables-legacy-save").output();
             wait_for("the rules of kube-router", READY_LIMIT, || {
                 Ok(rules()?.contains("explicitly ACCEPT").then_some(()))
@@ -71,8 +71,8 @@ impl Drop for Firewall {
     }
 }
 
-/// Returns a folder with the programs that kube-router calls. It saves and restores a whole table, which would undo
-/// changes that kube-proxy makes in between. So it gets the legacy tables, which kube-proxy does not use.
+/// Returns a folder with the programs that kube-router calls. They use the legacy tables, which kube-proxy does not
+/// use: kube-router saves and restores a whole table, which would undo concurrent changes of kube-proxy.
 fn tools(scenario: &Scenario) -> Result<PathBuf> {
     let folder = scenario.cluster.state().join("firewall-tools");
     make_once(&folder, |folder| {

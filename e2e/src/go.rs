@@ -12,18 +12,19 @@ use zke_kit::checkout::{Checkout, cache, key, make_once};
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 
-/// Kubernetes takes ten minutes on two cores, but much longer on a small machine with a slow network.
+/// Time limit for a build. Kubernetes takes ten minutes on two cores, but much longer on a small machine with a slow
+/// network.
 const BUILD_LIMIT: Duration = Duration::from_secs(3600);
 
 /// The folders with main packages in `e2e/kubernetes`.
 const PROGRAMS: [&str; 3] = ["dns", "volumes", "pause"];
 
-/// The same for all programs, because a package that is compiled with other flags is compiled again.
+/// Build flags for all programs. With different flags, shared packages would be compiled again.
 const FLAGS: [&str; 3] = ["-v", "-trimpath", "-buildvcs=false"];
 
 const CERT_MANAGER: &str = "e2e/kubernetes/cert-manager";
 
-/// For programs that are almost idle, so that a quick build matters more than quick code.
+/// Build flags for programs that are almost idle, where build time matters more than speed.
 const UNOPTIMISED: [&str; 2] = ["-gcflags=all=-N -l -dwarf=false", "-gcflags=std="];
 
 /// Builds the cluster's own programs unless they exist, and returns their folder.
@@ -100,7 +101,7 @@ fn build(
     Ok(folder)
 }
 
-/// Returns a call of `go build` that still needs its packages.
+/// Returns a `go build` command. The caller adds the packages.
 fn compile(checkout: &Checkout, module: &str, output: &Path) -> Program {
     // Static programs work in images and on any distribution.
     let go = Program::new("go").env("CGO_ENABLED", "0").directory(&checkout.path(module)).within(BUILD_LIMIT);

@@ -1,6 +1,5 @@
-//! Builds container images without Docker. They have one layer, whose bytes depend only on its
-//! content. The layer is not compressed, because it is read only once here, and tools compress it
-//! when they push it to a registry.
+//! Builds container images without Docker. Each image has one reproducible layer. The layer is not compressed, because
+//! it is read only once here, and tools compress it when they push it to a registry.
 //!
 //! The archive is both an OCI image layout and a `docker save` archive. `ctr images import`,
 //! `docker load`, `podman load`, `skopeo copy oci-archive:` and `crane push` accept it.
@@ -30,7 +29,7 @@ const INDEX_TYPE: &str = "application/vnd.oci.image.index.v1+json";
 #[derive(Debug)]
 pub struct Image {
     name: String,
-    /// That of this machine if it is `None`.
+    /// `None` means the architecture of this machine.
     architecture: Option<&'static str>,
     labels: BTreeMap<String, String>,
     entrypoint: Vec<String>,
@@ -230,8 +229,8 @@ impl Image {
 const LAYOUT: &str = r#"{"imageLayoutVersion":"1.0.0"}"#;
 
 impl Archive {
-    /// Writes one index with the images of several architectures, under the name of the first. It is no `docker save`
-    /// archive, which holds one architecture only.
+    /// Writes one index with the images of several architectures, under the name of the first image. The result is not
+    /// a `docker save` archive, because that format holds only one architecture.
     pub fn of_platforms(images: &[Image]) -> Result<Self> {
         let first = images.first().context("an index needs an image")?;
         let (mut blobs, mut manifests) = (Vec::new(), Vec::new());
@@ -247,7 +246,7 @@ impl Archive {
         Self::pack(&first.name, entry, blobs, None)
     }
 
-    /// `entry` describes the blob that gets the name.
+    /// Writes the archive. `entry` describes the blob that `name` refers to.
     fn pack(name: &str, mut entry: Value, blobs: Vec<Blob>, docker: Option<Value>) -> Result<Self> {
         let digest = entry["digest"].as_str().unwrap_or_default().to_owned();
         let tag = name.rsplit_once(':').map_or("latest", |(_, tag)| tag);

@@ -25,14 +25,13 @@ pub(crate) const GO: &str = "/run/zke/go";
 /// The path of the components of Kubernetes in the cluster.
 pub(crate) const KUBERNETES: &str = "/run/zke/kubernetes";
 
-/// etcd and the API server need a second or two, but much longer on a busy machine.
+/// Time limit for the start of etcd and the API server. They need a second or two, but much longer on a busy machine.
 const START_LIMIT: Duration = Duration::from_secs(90);
 
-/// Properties of the machine that were determined outside. They are stored in
-/// `target/local/machine.json`.
+/// Properties of the machine that were determined outside the cluster. They are stored in `target/local/machine.json`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Machine {
-    /// Missing if an earlier version has started the cluster.
+    /// Missing if an earlier version of this crate started the cluster.
     #[serde(default)]
     pub kubernetes: PathBuf,
     pub go: PathBuf,

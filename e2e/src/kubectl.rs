@@ -1,4 +1,4 @@
-//! Uses the cluster's API through kubectl, like its users.
+//! Accesses the cluster's API through kubectl, as users do.
 
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -8,8 +8,8 @@ use anyhow::{Context, Result, bail};
 use serde_json::Value;
 use zke_kit::program::Program;
 
-/// The pause between two calls grows with the wait, because each start of kubectl costs processor time that the cluster
-/// needs. The longest pause is shorter than the restart of a member.
+/// The shortest pause between two calls. The pause grows during a wait, because each start of kubectl takes processor
+/// time from the cluster. The longest pause is shorter than the restart of a member.
 const POLL_MIN: Duration = Duration::from_millis(300);
 const POLL_MAX: Duration = Duration::from_millis(1_500);
 

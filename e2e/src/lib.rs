@@ -1,9 +1,8 @@
 //! A real Kubernetes on this machine, and the tools for the end-to-end tests on it.
 //!
-//! It has three nodes with the real API server, scheduler, controllers, kubelets, containerd and
-//! runc, real volumes and real Helm. There are no virtual machines and no Docker. All processes are
-//! children of one process with its own network, mount and process namespaces. When that process
-//! ends, the cluster is gone.
+//! It has three nodes with the real API server, scheduler, controllers, kubelets, containerd and runc, real volumes and
+//! real Helm. There are no virtual machines and no Docker. All processes are children of one process with its own
+//! network, mount and process namespaces. When that process ends, the whole cluster ends.
 //!
 //! [`cluster::Cluster::down`] removes everything, however the cluster ended. The cluster never
 //! listens on an address that other machines can reach, and this crate never changes a cluster that

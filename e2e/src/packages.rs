@@ -26,7 +26,7 @@ const NEEDS: [(&str, &str); 15] = [
     ("setsid", "util-linux"),
 ];
 
-/// The programs whose packages start a service.
+/// The programs whose packages start a system service on installation.
 const SERVICES: [&str; 4] = ["etcd", "containerd", "prometheus", "docker-registry"];
 
 /// Installs the missing packages of the cluster.

@@ -11,7 +11,8 @@ use zke_kit::program::Program;
 
 use crate::network::{API_PORT, CONTROL_PLANE, KUBERNETES_SERVICE, NODES};
 
-/// Much longer than a test cluster exists, so that a wrong clock does not matter.
+/// The validity of certificates. It is much longer than the life of a test cluster, so that a wrong clock does not
+/// matter.
 const VALID_DAYS: &str = "365";
 
 /// The folder with keys and certificates. The kubeconfig files use relative paths, because the

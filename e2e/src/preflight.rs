@@ -8,12 +8,12 @@ use rustix::fs::statvfs;
 use zke_kit::checkout::Checkout;
 use zke_kit::program::{Program, find};
 
-/// Three nodes, the control plane and an ensemble use about 2.5 GB. A build needs more for a while.
+/// Required memory. Three nodes, the control plane and an ensemble use about 2.5 GB. A build briefly needs more.
 const MIN_MEMORY_MIB: u64 = 5 * 1024;
-/// For build caches, images, and volumes that grow as they are written.
+/// Required disk space, for build caches, images, and volumes that grow as they are written.
 const MIN_DISK_MIB: u64 = 12 * 1024;
 
-/// The checks that need no other programs.
+/// Runs the checks that need no other programs.
 pub fn check(checkout: &Checkout) -> Result<()> {
     let mut problems = Vec::new();
     if !cfg!(target_os = "linux") {
@@ -30,7 +30,7 @@ pub fn check(checkout: &Checkout) -> Result<()> {
     report(problems)
 }
 
-/// The checks that need the Debian packages.
+/// Runs the checks that need the Debian packages.
 pub fn check_networking() -> Result<()> {
     let unshare =
         || Program::new("unshare").args(["--net", "--mount", "--pid", "--fork", "--mount-proc", "--"]);

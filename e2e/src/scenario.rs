@@ -17,7 +17,7 @@ use crate::cluster::Cluster;
 use crate::kubectl::{Kubectl, wait_for};
 use crate::{clients, document};
 
-/// A client pod starts within seconds, and its checks take less than a minute.
+/// Time limit for a client pod. It starts within seconds, and its checks take less than a minute.
 const POD_LIMIT: Duration = Duration::from_secs(180);
 
 /// A namespace on the running local cluster. It is deleted when this value is dropped.
@@ -86,7 +86,7 @@ impl Scenario {
         call.input(manifest.to_string()).output()
     }
 
-    /// Upgrades the operator's release, for all namespaces. Each value is `NAME=JSON`, and the others are kept.
+    /// Upgrades the operator's release, for all namespaces. Each value has the form `NAME=JSON`. Other values are kept.
     pub fn upgrade_operator(&self, values: &[&str]) -> Result<()> {
         let upgrade = "helm upgrade zke-operator charts/zke-operator --namespace zke-system --reuse-values";
         let values: Vec<_> = values.iter().map(|value| format!("--set-json '{value}'")).collect();

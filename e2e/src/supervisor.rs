@@ -16,12 +16,12 @@ use crate::network::{NodeNumber, enter};
 
 const RESTART_AFTER: Duration = Duration::from_secs(1);
 
-/// After this many restarts, a component is given up, and its log shows the reason. Some restarts
-/// are normal while the API server starts.
+/// The number of restarts after which a component stays stopped. Its log shows the reason. Some restarts are normal
+/// while the API server starts.
 const MAX_RESTARTS: u32 = 50;
 
-/// All components are written in Go. With the default of 100, the API server spends a third of its time in garbage
-/// collection.
+/// `GOGC` for the components, which are all written in Go. With the default of 100, the API server spends a third of
+/// its time in garbage collection.
 const HEAP_GROWTH_PERCENT: &str = "300";
 
 /// The interval for checking whether a restart is due.

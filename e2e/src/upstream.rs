@@ -18,7 +18,7 @@ use crate::go;
 
 const CHANNEL: &str = "https://conda.anaconda.org/conda-forge/linux-64";
 
-/// For 60 MB over a slow connection.
+/// Time limit for downloading 60 MB over a slow connection.
 const DOWNLOAD_LIMIT: Duration = Duration::from_secs(900);
 
 const TOOLS: [(&str, &str); 3] = [("curl", "curl"), ("unzip", "unzip"), ("zstd", "zstd")];
@@ -76,7 +76,7 @@ struct Project {
     packages: &'static [Package],
     /// The Go module that lists the same programs as its tools, perhaps with another patch version.
     module: &'static str,
-    /// For Go's linker.
+    /// Variables that Go's linker sets.
     variables: &'static [&'static str],
 }
 

@@ -122,8 +122,7 @@ fn a_backup_under_load_is_the_tree_at_its_zxid_and_restores_it() -> Result<()> {
     let said = format!("{:#}", other.expect_err("another source must be refused"));
     ensure!(said.contains("it has begun"), "{said}");
 
-    // With existing claims, a restore continues only if the claims come from it. A wrong name can
-    // be corrected.
+    // With existing claims, a restore continues only if that restore created them. A wrong name can be corrected.
     scenario.run("delete zke copy")?;
     scenario.apply(&restoring("copy", 3, &json!({"backupRef": {"name": "second"}})))?;
     let (reason, message) = copy.wait_for_condition("Stalled")?;

@@ -13,7 +13,8 @@ use zke_e2e::kubectl::wait_for;
 use zke_e2e::scenario::Scenario;
 use zke_kit::document::{blocks, section};
 
-/// In each of the three phases, the nodes bring new files to all members. By default, this takes a minute and a half.
+/// Time limit for replacing the CA. In each of the three phases, the nodes must update the files of all members, which
+/// takes a minute and a half by default.
 const REPLACED_LIMIT: Duration = Duration::from_secs(600);
 
 /// Waits until members trust only the CA of this Secret, and not `before`. Returns the CA.

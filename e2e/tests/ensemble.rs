@@ -284,7 +284,7 @@ fn objects_of_others_are_named_and_left_alone() -> Result<()> {
     }
     let look = |(kind, name): &(String, String)| {
         let mut object = scenario.json(&format!("get {kind} {name}"))?;
-        // What Kubernetes itself writes.
+        // Ignore the fields that Kubernetes itself writes.
         object["status"].take();
         object["metadata"]["resourceVersion"].take();
         object["metadata"]["managedFields"].take();
@@ -322,7 +322,7 @@ fn members_run_under_the_restricted_pod_security_level() -> Result<()> {
     let ensemble = Ensemble::create(&scenario, "zk", 1)?;
     let pods = ensemble.pods()?;
     assert_eq!(pods.len(), 1);
-    // The proof that enforcement is on: the same namespace turns away a pod that is not restricted.
+    // Check that enforcement is on: the same namespace refuses a pod that is not restricted.
     let careless = json!({
         "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "careless"},
         "spec": {"containers": [{"name": "c", "image": "zkensemble.dev/pause:1"}]},
@@ -337,7 +337,7 @@ fn members_run_under_the_restricted_pod_security_level() -> Result<()> {
     Ok(())
 }
 
-/// Helm 4 judges custom resources by the rules of kstatus, as Flux does.
+/// Helm 4 determines the readiness of custom resources by the rules of kstatus, as Flux does.
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
 fn helm_waits_until_an_ensemble_is_ready() -> Result<()> {

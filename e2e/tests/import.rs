@@ -20,7 +20,7 @@ use zke_kit::progress::Progress;
 const CHART: &str = "old-zookeeper";
 /// The user id of the chart's servers. Kubernetes makes the volumes accessible to the group with the same number.
 const CHART_USER: u32 = 1_001;
-/// Small log files, and sessions that do not expire during a slow run.
+/// Settings for small log files, and for sessions that do not expire during a slow run.
 const SETTINGS: &str = "tickTime=2000\ninitLimit=10\nsyncLimit=5\npreAllocSize=64\nmaxSessionTimeout=300000";
 
 /// Prints a folder as an archive of a `dataDir` with the name `data`.
@@ -50,7 +50,7 @@ for folder, _, names in sorted(os.walk('/bitnami/zookeeper')):
         stat = os.lstat(path)
         print(path, stat.st_uid, stat.st_gid, oct(stat.st_mode), stat.st_size, stat.st_mtime_ns)";
 
-/// Leaves only half of a snapshot, and no log.
+/// Truncates each snapshot to half of its size, and deletes the logs.
 const DAMAGE: &str = "
 import glob, os, tarfile
 with tarfile.open('/packed/1') as files:
@@ -60,7 +60,7 @@ for log in glob.glob('/bitnami/zookeeper/data/version-2/log.*'):
 for snapshot in glob.glob('/bitnami/zookeeper/data/version-2/snapshot.*'):
     os.truncate(snapshot, os.path.getsize(snapshot) // 2)";
 
-/// Leaves all data of a server, and adds a last log that cannot be read.
+/// Keeps all data of a server, and adds an unreadable last log.
 const SPOIL: &str = "
 import glob, tarfile
 with tarfile.open('/packed/1') as files:
@@ -183,7 +183,7 @@ fn follow(scenario: &Scenario, heading: &str, manifest: &str) -> Result<()> {
     document::run_commands(scenario, &commands)
 }
 
-/// Accepts the loss of the last log, as an administrator without another server would. The message names the zxid.
+/// Accepts the loss of the last log, as an administrator would who has no other server. The message names the zxid.
 fn accept_loss(scenario: &Scenario, claim: &str) -> Result<()> {
     let ensemble = Ensemble::existing(scenario, claim);
     let message = ensemble.wait_for_reason("Stalled", "ArchiveRefused")?;

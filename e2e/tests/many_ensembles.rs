@@ -15,11 +15,11 @@ use zke_e2e::scenario::Scenario;
 
 const RUNNING: usize = 30;
 const SUSPENDED: usize = 170;
-/// Two cores need a few minutes to start some thirty members.
+/// Time limit for the start. About thirty members need a few minutes on two cores.
 const START_LIMIT: Duration = Duration::from_secs(900);
-/// Several times the interval of a minute at which the operator checks an idle ensemble.
+/// The duration of the idle measurement. The operator checks an idle ensemble once a minute.
 const IDLE: Duration = Duration::from_secs(300);
-/// The CPU time of an idle operator, in cores.
+/// The maximum CPU usage of an idle operator, in cores.
 const IDLE_MAX: f64 = 0.1;
 /// The unit of CPU times in /proc.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -54,7 +54,7 @@ fn one_operator_looks_after_200_ensembles() -> Result<()> {
     })?;
 
     let operator = *processes("zke-operator")?.first().context("no operator runs")?;
-    // Wait until the work of the start is complete.
+    // Wait until the operator has finished its initial work.
     thread::sleep(Duration::from_secs(60));
     let (cpu, memory, begun) = (cpu_seconds(operator)?, memory_kib(operator)?, Instant::now());
     thread::sleep(IDLE);

@@ -16,7 +16,7 @@ const CLIENT: &[u16] = &[2181, 2281];
 const METRICS: &[u16] = &[7000, 8080];
 const PUBLIC: &[u16] = &[2181, 2281, 7000, 8080];
 
-/// Prints the ports of each host that the firewall lets through, also if nothing listens on them. The firewall refuses
+/// Prints the ports of each host that the firewall lets through, even if nothing listens on them. The firewall refuses
 /// with an ICMP message or stays silent. A pod refuses with a TCP reset.
 const SCAN: &str = "
 import errno, socket, sys
@@ -43,7 +43,7 @@ impl<'a> Visitor<'a> {
         Ok(Self(scenario))
     }
 
-    /// Takes the name of an application, and waits until it reaches exactly these ports of every member.
+    /// Labels the pod as `application`, and waits until it can reach exactly these ports of every member.
     fn reaches(&self, application: &str, ports: &[u16]) -> Result<()> {
         self.0.run(&format!("label --overwrite pod visitor app.kubernetes.io/name={application}"))?;
         self.reaches_pods("--selector=zkensemble.dev/name=zk", ports)

@@ -104,7 +104,7 @@ fn a_bad_image_affects_one_member_and_is_corrected_by_a_new_spec() -> Result<()>
         writer.wait_for_writes(40)?;
         let before = uids(&ensemble.pods()?);
         ensemble.patch(&json!({"spec": {"version": bad}}))?;
-        // On a very busy machine, restoring the old template may briefly exceed the deadline too.
+        // On a very busy machine, restoring the old template may briefly exceed the deadline as well.
         let message = ensemble.wait_for_reason("Stalled", "CanaryFailed")?;
         println!("{bad}: {message}");
         wait_for("the last good image on every member", READY_LIMIT, || {
@@ -120,7 +120,7 @@ fn a_bad_image_affects_one_member_and_is_corrected_by_a_new_spec() -> Result<()>
         ensure!(condition(&object, "Available") == Some("True"), "{bad}: {:#}", object["status"]);
         let described = scenario.run("describe zke zk")?;
         ensure!(described.contains("CanaryFailed"), "{described}");
-        // This stays the same until the spec changes.
+        // The condition stays false until the spec changes.
         ensure!(condition(&object, "Ready") == Some("False"));
         let heal = if bad == "0.1.9-missing" { json!("0.1.2-next") } else { Value::Null };
         ensemble.patch(&json!({"spec": {"version": heal}}))?;
@@ -269,7 +269,7 @@ fn an_ensemble_hibernates_and_wakes_with_its_volumes_and_sessions() -> Result<()
     ensure!(condition(&object, "Available") == Some("False"), "{:#}", object["status"]);
     // Longer than the timeout of the writer's session.
     sleep(Duration::from_secs(20));
-    // A Service that is refused must not keep the members asleep.
+    // A refused Service must not keep the members in hibernation.
     scenario.run("create quota no-load-balancers --hard=services.loadbalancers=0")?;
     ensemble
         .patch(&json!({"spec": {"hibernate": false, "services": {"client": {"type": "LoadBalancer"}}}}))?;
@@ -306,7 +306,7 @@ fn kill_the_operator(scenario: &Scenario, times: u32) -> Result<()> {
     for _ in 0..times {
         scenario.kubectl.run(&format!("delete {OPERATOR_PODS} --grace-period=0 --force"))?;
         scenario.kubectl.run(&format!("rollout status {OPERATOR} --timeout=120s"))?;
-        // Enough time to take over, but not to finish.
+        // Enough time for the new operator to take over, but not to finish the operation.
         sleep(Duration::from_secs(2));
     }
     Ok(())

@@ -13,10 +13,11 @@ use zke_e2e::kubectl::{condition, wait_for};
 use zke_e2e::scenario::Scenario;
 use zke_kit::program::Program;
 
-/// The standby gets the Lease after lease.durationSeconds (15), and then checks every ensemble immediately.
+/// Time limit for a takeover. The standby gets the Lease after lease.durationSeconds (15), and then checks every
+/// ensemble immediately.
 const TAKEOVER_LIMIT: Duration = Duration::from_secs(60);
 
-/// What `up` may take when everything is right: it checks the builds, the images, the release and the ensemble.
+/// Time limit for `up` if nothing has to change. It still checks the builds, the images, the release and the ensemble.
 const SECOND_UP_LIMIT: Duration = Duration::from_secs(60);
 
 fn env(scenario: &Scenario, name: &str) -> Result<String> {
@@ -110,7 +111,7 @@ fn a_second_up_is_quick_and_changes_nothing() -> Result<()> {
     Ensemble::existing(&quickstart, "quickstart").wait_until_ready()?;
     let (files, before) = (fs::read(quickstart.cluster.state().join("env"))?, picture(&quickstart)?);
     let started = Instant::now();
-    // A shell that has sourced target/local/env has the links that `up` checks on its PATH.
+    // After a shell has sourced target/local/env, its PATH contains the links that `up` checks.
     document::typed(&quickstart, "\"${CARGO:-cargo}\" xtask up")?;
     let took = started.elapsed();
     document::typed(&quickstart, "kubectl version && helm version")?;
@@ -137,7 +138,7 @@ fn an_upgrade_of_the_operators_chart_touches_no_member() -> Result<()> {
     quickstart.upgrade_operator(&["log.level=\"debug\""])?;
     let after = operator()?;
     ensure!(after != before, "the operator was not renewed: {after:?}");
-    // It has looked at the ensemble once it writes a status for another generation.
+    // A status for a new generation shows that the new operator has checked the ensemble.
     ensemble.patch(&json!({"spec": {"progressDeadlineSeconds": 601}}))?;
     ensemble.wait_until_ready()?;
     quickstart.upgrade_operator(&["log.level=\"info\""])?;

@@ -45,7 +45,7 @@ const LOAD_LIMIT: Duration = Duration::from_secs(240);
 /// Time limit for creating the large tree.
 const FILL_LIMIT: Duration = Duration::from_secs(900);
 
-/// Each write is flushed before it is acknowledged, which is the default of both.
+/// Each write is flushed before it is acknowledged, which is the default of both servers.
 const SETTINGS: Settings = Settings { zoo_cfg: "tickTime=2000\nforceSync=yes\n", properties: &[] };
 
 #[derive(Args, Debug, Default)]
@@ -138,7 +138,7 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
     report.faults()
 }
 
-/// The warm-up, then each workload.
+/// Runs the warm-up, then each workload.
 fn workloads(
     binaries: &Path,
     servers: &Ensemble,
@@ -175,7 +175,7 @@ fn large_tree(
     report: &mut Report,
 ) -> Result<()> {
     report.figures.push(turn.figure(Figure::LargeTreeMib, fill(binaries, servers, plan)?));
-    // The first one leads. The others serve while it is down.
+    // The first server is the leader. Kill the last one: the others serve while it is down.
     let member = servers.last_mut().context("there are no servers")?;
     member.kill()?;
     let begun = Instant::now();

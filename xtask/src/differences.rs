@@ -17,10 +17,9 @@ use crate::zookeeper;
 /// A million operations take an hour.
 const RUN_LIMIT: Duration = Duration::from_secs(6 * 3_600);
 
-/// Settings for features that the programs use: quotas, the super user (`super:secret`), and TTL
-/// nodes. Short session timeouts are allowed, so that tests can wait for an expiry. Nothing happens
-/// automatically during a program. Writes need not be flushed, because clients cannot see what is
-/// on disk.
+/// Settings for features that the programs use: quotas, the super user (`super:secret`), and TTL nodes. Short session
+/// timeouts are allowed, so that tests can wait for an expiry. Containers and TTL nodes are not deleted automatically
+/// during a program. Writes need not be flushed, because clients cannot see what is on disk.
 const SETTINGS: Settings = Settings {
     zoo_cfg: "tickTime=500\nminSessionTimeout=2000\nmaxSessionTimeout=60000\nforceSync=no\nenforceQuota=true\n\
               extendedTypesEnabled=true\n",
@@ -30,7 +29,7 @@ const SETTINGS: Settings = Settings {
     ],
 };
 
-/// The same for ensembles. The limits are longer, so that a short pause stops no member.
+/// The settings for ensembles. The time limits are longer, so that a short pause stops no member.
 /// An expiry still takes less than the 20 s for which the other sessions of a program may be silent.
 const ENSEMBLE_SETTINGS: Settings = Settings {
     zoo_cfg: "tickTime=500\nminSessionTimeout=12000\nmaxSessionTimeout=60000\nforceSync=no\nenforceQuota=true\n\
@@ -66,7 +65,7 @@ pub struct Options {
 
 /// Takes much less than a minute.
 const QUICK_OPERATIONS: usize = 4_000;
-/// Ends before the first program that waits for an expiry.
+/// Few enough operations to end before the first program that waits for an expiry.
 const QUICK_ENSEMBLE_OPERATIONS: usize = 600;
 
 /// Runs the short comparisons of `cargo xtask test`: single servers, then ensembles of three.

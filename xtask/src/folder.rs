@@ -7,8 +7,8 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result};
 
-/// A shell that waits for the end of its input, which comes when this process ends, even by a
-/// signal. It then gives the servers a moment to end, and removes the folder.
+/// A shell script that removes the folder. It waits for the end of its input, which occurs when this process ends, even
+/// by a signal. It then gives the servers a moment to exit.
 const GUARD: &str = "cat >/dev/null; sleep 1; rm -rf -- \"$1\"";
 
 pub struct Folder {

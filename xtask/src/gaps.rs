@@ -34,7 +34,7 @@ mod report;
 pub mod writers;
 
 const MEMBERS: u8 = 3;
-/// Each write is flushed before it is acknowledged, which is the default of both.
+/// Each write is flushed before it is acknowledged, which is the default of both servers.
 const SETTINGS: Settings = Settings { zoo_cfg: "tickTime=2000\nforceSync=yes\n", properties: &[] };
 /// Enough for reliable medians.
 const USUAL_RUNS: u32 = 20;
@@ -185,8 +185,8 @@ pub fn leader_kill(servers: &mut Ensemble, product: Product, binaries: &Path) ->
     Ok(run.longest_ms())
 }
 
-/// The order of servers with their number of rounds. Two servers alternate. A single one keeps
-/// running.
+/// Returns the order of the servers, each with its number of rounds. Two servers alternate; a single server runs all
+/// rounds at once.
 fn turns(products: &[Product], runs: u32) -> Vec<(Product, u32)> {
     match products {
         [only] => vec![(*only, runs)],

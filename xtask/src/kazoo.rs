@@ -146,7 +146,7 @@ impl<'a> Summary<'a> {
         let closing = before.next()?;
         let mut tests: Vec<_> = before.by_ref().take_while(|line| !is_title(line)).collect();
         tests.reverse();
-        // If there is no such test, the lines between the last two titles belong to something else.
+        // If no test failed or was skipped, the lines between the last two titles belong to another section.
         tests.retain(|line| ["FAILED ", "ERROR ", "SKIPPED "].iter().any(|word| line.starts_with(word)));
         Some(Self { tests, closing })
     }

@@ -1,4 +1,4 @@
-//! The data of an Apache ZooKeeper that is killed under load, in zkd and back in ZooKeeper 3.9.
+//! Imports the data of an Apache ZooKeeper that is killed under load into zkd, and exports it to ZooKeeper 3.9.
 
 use std::time::Duration;
 

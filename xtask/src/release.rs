@@ -1,6 +1,6 @@
 //! `cargo xtask release`: makes all files of a release in one folder. It publishes nothing.
 //!
-//! The checks that take seconds come before the builds. The folder gets its name last, so it is never incomplete.
+//! The quick checks run before the builds. The folder is renamed to its final name last, so it is never incomplete.
 
 mod krew;
 mod sbom;

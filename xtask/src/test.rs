@@ -55,7 +55,7 @@ pub fn test(checkout: &Checkout, options: &Options, progress: &Progress) -> Resu
     outcome.and(ended)
 }
 
-/// The selected stages in the order of a whole run. All that are possible if none is named.
+/// Returns the selected stages in the order of a whole run. Without a selection, returns all stages that can run.
 fn select(only: &[Stage], is_cluster_running: bool) -> Result<Vec<Stage>> {
     ensure!(
         !(is_cluster_running && only.contains(&Stage::LifeCycle)),
@@ -107,7 +107,7 @@ fn side_by_side(
     let log = |name: &str| checkout.path("target/test-logs").join(name).with_extension("log");
     let work = |stage: &Stage| {
         let name = stage.name();
-        // Not by its path, because Cargo may have replaced the program.
+        // Do not use the program's path, because Cargo may have replaced the file.
         let program = Program::new("/proc/self/exe").args(["test", "--keep", "--only", &name]);
         let passed = progress.timed(&name, || program.within(stage::LIMIT).recorded(&log(&name)))?;
         ensure!(passed, "the stage failed");

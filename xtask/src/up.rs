@@ -25,8 +25,8 @@ mod quickstart;
 
 /// Short, so that after a test has killed the operator, the next one takes over soon.
 const LEASE: &str = "lease.durationSeconds=8,lease.renewDeadlineSeconds=6,lease.retryPeriodSeconds=1";
-/// This build of the operator is not optimised. With the chart's request, it gets so little of a busy machine that it
-/// loses its Lease.
+/// This build of the operator is not optimised. With the chart's CPU request, it gets so little CPU time on a busy
+/// machine that it loses its Lease.
 const CPU_REQUEST: &str = "resources.requests.cpu=500m";
 
 /// Each compiler needs up to 3 GB.

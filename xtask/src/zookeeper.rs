@@ -27,7 +27,7 @@ pub fn fetch(progress: &Progress) -> Result<PathBuf> {
     fetch_version(VERSION, progress)
 }
 
-/// The same of any release since 3.4.
+/// Returns the folder with the jars of any release since 3.4.
 pub fn fetch_version(version: &str, progress: &Progress) -> Result<PathBuf> {
     let folder = cache()?.join(format!("zookeeper-{version}"));
     if !folder.is_dir() {
@@ -41,7 +41,7 @@ pub fn fetch_version(version: &str, progress: &Progress) -> Result<PathBuf> {
 fn copy_jars(folder: &Path, version: &str) -> Result<()> {
     let pom = folder.join("pom.xml");
     fs::write(&pom, project(version)).with_context(|| format!("write {}", pom.display()))?;
-    // Two Mavens at the same time damage their common folder of downloaded libraries.
+    // Two simultaneous Maven runs would corrupt their shared folder of downloaded libraries.
     let _lock = lock(&cache()?.join("maven.lock"))?;
     Program::new("mvn")
         .args(["--batch-mode", "--quiet", "--file"])

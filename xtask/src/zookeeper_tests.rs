@@ -73,8 +73,8 @@ fn server(checkout: &Checkout, options: &Options, progress: &Progress) -> Result
     servers::command(options.server, &Programs { zkd, zookeeper }, &PROPERTIES)
 }
 
-/// Creates the key stores that the tests of TLS name. As those of ZooKeeper's build, their certificates have expired and
-/// trust themselves.
+/// Creates the key stores for the TLS tests. As in ZooKeeper's build, the certificates are expired and are their own
+/// trust anchors.
 fn key_stores(folder: &Path) -> Result<()> {
     if folder.exists() {
         fs::remove_dir_all(folder).with_context(|| format!("empty {}", folder.display()))?;
@@ -126,7 +126,7 @@ fn select(mut classes: Vec<Class>, names: &[String]) -> Result<Vec<Class>> {
 struct Run {
     java: Java,
     server: Vec<String>,
-    /// Has a folder for each class, with its log and what its servers left.
+    /// Contains a folder for each class, with its log and the files of its servers.
     folder: PathBuf,
     count: usize,
 }
@@ -198,7 +198,7 @@ impl Run {
     }
 }
 
-/// What the Java program has printed about a class.
+/// The results that the Java program has printed for a class.
 #[derive(Debug, PartialEq)]
 struct Results {
     passed: usize,

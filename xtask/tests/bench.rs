@@ -8,7 +8,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-/// The folder with the programs of the workspace, which is that of this package's own program.
+/// Returns the folder with the programs of the workspace. It also contains the xtask program.
 fn programs() -> &'static Path {
     let folder = Path::new(env!("CARGO_BIN_EXE_xtask")).parent().unwrap();
     if !["zkd", "zke-load"].iter().all(|program| folder.join(program).is_file()) {

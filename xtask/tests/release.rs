@@ -22,7 +22,7 @@ use zke_kit::progress::Progress;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const LIMIT: Duration = Duration::from_secs(900);
-/// With their numbers in an ELF header.
+/// The architectures, with their numbers in an ELF header.
 const ARCHITECTURES: [(&str, u8); 2] = [("amd64", 62), ("arm64", 183)];
 
 #[test]

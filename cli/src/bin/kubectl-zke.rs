@@ -1,4 +1,4 @@
-//! The command line under the name that makes it `kubectl zke`.
+//! The command line as a kubectl plugin: `kubectl zke`.
 
 fn main() -> std::process::ExitCode {
     zke::main()

@@ -58,7 +58,7 @@ pub async fn run(target: &Target<'_>, asked: &Console, format: Format) -> Result
     let listener = listener.context("cannot listen: choose another --port")?;
     asked.open(listener.local_addr()?.port(), format)?;
     output::note(&format!("forwarding to {}; press Ctrl-C to stop", member.name));
-    // Each connection is forwarded by itself, so the address still works after the pod has restarted.
+    // Each connection is forwarded separately, so the address still works after the pod has restarted.
     let accepted = stream::poll_fn(|context| listener.poll_accept(context).map(Result::ok));
     let forward = accepted.for_each_concurrent(CONNECTIONS_MAX, async |(mut browser, _)| {
         match managed.cluster.forward(&member.name, HTTP_PORT).await {

@@ -1,4 +1,4 @@
-//! `report`: a support bundle. It opens no session, and asks for no Secret and no list of sessions. Everything that may
+//! `report`: a support bundle. It opens no session, and reads no Secret and no list of sessions. All text that may
 //! quote them passes through `redact`.
 
 mod redact;
@@ -93,7 +93,7 @@ impl Bundle {
             ("schedules", managed.referring::<ZkBackupSchedule>().await),
             ("recoveries", managed.referring::<ZkRecovery>().await),
         ];
-        // Events are matched by name, so that those of a pod's predecessors are included.
+        // Events are matched by name, to include those of earlier pods with the same name.
         let objects = || lists.iter().flat_map(|(_, objects)| objects.iter().flatten());
         let is_ours =
             |event: &Value| objects().any(|one| one["metadata"]["name"] == event["involvedObject"]["name"]);

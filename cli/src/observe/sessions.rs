@@ -1,4 +1,4 @@
-//! `sessions`: the connected sessions of all members, and their verdicts about what has ended.
+//! `sessions`: the connected sessions of all members, and their verdicts on ended sessions and connections.
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
@@ -18,7 +18,7 @@ use crate::output::{self, BOLD, Format, PLAIN, age, cell, paint, paragraphs, tab
 use crate::reach::member::has_insight;
 use crate::reach::{Target, answered};
 
-/// Without `--since`, a start within this time is mentioned. People often investigate on the next morning.
+/// Without `--since`, member starts within this time are reported. People often investigate the next morning.
 const RECENT: Duration = Duration::from_secs(24 * 3_600);
 
 #[derive(Args)]
@@ -177,7 +177,7 @@ impl Filter {
     }
 }
 
-/// Java logs ids in hex, and kazoo as decimal numbers.
+/// Parses a session id. Java logs ids in hex, and kazoo as decimal numbers.
 fn session_id(text: &str) -> Result<String, std::num::ParseIntError> {
     let id = text.parse().or_else(|_| u64::from_str_radix(text.trim_start_matches("0x"), 16))?;
     Ok(format!("{id:#x}"))

@@ -1,6 +1,6 @@
-//! `status`: one picture from the answers of the members and the report of the operator.
+//! `status`: an overview that combines the answers of the members with the report of the operator.
 //!
-//! The members are asked directly, so the picture is also true while the operator is down.
+//! The members are queried directly, so the overview is also correct while the operator is down.
 
 mod picture;
 #[cfg(test)]
@@ -137,7 +137,7 @@ fn answering(asked: &str, summary: &Summary, best: Option<&Summary>) -> Row {
     }
 }
 
-/// Apache ZooKeeper has no id for an ensemble, but only one of its servers leads.
+/// Whether two servers are in different ensembles. Apache ZooKeeper has no ensemble id, so check for two leaders.
 fn are_apart(one: &Summary, other: &Summary) -> bool {
     match one.ensemble_id.as_ref().zip(other.ensemble_id.as_ref()) {
         Some((one, other)) => one != other,
@@ -149,7 +149,7 @@ fn lags(progress: Progress) -> bool {
     !progress.in_sync && progress.lag_entries > 0
 }
 
-/// Describes a member that did not answer, with what the operator knows about it.
+/// Describes a member that did not answer, using the operator's report.
 fn silent(asked: &str, error: &anyhow::Error, status: Option<&ZkEnsembleStatus>) -> Row {
     let row = Row {
         name: asked.to_owned(),

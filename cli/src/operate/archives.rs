@@ -50,7 +50,7 @@ pub struct Restore {
 }
 
 pub async fn back_up(target: &Target<'_>, asked: &Backup, format: Format) -> Result<()> {
-    // With the longest name of an ensemble, this is the longest name of a backup.
+    // With the longest allowed ensemble name, the generated name just fits the length limit for backups.
     let name = |prefix| {
         asked
             .name

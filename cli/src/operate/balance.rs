@@ -1,4 +1,4 @@
-//! `balance`: closes a few connections of the fullest member, counts again, and repeats that.
+//! `balance`: closes a few connections of the member that has the most, counts again, and repeats.
 //!
 //! Clients choose their next member themselves, and some choose the same one. So the number of closed connections has a
 //! limit that is fixed at the start.
@@ -22,9 +22,9 @@ use crate::output::{self, Format, PLAIN, cell, counted, paragraphs, table};
 use crate::reach::Target;
 use crate::reach::member::{Member, needs_socket};
 
-/// The operator passes a request on within a second, unless it restarts.
+/// The operator forwards a request within a second, unless it restarts.
 const OPERATOR_LIMIT: Duration = Duration::from_secs(90);
-/// After a scaling from three to five, two of five clients that choose at random arrive at a new member.
+/// After scaling from three to five members, only two of five clients reconnect to a new member.
 const ATTEMPTS_PER_MOVE: u64 = 3;
 
 #[derive(Args)]
@@ -132,7 +132,7 @@ async fn close(
     until(bar, OPERATOR_LIMIT, look).await
 }
 
-/// Returns all members. Clients are not disturbed while one is missing.
+/// Returns all members. Fails if one is missing, so that no client is disturbed during an outage.
 async fn serving<'a>(target: &'a Target<'_>) -> Result<Vec<(&'a Member, Summary)>> {
     let members = target.reachable().await?;
     let serves = |name: &String| members.iter().any(|(_, one)| one.name == *name && one.serving);

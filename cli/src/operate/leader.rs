@@ -65,7 +65,7 @@ impl Move {
             if now.leader.as_ref() == Some(&to) {
                 return Ok(Break(()));
             }
-            // Again in each round, because an election in between makes the request void.
+            // Repeated in each round, because an election invalidates the request.
             let request = MoveLeader { to: to.clone(), term: now.term.ok_or_else(no_leader)? };
             managed.annotate(MoveLeader::ANNOTATION, Some(&request.to_string())).await?;
             Ok(Continue(format!("waiting for the operator to move the leader to {to}")))
@@ -78,7 +78,7 @@ impl Move {
         data_dir(target.place)?;
         target.reachable().await?;
         let mut chosen = None;
-        // The leader is searched in each round, because there may be an election in between.
+        // Find the leader again in each round, because an election may have changed it.
         let look = async || {
             let answers = target.survey().await.into_iter();
             let members: Vec<_> =

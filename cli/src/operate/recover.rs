@@ -1,4 +1,4 @@
-//! `recover --dry-run`. It changes nothing: the consent to lose data is a step of its own.
+//! `recover --dry-run`. It changes nothing: accepting the data loss is a separate step.
 
 use std::cmp::Reverse;
 

@@ -36,7 +36,7 @@ async fn pods(managed: &Managed, wait: &Wait, format: Format) -> Result<()> {
             .filter(|pod| pod["metadata"]["annotations"][RESTARTED_AT_ANNOTATION] == *wanted)
             .count();
         bar.set_position(new as u64);
-        // The restart may fix this.
+        // Keep waiting if the ensemble was already stalled: the restart may fix it.
         if let Some(old) = condition(&managed.object, STALLED)
             .filter(|old| condition(&now.object, STALLED).as_ref() == Some(old))
         {
@@ -85,7 +85,8 @@ async fn processes(target: &Target<'_>, wait: &Wait, format: Format) -> Result<(
     done(format, json!({"restarted": names}), &format!("restarted {}", names.join(", ")))
 }
 
-/// An ensemble of one or two has no majority without any of its voters, so it may restart if all others serve.
+/// Fails unless the other serving voters are a majority. With one or two voters that is impossible, so it is enough
+/// that all others serve.
 fn expect_majority_without(member: &Summary, known: &[Summary]) -> Result<()> {
     let voters = || member.peers.iter().filter(|peer| peer.votes);
     let others = || voters().filter(|peer| peer.name != member.name);

@@ -18,7 +18,7 @@ use super::{Place, within};
 use crate::exit::Exit;
 
 const FIELD_MANAGER: &str = "zke";
-/// The end of a log that a report contains.
+/// The number of lines from the end of a log that a report contains.
 const LOG_LINES: i64 = 5_000;
 
 pub trait Kind: Resource<DynamicType = ()> {}
@@ -119,7 +119,7 @@ impl Cluster {
         let (pods, ports) = (self.pods(), [port]);
         let forwarded = within(self.patience, async { pods.portforward(pod, &ports).await.map_err(refusal) });
         match forwarded.await {
-            // Callers wait for a member that is unavailable, as it is between two of its pods.
+            // Callers retry if a member is unavailable, which it is while its pod is being replaced.
             Err(error) if Exit::of(&error) == Exit::NotFound => {
                 Err(Exit::Unavailable.because("its pod does not run"))
             }
@@ -127,7 +127,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the end of the log of a member, with `params` that choose the process.
+    /// Returns the end of a member's log. `params` select the current or the previous process.
     pub async fn log(&self, pod: &str, params: LogParams) -> Result<String> {
         let params = LogParams { container: Some("zkd".to_owned()), tail_lines: Some(LOG_LINES), ..params };
         self.call(&format!("read the log of {pod}"), self.pods().logs(pod, &params)).await

@@ -79,7 +79,7 @@ impl Login {
         Ok(user)
     }
 
-    /// Returns `None` for plain text.
+    /// Returns the TLS settings, or `None` for plain text.
     pub async fn tls(&self, managed: Option<&Managed>) -> Result<Option<Tls>> {
         let mut secret = self.secret(managed).await?;
         let identity = match &self.cert {
@@ -125,7 +125,7 @@ impl Login {
         Ok(roots)
     }
 
-    /// Returns the values of the Secret that the arguments ask for, if any.
+    /// Returns the values of the Secret that the arguments select, if any.
     async fn secret(&self, managed: Option<&Managed>) -> Result<BTreeMap<String, String>> {
         if self.zk_user.is_none() && !self.as_super {
             return Ok(BTreeMap::new());

@@ -1,4 +1,4 @@
-//! One member, and the three ways to ask it: a forwarded port of its pod, its client port, or its admin socket.
+//! One member, and the three ways to query it: a forwarded port of its pod, its client port, or its admin socket.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -43,7 +43,7 @@ impl Member {
         if !matches!(self.route, Route::Host(_)) {
             return self.ask(Question::Summary).await;
         }
-        // ZooKeeper logs a warning for each word that it does not know, so this comes first.
+        // Send `srvr` first, because ZooKeeper logs a warning for each unknown word.
         let basic = words::summary(&self.name, &self.say("srvr").await?)?;
         if basic.serving && !basic.version.contains("zkd") {
             return Ok(words::with_mntr(basic, &self.say("mntr").await.unwrap_or_default()));
@@ -150,7 +150,7 @@ impl Member {
     }
 }
 
-/// Whether the member has answered by itself. Otherwise it knows only the words of ZooKeeper.
+/// Whether the member answers the queries of `zke`. Otherwise only ZooKeeper's four-letter words are available.
 pub fn has_insight(summary: &Summary) -> bool {
     summary.close_ticket != 0
 }
@@ -170,7 +170,7 @@ async fn exchange(mut stream: impl Stream, request: &str) -> Result<String> {
         stream.take(ANSWER_MAX_BYTES as u64).read_to_end(&mut answer).await
     };
     match done.await {
-        // Servers also end an answer in these ways.
+        // These errors are also a normal end of an answer.
         Err(error)
             if !matches!(
                 error.kind(),

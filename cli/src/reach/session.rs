@@ -1,6 +1,6 @@
 //! A session on the client port, over any stream.
 //!
-//! It never repeats a request: after a lost connection, nobody knows whether a write took effect.
+//! It never repeats a request: after a lost connection, it is unknown whether a write took effect.
 
 use std::time::Duration;
 
@@ -17,8 +17,8 @@ use super::member::{Member, Stream};
 use super::{Target, no_members, within};
 use crate::exit::Exit;
 
-/// The requests that are sent together. Either they or their answers are small enough for the buffers of a socket, so
-/// sending all before reading cannot block both sides.
+/// The maximum number of requests that are sent together. Either the requests or their answers fit into the socket
+/// buffers, so sending all of them before reading cannot deadlock.
 pub const BATCH: usize = 256;
 const TIMEOUT_MS: i32 = 30_000;
 const READ_BYTES: usize = 64 << 10;
@@ -35,7 +35,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// Opens a session on the first member that grants one. It sees all writes that were acknowledged before.
+    /// Opens a session on the first member that accepts it. The session sees all writes that were acknowledged earlier.
     pub async fn open(target: &Target<'_>) -> Result<Self> {
         let (login, managed) = (&target.place.login, target.managed.as_ref());
         let (tls, user) = (login.tls(managed).await?, login.user(managed).await?);
@@ -66,7 +66,7 @@ impl Session {
     async fn begin(member: &Member, tls: Option<&Tls>) -> Result<Self> {
         let mut session = Self {
             stream: member.dial(tls).await?,
-            // One more, to close the session during a batch.
+            // One extra request, so that the session can be closed during a batch.
             conversation: Conversation::begin(&new_session(TIMEOUT_MS), BATCH + 1),
             patience: member.patience,
             ping_interval: Duration::ZERO,

@@ -27,7 +27,7 @@ pub fn summary(address: &str, srvr: &str) -> Result<Summary> {
         problem: (!serving).then(|| "it is starting, or has no quorum".to_owned()),
         zxid: field(srvr, "Zxid: 0x").and_then(|hex| i64::from_str_radix(hex, 16).ok()).unwrap_or(0),
         nodes: number(srvr, "Node count:").unwrap_or(0),
-        // The connection that asks is counted too.
+        // The count includes our own connection.
         connections: number(srvr, "Connections:").unwrap_or(0).saturating_sub(1),
         ..Summary::default()
     })

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use zke_wire::{Acl, Id, perms};
 
-/// The letters of ZooKeeper's own command line.
+/// The permission letters of ZooKeeper's own command line.
 const PERMISSIONS: [(char, i32); 5] = [
     ('c', perms::CREATE),
     ('d', perms::DELETE),
@@ -28,7 +28,7 @@ pub struct Document {
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Node {
     pub path: String,
-    /// Without both kinds of data, the node has none, which is different from an empty text.
+    /// The data as text. If both data fields are absent, the node has no data, which differs from empty data.
     #[serde(skip_serializing_if = "Option::is_none")]
     data: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]

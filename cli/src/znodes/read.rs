@@ -151,7 +151,7 @@ impl Tree {
         format.print(&found.iter().map(describe).collect::<Vec<_>>(), || self.draw(&found))
     }
 
-    /// Draws from the bottom, where it is known which nodes have a later sibling.
+    /// Draws the tree from the last line to the first, so that it is known which nodes have a later sibling.
     fn draw(&self, found: &[Found]) -> String {
         let (mut lines, mut continues) = (Vec::new(), Vec::new());
         for node in found.iter().rev() {

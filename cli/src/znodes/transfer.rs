@@ -1,7 +1,7 @@
 //! `export`, `import`, and `cp`, which is both.
 //!
 //! An export is complete or fails. An import checks the whole document, and looks for existing nodes, before its first
-//! write. A new node is never open to anybody else than the caller and those in its ACL.
+//! write. A new node is never open to anybody except the caller and the identities in its ACL.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -74,7 +74,7 @@ struct Rules {
     dry_run: bool,
 }
 
-/// A node as it has to become.
+/// The desired state of a node.
 struct Wanted {
     path: String,
     data: Option<Bytes>,
@@ -199,7 +199,7 @@ impl Rules {
         let (mut writes, mut final_acls) = (Vec::new(), Vec::new());
         for Wanted { path, data, acl } in wanted {
             let (path, data, exists) = (path.as_str(), data.clone(), existing.contains(path.as_str()));
-            // The ACL of a parent may not let us create its children. So it names us too, until they exist.
+            // A parent's ACL may not let us create its children. So we add ourselves to the ACL until they exist.
             let needs_us = session.is_logged_in
                 && parents.contains(path)
                 && !acl.is_empty()

@@ -15,7 +15,7 @@ pub struct Found {
     pub stat: Option<Stat>,
 }
 
-/// Returns the nodes by name, each directly before its subtree.
+/// Returns the nodes sorted by name, each directly before its subtree.
 pub async fn walk(session: &mut Session, root: &str, depth_max: usize) -> Result<Vec<Found>> {
     let bar = output::progress("listing", Some(1));
     let (mut found, mut open) = (Vec::new(), vec![(root.to_owned(), 0)]);
@@ -50,12 +50,12 @@ pub async fn walk(session: &mut Session, root: &str, depth_max: usize) -> Result
     Ok(found)
 }
 
-/// Returns a key by which `/a/b` comes before `/a-b`.
+/// Returns a sort key that puts `/a/b` before `/a-b`.
 pub fn tree_order(path: &str) -> String {
     path.replace('/', "\0")
 }
 
-/// Says that a result is incomplete, if it is.
+/// Prints a warning if ACLs hide some nodes.
 pub fn warn_of_hidden(found: &[Found]) {
     let hidden: Vec<_> = found.iter().filter(|node| node.stat.is_none()).collect();
     if let Some(Found { path, .. }) = hidden.first() {

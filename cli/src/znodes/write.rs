@@ -59,7 +59,7 @@ pub struct Rm {
     dry_run: bool,
 }
 
-/// `/app/$NAME` with an empty variable must not delete `/app`.
+/// Parses a path strictly: `/app/$NAME` with an empty variable must not delete `/app`.
 fn path_to_delete(text: &str) -> Result<String, &'static str> {
     if text != "/" && text.ends_with('/') {
         return Err("a name may be missing after the last slash: add the name, or remove the slash");
@@ -134,7 +134,7 @@ impl Rm {
                 Exit::Usage.because(format!("{} cannot be deleted: name a znode below it", self.path))
             );
         }
-        // Inside the session, because a missing Secret for the login has the same exit code.
+        // Ignore `NotFound` only inside the session, because a missing login Secret has the same exit code.
         let delete = async |session: &mut Session| match self.delete(session).await {
             Err(error) if self.force && Exit::of(&error) == Exit::NotFound => Ok(0),
             deleted => deleted,
@@ -169,8 +169,8 @@ impl Rm {
     }
 }
 
-/// Lets only those in `new` read a node, before it gets data that is meant for them. All other rights stay, because
-/// `new` may not let us write. Returns the old ACL if it was changed.
+/// Restricts the read permission of a node to the identities in `new`, before their data is written. Keeps all other
+/// permissions, because `new` may not let us write. Returns the old ACL if it was changed.
 pub async fn restrict_readers(session: &mut Session, path: &str, new: &[Acl]) -> Result<Option<Vec<Acl>>> {
     if new.is_empty() || new.contains(&Acl::open()) {
         return Ok(None);
@@ -191,7 +191,7 @@ pub async fn restrict_readers(session: &mut Session, path: &str, new: &[Acl]) ->
     Ok(Some(old))
 }
 
-/// Sends writes in their order, and stops after the batch in which one fails with another error than `harmless`.
+/// Sends writes in order. Stops after the first batch that has an error other than `harmless`.
 pub async fn write_all(
     session: &mut Session,
     verb: &str,

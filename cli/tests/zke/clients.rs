@@ -1,4 +1,4 @@
-//! Real clients, and what `zke` shows of them and does to them.
+//! Tests of the `zke` commands that show or move real clients.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -44,7 +44,7 @@ impl Client {
     }
 }
 
-/// Lets the clients read during `work`. Those that lose their connection take turns in choosing one of `others`.
+/// Keeps the clients reading during `work`. Disconnected clients reconnect to `others` in round-robin order.
 pub fn reading(
     clients: &mut [Client],
     others: &[SocketAddr],
@@ -89,7 +89,7 @@ pub fn observe_and_balance(shell: &Shell, servers: &[SocketAddr]) -> Result<Stri
     Ok(session)
 }
 
-/// Checks that a report has the verdict about this session, and nothing of the clients.
+/// Checks that a report contains the verdict on this session, and no client data.
 pub fn report(shell: &Shell, arguments: &str, session: &str) -> Result<()> {
     shell.expect(&format!("zke report -f report.tgz {arguments} && tar tzf report.tgz"), &["status.yaml"])?;
     let all = shell.run("tar xzOf report.tgz")?;

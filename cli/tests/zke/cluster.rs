@@ -16,7 +16,7 @@ use crate::shell::Shell;
 fn each_command_works_in_kubernetes() -> Result<()> {
     let scenario = Scenario::open("command-line")?;
     let mut manifest = manifest("zk", 3);
-    // The serving lease is a third of this, so a busy machine does not end it.
+    // The serving lease is a third of this timeout: long enough for a busy machine.
     manifest["spec"]["server"] = json!({"session": {"minTimeout": "10s"}});
     let ensemble = Ensemble::of_manifest(&scenario, &manifest)?;
     let shell = shell_of_a_person(&scenario)?;

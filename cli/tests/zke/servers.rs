@@ -13,7 +13,7 @@ use zke_kit::server::{self, Server};
 use crate::clients::{self, Client, reading};
 use crate::shell::Shell;
 
-/// The serving lease is a third of this, so a busy machine does not end it.
+/// The serving lease is a third of `minSessionTimeout`: long enough for a busy machine.
 const SETTINGS: &str = "minSessionTimeout=10000\naudit.enable=true";
 const JAAS: &str =
     "Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob=\"secret\"; };";

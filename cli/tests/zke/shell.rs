@@ -1,4 +1,4 @@
-//! Runs lines of a shell in which `zke` means one ensemble.
+//! Runs shell commands in which `zke` is bound to one ensemble.
 
 use std::fs;
 use std::path::Path;
@@ -35,7 +35,7 @@ impl Shell {
         self.program(&script).within(LIMIT).output()
     }
 
-    /// Checks that the output contains all these parts. A failure must be one of them.
+    /// Checks that the output contains all `parts`. The command must fail exactly if one part contains `[exit`.
     pub fn expect(&self, line: &str, parts: &[&str]) -> Result<String> {
         let output = self.run(line)?;
         let fails_as_expected = output.contains("[exit") == parts.iter().any(|part| part.contains("[exit"));

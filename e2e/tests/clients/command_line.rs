@@ -22,14 +22,13 @@ use crate::programs;
 
 const SCRIPT: &str = include_str!("zkcli.txt");
 const RECONFIG_SCRIPT: &str = include_str!("zkcli-reconfig.txt");
-/// For about 130 commands, most of them with one round trip.
+/// Time limit for about 130 commands, most of which need one round trip.
 const SESSION_LIMIT: Duration = Duration::from_secs(60);
-/// Both servers have this setting.
+/// Settings for both zkd and ZooKeeper.
 const SETTINGS: &str = "enforceQuota=true";
 /// Additional settings for a single ZooKeeper.
 const ZOOKEEPER_SETTINGS: &str = "tickTime=2000\nforceSync=no\nextendedTypesEnabled=true";
-/// Both ensembles have these settings. The super user is `super:test`. ZooKeeper does not start
-/// without the two limits.
+/// Settings for both ensembles. The super user is `super:test`. ZooKeeper does not start without the two limits.
 const RECONFIG_SETTINGS: &str = "reconfigEnabled=true\ntickTime=2000\ninitLimit=10\nsyncLimit=5\nforceSync=no\n\
      DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=";
 
@@ -70,7 +69,7 @@ fn zkcli_reconfigures_an_ensemble_as_with_apache_zookeeper() -> Result<()> {
     Ok(())
 }
 
-/// Runs the script on both, compares the output, and returns it.
+/// Runs the script on ZooKeeper and on zkd, compares the output, and returns it.
 fn same_at(java: &Java, script: &str, zookeeper: &Places, zkd: &Places) -> Result<Said> {
     let (wanted, found) = thread::scope(|scope| {
         let wanted = scope.spawn(|| Said::at(java, script, zookeeper));
@@ -160,8 +159,8 @@ fn masked(line: &str, places: &Places) -> String {
     }
 }
 
-/// Masks the version of a configuration, which is a zxid. It is either after its name, or before
-/// the addresses for clients.
+/// Masks the version of a configuration, which is a zxid. The version follows its label or precedes the client
+/// addresses.
 fn version_masked(line: &str) -> String {
     match line.split_once(" {client") {
         Some((version, addresses)) if u64::from_str_radix(version, 16).is_ok() => {

@@ -223,7 +223,7 @@ impl<'a> Stage<'a> {
         self.all_see("java python rust", &["java", "python", "rust"])
     }
 
-    /// The same with the Rust instances, which took over before.
+    /// Suspends the Rust instances in the same way. They took over in the previous step.
     fn the_others_stand_still(&mut self) -> Result<()> {
         self.members.pause("rust")?;
         let first = self.leading(&self.leader)?;
@@ -244,7 +244,7 @@ impl<'a> Stage<'a> {
         self.all_see("java python rust", &["java", "python", "rust"])
     }
 
-    /// Checks the order of all lines: there was never a second holder or leader.
+    /// Checks in the transcript that there were never two lock holders or two leaders at the same time.
     fn nobody_was_second(&self) -> Result<()> {
         for group in [&self.lock, &self.kazoo_lock, &self.leader, &self.kazoo_leader] {
             let lines = group.lines();

@@ -15,8 +15,7 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use zke_kit::process::{Running, attached};
 
-/// For an election, the expiry of a session and the start of a JVM, one after the other, on a busy
-/// machine.
+/// Time limit for an election, the expiry of a session and the start of a JVM, one after the other, on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The interval for checking whether a program has ended.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
@@ -44,8 +43,7 @@ impl Group {
         let (reader, pipe) = std::io::pipe().context("make a pipe")?;
         let transcript = Arc::new(Transcript::default());
         let writer = Arc::clone(&transcript);
-        // The thread ends when the last writer has closed the pipe: this value and the programs
-        // that it stops.
+        // The thread ends when all writers have closed the pipe. The writers are this group and its programs.
         thread::spawn(move || {
             for line in BufReader::new(reader).lines() {
                 let Ok(line) = line else { return };
@@ -114,8 +112,7 @@ impl Group {
         self.wait(since, line, |lines| lines.iter().any(|said| said == line).then_some(()))
     }
 
-    /// Waits until a program writes another line, or ends. Returns the exit status in the second
-    /// case.
+    /// Waits until a program writes another line or ends. Returns the exit status if it has ended.
     pub fn more_or_end(&mut self, name: &str, since: Mark) -> Result<Option<ExitStatus>> {
         let end = Instant::now() + PATIENCE;
         loop {

@@ -10,7 +10,7 @@ use zke_kit::java::Java;
 use zke_kit::progress::Progress;
 use zke_kit::python::Python;
 
-/// For a cold build of the workspace on two slow cores.
+/// Time limit for a cold build of the workspace on two slow cores.
 const BUILD_LIMIT: Duration = Duration::from_secs(1_800);
 /// If this variable is set, the Rust programs are taken from that folder instead of being built.
 const BINARIES: &str = "ZKE_BINARIES";

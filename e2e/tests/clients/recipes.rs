@@ -10,7 +10,7 @@ use zke_kit::server;
 use crate::group::{Group, Mark, transcript};
 use crate::programs;
 
-/// Containers and TTL nodes are deleted soon.
+/// Settings that make the servers delete containers and TTL nodes quickly.
 const SETTINGS: &str = "znode.container.checkIntervalMs=500";
 
 #[test]

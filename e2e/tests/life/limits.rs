@@ -36,7 +36,7 @@ fn the_operator_keeps_to_its_namespaces_and_to_its_number_of_updates() -> Result
 fn update_in_turn(scenario: &Scenario, first: &Ensemble<'_>, second: &Ensemble<'_>) -> Result<()> {
     second.wait_until_ready()?;
     let before = uids(&second.pods()?);
-    // This keeps the first update waiting after its first member.
+    // This makes the first update wait after it has updated one member.
     first.patch(&json!({"spec": {"updatePolicy": {"minReadySeconds": 300}}}))?;
     scenario.run(&format!("annotate zke {NAME} zkensemble.dev/restartedAt=now"))?;
     first.wait_for_status("an update", |status| status["operation"]["type"] == "Update")?;

@@ -1,4 +1,4 @@
-//! One member as it was at some time, and the harm that tests do to it.
+//! The recorded state of one member, and the faults that tests inject into it.
 
 use anyhow::{Context, Result};
 use serde_json::Value;
@@ -46,20 +46,20 @@ impl Member {
         ensemble.pods()?.iter().enumerate().map(member).collect()
     }
 
-    /// Runs a shell command in its data directory.
+    /// Runs a shell command in the member's data directory.
     pub fn on_volume(&self, scenario: &Scenario, command: &str) -> Result<String> {
         let script = format!("cd {} && {command}", mount_point(self.node, &self.volume));
         scenario.cluster.enter(self.node)?.args(["sh", "-c", &script]).output()
     }
 
-    /// Deletes its claim and its pod, so that it comes back with an empty volume.
+    /// Deletes the member's claim and pod, so that it restarts with an empty volume.
     pub fn lose_disk(&self, scenario: &Scenario) -> Result<()> {
         scenario
             .run(&format!("delete pvc/data-{NAME}-{0} pod/{NAME}-{0} --wait=false", self.ordinal))
             .map(drop)
     }
 
-    /// Overwrites flushed entries of its log, and restarts it.
+    /// Overwrites flushed entries of the member's log, and restarts the member.
     pub fn corrupt_disk(&self, scenario: &Scenario) -> Result<()> {
         self.on_volume(
             scenario,
@@ -68,7 +68,7 @@ impl Member {
         scenario.run(&format!("delete pod {NAME}-{} --wait=false", self.ordinal)).map(drop)
     }
 
-    /// Waits until another disk votes in its place.
+    /// Waits until another disk has replaced this member as a voter.
     pub fn wait_until_replaced(&self, ensemble: &Ensemble<'_>) -> Result<Value> {
         ensemble.wait_for_status(&format!("the replacement of {self:?}"), |status| {
             let now = &status["members"][self.ordinal];

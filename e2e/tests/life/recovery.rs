@@ -1,4 +1,4 @@
-//! The majority loses its disks, and a person recovers the ensemble.
+//! Tests a manual recovery after the majority has lost its disks.
 
 use std::time::Instant;
 

@@ -1,4 +1,4 @@
-//! Members get new disks, while a client of the other members writes.
+//! Tests the replacement of disks while a client writes through the other members.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -89,7 +89,7 @@ fn a_member_is_replaced_on_request_and_its_volume_is_kept() -> Result<()> {
     gaps.sort_unstable();
     let median = gaps[gaps.len() / 2];
     println!("the median of the longest gaps is {median:?}: {gaps:?}");
-    // A single run beside other tests says nothing about the servers.
+    // A single measurement is not meaningful while other tests are running.
     ensure!(!is_full() || median < Duration::from_secs(1), "a replacement stops writes for too long");
     replace_while_a_config_map_is_refused(&scenario, &ensemble)
 }
@@ -146,7 +146,7 @@ fn a_member_whose_node_is_lost_gets_a_volume_on_another_node() -> Result<()> {
     Ok(())
 }
 
-/// A cordoned node without its network. It comes back, with its processes, when this value is dropped.
+/// A cordoned node whose network is down. It is reconnected when this value is dropped. Its processes keep running.
 struct Outage<'a> {
     scenario: &'a Scenario,
     node: NodeNumber,

@@ -51,7 +51,7 @@ fn resources_change_in_place_and_a_restart_waits_for_a_person() -> Result<()> {
         ensemble.patch(&json!({"spec": {"version": OLD_VERSION}})).is_err(),
         "an older version is accepted"
     );
-    // The second change returns to the template in the label of the pod.
+    // The second change restores the template that the pod's label refers to.
     for (cpu, memory) in [("80m", "400Mi"), ("50m", "300Mi")] {
         ensemble.patch(
             &json!({"spec": {"resources": {"requests": {"cpu": cpu}, "limits": {"memory": memory}}}}),
@@ -61,7 +61,7 @@ fn resources_change_in_place_and_a_restart_waits_for_a_person() -> Result<()> {
         let applied = json!({"requests": {"cpu": cpu, "memory": "64Mi"}, "limits": {"memory": memory}});
         ensure!(container["resources"] == applied && container["restartCount"] == 0, "{container:#}");
     }
-    // No node has so many processors, and a limit cannot be removed in place.
+    // No node has this many processors, and a limit cannot be removed in place.
     for resources in
         [json!({"requests": {"cpu": "4000"}}), json!({"requests": {"cpu": "50m"}, "limits": null})]
     {

@@ -15,14 +15,14 @@ use crate::NAME;
 use crate::objects::{list, text};
 use crate::prometheus::Prometheus;
 
-/// Long enough for another scrape of every target, and an evaluation after it.
+/// The time for which alerts must stay unchanged: another scrape of every target, and an evaluation after it.
 const STEADY: Duration = Duration::from_secs(3);
 
 pub struct Alerts<'a> {
     scenario: &'a Scenario,
     prometheus: &'a Prometheus,
     runbook: String,
-    /// The rows of the table whose faults were not made yet.
+    /// The rows of the table whose faults were not injected yet.
     table: BTreeMap<String, BTreeSet<String>>,
     /// The alerts whose command has run.
     followed: BTreeSet<String>,
@@ -39,7 +39,7 @@ impl<'a> Alerts<'a> {
         Ok(Self { scenario, prometheus, runbook, table, followed: BTreeSet::new() })
     }
 
-    /// Waits until the alerts of this fault fire, no other fires or is pending, and this stays so.
+    /// Waits until exactly the alerts of this fault fire, no other alert is pending, and this state is stable.
     pub fn expect(&mut self, fault: &str) -> Result<()> {
         let expected = self.table.remove(fault).with_context(|| format!("the table has no row {fault}"))?;
         let (begun, mut since) = (Instant::now(), None);
@@ -63,7 +63,7 @@ impl<'a> Alerts<'a> {
         Ok(())
     }
 
-    /// Checks that every fault was made, and that every rule was evaluated and is in the runbook.
+    /// Checks that every fault was injected, and that every rule was evaluated and is in the runbook.
     pub fn finish(mut self, rules: &[Value]) -> Result<()> {
         ensure!(self.table.is_empty(), "these faults were not made: {:?}", self.table.keys());
         let loaded = self.prometheus.get("rules", &[])?;

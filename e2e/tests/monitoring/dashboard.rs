@@ -12,7 +12,7 @@ use crate::prometheus::Prometheus;
 /// The pixels of one column and one row of Grafana's grid, which has 24 columns.
 const COLUMN: f64 = 48.0;
 const ROW: f64 = 25.0;
-/// Distinguishable for colour-blind readers.
+/// Colours that colour-blind readers can distinguish.
 const COLOURS: [&str; 4] = ["#0072b2", "#d55e00", "#009e73", "#cc79a7"];
 
 struct Line {
@@ -21,7 +21,7 @@ struct Line {
     points: Vec<(f64, f64)>,
 }
 
-/// Fails if a query has no values.
+/// Draws the dashboard as SVG. Fails if a query has no values.
 pub fn draw(dashboard: &Value, prometheus: &Prometheus, namespace: &str) -> Result<String> {
     let resolve = |query: &str| {
         query.replace("$namespace", namespace).replace("$ensemble", NAME).replace("$__rate_interval", "10s")

@@ -19,7 +19,8 @@ pub struct Faults<'a, 'b> {
 }
 
 impl Faults<'_, '_> {
-    /// Each fault is repaired before the next one, whose row therefore also shows that the earlier alerts have ended.
+    /// Injects all faults. Each is repaired before the next one, so the next row also checks that the earlier alerts
+    /// have ended.
     pub fn make_all(&mut self) -> Result<()> {
         self.alerts.expect("none")?;
         self.many_sessions()?;

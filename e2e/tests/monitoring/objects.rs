@@ -79,7 +79,7 @@ pub fn scrape_configs(scenario: &Scenario, chart: &Chart) -> Result<Value> {
     Ok(json!([members, job(scenario, &chart.service_monitor, &SERVICES)?]))
 }
 
-/// The kind that a monitor selects, and where the fields of both are.
+/// The kind of object that a monitor selects, and the paths of the fields in the monitor and in that object.
 struct Selected {
     kind: &'static str,
     endpoints: &'static str,

@@ -20,7 +20,7 @@ use crate::objects::{list, text};
 pub fn install() -> Result<()> {
     let progress = Progress::default();
     install_without_services(&[("prometheus", "prometheus"), ("curl", "curl")], &progress)?;
-    // Only some releases of Debian have it in the first package.
+    // Only some releases of Debian include `promtool` in the package `prometheus`.
     install_without_services(&[("promtool", "promtool")], &progress)
 }
 
@@ -28,12 +28,13 @@ pub struct Prometheus {
     _process: Running,
     _folder: TempDir,
     address: String,
-    /// Unix time.
+    /// The start time, in seconds since the Unix epoch.
     pub started_s: u64,
 }
 
 impl Prometheus {
-    /// Starts it with rules that wait for seconds instead of minutes, and waits until it has scraped every target.
+    /// Starts Prometheus with rules that wait for seconds instead of minutes, and waits until it has scraped every
+    /// target.
     pub fn start(scenario: &Scenario, scrape_configs: &Value, rules: &[Value]) -> Result<Self> {
         let mut rules = rules.to_vec();
         for rule in &mut rules {

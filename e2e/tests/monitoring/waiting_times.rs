@@ -1,4 +1,4 @@
-//! Lets `promtool test rules` judge the unchanged rules with the cases in `waiting_times.txt`.
+//! Checks the unchanged rules with `promtool test rules` and the cases in `waiting_times.txt`.
 
 use std::fs;
 

@@ -29,7 +29,7 @@ const STRANGER: &str = "ip address add 192.0.2.1 dev lo
 \"$0\" -c \"import socket; socket.create_connection(('$1', 2888), 30, ('192.0.2.1', 0)).recv(1)\"
 ip address delete 192.0.2.1/32 dev lo";
 
-/// It is deleted when this value is dropped.
+/// A container that is deleted when this value is dropped.
 struct Container<'a> {
     cluster: &'a Cluster,
     node: NodeNumber,
@@ -66,7 +66,7 @@ impl Container<'_> {
         self.ctr("tasks delete --force")
     }
 
-    /// It may not exist.
+    /// Removes the container if it exists.
     fn remove(&self) {
         let _ = (self.kill(), self.ctr("containers delete"));
     }

@@ -15,7 +15,7 @@ const USER: u32 = 1_000_680_000;
 /// Prints the owners of the files in a volume.
 const OWNERS: &str = "import pathlib; print({file.stat().st_uid for file in pathlib.Path('/volume').rglob('*') if file.is_file()})";
 
-/// With a limit of one connection, a second one is closed.
+/// Checks that a second connection is closed if the limit is one connection.
 const SECOND_CONNECTION: &str = "
 import socket, sys
 from kazoo.client import KazooClient

@@ -18,7 +18,7 @@ use zke_kit::progress::Progress;
 pub struct Mounted(PathBuf);
 
 impl Mounted {
-    /// Each version of the Secret gets a folder of its own.
+    /// Copies a Secret. Each version gets its own folder.
     pub fn secret(scenario: &Scenario, name: &str) -> Result<Self> {
         let secret = wait_for(name, READY_LIMIT, || scenario.get(&format!("secrets/{name}")).map(Some))?;
         let folder = scenario.file(secret["metadata"]["resourceVersion"].as_str().context("no version")?);

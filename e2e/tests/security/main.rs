@@ -130,7 +130,7 @@ fn certificates_and_passwords_change_without_a_restart() -> Result<()> {
     change_secrets(&ensemble, || set_password("second"))?;
     plain.auth("digest", "ann:first").is("refused")?;
 
-    // With two mistakes, the rest of a change still arrives.
+    // Despite two mistakes, the rest of the change is applied.
     set_password("")?;
     ensemble.patch(&json!({"spec": {"tls": {"client": {
         "certManager": null, "extraHostNames": null, "secretRef": {"name": "typo"}, "clientCASecretRef": {"name": "authority"},
@@ -174,7 +174,7 @@ fn change_secrets<T>(ensemble: &Ensemble<'_>, change: impl FnOnce() -> Result<T>
     let before = ensemble.object()?["status"]["access"]["revision"].take();
     change()?;
     if std::env::var_os("ZKE_FULL").is_none() {
-        // Saves the minute until the operator reads the Secrets again.
+        // Trigger a reconcile. Otherwise the operator reads the Secrets again only after a minute.
         ensemble.patch(&json!({"metadata": {"annotations": {"changed-after": before}}}))?;
     }
     let is_used = |status: &Value| {

@@ -39,8 +39,8 @@ fn without_empty_names(mut crd: CustomResourceDefinition) -> CustomResourceDefin
     crd
 }
 
-/// Gives an object a status before the operator has seen it. Without one, `helm --wait`, Flux and others that judge by the
-/// rules of kstatus take a new object for finished.
+/// Gives an object a status before the operator has seen it. Without one, `helm --wait`, Flux and others that use the
+/// rules of kstatus treat a new object as ready.
 fn with_status_of_new_objects(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
     let schemas = crd.spec.versions.iter_mut().filter_map(|version| version.schema.as_mut());
     let objects = schemas.filter_map(|schema| schema.open_api_v3_schema.as_mut()?.properties.as_mut());
@@ -56,7 +56,8 @@ mod tests {
 
     use super::*;
 
-    /// `kubectl apply` keeps the last applied object in an annotation, and annotations are limited to 256 KiB.
+    /// The maximum size of a definition. `kubectl apply` keeps the last applied object in an annotation, and
+    /// annotations are limited to 256 KiB.
     const LARGEST: usize = 128 * 1024;
 
     #[test]

@@ -12,7 +12,8 @@ pub struct Duration {
     ms: u64,
 }
 
-/// At most 31 years, because the API server computes in nanoseconds, and 64 bits of them are 292 years.
+/// The pattern allows at most 31 years, because the API server computes in nanoseconds, and 64 bits of them are 292
+/// years.
 const PATTERN: &str = "^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$";
 
 impl Duration {

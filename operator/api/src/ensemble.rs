@@ -1,4 +1,4 @@
-//! ZkEnsemble: the one YAML that describes an ensemble.
+//! ZkEnsemble: the custom resource that describes an ensemble.
 
 use std::collections::BTreeMap;
 

@@ -3,7 +3,7 @@
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde_json::{Value, json};
 
-/// The keys of the operator, and what to do instead. A key that ends with a dot stands for all with this beginning.
+/// The keys reserved for the operator, with advice on what to use instead. A key that ends with a dot is a prefix.
 const RESERVED: [(&[&str], &str); 5] = [
     (&["dataDir", "dataLogDir"], "the data is on the volume of spec.storage"),
     (
@@ -49,7 +49,7 @@ pub(crate) fn schema(_: &mut SchemaGenerator) -> Schema {
     rules.extend(RESERVED.map(|(keys, advice)| {
         refusal(&is_one_of(keys.iter().copied()), &format!("is set by the operator: {advice}"))
     }));
-    // Other values are tried on one member first. This one reaches all members at once.
+    // Other values are tried on one member first. This value reaches all members at once, so it is validated here.
     rules.push(json!({
         "rule": "!('maxClientCnxns' in self) || self['maxClientCnxns'].matches('^[0-9]{1,9}$')",
         "message": "maxClientCnxns must be a number, or 0 for no limit",
@@ -62,7 +62,7 @@ pub(crate) fn schema(_: &mut SchemaGenerator) -> Schema {
     })
 }
 
-/// Returns a rule whose message names a key with this condition.
+/// Returns a rule that refuses keys for which `condition` holds. Its message names the first such key.
 fn refusal(condition: &str, problem: &str) -> Value {
     json!({
         "rule": format!("!self.exists(key, {condition})"),

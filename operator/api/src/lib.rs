@@ -71,7 +71,7 @@ pub const GROUP: &str = "zkensemble.dev";
 /// On every object of an ensemble: the name of the ensemble.
 pub const NAME_LABEL: &str = "zkensemble.dev/name";
 
-/// On a claim: the ensemble its disk belongs to, 32 hex digits. A disk without it has never been used.
+/// On a claim: the ensemble its disk belongs to, 32 hex digits. A disk without this annotation has never been used.
 pub const ENSEMBLE_ID_ANNOTATION: &str = "zkensemble.dev/ensemble-id";
 
 /// On a ZkEnsemble: a new value restarts all members, one by one. By convention, it is the time of the request.
@@ -100,5 +100,5 @@ pub const SCHEDULE_LABEL: &str = "zkensemble.dev/schedule";
 /// On a ZkBackup of a schedule: the schedule's uid. It protects the backup from another schedule of the same name.
 pub const SCHEDULE_UID_LABEL: &str = "zkensemble.dev/schedule-uid";
 
-/// On a ZkBackup whose file is deleted with it.
+/// The finalizer on a ZkBackup whose archive file is deleted with it.
 pub const ARTIFACT_FINALIZER: &str = "zkensemble.dev/artifact";

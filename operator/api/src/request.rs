@@ -1,7 +1,7 @@
 //! Requests that `zke` writes as annotations of a ZkEnsemble.
 //!
-//! Each names a value that changes when the request is carried out. So it acts at most once, and an annotation that is
-//! left behind or copied into Git has no effect.
+//! Each request names a value that changes when the request is carried out. So a request acts at most once, and an
+//! annotation that is left behind or copied into Git has no effect.
 
 use std::fmt;
 

@@ -20,7 +20,7 @@ macro_rules! once_begun {
     };
 }
 
-/// A size that the volumes have not reached can be reverted.
+/// The rule that the size only grows. An increase that the volumes have not reached yet can be reverted.
 pub(crate) const SIZE_GROWS: &str = once_begun!(
     "!isQuantity(string(self.spec.storage.size)) || !isQuantity(string(oldSelf.spec.storage.size)) || quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size))) >= 0 || (has(self.status.storageSize) && quantity(string(self.spec.storage.size)).compareTo(quantity(self.status.storageSize)) >= 0)"
 );

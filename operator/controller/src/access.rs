@@ -1,4 +1,4 @@
-//! Keeps the Secret from which members read their users, and the certificates for clients.
+//! Maintains the Secret from which members read their users and the certificates for clients.
 //!
 //! Members mount this one Secret, never its sources. A source that is missing or wrong is reported, and its last good
 //! content stays in use. So a typing mistake cannot lock clients out, nor keep a member from starting.
@@ -66,7 +66,8 @@ pub async fn follow(
     secret.metadata.resource_version = found.and_then(|found| found.resource_version());
     apply(client, ensemble, &secret).await?;
     let problems: Vec<_> = outcomes.into_iter().filter_map(Result::err).map(|error| error.chain()).collect();
-    // Members that run without TLS continue so until there is a certificate. Others must not fall back to plain text.
+    // Members that run without TLS continue without it until there is a certificate. Others must not fall back to plain
+    // text.
     let runs_without_tls = !look.pods.is_empty() && !look.pods.values().any(report::serves_tls);
     if ensemble.client_tls().is_some() && files.server.is_none() && !runs_without_tls {
         return Err(Error::NoCertificate(problems.join("; ")));
@@ -147,7 +148,7 @@ impl Reader<'_> {
         Ok(Some(ServerCertificate { pair, ca: Some(ca.certificate.clone()) }))
     }
 
-    /// The spec takes effect even if the keys cannot be read again.
+    /// Reads the settings for tokens. The spec takes effect even if the keys cannot be read again.
     async fn read_tokens(
         &self,
         accounts: Option<&ServiceAccounts>,
@@ -182,7 +183,7 @@ impl Reader<'_> {
     }
 }
 
-/// Gives clients the CA of the members' certificate, without access to a Secret.
+/// Publishes the CA of the members' certificate, so that clients need no access to a Secret.
 async fn publish_ca(client: &Client, ensemble: &Ensemble, files: &Files) -> Result<(), Error> {
     let trust = ConfigMap {
         metadata: ensemble.metadata(ensemble.names.trust()),
@@ -197,7 +198,7 @@ async fn notify_kubelets(client: &Client, ensemble: &Ensemble, look: &Look, Repo
     let patch = Patch::Merge(json!({"metadata": {"annotations": {REVISION_ANNOTATION: status.revision}}}));
     for pod in look.pods.values().filter(|pod| status.waiting_for.contains(&pod.name_any())) {
         if pod.annotations().get(REVISION_ANNOTATION) != Some(&status.revision) {
-            // After a failure, the files arrive a minute later.
+            // If the patch fails, the kubelet still updates the files within a minute.
             let _ = api.patch_metadata(&pod.name_any(), &as_operator(), &patch).await;
         }
     }

@@ -28,7 +28,6 @@ use crate::error::Error;
 use crate::observe::Look;
 use crate::template::WantedTemplate;
 
-/// The input that the steps need.
 pub struct Actor<'a> {
     pub client: &'a Client,
     pub ensemble: &'a Ensemble,
@@ -113,7 +112,7 @@ impl Actor<'_> {
     }
 
     /// Restores exactly the template that the StatefulSet's controller keeps as `good`, as `kubectl rollout undo` does.
-    /// Applying our own template would leave changes by others, for example the annotation of
+    /// Applying our own template would not undo changes by other clients, for example the annotation of
     /// `kubectl rollout restart`.
     ///
     /// A webhook may make the same change again. That counts as a failure, so that the next attempt waits: otherwise
@@ -123,7 +122,7 @@ impl Actor<'_> {
         let revisions: Api<ControllerRevision> = Api::namespaced(self.client.clone(), namespace);
         let kept = revisions.get_opt(&good.0).await;
         let kept = kept.map_err(Error::kubernetes("reading the last good pod template"))?;
-        // The stored patch itself demands that the whole template is replaced.
+        // The stored patch already contains the directive to replace the whole template.
         let template = kept.and_then(|kept| kept.data?.0.pointer("/spec/template").cloned());
         let Some((set, template)) = self.look.stateful_set.as_ref().zip(template) else { return Ok(()) };
         let patch = json!({"metadata": {"uid": set.uid()}, "spec": {"template": template}});
@@ -304,8 +303,8 @@ impl Actor<'_> {
         leader.change("RaiseApplyLevel", call).await.map(drop)
     }
 
-    /// Returns the control epoch for calls that change the ensemble. The leader refuses calls with the epoch of an
-    /// operator that has lost control.
+    /// Returns the control epoch for calls that change the ensemble. The leader refuses calls with an earlier
+    /// operator's epoch.
     async fn control_epoch(&mut self) -> Result<u64, Error> {
         if let Some(epoch) = *self.control_epoch {
             return Ok(epoch);

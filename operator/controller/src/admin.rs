@@ -14,7 +14,7 @@ use zke_admin::v1::{LeaderStatusRequest, LeaderStatusResponse, StatusRequest, St
 use crate::error::Error;
 use crate::names::{ADMIN_PORT, Names};
 
-/// The time limit for questions. A member answers from memory; a slower one counts as silent for this round.
+/// The time limit for status calls. A member answers from memory; a slower one counts as silent for this round.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time limit for changes. A change waits for Raft: this is enough for a few elections and a flush of a slow disk.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,7 +30,7 @@ impl Member {
     /// Connects to a member and asks for its status, both within one deadline.
     ///
     /// # Errors
-    /// [`Error::Silent`] if the pod does not answer, or if another pod does.
+    /// [`Error::Silent`] if the pod does not answer, or if a different pod answers.
     pub async fn ask(
         names: &Names,
         pod: &str,
@@ -64,7 +64,7 @@ impl Member {
         answer("LeaderStatus", &self.pod, LOOK_TIMEOUT, call).await
     }
 
-    /// Sends one changing call. `call` is its name for messages.
+    /// Sends one call that changes the ensemble. `call` is its name for messages.
     pub async fn change<T, F>(
         &mut self,
         call: &'static str,

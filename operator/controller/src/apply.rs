@@ -23,8 +23,8 @@ use crate::names::{FIELD_MANAGER, INSTANCE_LABEL};
 use crate::observe::Look;
 use crate::template::{Kept, Revisions, WantedTemplate};
 
-/// Applies the objects that pods need, and that change no pod and no member by themselves. The plan decides about the
-/// StatefulSet and the budget.
+/// Applies the objects that pods need, but that do not change any pod or member. The plan controls the StatefulSet and
+/// the budget.
 pub async fn apply_passive(
     client: &Client,
     ensemble: &Ensemble,
@@ -103,7 +103,7 @@ fn claim_correction(ensemble: &Ensemble, claim: &PersistentVolumeClaim) -> Optio
 
 /// Returns the owners that a claim should have, if they differ from the present ones. With `whenDeleted: Delete` the
 /// ZkEnsemble owns it. The StatefulSet never does, because the data would be deleted with it. While the ensemble is
-/// suspended, an owner is only removed, never added: removing it keeps data.
+/// suspended, an owner is only removed, never added: removing an owner cannot delete data.
 fn claim_owners(ensemble: &Ensemble, claim: &PersistentVolumeClaim) -> Option<Vec<OwnerReference>> {
     let is_deleted = ensemble.spec.storage.retention.when_deleted == RetentionPolicy::Delete;
     if is_owned(ensemble, Some(claim)) == is_deleted || is_deleted && ensemble.spec.suspend {
@@ -173,13 +173,13 @@ where
     api.delete(&object.name_any(), &params).await.map(drop).map_err(Error::kubernetes(what))
 }
 
-/// Creates or changes one object of the ensemble, unless it is as wanted. Fails if an object that does not belong to
+/// Creates or changes one object of the ensemble, unless it is up to date. Fails if an object that does not belong to
 /// the ensemble has its name.
 pub async fn apply<K: Object>(client: &Client, ensemble: &Ensemble, object: &K) -> Result<K, Error> {
     apply_checked(client, object, |found| ensemble.must_own(&K::kind(&()), found, None)).await
 }
 
-/// An object in a namespace.
+/// A namespaced Kubernetes object.
 pub trait Object:
     Resource<DynamicType = (), Scope = NamespaceResourceScope> + Serialize + DeserializeOwned + Clone + Debug
 {
@@ -233,8 +233,9 @@ pub async fn apply_checked<K: Object>(
     api.patch(&name, &params, &Patch::Apply(&wanted)).await.map_err(failed())
 }
 
-/// Returns managed fields in which everything that we created counts as applied. `None` if it already does. Kubernetes
-/// removes a field that the next apply leaves out only if the field was applied before, not if it was set at creation.
+/// Returns the managed fields, with all fields that we set at creation marked as applied. `None` if they already are.
+/// Kubernetes removes a field that the next apply leaves out only if the field was applied before, not if it was set at
+/// creation.
 fn as_applied(fields: &[ManagedFieldsEntry]) -> Option<Vec<ManagedFieldsEntry>> {
     let is = |entry: &ManagedFieldsEntry, operation: &str| {
         entry.manager.as_deref() == Some(FIELD_MANAGER)

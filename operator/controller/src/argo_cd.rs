@@ -88,7 +88,7 @@ fn argo_cd_shows_what_the_conditions_say() {
             "Degraded",
             "WhyDegraded: m",
         ),
-        // It hibernates, and the operation stays latched.
+        // The ensemble hibernates, and the operation stays latched.
         ("Ready=True Available=False Initialized=True", false, true, "Healthy", "WhyReady: m"),
         // The operator cannot reach members that serve.
         ("Ready=Unknown Available=Unknown Initialized=True", false, false, "Progressing", "WhyReady: m"),

@@ -1,8 +1,8 @@
 //! The CA that signs the certificates of an ensemble: one that the operator creates and replaces, or one from a Secret of
 //! the user.
 //!
-//! The operator never needs the key of an earlier CA. If the Secret has another CA than before, whatever the reason is,
-//! [`zke_plan::Certificates`] leads the members to it.
+//! The operator never needs the key of an earlier CA. If the Secret has a different CA than before, for any reason,
+//! [`zke_plan::Certificates`] moves the members to the new CA.
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
@@ -39,8 +39,8 @@ pub fn secret_name(ensemble: &Ensemble) -> String {
     theirs.map_or_else(|| ensemble.names.ca_secret(), |theirs| theirs.name.clone())
 }
 
-/// Returns the CA in the Secret that was `found`. Creates or replaces it if that is up to the operator. `known` are the
-/// members' certificates.
+/// Returns the CA in the Secret that was `found`. Creates or replaces it if the operator manages the CA. `known` are
+/// the members' certificates.
 pub async fn choose(
     client: &Client,
     ensemble: &Ensemble,
@@ -79,11 +79,11 @@ fn read(
 ) -> Result<Pair, &'static str> {
     let data = secret.data.as_ref();
     let pem = |key| data.and_then(|data| text(data, key)).ok_or(key);
-    // The rest of a chain names CAs that may sign certificates for others.
+    // Only the first certificate is used: the other CAs of a chain may also sign certificates for unrelated parties.
     let ca = authorities(&pem(certificate)?).into_iter().next().ok_or(certificate)?;
     let ca = Pair { certificate: ca.0, key: pem(key)? };
-    // This is checked each time, because a user may replace only the key. Members would refuse what it signs, and could
-    // not report that.
+    // This is checked each time, because a user may replace only the key. Members would refuse certificates signed with
+    // a wrong key, and could not report that.
     if ca.is_usable_ca(names, now) { Ok(ca) } else { Err(key) }
 }
 
@@ -101,7 +101,8 @@ fn is_replaced(
     (is_asked || is_old) && known.may_replace(&ca.authority())
 }
 
-/// Creates a CA, also after its Secret was deleted. Fails if there is one, so that two operators cannot create two.
+/// Creates a CA, also after its Secret was deleted. Fails if the Secret exists, so that two operators cannot create
+/// two.
 async fn create(client: &Client, ensemble: &Ensemble, now: Timestamp) -> Result<Pair, Error> {
     let (ca, secret) = another(ensemble, now)?;
     let api: Api<Secret> = Api::namespaced(client.clone(), &ensemble.names.namespace);
@@ -169,7 +170,7 @@ mod tests {
         assert!(!is_replaced(&first, &answered, 0), "the annotation was removed");
         assert!(is_replaced(&ensemble("zkensemble.dev/caRotatedAt: tomorrow", ""), &answered, 0));
 
-        // Members still follow an earlier replacement.
+        // An earlier replacement is still in progress.
         let busy = Certificates { trusted: vec![ca.authority(), ca.authority()], ..Certificates::default() };
         assert!(!super::is_replaced(&asked, &secret, &ca, &busy, now));
     }

@@ -40,7 +40,7 @@ use crate::reconcile::Context;
 use crate::run::CONCURRENCY;
 use crate::watches::{self, changes};
 
-/// The pause after a step, whose result the next round should see.
+/// The pause after a step, so that the next round sees its result.
 const AT_ONCE: Duration = Duration::from_millis(200);
 /// The pause for changes that no watch reports: the backup is next in the queue, an ensemble becomes available, a pod
 /// cannot be scheduled.

@@ -1,7 +1,7 @@
-//! Passes a request of `zke balance` on to its member. The operator never closes connections by its own decision.
+//! Passes a request of `zke balance` on to its member. The operator never closes connections unless a user requests it.
 //!
-//! This is no step of an operation: it changes neither pods nor the membership, and the member's ticket ensures that it
-//! happens only once.
+//! This is not a step of an operation: it changes neither pods nor the membership, and the member's ticket ensures that
+//! it happens only once.
 
 use kube::runtime::events::{Event, EventType};
 use zke_admin::v1::CloseConnectionsRequest;

@@ -1,5 +1,5 @@
-//! A Prometheus metric that shows when the certificates of each ensemble expire. It is computed from the statuses of the
-//! watched ensembles at each scrape, so it ends with the ensemble.
+//! A Prometheus metric that shows when the certificates of each ensemble expire. It is computed from the statuses of
+//! the watched ensembles at each scrape, so it disappears when the ensemble is deleted.
 
 use kube::ResourceExt;
 use kube::core::DeserializeGuard;

@@ -29,7 +29,7 @@ pub struct Pair {
 pub enum Renew {
     /// After two thirds of its validity.
     InTime,
-    /// Only after it has expired, because others may not trust the new CA yet.
+    /// Only after it has expired, because peers may not trust the new CA yet.
     Late,
 }
 
@@ -160,7 +160,7 @@ fn params(common_name: &str, now: Timestamp, days: i64) -> CertificateParams {
     params.distinguished_name = rcgen::DistinguishedName::new();
     // X.509 limits a common name to 64 characters. It is an identity only for ZkUsers, whose names are shorter.
     params.distinguished_name.push(DnType::CommonName, common_name.chars().take(64).collect::<String>());
-    // The default is derived from the key, which a renewal may keep.
+    // The default serial number is derived from the key, which a renewal may keep.
     params.serial_number = Some(rand::random::<u64>().into());
     // Valid from yesterday, for machines whose clocks are behind ours.
     let (year, month, day) = date(now, -1);
@@ -232,7 +232,7 @@ mod tests {
         let leaf = new_leaf(&other, "zkensemble://a/b/c", &[], 0, now).unwrap();
         assert_eq!(signer_of(leaf.certificate.as_bytes(), known.iter()), Some(&known[1]));
         assert_eq!(signer_of(leaf.certificate.as_bytes(), known[..1].iter()), None);
-        // Members accept it if they trust both.
+        // Members accept the certificate if they trust both CAs.
         let pem = [&bundle, &leaf.certificate, &leaf.key].map(|pem| pem.as_bytes());
         zke_admin::tls::server_config(pem[0], pem[1], pem[2]).unwrap();
     }
@@ -266,7 +266,7 @@ mod tests {
         assert!(!pair(&ca).is_usable_ca(&names(), now));
     }
 
-    /// The CA of a cert-manager Certificate in its default form, and one with a key of SEC 1.
+    /// The CA of a cert-manager Certificate in its default form, and a CA with a key in SEC 1 format.
     #[test]
     fn cas_of_other_programs_are_usable() {
         for pem in [include_str!("testdata/rsa-ca.pem"), include_str!("testdata/ec-ca.pem")] {

@@ -30,7 +30,7 @@ pub fn created_for(storage: &Storage) -> String {
     )
 }
 
-/// Asks Kubernetes for the size and the attributes of the spec. A claim that is refused delays no other.
+/// Requests the size and the attributes of the spec for each claim. A refusal for one claim does not delay the others.
 pub async fn adjust(client: &Client, ensemble: &Ensemble, look: &Look) -> Result<(), Error> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &ensemble.names.namespace);
     let storage = &ensemble.spec.storage;
@@ -52,8 +52,8 @@ pub async fn adjust(client: &Client, ensemble: &Ensemble, look: &Look) -> Result
     result
 }
 
-/// Gives a claim of an earlier release the class that its StatefulSet was created for. An upgrade of the operator
-/// therefore replaces no member, whatever class the claim has.
+/// Annotates a claim of an earlier release with the class that its StatefulSet was created for. An upgrade of the
+/// operator therefore replaces no member, whatever class the claim has.
 fn stamp(ensemble: &Ensemble, look: &Look, claim: &PersistentVolumeClaim) -> Option<Value> {
     let set =
         look.stateful_set.as_ref().filter(|_| !claim.annotations().contains_key(CREATED_FOR_ANNOTATION))?;
@@ -100,7 +100,7 @@ pub fn progress(claim: &PersistentVolumeClaim) -> Option<String> {
     Some(format!("{}: {said}", claim.name_any()))
 }
 
-/// Whether only a new claim can be as the spec asks. A claim without a volume cannot be changed at all.
+/// Whether the claim must be replaced to match the spec. A claim without a volume cannot be changed at all.
 pub fn is_outdated(storage: &Storage, claim: &PersistentVolumeClaim) -> bool {
     let Some((asked, spec)) = claim.annotations().get(CREATED_FOR_ANNOTATION).zip(claim.spec.as_ref()) else {
         return false;
@@ -122,7 +122,7 @@ fn phase(claim: &PersistentVolumeClaim) -> Option<&str> {
     claim.status.as_ref()?.phase.as_deref()
 }
 
-/// Whether the claim itself gives a reason to replace it.
+/// Whether the claim's own state is a reason to replace it.
 pub fn may_be_replaced(storage: &Storage, claim: &PersistentVolumeClaim) -> bool {
     is_replace_asked(claim) || is_outdated(storage, claim) || claim.metadata.deletion_timestamp.is_some()
 }
@@ -147,8 +147,8 @@ pub fn requested_bytes(claim: &PersistentVolumeClaim) -> Option<u64> {
 /// already fits.
 const PROVISIONER_ANNOTATION: &str = "volume.kubernetes.io/storage-provisioner";
 
-/// Whether the claim has no volume yet, or one that was created for it after this StatefulSet. A volume that existed
-/// before, or that is filled from another one, may hold data.
+/// Whether the claim has no volume yet, or has a volume that was created for it after this StatefulSet was created. A
+/// volume that existed before, or that is filled from another volume, may hold data.
 pub fn is_created_empty(claim: &PersistentVolumeClaim, set: Option<&StatefulSet>) -> bool {
     let Some(spec) = &claim.spec else { return false };
     let is_chosen = spec.data_source.is_some() || spec.data_source_ref.is_some() || spec.selector.is_some();

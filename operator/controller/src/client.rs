@@ -8,7 +8,7 @@ use std::time::Duration;
 use kube::{Client, Config};
 
 /// The time limit for calls. A webhook has ten seconds by default; after that, the API server reports which one did not
-/// answer. That report is worth the wait.
+/// answer. The limit is longer, so that this report arrives.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time limit for silent watches. The API server ends each watch after 290 seconds, so a connection that is silent

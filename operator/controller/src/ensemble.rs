@@ -23,7 +23,8 @@ pub struct Ensemble {
     pub spec: ZkEnsembleSpec,
     /// The status as it was read. The next status replaces it.
     pub status: ZkEnsembleStatus,
-    /// The version of the servers: from the spec, otherwise the one that this ensemble already has, otherwise our own.
+    /// The version of the servers: from the spec, otherwise the one that this ensemble already has, otherwise the
+    /// operator's version.
     pub version: String,
     /// Every change of this value restarts all members.
     pub restarted_at: Option<String>,
@@ -77,7 +78,7 @@ impl Ensemble {
         }
     }
 
-    /// `None` if clients cannot use TLS.
+    /// The TLS settings for clients. `None` if clients cannot use TLS.
     pub fn client_tls(&self) -> Option<&ClientTls> {
         self.spec.tls.client.as_ref().filter(|tls| tls.mode != TlsMode::Disabled)
     }
@@ -95,17 +96,17 @@ impl Ensemble {
         self.spec.auth.is_some() || self.client_tls().is_some()
     }
 
-    /// Whether it has an ensemble id, so that there may be members.
+    /// Whether the ensemble has an ensemble id, so that there may be members.
     pub fn has_begun(&self) -> bool {
         self.status.ensemble_id.is_some()
     }
 
-    /// Whether it has ever accepted clients.
+    /// Whether the ensemble has ever accepted clients.
     pub fn is_initialized(&self) -> bool {
         condition::is_true(&self.status.conditions, condition::INITIALIZED)
     }
 
-    /// Whether it was Ready for the present spec at the last observation.
+    /// Whether the ensemble was Ready for the present spec at the last observation.
     pub fn is_ready(&self) -> bool {
         self.status.observed_generation == Some(self.generation)
             && condition::is_true(&self.status.conditions, condition::READY)
@@ -127,7 +128,7 @@ impl Ensemble {
         })
     }
 
-    /// Returns what the spec asks for at this time, as if no other ensemble were updating.
+    /// Returns the desired state at this time, as if no other ensemble were updating.
     pub fn desired(&self, now: Timestamp) -> Desired {
         let node_lost_after = self.spec.replace_policy.node_lost_after.into();
         Desired {

@@ -79,10 +79,10 @@ pub enum Error {
 /// The effect of a failure on the ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Another attempt is enough: a connection broke, an API server or webhook is overloaded, or an object changed in
+    /// A temporary failure: a connection broke, an API server or webhook is overloaded, or an object changed in
     /// between.
     Passing,
-    /// The spec is refused. This stays the same until the spec, or the rule that refuses it, changes.
+    /// The spec is refused. The failure lasts until the spec, or the rule that refuses it, changes.
     Refused,
     /// The cause is not the spec, and does not end by itself.
     NeedsHelp,
@@ -139,7 +139,8 @@ impl Error {
         }
     }
 
-    /// Whether it is reported at once. Other failures may pass, so they are reported only after they have lasted.
+    /// Whether the failure is reported at once. Other failures may be temporary, so they are reported only if they
+    /// persist.
     pub fn is_certain(&self) -> bool {
         matches!(
             self,
@@ -200,7 +201,8 @@ fn kind_of(error: &kube::Error) -> Kind {
     };
     let causes = status.details.iter().flat_map(|details| &details.causes);
     let namespace_ends = causes.into_iter().any(|cause| cause.reason == "NamespaceTerminating");
-    // This is RBAC's message, which holds for any object. Quotas, PodSecurity and webhooks refuse only this one.
+    // This is RBAC's message, which applies to any object. Quotas, PodSecurity and webhooks refuse only this particular
+    // object.
     let lacks_rights = status.message.contains("forbidden: User ") && status.message.contains(" cannot ");
     match status.code {
         403 if namespace_ends => Kind::Passing,
@@ -218,7 +220,7 @@ fn in_words(status: &Status) -> String {
     words.trim_end_matches('.').to_owned()
 }
 
-/// Returns the message and its causes, except a cause that repeats what is already there.
+/// Returns the message and its causes, without repetitions.
 fn with_causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();

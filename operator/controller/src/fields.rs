@@ -26,7 +26,7 @@ fn json_of(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("{text} is no JSON: {error}"))
 }
 
-/// Returns what the operator builds for such an ensemble.
+/// Returns the objects that the operator builds for this ensemble.
 fn made_of(ensemble: &Value) -> Value {
     let ensemble = Ensemble::resolve(serde_json::from_value(ensemble.clone()).unwrap());
     let config = zoo_cfg::render(&ensemble);

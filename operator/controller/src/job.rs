@@ -1,4 +1,4 @@
-//! Builds what the pods of all Jobs have in common. Pure.
+//! Builds the parts that the pods of all Jobs share. Pure.
 //!
 //! These pods have none of the labels that select members. So no Service sends clients to them, no budget counts them,
 //! and the StatefulSet does not adopt them.
@@ -37,7 +37,7 @@ pub struct Archives<'a> {
 }
 
 /// Builds the pod of a Job that runs one of `zkd`'s own commands on the archives of a claim. It may run on the same
-/// nodes as the members, also beside them: with three members on three nodes there is no other place.
+/// nodes as the members, even together with a member: with three members on three nodes there is no other place.
 pub fn pod(
     ensemble: Option<&Ensemble>,
     image: String,
@@ -68,7 +68,8 @@ pub fn pod(
     pod
 }
 
-/// Gives a pod the nodes, the account and the user of a member. The rules of the cluster allow those.
+/// Gives a pod the nodes, the account and the user of a member. The rules of the cluster are known to allow these
+/// values.
 pub fn inherit(pod: &mut PodSpec, member: &PodSpec) {
     pod.node_selector.clone_from(&member.node_selector);
     pod.tolerations.clone_from(&member.tolerations);
@@ -87,8 +88,8 @@ pub fn inherit(pod: &mut PodSpec, member: &PodSpec) {
     run_as(pod, context);
 }
 
-/// Sets the security context. A volume with archives may have many other files, so the default user does not wait until
-/// the group of each one is set again. Another user may need that to write to existing folders.
+/// Sets the security context. A volume with archives may have many other files, so for the default user Kubernetes does
+/// not set the group of each file again. A different user may need that change to write to existing folders.
 pub fn run_as(pod: &mut PodSpec, mut context: PodSecurityContext) {
     if context == PodIds::OF_IMAGE.security_context() {
         context.fs_group_change_policy = Some("OnRootMismatch".to_owned());

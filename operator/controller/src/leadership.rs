@@ -1,8 +1,8 @@
 //! Notices when an idle ensemble gets another leader, so that its status names the right one.
 //!
 //! Kubernetes has no event for an election, and an idle ensemble is reconciled only once a minute, because that takes a
-//! dozen calls to Kubernetes. In between, the operator asks the leader whether it still leads. That is one call to one
-//! member over an open connection, and the member answers from memory.
+//! dozen calls to Kubernetes. In between, the operator checks that the leader is still the leader. That is one call to
+//! one member over an open connection, and the member answers from memory.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
@@ -23,13 +23,13 @@ use crate::observe::Look;
 /// The interval between two checks, short enough for users who read the status after an election. With 200 ensembles
 /// this makes 100 calls a second.
 const ASK_INTERVAL: Duration = Duration::from_secs(2);
-/// The number of ensembles that can wait for a reconciliation. If there are more, the others are reconciled within a
-/// minute anyway.
+/// The capacity of the queue of ensembles to reconcile. If there are more, the others are reconciled within a minute
+/// anyway.
 const MOVED_MAX: usize = 256;
 
 type Reference = ObjectRef<DeserializeGuard<ZkEnsemble>>;
 
-/// Asks the leaders of all idle ensembles.
+/// Polls the leaders of all idle ensembles.
 #[derive(Debug)]
 pub struct Leadership {
     moved: broadcast::Sender<Reference>,
@@ -44,7 +44,7 @@ impl Default for Leadership {
 }
 
 impl Leadership {
-    /// Returns the ensembles that may have another leader, as they are noticed.
+    /// Returns a stream of the ensembles whose leader may have changed.
     pub fn moves(&self) -> impl Stream<Item = Reference> + Send + use<> {
         stream::unfold(self.moved.subscribe(), async |mut moved| {
             loop {
@@ -57,7 +57,7 @@ impl Leadership {
         })
     }
 
-    /// Starts to ask the leader of this observation, and stops asking an earlier one.
+    /// Starts polling the leader of this observation, and stops polling the previous leader.
     pub fn follow(&self, ensemble: &Ensemble, look: &Look) {
         let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
         asked.retain(|_, asking| !asking.is_finished());
@@ -110,7 +110,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns how often a leader of term 5 is asked if it gives these answers. `None` is a call that fails.
+    /// Returns how often a leader of term 5 is polled if it gives these answers. `None` is a call that fails.
     async fn times_asked(answers: &[Option<(v1::Role, u64)>]) -> usize {
         let asked = Cell::new(0);
         let ask = || {

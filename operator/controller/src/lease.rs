@@ -1,7 +1,7 @@
 //! The Lease that decides which of several operators is active.
 //!
-//! A Lease gives no guarantee: a process that was paused for a minute still assumes that it holds it. Two active
-//! operators do no harm because of resourceVersions, control epochs and preconditions. The Lease only keeps them from
+//! A Lease gives no guarantee: a process that was paused for a minute still assumes that it holds it. ResourceVersions,
+//! control epochs and preconditions ensure that two active operators do no harm. The Lease only keeps them from
 //! disturbing each other.
 //!
 //! Clocks of different machines are never compared: a renewal by another process counts from the moment when *we* saw
@@ -99,7 +99,7 @@ impl Candidate {
         }
     }
 
-    /// Releases the lease, so that the next holder need not wait for its end.
+    /// Releases the lease, so that the next holder need not wait until it expires.
     pub async fn release(&mut self) {
         if let Ok(Some(mut lease)) = self.api.get_opt(&self.name).await
             && let Some(spec) = lease.spec.as_mut()
@@ -112,7 +112,7 @@ impl Candidate {
     }
 
     async fn try_once(&mut self) -> bool {
-        // Our time counts from before the write, so that it ends before another process can take over.
+        // Our hold on the lease counts from before the write, so that it ends before another process can take over.
         let start = Instant::now();
         let attempt =
             tokio::time::timeout(self.times.retry_period.max(Duration::from_secs(1)), self.attempt());

@@ -1,7 +1,7 @@
 //! The settings that members apply without a restart.
 //!
-//! They are not part of a pod template. One ConfigMap, which every template mounts, contains them. So a member that
-//! restarts has them too, also while the operator is down. A server of an earlier version reads them only at its start.
+//! They are not part of a pod template. They are in one ConfigMap, which every template mounts. So a restarted member
+//! has them too, even while the operator is down. A server of an earlier version reads them only at its start.
 
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::{
@@ -24,8 +24,8 @@ const KEYS: [&str; 2] = ["maxClientCnxns", "4lw.commands.whitelist"];
 const VOLUME: &str = "live-config";
 const PATH: &str = "/etc/zkd-live";
 const LOG_VARIABLE: &str = "RUST_LOG";
-/// Annotation on a pod: a digest of the settings. When a pod changes, its node updates the mounted files at once, and
-/// not within the next minutes.
+/// Annotation on a pod: a digest of the settings. When a pod changes, its node updates the mounted files at once
+/// instead of minutes later.
 const ANNOTATION: &str = "zkensemble.dev/live-config";
 
 /// Whether members apply this key of `zoo.cfg` without a restart.
@@ -33,7 +33,7 @@ pub fn is_key(key: &str) -> bool {
     KEYS.contains(&key)
 }
 
-/// Returns the settings with the default for each one that needs no restart.
+/// Returns the settings, with each one that needs no restart reset to its default.
 pub fn reset(server: &Server) -> Server {
     let (mut server, default) = (server.clone(), Server::default());
     server.logging.level = default.logging.level;

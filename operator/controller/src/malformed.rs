@@ -19,7 +19,8 @@ use crate::events::{event, publish};
 use crate::names::FIELD_MANAGER;
 use crate::reconcile::Context;
 
-/// The pause before another attempt, because the status may not have been written. If it was, nothing is written again.
+/// The pause before another attempt, in case the status was not written. If it was written, the next attempt writes
+/// nothing.
 pub const AGAIN: Duration = Duration::from_secs(600);
 
 /// Reports the problem once, in an event and in the object's conditions. Best effort: the API server may refuse a

@@ -19,8 +19,8 @@ use crate::secrets::{Data, bytes, insert, insert_cas, is_missing, text, when_to_
 /// The key for the issue of new certificates. Only the operator reads it.
 const NEWEST_ISSUE: &str = "newest-issue";
 
-/// Returns the next content of the Secret. `present` are the pods that exist or are wanted. `answers` are those of the
-/// members.
+/// Returns the next content of the Secret. `present` are the pods that exist or are wanted. `answers` are the members'
+/// status responses.
 pub fn next(
     known: &Data,
     ca: &Pair,
@@ -65,7 +65,7 @@ pub fn next(
     Ok(data)
 }
 
-/// Whether each of these pods has a certificate, of whatever age.
+/// Whether each of these pods has a certificate, regardless of its age.
 pub fn has_all(data: &Data, names: &Names, present: &BTreeSet<u32>) -> bool {
     present.iter().all(|ordinal| data.contains_key(&format!("{}.crt", names.pod(*ordinal))))
 }
@@ -178,7 +178,7 @@ mod tests {
             self.look_at(present, &used)
         }
 
-        /// The same, with the digests of the CAs that members trust.
+        /// Makes one round of the operator, with the digests of the CAs that members trust.
         fn look_at(&mut self, present: impl IntoIterator<Item = u32>, used: &[(u32, u64, &str)]) -> bool {
             let (present, now) = (present.into_iter().collect(), Timestamp::now());
             let next = next(&self.secret, &self.ca, &self.names, &present, &answers(used), now).unwrap();

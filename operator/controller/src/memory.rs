@@ -1,5 +1,5 @@
-//! The memory of this process about each ensemble, from one round to the next. Nothing depends on it: after a restart,
-//! the next round finds everything out again.
+//! The in-memory state of each ensemble, kept from one round to the next. Correctness does not depend on it: after a
+//! restart, the next round rebuilds it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Mutex, PoisonError};
@@ -16,7 +16,8 @@ use crate::status::Failure;
 /// The time for which an entry is kept. It exceeds the longest pause between two rounds, so that only entries of
 /// deleted ensembles are dropped.
 const KEPT: Duration = Duration::from_secs(1_200);
-/// After a longer time without the Lease, a fault may have ended and begun again without being observed.
+/// The longest time without the Lease for which the ages of faults are kept. During a longer time, a fault may have
+/// ended and begun again without being observed.
 const INTERRUPTION_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
@@ -49,8 +50,8 @@ impl Memory {
         Self { started, ensembles: Mutex::default() }
     }
 
-    /// Forgets what another operator may have changed while this process did not hold the Lease. The ages of faults
-    /// survive a short interruption: otherwise a busy API server would delay a replacement again and again.
+    /// Discards the state that another operator may have changed while this process did not hold the Lease. The ages of
+    /// faults survive a short interruption: otherwise a busy API server would delay a replacement again and again.
     pub fn resume_after(&self, interruption: Duration) {
         let mut all = self.ensembles.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, (_, known)| {
@@ -59,7 +60,7 @@ impl Memory {
         });
     }
 
-    /// Reads or changes the memory about the ensemble with this uid.
+    /// Reads or changes the in-memory state of the ensemble with this uid.
     pub fn of<T>(&self, uid: &str, access: impl FnOnce(&mut Remembered) -> T) -> T {
         self.at(Instant::now(), uid, access)
     }

@@ -10,7 +10,8 @@ use prometheus::{
     TextEncoder,
 };
 
-/// The range is from a quick scaling to an update that waits for a slow volume on each of seven members.
+/// The histogram buckets for operations. They range from a quick scaling to an update that waits for a slow volume on
+/// each of seven members.
 const OPERATION_BUCKETS_S: [f64; 9] = [2.0, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0, 900.0, 3600.0];
 
 #[derive(Clone, Debug)]
@@ -93,8 +94,8 @@ impl Metrics {
         Ok(metrics)
     }
 
-    /// Adds metrics that are known only while this process watches its objects. They are removed when the result is
-    /// dropped.
+    /// Adds metrics that are known only while this process watches its objects. They are removed when the returned
+    /// value is dropped.
     ///
     /// # Errors
     /// If there is a metric with the same name.

@@ -1,4 +1,4 @@
-//! Keeps the PodMonitor of an ensemble as the spec asks, and reports it in the condition Monitored.
+//! Keeps the PodMonitor of an ensemble in line with the spec, and reports it in the condition Monitored.
 //!
 //! A failure stops no operation and does not change Ready, because members do not need Prometheus. PodMonitors are not
 //! watched, because their kind may not exist: the next round repairs a deleted one.
@@ -57,7 +57,7 @@ async fn remove(client: &Client, ensemble: &Ensemble) -> Result<(), Error> {
     }
 }
 
-/// The answer for a missing kind is plain text, so only its code can be used.
+/// Whether the error is a 404. The answer for a missing kind is plain text, so only its status code can be used.
 fn is_not_found(error: &Error) -> bool {
     matches!(error, Error::Kubernetes { source, .. } if matches!(&**source, kube::Error::Api(status) if status.code == 404))
 }

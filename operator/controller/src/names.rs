@@ -8,7 +8,7 @@ use zke_plan::MemberId;
 
 pub const FIELD_MANAGER: &str = "zke-operator";
 pub const MANAGED_BY_LABEL: &str = "app.kubernetes.io/managed-by";
-/// This label is not on claims: see [`crate::apply`].
+/// The standard instance label. It is not set on claims: see [`crate::apply`].
 pub const INSTANCE_LABEL: &str = "app.kubernetes.io/instance";
 
 /// The names and numbers of the ports of pods and Services.
@@ -107,7 +107,7 @@ impl Names {
         format!("{}-restore-tls", self.name)
     }
 
-    /// The users, and the certificates for clients.
+    /// The Secret with the users and the certificates for clients.
     pub fn access_secret(&self) -> String {
         format!("{}-access", self.name)
     }
@@ -150,7 +150,8 @@ impl Names {
         self.uri("restore")
     }
 
-    /// The Job that checks an archive. There is one for each archive, because the result is valid only for that one.
+    /// The Job that checks an archive. There is one for each archive, because the result is valid only for that
+    /// archive.
     pub fn check_archive_job(&self, archive: &str) -> String {
         format!("{}-check-archive-{archive}", self.name)
     }

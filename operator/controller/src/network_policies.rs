@@ -1,7 +1,7 @@
 //! Maintains the NetworkPolicy of the members, and finds the other policies that select them.
 //!
-//! Policies only add permissions. Ours therefore has no rules for clients and metrics while another one selects a member
-//! for ingress, and it is never written while the others are unknown.
+//! Policies only add permissions. Ours therefore has no rules for clients and metrics while another policy selects a
+//! member for ingress, and it is never written while the others are unknown.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,8 @@ type Labels = BTreeMap<String, String>;
 pub struct Policies(pub Vec<NetworkPolicy>);
 
 impl Policies {
-    /// Uses two lists, because one list of all policies would grow with the number of ensembles in the namespace.
+    /// Lists the policies with two calls, because one list of all policies would grow with the number of ensembles in
+    /// the namespace.
     async fn list(client: &Client, ensemble: &Ensemble) -> Result<Self, Error> {
         let api: Api<NetworkPolicy> = Api::namespaced(client.clone(), &ensemble.names.namespace);
         let [others, own] = [
@@ -99,13 +100,13 @@ pub async fn ensure(
 pub fn concerns(policy: &impl ResourceExt, ensemble: &impl ResourceExt, operator: &OperatorPods) -> bool {
     let labels = policy.labels();
     let is_foreign = labels.get(MANAGED_BY_LABEL).is_none_or(|manager| manager != FIELD_MANAGER);
-    // Two operators that are installed by mistake would otherwise correct each other without a pause.
+    // Two operators that are installed by mistake would otherwise overwrite each other's policy endlessly.
     let admits_us = || policy.annotations().get(OPERATOR_ANNOTATION).is_none_or(|id| *id == operator.id());
     policy.meta().namespace == ensemble.meta().namespace
         && (is_foreign || labels.get(NAME_LABEL) == ensemble.meta().name.as_ref() && admits_us())
 }
 
-/// Returns the labels of the pods, also of those that do not exist yet: a port must not be open for their first moments.
+/// Returns the labels of the pods, including pods that do not exist yet: a port must not be open while they start.
 fn member_labels(ensemble: &Ensemble, template: &PodTemplateSpec, look: &Look) -> Vec<Labels> {
     let common = template.metadata.as_ref().and_then(|metadata| metadata.labels.clone()).unwrap_or_default();
     let missing = (0..ensemble.spec.replicas).filter(|ordinal| !look.pods.contains_key(ordinal));
@@ -118,7 +119,8 @@ fn member_labels(ensemble: &Ensemble, template: &PodTemplateSpec, look: &Look) -
     look.pods.values().map(|pod| pod.labels().clone()).chain(coming).collect()
 }
 
-/// A selector that this version cannot read counts as matching, so that nothing is opened by mistake.
+/// Whether the policy selects the pod. A selector that this version cannot read counts as matching, so that nothing is
+/// opened by mistake.
 fn selects(policy: &NetworkPolicy, pod: &Labels) -> bool {
     let selector = policy.spec.as_ref().and_then(|spec| spec.pod_selector.clone()).unwrap_or_default();
     Selector::try_from(selector).ok().is_none_or(|selector| selector.matches(pod))

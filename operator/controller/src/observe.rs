@@ -1,7 +1,7 @@
 //! Observes an ensemble: reads its objects from the API server, and asks each member for its status.
 //!
-//! Nothing that a step depends on comes from a cache. If something does not answer, it is missing in the result;
-//! nothing is assumed in its place.
+//! Nothing that a step depends on comes from a cache. A member that does not answer is missing from the result; no
+//! value is assumed for it.
 
 mod backups;
 pub mod complaints;
@@ -47,11 +47,11 @@ pub struct Look {
     pub taken: BTreeMap<u32, ObjectMeta>,
     pub members: BTreeMap<u32, Member>,
     pub answers: BTreeMap<u32, StatusResponse>,
-    /// The reason for each member that did not answer.
+    /// The error of each member that did not answer.
     pub silent: BTreeMap<u32, String>,
     pub complaints: Complaints,
     pub restoration: Restoration,
-    /// The backups of this ensemble, also those that have failed. `None` until they are known.
+    /// The backups of this ensemble, including failed ones. `None` until they are known.
     pub backups: Option<Vec<ZkBackup>>,
     /// The ordinal of the leader, and its answer.
     pub leader: Option<(u32, LeaderStatusResponse)>,
@@ -174,8 +174,8 @@ impl Look {
 
 /// Returns the object if it belongs to the ensemble.
 ///
-/// An object of others with this name stops an ensemble that has not begun. Later it counts as missing: the step that
-/// needs the name fails with a message, and everything else continues.
+/// A foreign object with this name is an error for an ensemble that has not begun. Later, the object counts as missing:
+/// the step that needs the name fails with a message, and everything else continues.
 fn own<K: Resource>(ensemble: &Ensemble, kind: &str, object: Option<K>) -> Result<Option<K>, Error> {
     let Some(object) = object else { return Ok(None) };
     match ensemble.must_own(kind, object.meta(), None) {
@@ -197,7 +197,7 @@ fn own_budget(
     if needed { found } else { Ok(found.unwrap_or_default()) }
 }
 
-/// Returns the claims of this ensemble among those `listed`, and claims of others that have the names of the next
+/// Returns the claims of this ensemble among those `listed`, and foreign claims that have the names of the next
 /// members' claims.
 async fn own_claims(
     api: &Api<PersistentVolumeClaim>,

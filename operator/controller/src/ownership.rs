@@ -11,16 +11,16 @@ use crate::names::{FIELD_MANAGER, MANAGED_BY_LABEL};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// This ensemble or its StatefulSet owns the object. Or it has our labels and no owner: a kept claim, or an object
-    /// that `kubectl delete --cascade=orphan` has left.
+    /// This ensemble or its StatefulSet owns the object. This includes an object with our labels and no owner: a kept
+    /// claim, or an object that `kubectl delete --cascade=orphan` has left.
     Ours,
-    /// A deleted ZkEnsemble of the same name still owns it, so it will soon be deleted.
+    /// A deleted ZkEnsemble of the same name still owns the object, so the object will soon be deleted.
     Predecessors,
     Others,
 }
 
 impl Ensemble {
-    /// Finds out to whom an object belongs. `set_uid` is the uid of the StatefulSet of this ensemble, which may own
+    /// Determines the owner of an object. `set_uid` is the uid of the StatefulSet of this ensemble, which may own
     /// claims.
     pub fn standing(&self, metadata: &ObjectMeta, set_uid: Option<&str>) -> Standing {
         let owners = metadata.owner_references.as_deref().unwrap_or_default();

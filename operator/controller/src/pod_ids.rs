@@ -1,7 +1,8 @@
 //! The user and the group of members and Jobs.
 //!
 //! OpenShift gives each namespace a range of ids, and refuses pods with others. Pods get the first id of that range, as
-//! OpenShift would choose. Leaving the choice to it is not enough: under the constraint `anyuid` it sets no `fsGroup`.
+//! OpenShift would choose. Leaving the choice to OpenShift is not enough: under the constraint `anyuid` it sets no
+//! `fsGroup`.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +27,7 @@ impl PodIds {
     /// Reads the ids for the pods of a namespace.
     pub async fn read(client: &Client, namespace: &str) -> Result<Self, Error> {
         match Api::<Namespace>::all(client.clone()).get_metadata(namespace).await {
-            // Only OpenShift needs this right, so its absence must not stop repairs and backups.
+            // Only OpenShift needs this permission, so its absence must not stop repairs and backups.
             Err(kube::Error::Api(status)) if status.code == 403 => Ok(Self::OF_IMAGE),
             found => Ok(Self::of(found.map_err(Error::kubernetes("reading the namespace"))?.annotations())),
         }
@@ -42,8 +43,8 @@ impl PodIds {
         Self { user, group: first(GROUPS_ANNOTATION).unwrap_or(user) }
     }
 
-    /// There is no `fsGroupChangePolicy`: with `OnRootMismatch`, another user of the same group could not read the
-    /// files. A volume has few of them.
+    /// Returns the security context of a pod. It has no `fsGroupChangePolicy`: with `OnRootMismatch`, another user of
+    /// the same group could not read the files. A volume has few files, so changing their group is cheap.
     pub fn security_context(self) -> PodSecurityContext {
         PodSecurityContext {
             run_as_non_root: Some(true),

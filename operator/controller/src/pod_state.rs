@@ -103,7 +103,7 @@ fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     pod.status.as_ref().and_then(|status| status.container_statuses.as_ref()).into_iter().flatten()
 }
 
-/// Whether this is the server, and it does not run. A member with a broken sidecar still votes.
+/// Whether this is the server's container and it is not running. A member with a broken sidecar still votes.
 fn is_waiting(container: &ContainerStatus) -> bool {
     container.name == CONTAINER && container.state.as_ref().is_some_and(|state| state.waiting.is_some())
 }
@@ -174,7 +174,7 @@ mod tests {
         let (mut watch, none) = (Watch::new(), BTreeMap::new());
         assert_eq!(watch.at(0, &none), (None, false));
         assert_eq!(watch.at(60, &none), (None, true));
-        // The next pod has its own time.
+        // The clock starts again for the next pod.
         let pending = pod("b", "{phase: Pending}");
         assert_eq!(watch.at(61, &pending), (Some(PodState::Down), false));
         assert_eq!(watch.at(121, &pending), (Some(PodState::Down), true));

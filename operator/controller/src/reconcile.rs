@@ -1,8 +1,8 @@
 //! Reconciles an ensemble once: reads the object, observes the ensemble, plans, applies passive objects, latches the
 //! step, takes it and reports it.
 //!
-//! This order makes it safe: the status is read before the observation, and written, guarded by resourceVersion, before
-//! the step.
+//! The order is essential for safety: the status is read before the observation, and is written before the step, with
+//! resourceVersion as the precondition.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ pub struct Context {
     pub recorder: Recorder,
     pub metrics: Metrics,
     pub held: Held,
-    /// Our name in the logs of the ensembles.
+    /// This operator's name in the logs of the ensembles.
     pub holder: String,
     /// The field manager under which this release writes statuses.
     pub release: String,
@@ -99,7 +99,7 @@ pub async fn reconcile(
     }
 }
 
-/// Returns when to try again after even the ensemble could not be read.
+/// Returns when to try again if the ZkEnsemble itself could not be read.
 pub fn after_error(
     object: Arc<DeserializeGuard<ZkEnsemble>>,
     error: &Error,
@@ -122,7 +122,7 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Completes what the pods are rendered from. While their template is refused, they also keep their version.
+    /// Resolves the remaining inputs of the pod template. While the template is refused, the pods keep their version.
     async fn resolve_pods(&mut self) -> Result<(), Error> {
         let ensemble = &mut self.ensemble;
         ensemble.pod_ids = PodIds::read(&self.context.client, &ensemble.names.namespace).await?;
@@ -147,7 +147,7 @@ impl Run<'_> {
         let access = access::follow(client, ensemble, &look, now).await;
         let mut asked = asked_of_pods(ensemble, &look, &revisions);
         asked.spec.tls.client.take_if(|_| matches!(&access, Ok(Some(report)) if !report.has_certificate()));
-        // A refused template stops no repair and no renewal of certificates.
+        // A refused template must not block repairs or certificate renewals.
         let (rendered, accepted) = match (Template::try_render(&asked), revisions.latched(ensemble)) {
             (Err(refusal), Some(latched)) => (latched, Err(refusal)),
             (rendered, _) => (rendered?, Ok(())),
@@ -161,8 +161,7 @@ impl Run<'_> {
         };
         let decision = self.decide(&look, &template, begun, now);
 
-        // This protects data, so it must not depend on the rest. If the API server refuses it, everything else
-        // continues.
+        // This protects data, so it must not depend on the other calls. If the API server refuses it, they continue.
         let tied = tie_claims(client, ensemble, &look).await;
         let adjusted = claims::adjust(client, ensemble, &look).await;
         let prepared = self.prepare(&keys, &look, &decision, (&template, &revisions), now).await;
@@ -186,7 +185,8 @@ impl Run<'_> {
             Decision::Act(step) => Some(step),
             _ => None,
         };
-        // An object that the API server refuses, such as a new ConfigMap, must not keep a lost disk in place.
+        // An object that the API server refuses, such as a new ConfigMap, must not block the replacement of a lost
+        // disk.
         let latched = status::latched(&ensemble.names, &ensemble.status);
         let is_repair = step.is_some_and(|step| step.is_repair(latched.as_ref()));
         let (prepared, applied) = match prepared {
@@ -270,7 +270,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Applies the objects that a step needs. Returns how far the members are with new certificates, if that is known.
+    /// Applies the objects that a step needs. Returns the members' progress in adopting new certificates, if that is
+    /// known.
     async fn prepare(
         &self,
         keys: &Keys,
@@ -347,13 +348,14 @@ impl Run<'_> {
         set.metadata.uid = live.uid();
         set.metadata.resource_version = live.resource_version();
         match apply(&self.context.client, &self.ensemble, &set).await {
-            // Its controller has written a status in between. A later round updates the template, which is soon enough.
+            // The StatefulSet's controller has written a status in between. A later round updates the template, which
+            // is soon enough.
             Err(error) if error.is_transient() => Ok(()),
             applied => applied.map(drop),
         }
     }
 
-    /// Deletes objects that are no longer needed when everything is as the spec asks.
+    /// Deletes objects that are no longer needed once the ensemble matches the spec.
     async fn tidy_up(&self, template: &WantedTemplate, look: &Look) -> Result<(), Error> {
         self.apply_template(template, look).await?;
         restore::tidy_up(&self.context.client, &self.ensemble).await
@@ -433,7 +435,7 @@ impl Run<'_> {
         failure.wait(now)
     }
 
-    /// Adds the failure to the newest status, even if another client wrote that.
+    /// Adds the failure to the newest status, even if another client wrote that status.
     async fn tell(&self, failure: &Failure, error: &Error, now: Timestamp) -> Result<(), Error> {
         let name = &self.ensemble.names.name;
         for _ in 0..WRITES_MAX {

@@ -1,5 +1,5 @@
-//! Reconciles ZkRecoveries. This controller only judges the consent and reports. The reconciler of the ensemble takes
-//! the steps, while a ZkRecovery for its present id is `Running`.
+//! Reconciles ZkRecoveries. This controller only checks the consent and writes the status. The reconciler of the
+//! ensemble takes the steps, while a ZkRecovery for its present id is `Running`.
 
 mod status;
 
@@ -38,11 +38,11 @@ pub async fn watch(namespaces: &[Option<&str>], context: &Arc<Context>) {
     join_all(runs).await;
 }
 
-/// Returns the consent to recover this ensemble. That of the oldest ZkRecovery counts. If they cannot be listed, there
-/// is none.
+/// Returns the consent to recover this ensemble. The oldest ZkRecovery is used. `None` if ZkRecoveries cannot be
+/// listed.
 pub async fn consent(client: &Client, ensemble: &Ensemble) -> Option<Consent> {
     let id = ensemble.status.ensemble_id.as_ref()?;
-    // The id changes when a survivor is chosen. If that one fails too, the consent for the old id still counts.
+    // The id changes when a survivor is chosen. If the survivor fails too, the consent for the old id is still valid.
     let old_id = ensemble.status.operation.as_ref().and_then(|operation| operation.abandoned_id.as_ref());
     let api: Api<Guarded> = Api::namespaced(client.clone(), &ensemble.names.namespace);
     let listed = api.list(&ListParams::default()).await.ok()?;

@@ -1,7 +1,8 @@
 //! Changes the CPU and memory of a running pod.
 //!
 //! A dry run lets the API server decide whether it allows a resize, so its rules are not repeated here. One annotation
-//! marks the pod before its amounts change, and another one names its template after the node has applied them.
+//! marks the pod before its CPU and memory change. A second annotation names its new template after the node has
+//! applied the change.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +48,8 @@ pub async fn examine(
             Ok(resized) if has_begun(pod) && amounts_of(&resized.spec) == amounts_of(&pod.spec) => {
                 progress(pod)
             }
-            // No pods/resize, another QoS class, a quota or a LimitRange.
+            // Causes: pods/resize is unavailable, the QoS class would change, or a quota or a LimitRange forbids the
+            // resize.
             Err(kube::Error::Api(status)) if [400, 403, 404, 405, 422].contains(&status.code) => {
                 Resize::Impossible
             }
@@ -134,7 +136,7 @@ fn amounts_of(spec: &Option<PodSpec>) -> Amounts {
     container.and_then(|container| container.resources.as_ref()).map(amounts).unwrap_or_default()
 }
 
-/// A limit without a request is also the request, as for a new pod.
+/// Returns the requests and limits. A missing request defaults to the limit, as for a new pod.
 fn amounts(resources: &ResourceRequirements) -> Amounts {
     let lists =
         [("limits", &resources.limits), ("requests", &resources.limits), ("requests", &resources.requests)];

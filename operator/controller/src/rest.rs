@@ -1,5 +1,5 @@
-//! Decides how long an ensemble need not be reconciled. A change of one of its objects, or of its leader, ends the
-//! pause at once. Pure.
+//! Computes the pause until the next reconciliation of an ensemble. A change of one of its objects, or of its leader,
+//! ends the pause at once. Pure.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ const STUCK: Duration = Duration::from_secs(600);
 /// The interval while nodes deliver new certificates to their members, which takes about a minute.
 const WHILE_CERTIFICATES_ARRIVE: Duration = Duration::from_secs(10);
 
-/// The generation of the spec, the last decision about it, and since when the decision is the same.
+/// The generation of the spec, the last decision about it, and the time at which that decision was first made.
 #[derive(Debug, Default)]
 pub struct Standstill(Option<(i64, Decision, Instant)>);
 

@@ -51,7 +51,7 @@ enum Files {
 pub struct Restoration {
     /// The data that the spec asks for. `None` if it asks for none, or after the ensemble has served clients.
     pub source: Option<Source>,
-    /// The data that must be checked before anything is started, by the names of the Jobs.
+    /// The data that must be checked before anything is started, by Job name.
     checks: BTreeMap<String, Data>,
     /// Jobs whose result is no longer valid: the data may have changed since, or the report is lost.
     outdated: Vec<Job>,
@@ -59,12 +59,12 @@ pub struct Restoration {
     data: Option<Data>,
     pub check: JobState,
     pub restore: JobState,
-    /// A Job that could not restore to an earlier pod. It counts as absent, and is deleted before the next one is
-    /// created.
+    /// A restore Job for an earlier pod that did not succeed. It counts as absent, and is deleted before the next one
+    /// is created.
     given_up: Option<Job>,
     /// The uid of the first member's pod.
     first_pod: Option<String>,
-    /// A text about what is waited for, or what is wrong.
+    /// A message that describes the wait or the problem.
     pub message: Option<String>,
 }
 
@@ -219,7 +219,7 @@ fn together(states: impl Iterator<Item = JobState>) -> JobState {
     lasting.into_iter().find(|state| states.contains(state)).unwrap_or(JobState::Succeeded)
 }
 
-/// Returns why a Job has failed, or what keeps it from working. `None` if there is no problem.
+/// Returns why a Job has failed, or why it is blocked. `None` if there is no problem.
 async fn explain(client: &Client, subject: &str, job: &Job) -> Result<Option<String>, Error> {
     if outcome::state(job) == OfJob::Succeeded {
         return Ok(None);
@@ -385,7 +385,7 @@ async fn create(client: &Client, ensemble: &Ensemble, job: Job) -> Result<(), Er
 }
 
 /// Whether this Job was made for an earlier pod of the member, and has failed or not started. Its own pod still has the
-/// spec of that time.
+/// earlier spec.
 fn is_outdated(job: &Job, first_pod: Option<&String>) -> bool {
     let is_another = first_pod.is_some() && job.annotations().get(POD_ANNOTATION) != first_pod;
     is_another && matches!(state(Some(job)), JobState::Waiting | JobState::Failed)
@@ -394,7 +394,7 @@ fn is_outdated(job: &Job, first_pod: Option<&String>) -> bool {
 fn state(job: Option<&Job>) -> JobState {
     let Some(job) = job else { return JobState::Absent };
     let status = job.status.as_ref();
-    // Kubernetes counts, among the pods that have not ended, those that are ready.
+    // `ready` counts the Job's active pods that are ready.
     let waits = status.is_some_and(|status| status.active > Some(0) && status.ready == Some(0));
     match outcome::state(job) {
         OfJob::Succeeded => JobState::Succeeded,

@@ -39,7 +39,7 @@ use crate::{backup, network_policies, recovery, schedule, second_operator, user}
 
 /// The number of objects of one kind that are reconciled at the same time. A reconciliation mostly waits. If a zone is
 /// lost, the first round for 200 ensembles whose members do not answer takes 13 seconds; later they occupy a seventh of
-/// these places.
+/// these slots.
 pub const CONCURRENCY: u16 = 32;
 
 type Guarded = DeserializeGuard<ZkEnsemble>;
@@ -75,7 +75,7 @@ pub async fn run(args: Args) -> anyhow::Result<()> {
 
 /// Reconciles while this process holds the lease, and waits for the lease again after it was lost.
 ///
-/// The process does not end when it loses the lease: the kubelet would soon wait for minutes before it restarts the
+/// The process does not end when it loses the lease: the kubelet would soon back off for minutes before it restarts the
 /// container, and a busy API server is enough to lose the lease several times.
 async fn lead(
     args: &Args,

@@ -46,11 +46,11 @@ const SCHEDULED_AT_ANNOTATION: &str = "zkensemble.dev/scheduled-at";
 /// The pause after another client has changed the object first.
 const AT_ONCE: Duration = Duration::from_millis(200);
 const AFTER_ERROR: Duration = Duration::from_secs(5);
-/// The longest pause. Longer timers are not reliable, because clocks are set, and backups can exceed their retention
-/// time.
+/// The longest pause. Longer timers are not reliable, because the clock may be adjusted, and backups could exceed their
+/// retention time.
 const LONGEST_REST: Duration = Duration::from_secs(600);
-/// The pause while a slot waits for the previous backup. A watch reports the end of that backup, but not that the slot
-/// is too late.
+/// The pause while a slot waits for the previous backup. A watch reports the end of that backup, but not that the
+/// slot's deadline has passed.
 const WHILE_HELD: Duration = Duration::from_secs(10);
 
 type Guarded = DeserializeGuard<ZkBackupSchedule>;
@@ -308,7 +308,7 @@ fn backup_of(schedule: &ZkBackupSchedule, slot: Timestamp) -> ZkBackup {
 }
 
 /// Returns the pause. `asked` is the timetable of the spec, also while the ensemble hibernates: no watch reports that
-/// it has woken, so this is checked at each slot.
+/// the ensemble has woken, so this is checked at each slot.
 fn rest(asked: &Timetable, turn: Turn, now: Timestamp) -> Duration {
     match turn {
         Turn::Hold(_) => WHILE_HELD,

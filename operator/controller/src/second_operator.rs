@@ -1,9 +1,9 @@
 //! Notices another release of the operator that manages the same ensembles. Each Helm release has its own Lease, so
 //! nothing prevents the two from undoing each other's work.
 //!
-//! Each writes statuses under its own field manager, and Kubernetes stores in each object when a manager last changed
-//! it. Clocks are never compared with each other: what counts is that the time of another manager changes while we
-//! watch.
+//! Each release writes statuses under its own field manager, and Kubernetes stores in each object when a manager last
+//! changed it. Clocks are never compared with each other: another release counts as active if its timestamp changes
+//! while this operator runs.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ use crate::names::FIELD_MANAGER;
 /// The time for which another release is still reported after its last known write. It is long because an idle ensemble
 /// is rarely written.
 const QUIET: Duration = Duration::from_secs(3_600);
-/// The longest name that Kubernetes accepts.
+/// The longest field manager name that Kubernetes accepts.
 const MANAGER_MAX: usize = 128;
 
 /// Returns the field manager of the release with this Lease.
@@ -60,7 +60,7 @@ impl Writers {
         let begun = *self.begun.get_or_insert(seen);
         match &self.active {
             Some((other, at)) if seen.duration_since(*at) < QUIET => {
-                // Both releases must write the same text, or they would correct each other for ever.
+                // Both releases must write the same text, or they would overwrite each other's status for ever.
                 let mut both = [own, other.as_str()];
                 both.sort_unstable();
                 let message = format!(

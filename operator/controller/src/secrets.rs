@@ -85,13 +85,13 @@ pub async fn read_own(client: &Client, ensemble: &Ensemble, name: &str) -> Resul
 }
 
 impl Keys {
-    /// Returns what a person has to do before more certificates can be signed.
+    /// Returns the problem that a user must fix before more certificates can be signed.
     pub fn complaint(&self) -> Option<Error> {
         self.ca.as_ref().err().map(NoCa::error)
     }
 
-    /// Takes the next step for the members' certificates, see [`member_certificates::next`]. Returns how far they are.
-    /// `None` without a CA.
+    /// Takes the next step for the members' certificates, see [`member_certificates::next`]. Returns the members'
+    /// progress. `None` without a CA.
     pub async fn follow_members(
         &self,
         client: &Client,
@@ -170,7 +170,7 @@ pub fn pair(data: &Data, name: &str) -> Option<Pair> {
     Some(Pair { certificate: text(data, &format!("{name}.crt"))?, key: text(data, &format!("{name}.key"))? })
 }
 
-/// Returns the content of a Secret. That of a missing one is empty.
+/// Returns the content of a Secret, or empty data if the Secret is missing.
 pub fn data(secret: Option<&Secret>) -> Data {
     secret.and_then(|secret| secret.data.clone()).unwrap_or_default()
 }
@@ -216,7 +216,7 @@ mod tests {
             (&last["tls.crt"], text(&last, "ca.crt")),
             (&next["tls.crt"], Some(new.certificate.clone()))
         );
-        // A certificate whose CA was forgotten is replaced, too.
+        // A certificate whose CA is no longer trusted is replaced, too.
         assert_ne!(renew(Some(&first), &new, &[&new])["tls.crt"], first["tls.crt"]);
     }
 }

@@ -119,7 +119,7 @@ pub fn counted(number: usize, what: &str) -> String {
 }
 
 /// Whether `next` contains a change that users or programs wait for. Numbers that change with every write do not count:
-/// to write them would trigger the reconciliation that reads them again.
+/// writing them would trigger another reconciliation each time.
 pub fn is_news(now: &ZkEnsembleStatus, next: &ZkEnsembleStatus) -> bool {
     let still = |status: &ZkEnsembleStatus| {
         let mut status = status.clone();
@@ -131,8 +131,8 @@ pub fn is_news(now: &ZkEnsembleStatus, next: &ZkEnsembleStatus) -> bool {
     still(now) != still(next)
 }
 
-/// Whether the observation may only have missed an answer: the ensemble was Ready, and the silent members were asked
-/// only once and their pods are still Ready. The next observation decides.
+/// Whether the observation may be wrong because of a single missed answer: the ensemble was Ready, and the silent
+/// members were asked only once and their pods are still Ready. The next observation decides.
 pub fn is_doubtful(ensemble: &Ensemble, look: &Look, just_silent: &[u32]) -> bool {
     let is_ready = |ordinal| look.pods.get(ordinal).is_some_and(trouble::is_ready);
     ensemble.is_ready() && !just_silent.is_empty() && just_silent.iter().all(is_ready)

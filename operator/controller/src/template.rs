@@ -36,10 +36,10 @@ use crate::pod_state;
 #[derive(Clone, Debug)]
 pub struct WantedTemplate {
     pub pods: PodTemplateSpec,
-    /// The ControllerRevision that keeps it. An annotation on the StatefulSet has this name, and shows which template
-    /// it has.
+    /// The name of the ControllerRevision that stores the wanted template. An annotation on the StatefulSet contains
+    /// this name, and so identifies the StatefulSet's template.
     pub mark: String,
-    /// The revision label of the pods that are created from it, if it is known.
+    /// The revision label of the pods that are created from the template, if it is known.
     pub pod_revision: Option<Revision>,
     /// The ControllerRevision of the template for the present spec, even if that is not the wanted template.
     pub rendered: String,
@@ -63,9 +63,9 @@ pub struct Kept {
 /// Returns the ensemble from which the pods are rendered.
 ///
 /// Flux removes the annotation `restartedAt` soon after a user has set it. If all members have restarted by then, the
-/// removal must not restart them again, so the annotation that all pods have is kept. If they have not, the removal
-/// stops the restart. If there is no pod, for example because a user has deleted the StatefulSet, the annotation in the
-/// latched template counts.
+/// removal must not restart them again, so the annotation that all pods have is kept. If some have not restarted, the
+/// removal stops the restart. If there is no pod, for example because a user has deleted the StatefulSet, the
+/// annotation in the latched template counts.
 pub fn asked_of_pods(ensemble: &Ensemble, look: &Look, revisions: &Revisions) -> Ensemble {
     let mut ensemble = ensemble.clone();
     if ensemble.restarted_at.is_some() {
@@ -99,8 +99,8 @@ impl WantedTemplate {
             let failed = ensemble.status.rejected.as_ref().map(|rejected| &rejected.template);
             let same =
                 in_use.iter().enumerate().filter(|(_, kept)| digests.contains(&&kept.template.spec_digest));
-            // There are two if the newer one came through `Immediate`. If that one has failed, `OnUpdate` uses the
-            // older one.
+            // Two templates match if the newer one was applied through `Immediate`. If the newer one has failed,
+            // `OnUpdate` uses the older one.
             same.min_by_key(|(_, kept)| Some(&kept.status.revision) == failed).map(|(position, _)| position)
         };
         let latched = match ensemble.spec.update_policy.operator_template {
@@ -113,7 +113,7 @@ impl WantedTemplate {
         };
         let own = match latched.map(|position| in_use.remove(position)) {
             Some(kept) if kept.template.spec_digest != release_0_1 => kept,
-            // Release 0.1 created it. From now on it is identified by the digest of the spec.
+            // Release 0.1 created this template. From now on it is identified by the digest of the spec.
             Some(kept) => {
                 let template = Template { spec_digest: earlier, ..kept.template };
                 Kept::new(names, template, kept.status.pod_revision)
@@ -200,7 +200,8 @@ impl Kept {
         Self { status: TemplateStatus { revision, spec_digest, pod_revision }, template }
     }
 
-    /// Whether this ControllerRevision keeps it. It may be ours or one of the StatefulSet's controller.
+    /// Whether the named ControllerRevision stores this template. The revision may be ours or the StatefulSet
+    /// controller's.
     fn is(&self, revision: &str) -> bool {
         self.status.revision == revision || self.status.pod_revision.as_deref() == Some(revision)
     }
@@ -240,13 +241,13 @@ fn known(ensemble: &Ensemble, revisions: &Revisions, used: &BTreeSet<String>) ->
 }
 
 /// Returns the ControllerRevisions of the templates of present and future pods, and of the one that an update may
-/// restore. There are at most four more than pods.
+/// restore. Their number exceeds the number of pods by at most four.
 fn used_revisions(ensemble: &Ensemble, look: &Look) -> BTreeSet<String> {
     let status = &ensemble.status;
     let pods = look.pods.values().filter_map(pod_state::revision).map(|revision| revision.0);
     let set = look.stateful_set.as_ref();
     let next = set.and_then(|set| set.status.as_ref()?.update_revision.clone());
-    // The set's controller may not have observed this one yet.
+    // The set's controller may not have observed this template yet.
     let carried = set.and_then(|set| set.annotations().get(TEMPLATE_ANNOTATION).cloned());
     let update = status.operation.as_ref().and_then(|operation| operation.good_revision.clone());
     let put_back = status.rejected.as_ref().map(|rejected| rejected.good_revision.clone());

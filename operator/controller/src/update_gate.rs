@@ -11,7 +11,8 @@ use zke_plan::{Cron, Decision, Hold, OperationKind, Step, time_zone};
 
 use crate::error::Error;
 
-/// The slot of a deleted ensemble is free after this time. An ensemble that updates is reconciled every few seconds.
+/// The time after which the slot of a deleted ensemble is freed. An ensemble that updates is reconciled every few
+/// seconds.
 const SLOT_KEPT: Duration = Duration::from_secs(90);
 
 /// Returns why the policy delays restarts. A window that cannot be read is never open.
@@ -42,7 +43,7 @@ fn is_open(window: &MaintenanceWindow, now: Timestamp) -> Result<bool, Error> {
 pub struct UpdateSlots {
     /// 0 for no limit.
     max: usize,
-    /// By the uid of the ensemble: when it last needed its slot.
+    /// The time at which each ensemble last needed its slot, by uid.
     held: Mutex<HashMap<String, Instant>>,
 }
 
@@ -51,7 +52,8 @@ impl UpdateSlots {
         Self { max, held: Mutex::default() }
     }
 
-    /// Tells `plan` whether there is a slot, and holds it if the ensemble begins an update or `is_updating` in time.
+    /// Calls `plan` with whether a slot is free. Holds the slot if the ensemble begins an update, or if `is_updating`:
+    /// an update is in progress and within its deadline.
     pub fn decide(
         &self,
         uid: &str,

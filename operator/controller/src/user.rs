@@ -50,7 +50,7 @@ pub async fn watch(namespaces: &[Option<&str>], context: &Arc<Context>) {
     join_all(runs).await;
 }
 
-/// Returns the credentials of the ensemble's ZkUsers. If there are too many, those of the oldest.
+/// Returns the credentials of the ensemble's ZkUsers. If there are too many ZkUsers, only the oldest are included.
 pub async fn credentials_of_all(client: &Client, ensemble: &Ensemble) -> Result<Vec<Credential>, Error> {
     let names = &ensemble.names;
     let api: Api<Guarded> = Api::namespaced(client.clone(), &names.namespace);
@@ -158,7 +158,8 @@ fn metadata(user: &ZkUser) -> ObjectMeta {
     }
 }
 
-/// A Secret that a backup tool has restored has no owner, and is recognised by its label.
+/// Whether the Secret belongs to the ZkUser. A Secret that a backup tool has restored has no owner, and is recognised
+/// by its label.
 fn owns(user: &ZkUser, secret: &ObjectMeta) -> bool {
     match secret.owner_references.as_deref().unwrap_or_default() {
         [] => secret.labels.as_ref().and_then(|labels| labels.get(USER_LABEL)) == Some(&user.name_any()),

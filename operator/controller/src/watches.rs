@@ -105,8 +105,7 @@ impl Iterator for Pause {
 }
 
 impl Backoff for Pause {
-    /// Does nothing. The client library calls this after each event, and even a list that is then refused begins with
-    /// an event.
+    /// Does nothing. The client library calls this after each event, and even a list that fails starts with an event.
     fn reset(&mut self) {}
 }
 
@@ -124,7 +123,7 @@ mod tests {
 
     use super::*;
 
-    /// Another watch fails again and again, for example because the operator has no right to watch these objects.
+    /// Another watch fails again and again, for example because the operator has no permission to watch these objects.
     #[tokio::test]
     async fn a_broken_watch_holds_up_no_other() {
         let change = async |_| {

@@ -1,22 +1,21 @@
 //! The state of one backup: Pending, Running, then Succeeded or Failed. The last two are final.
 //!
-//! A Job does the work. If the Job disappears before it ends, the backup has failed. It is not started again: a user
-//! who wants another backup creates another one. Nothing waits for ever, because the deadline counts from the creation
-//! of the backup.
+//! A Job does the work. If the Job disappears before it ends, the backup has failed. It is not started again: the user
+//! must create another backup. No backup waits for ever, because the deadline counts from the creation of the backup.
 
 use std::fmt;
 
 use jiff::Timestamp;
 
-/// Extra time after the deadline. Kubernetes ends a Job at its deadline. If one is still active after this time, no
-/// controller ends it.
+/// Extra time after the deadline. Kubernetes ends a Job at its deadline. A Job that is still active after this extra
+/// time is not being ended by any controller.
 const GRACE_S: i64 = 60;
 
 /// The observed state of one backup.
 #[derive(Clone, Debug)]
 pub struct Attempt<'a> {
     pub deadline: Timestamp,
-    /// Whether its Job was seen before.
+    /// Whether the backup's Job was observed before.
     pub started: bool,
     pub job: JobState,
     pub ensemble: EnsembleState<'a>,
@@ -143,7 +142,7 @@ pub enum Standing {
 }
 
 /// Returns the backup that must end before this one starts: one that is running, or else the oldest one in the queue.
-/// If two start at the same moment all the same, they only share the volume's bandwidth: no two archives have the same
+/// If two backups still start at the same moment, they only share the volume's bandwidth: no two archives have the same
 /// name.
 pub fn ahead_of<'a>(created: Timestamp, name: &str, rivals: &[Rival<'a>]) -> Option<&'a str> {
     let running = rivals.iter().find(|rival| rival.standing == Standing::Running);

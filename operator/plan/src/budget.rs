@@ -8,7 +8,7 @@ use crate::MemberId;
 /// the next one.
 ///
 /// It is the number of all voters, minus the number that the least tolerant set can lose. `None` for a single voter: a
-/// budget could only forbid every drain of its node. That a drain interrupts a single voter is documented.
+/// budget would forbid every drain of its node. The documentation says that a drain interrupts a single voter.
 pub fn min_available<'a>(voter_sets: impl IntoIterator<Item = &'a BTreeSet<MemberId>>) -> Option<u32> {
     let mut union: BTreeSet<MemberId> = BTreeSet::new();
     let mut spare = usize::MAX;

@@ -1,13 +1,13 @@
 //! Decides when members get new certificates, and when the old ones are refused: because a pod was removed by scaling,
 //! or because the CA was replaced.
 //!
-//! Certificates are numbered by issue. All pods mount the keys of all members, so keys that a removed pod has read stay
-//! valid until their issue is refused. An issue is refused only after every member uses a later one, so that no member
-//! is locked out.
+//! Certificates are created in numbered sets, called issues. All pods mount the keys of all members, so keys that a
+//! removed pod has read stay valid until their issue is refused. An issue is refused only after every member uses a
+//! later one, so that no member is locked out.
 //!
 //! A CA is replaced in three phases, whatever the reason is: members trust both CAs, then they get certificates of the
-//! new one, then they forget the old one. Each phase ends when every member uses what the phase wrote. The key of the
-//! old CA is not needed for this, because it may be lost or leaked.
+//! new one, then they stop trusting the old one. Each phase ends when every member uses what the phase wrote. The key
+//! of the old CA is not needed for this, because it may be lost or leaked.
 //!
 //! All input is read from the Secrets and from the members. An operator that starts between two steps therefore
 //! continues with the next one.
@@ -31,7 +31,8 @@ pub struct Certificates {
     pub newest: u64,
     /// The lowest issue that members accept.
     pub lowest: u64,
-    /// The CAs that members trust. The first one has signed their certificates. Empty before the first certificate.
+    /// The CAs that members trust. The first CA has signed the members' certificates. Empty before the first
+    /// certificate.
     pub trusted: Vec<Authority>,
 }
 
@@ -39,7 +40,7 @@ pub struct Certificates {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct InUse {
     pub issue: u64,
-    /// Whether it trusts exactly the CAs that are in the Secret.
+    /// Whether the member trusts exactly the CAs that are in the Secret.
     pub trusts_all: bool,
 }
 
@@ -70,8 +71,8 @@ impl Certificates {
     /// Returns the next step, if there is one, and changes `self` accordingly.
     ///
     /// `signer` is the CA whose key the operator has. `present` contains the pods that exist or are wanted. `used`
-    /// contains what members report. No step is taken while a member that it could lock out does not answer, or cannot
-    /// report what it uses.
+    /// contains the members' reports. A step that could lock out a member is not taken while that member does not
+    /// answer, or cannot report its certificates.
     pub fn renew(
         &mut self,
         signer: &Authority,
@@ -84,10 +85,10 @@ impl Certificates {
         let renewal = self.next(signer, present, used)?;
         match renewal {
             Renewal::Trust => {
-                // A CA at the end has not signed the certificates that members use.
+                // Dropping CAs at the end of the list is safe: they have not signed the certificates in use.
                 self.trusted.truncate(TRUSTED_MAX - 1);
                 self.trusted.push(signer.clone());
-                // Everybody gets another certificate before any CA is forgotten, even if the old CA comes back.
+                // Every member gets a new certificate before any CA is dropped, even if the old CA returns.
                 self.newest = self.newest.saturating_add(1);
             }
             Renewal::Issue(issue) => {
@@ -137,19 +138,19 @@ impl Certificates {
         self.trusted.first().is_none_or(|first| first == signer)
     }
 
-    /// Whether the operator may replace this CA by another one, because it is old or a user asked for it. One
-    /// replacement ends before the next one begins.
+    /// Whether the operator may replace this CA by another one, because it is old or a user requested it. Replacements
+    /// never overlap.
     pub fn may_replace(&self, signer: &Authority) -> bool {
         self.trusted == [signer.clone()]
     }
 
-    /// Whether a caller of the members, such as the operator, keeps a certificate that `by` has signed.
+    /// Whether a caller of the members, such as the operator, may keep its certificate that was signed by the CA `by`.
     pub fn accepts_caller(&self, by: &Authority, signer: &Authority) -> bool {
         by == signer || !self.is_signing(signer) && self.trusted.contains(by)
     }
 
-    /// Returns how far the replacement of the CA is, and the members that have not followed yet. `before` is the phase
-    /// at the last observation: it shows whether a CA was forgotten just now.
+    /// Returns the phase of the CA replacement, and the members that have not completed it. `before` is the phase at
+    /// the last observation: it shows whether a CA has just been dropped.
     pub fn phase(
         &self,
         signer: &Authority,
@@ -181,7 +182,7 @@ mod tests {
 
     use super::*;
 
-    /// The members' Secret, and who signed each certificate in it.
+    /// The members' Secret, and the CA that signed each certificate in it.
     #[derive(Debug, Clone, Default)]
     struct Secret {
         certificates: Certificates,

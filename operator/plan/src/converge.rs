@@ -38,7 +38,8 @@ pub(crate) fn scale(
     };
     let kind = match latched_scaling {
         Some(latched) if latched.replicas == replicas => latched.kind,
-        // If there are as many members as voters, only learners and pods of a cancelled scale-up are left to remove.
+        // If the wanted number of members equals the number of voters, only learners and pods of a cancelled scale-up
+        // are left to remove.
         _ if replicas > voting => OperationKind::ScaleUp,
         _ => OperationKind::ScaleDown,
     };
@@ -54,7 +55,7 @@ pub(crate) fn scale(
     Some(Way { kind, replicas, next })
 }
 
-/// Returns why no scaling can begin: a member that stays is not in sync.
+/// Returns the reason why scaling cannot begin, for example that a remaining member is not in sync.
 fn obstacle(
     observed: &Observed,
     latched: Option<&Operation>,
@@ -115,7 +116,7 @@ pub(crate) fn converge(
 pub(crate) fn correct_address(observed: &Observed, leader: &Leader) -> Option<Decision> {
     let [voters] = leader.voter_sets.as_slice() else { return None };
     let may_change = |id| !leader.serving || voters.len() == 1 || !voters.contains(&id);
-    // The leader refuses a member that it has retired and not removed yet.
+    // The leader refuses a member that it has retired but not yet removed.
     let is_there = |id, disk: &Disk| disk.member_id == id && disk.state != DiskState::Retired;
     let mut moved = leader.members.iter().filter(|(id, member)| member.moved && may_change(**id));
     let (member_id, member) = moved
@@ -252,7 +253,7 @@ pub(crate) fn remove_from(
     if desired.when_scaled != ClaimRetention::Delete {
         return None;
     }
-    // A lost node or a finalizer can keep a deleted claim for any time.
+    // A lost node or a finalizer can keep a deleted claim indefinitely.
     let left_over = observed
         .claims
         .range(replicas..)

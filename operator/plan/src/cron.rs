@@ -1,9 +1,9 @@
 //! A schedule in cron's five fields, and the times at which it is due in a time zone.
 //!
 //! The fields, their names and the rule for the two day fields are those of Kubernetes' CronJob. When the clock is
-//! changed, each slot still comes exactly once: a time that the clock skips comes later, by the length of the jump, and
-//! a time that the clock shows twice counts the first time only. If the hour is `*`, the schedule follows the clock
-//! instead: skipped times are left out, and repeated times count twice.
+//! changed, each slot still occurs exactly once: a skipped time is delayed by the length of the jump, and a repeated
+//! time counts only once, at its first occurrence. If the hour is `*`, the schedule follows the clock instead: skipped
+//! times are left out, and repeated times count twice.
 
 use std::str::FromStr;
 
@@ -15,7 +15,7 @@ use jiff::tz::{AmbiguousOffset, TimeZone};
 /// of them (1896 to 1904).
 const DAYS_LIMIT: u32 = 8 * 366 + 1;
 
-/// Five fields, each as a set of bits.
+/// A parsed cron schedule: five fields, each as a set of bits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cron {
     minutes: u64,
@@ -85,7 +85,7 @@ impl Cron {
         None
     }
 
-    /// Returns the newest slot after `after` and not after `until`. It stands for all slots that were missed.
+    /// Returns the newest slot after `after` and not after `until`. This one slot replaces all missed slots.
     pub fn latest(&self, after: Timestamp, until: Timestamp, zone: &TimeZone) -> Option<Timestamp> {
         let within = |slot: &Timestamp| *slot > after && *slot <= until;
         let first = day_of(after, zone).yesterday().ok()?;

@@ -43,7 +43,7 @@ pub fn plan(observed: &Observed, desired: &Desired, operation: Option<&Operation
         _ if observed.initialized && observed.replicas.is_some() => {
             run(observed, desired, operation, ensemble_id)
         }
-        // A part of the status was lost. The marks on the claims replace it.
+        // A part of the status was lost. The marks on the claims are used instead.
         _ => begin(OperationKind::Adopt, kept_replicas(observed).max(1), ensemble_id),
     }
 }
@@ -84,7 +84,8 @@ fn recognize(observed: &Observed, desired: &Desired, operation: Option<&Operatio
     Some(Decision::Act(Step::Begin(Operation { abandoned: Some(begun.ensemble_id), ..adopt })))
 }
 
-/// Finds a claim or disk that has one of our names but belongs to another ensemble. Nothing is done while there is one.
+/// Finds a claim or disk that has one of our names but belongs to another ensemble. Nothing is done while such a claim
+/// or disk exists.
 fn foreign(observed: &Observed, ours: EnsembleId, operation: Option<&Operation>) -> Option<Reason> {
     let abandoned = operation.filter(|_| !observed.initialized).and_then(|operation| operation.abandoned);
     let claims = marked(observed).filter(|(_, id)| Some(*id) != abandoned);
@@ -97,7 +98,7 @@ fn foreign(observed: &Observed, ours: EnsembleId, operation: Option<&Operation>)
 /// Raises the number of pods of the StatefulSet. This is always safe, because new members wait until they are joined.
 pub(crate) fn raise(observed: &Observed, replicas: u32) -> Option<Decision> {
     let from = observed.stateful_set;
-    // A new StatefulSet adopts the pods of its predecessor, and would delete those beyond its own number.
+    // A new StatefulSet adopts the pods of its predecessor, and would delete those beyond its replica count.
     let orphans = observed.pods.iter().filter(|(_, pod)| from.is_none() && pod.state != PodState::Leaving);
     let to = orphans.map(|(ordinal, _)| ordinal + 1).fold(replicas, u32::max);
     (from.unwrap_or(0) < replicas).then_some(Decision::Act(Step::SetReplicas { from, to }))

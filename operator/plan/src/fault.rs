@@ -1,6 +1,7 @@
-//! Finds members that have lost their disk or their node, and measures for how long.
+//! Finds members that have lost their disk or their node, and measures the duration of each fault.
 //!
-//! A lost disk does not come back. A node that is only away comes back with its disk, so it gets more time.
+//! A lost disk does not come back. An unavailable node may come back with its disk, so the operator waits longer for
+//! it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,9 +9,10 @@ use std::time::Duration;
 
 use crate::{DiskState, NodeState, Observed, ReplacePolicy};
 
-/// The time after which a lost disk is replaced. A person can still undo a wrong mount or taint before.
+/// The time after which a lost disk is replaced. Until then, a user can undo a wrong mount or taint.
 pub const LOST_AFTER: Duration = Duration::from_secs(120);
-/// A fault keeps its age for this long while failed calls hide it. The operator observes it at least once a minute.
+/// The time for which a fault keeps its age while failed calls hide it. The operator observes each fault at least once
+/// a minute.
 const UNSEEN_MAX: Duration = Duration::from_secs(90);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +22,7 @@ pub enum Fault {
     DiskCorrupt,
     ClaimLost,
     NodeGone,
-    /// The node is not ready, and the leader does not hear the member.
+    /// The node is not ready, and the member does not answer the leader.
     NodeAway,
     /// The node is away and cordoned.
     Maintenance,
@@ -29,7 +31,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// The time after which the member is replaced. `None` if a person decides.
+    /// The time after which the member is replaced. `None` if only a user can start the replacement.
     pub(crate) fn patience(self, policy: ReplacePolicy) -> Option<Duration> {
         let ReplacePolicy::Automatic { node_lost_after } = policy else { return None };
         match self {
@@ -75,8 +77,7 @@ impl Observed {
     }
 }
 
-/// The time since which each member has had its fault. An operator that has just started counts from zero, which only
-/// delays a replacement.
+/// The start time of each member's fault. A restarted operator counts from zero, which only delays a replacement.
 #[derive(Clone, Debug, Default)]
 pub struct FaultClocks(BTreeMap<u32, FaultClock>);
 
@@ -109,7 +110,7 @@ impl FaultClocks {
     }
 }
 
-/// The text continues "member 1 …".
+/// The text completes a sentence that begins with "member 1 …".
 impl fmt::Display for Fault {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {

@@ -11,7 +11,7 @@ use crate::{
 
 /// The next step of a bootstrap or an adoption.
 pub(crate) fn start(observed: &Observed, desired: &Desired, operation: &Operation) -> Decision {
-    // The ensemble is running now. Further changes belong to another operation, and so does the replacement of a member.
+    // The ensemble is running now. Further changes, including the replacement of a member, belong to another operation.
     let needs_replacement = observed.claims.range(..operation.replicas).any(|(ordinal, claim)| {
         due_fault(observed, desired, *ordinal).is_some()
             || claim.replace_asked && observed.fault(*ordinal).is_some()
@@ -37,8 +37,8 @@ pub(crate) fn start(observed: &Observed, desired: &Desired, operation: &Operatio
 /// Replaces claims that never held data and do not match the spec, for example claims with a misspelt storage class.
 ///
 /// A StatefulSet cannot change the claims that it creates, so it is replaced too. Its pods are removed first, because
-/// it would create the claims again. Each step follows from the observed state, so a crash between two steps does no
-/// harm.
+/// it would otherwise create the claims again. Each step follows from the observed state, so a crash between two steps
+/// does no harm.
 fn replace_claims(observed: &Observed, operation: &Operation) -> Option<Decision> {
     let unused = |claim: &Claim| claim.created_empty && !claim.initialized;
     let mut claims = observed.claims.iter().filter(|(_, claim)| unused(claim) && !claim.leaving);
@@ -61,7 +61,7 @@ fn replace_claims(observed: &Observed, operation: &Operation) -> Option<Decision
     Some(Decision::Act(step))
 }
 
-/// Makes the first voter, then the other members.
+/// Creates the first voter, then adds the other members.
 fn found(observed: &Observed, desired: &Desired, operation: &Operation) -> Decision {
     if operation.kind == OperationKind::Bootstrap
         && operation.seed.is_none()
@@ -92,7 +92,7 @@ fn found(observed: &Observed, desired: &Desired, operation: &Operation) -> Decis
     }
     let disks = || observed.disks.range(..replicas);
     if disks().any(|(_, disk)| disk.state == DiskState::Member) {
-        // The first voter has ordinal 0. Without it there can only be a leader if there were more voters.
+        // The first voter has ordinal 0. If it is lost, a leader is possible only if there were other voters.
         let served = observed.claims.values().any(|claim| claim.initialized);
         let seed = observed.disks.get(&0).is_none_or(|disk| disk.state == DiskState::Member);
         let lost = (!seed && !served && observed.late.contains(&0)).then_some(Reason::SeedLost);
@@ -102,7 +102,7 @@ fn found(observed: &Observed, desired: &Desired, operation: &Operation) -> Decis
         return Decision::Wait(match disk.state {
             DiskState::Retired => Reason::DiskRetired { ordinal: *ordinal },
             DiskState::Corrupt => Reason::unusable(*ordinal, Fault::DiskCorrupt),
-            // The member that this disk has joined was lost.
+            // This disk has joined a member that was lost.
             _ => Reason::SeedLost,
         });
     }
@@ -120,7 +120,7 @@ fn lower(observed: &Observed, replicas: u32) -> Option<Decision> {
     (from.is_some() && is_empty).then_some(Decision::Act(Step::SetReplicas { from, to: replicas }))
 }
 
-/// Checks the whole archive before anything is started, so that a refused archive leaves nothing behind.
+/// Checks the whole archive before anything is started, so that a refused archive leaves no objects to clean up.
 pub(crate) fn prove_archive(observed: &Observed, desired: &Desired) -> Option<Decision> {
     if !desired.restore {
         return None;
@@ -133,7 +133,7 @@ pub(crate) fn prove_archive(observed: &Observed, desired: &Desired) -> Option<De
     }
 }
 
-/// Makes the first voter. All disks are blank.
+/// Creates the first voter. All disks are blank.
 fn seed_first_voter(observed: &Observed, desired: &Desired, operation: &Operation, seed: &Disk) -> Decision {
     let ensemble_id = operation.ensemble_id;
     if observed.initialized || observed.claims.values().any(|claim| claim.initialized) {

@@ -1,8 +1,8 @@
 //! Removes all pods of an ensemble while the spec asks for it. Its volumes stay, with the ids on them.
 //!
-//! Before the pods are removed, an operation is latched that remembers what only the pods show: how many there were,
-//! and which template worked. When the ensemble wakes, all pods get the present template at once. If that template does
-//! not work, the other one is restored.
+//! Before the pods are removed, an operation is latched that records two facts that only the pods show: their number,
+//! and the template that worked. When the ensemble wakes, all pods get the present template at once. If that template
+//! does not work, the recorded one is restored.
 
 use crate::running::known_replicas;
 use crate::template::proven_revision;
@@ -21,7 +21,8 @@ pub(crate) fn hibernate(observed: &Observed, latched: Option<&Operation>) -> Dec
     if from == Some(0) {
         return Decision::Wait(Reason::PodsEnding);
     }
-    // These volumes would be deleted with their pods. A claim without a pod is left over, and may stay for long.
+    // These volumes would be deleted with their pods. A claim without a pod is left over, and may remain for a long
+    // time.
     let has_pod = |ordinal: &u32| *ordinal < from.unwrap_or(0) || observed.pods.contains_key(ordinal);
     let ordinals: Vec<_> = observed.leaving(u32::MAX).into_iter().filter(has_pod).collect();
     if !ordinals.is_empty() {
@@ -47,7 +48,7 @@ fn remember(observed: &Observed, latched: Option<&Operation>) -> Option<Decision
     Some(Decision::Act(Step::Begin(Operation { good, ..operation })))
 }
 
-/// Replaces the latched hibernation after the spec no longer asks for it.
+/// Replaces the latched Hibernate operation after `spec.hibernate` is cleared.
 pub(crate) fn wake(latched: Option<&Operation>) -> Option<Decision> {
     let asleep = latched.filter(|latched| latched.kind == OperationKind::Hibernate)?;
     Some(Decision::Act(Step::Begin(Operation { kind: OperationKind::Wake, ..asleep.clone() })))

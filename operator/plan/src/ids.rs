@@ -7,7 +7,8 @@ use std::str::FromStr;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EnsembleId(pub u128);
 
-/// The id of a disk. The disk itself draws it; it is never 0 and never used twice. Shown as 16 lower-case hex digits.
+/// The id of a disk. It is generated randomly for each disk; it is never 0 and never used twice. Shown as 16 lower-case
+/// hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberId(pub u64);
 

@@ -6,7 +6,7 @@ use crate::{DiskState, EnsembleId, Fault, Observed, Reason};
 pub(crate) fn without_leader(observed: &Observed, replicas: u32) -> Reason {
     // During a replacement there are fewer voters than pods. Only the logs show that.
     let lacks_majority = observed.ensemble_id.and_then(|id| has_majority(observed, id)) == Some(false);
-    // These members were voters. It is not known whether the others are.
+    // These members were voters. The role of the others is unknown.
     let voters = observed.replicas.unwrap_or(replicas);
     let members = observed.disks.range(..voters).filter(|(_, disk)| disk.state == DiskState::Member).count();
     let is_lost =

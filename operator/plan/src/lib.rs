@@ -3,11 +3,11 @@
 //! [`plan`] is a pure function without clock, Kubernetes or network. Tests can therefore run it in thousands of failing
 //! worlds per second, and these show that the operator is safe (`tests/simulation`).
 //!
-//! What it guarantees for any input:
+//! Guarantees for any input:
 //! - an ensemble id is given to disks only once (I1), and one operation runs at a time (I2);
 //! - voters change only through Raft, only if the membership is still the one that was seen (I4), and only to disks
 //!   that are in sync; a pod is removed only when its disk is proven to be outside the membership (I3);
-//! - a member id is only ever used for the disk that drew it (I5);
+//! - a member id is only ever used for the disk that generated it (I5);
 //! - a retired disk is used again, under a new id, only when the leader's membership does not have its old id;
 //! - a healthy member's pod is removed only while every other voter is in sync, and the next one only after the
 //!   replaced pod has caught up with everything that was committed at its removal (I2, I3);
@@ -17,7 +17,7 @@
 //! - an ensemble without a majority is recovered only with a person's consent, and after the lost members are fenced;
 //! - it never guesses: if something is not known, it returns a [`Reason`] to wait (I9).
 //!
-//! What the controller must do for this:
+//! Requirements for the controller:
 //! - observe *after* reading the latched operation, and read claims from the API server, not from a cache;
 //! - write the latched operation, guarded by resourceVersion, *before* it takes a step, and take the step at most once;
 //! - use each step's expectation as a precondition (uid, resourceVersion, member id, config index, term).

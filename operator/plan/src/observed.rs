@@ -33,14 +33,14 @@ pub struct Observed {
     pub budget: Budget,
     /// The StatefulSet's pods, whether their process answers or not.
     pub pods: BTreeMap<u32, Pod>,
-    /// Members without a ready pod for longer than the spec allows for the start of a pod. The pod may exist, or the
-    /// API server may refuse to create it.
+    /// The members that have had no ready pod for longer than the spec allows for a pod's start. The pod may exist, or
+    /// the API server may refuse to create it.
     pub late: BTreeSet<u32>,
     /// The revision of pods that are created now. `None` until the StatefulSet has the wanted template and its
     /// controller has observed it.
     pub update_revision: Option<Revision>,
-    /// The Jobs that read all data for a new ensemble before anything else is started. `Absent` also if servers have
-    /// run on that data since.
+    /// The state of the Jobs that check the initial data of a new ensemble before anything else is started. Also
+    /// `Absent` if servers have run on that data since the check.
     pub archive_check: JobState,
     /// The Job that writes the archive to the disk that the latched operation names.
     pub restore: JobState,
@@ -52,13 +52,13 @@ pub struct Observed {
     pub fault_ages: BTreeMap<u32, Duration>,
     /// The storage class in the spec does not exist.
     pub class_missing: bool,
-    /// The next apply level, after the time in which the update could be reverted.
+    /// The next apply level, once the period for reverting the update has ended.
     pub due_apply_level: Option<u32>,
     /// The logs of the disks that answered.
     pub logs: BTreeMap<u32, Log>,
     /// From the status: the ids that the ensemble had before its recoveries.
     pub former_ids: BTreeSet<EnsembleId>,
-    /// A person has accepted the loss of data, to recover the ensemble with its present id.
+    /// A user's consent to lose data, so that the ensemble with the present id can be recovered.
     pub consent: Option<Consent>,
 }
 
@@ -89,7 +89,7 @@ pub struct Consent {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pod {
     pub uid: String,
-    /// The revision of the template that it was created from, or resized to.
+    /// The revision of the template that the pod was created from, or resized to.
     pub revision: Option<Revision>,
     pub state: PodState,
     pub resize: Resize,
@@ -114,7 +114,7 @@ pub enum Resize {
 pub enum PodState {
     /// No process runs in it: it is not scheduled, its image cannot be pulled, or its process keeps crashing.
     Down,
-    /// Its process runs or has just ended. It is not ready, or not for long enough.
+    /// Its process runs or has just ended. The pod is not ready, or has not been ready for long enough.
     Running,
     /// The pod has been ready for as long as the spec requires.
     Settled,
@@ -126,7 +126,7 @@ pub enum PodState {
 pub enum JobState {
     #[default]
     Absent,
-    /// None of its pods has started, for example because no node has room.
+    /// None of the Job's pods has started, for example because no node has room.
     Waiting,
     Running,
     Succeeded,
@@ -136,7 +136,7 @@ pub enum JobState {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claim {
     pub uid: String,
-    /// The ensemble id that is marked on it.
+    /// The ensemble id that is marked on the claim.
     pub ensemble_id: Option<EnsembleId>,
     /// Marked as belonging to an ensemble that has accepted clients.
     pub initialized: bool,
@@ -150,9 +150,9 @@ pub struct Claim {
     pub changing: bool,
     /// The claim must be replaced to match the spec, for example because of its storage class.
     pub outdated: bool,
-    /// A person has asked for its replacement.
+    /// A user has requested the replacement of the claim.
     pub replace_asked: bool,
-    /// Its phase is `Lost`.
+    /// The claim's phase is `Lost`.
     pub lost: bool,
     /// The operator has no permission to keep its volume when the claim is deleted.
     pub volume_forbidden: bool,
@@ -193,7 +193,7 @@ pub struct Leader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Member {
     pub ordinal: u32,
-    /// The last log entry that is known to be on its disk.
+    /// The last log entry that is known to be on the member's disk.
     pub matched_index: u64,
     /// Its log has kept up with the leader's commit index for some seconds, as measured by the leader.
     pub in_sync: bool,
@@ -208,7 +208,7 @@ pub struct Member {
 pub struct Budget {
     /// `None` if there is no budget.
     pub min_available: Option<u32>,
-    /// Its controller has observed this value.
+    /// The budget's controller has observed this value.
     pub in_force: bool,
 }
 
@@ -227,9 +227,9 @@ pub struct Desired {
     pub replace: ReplacePolicy,
     /// The reason why healthy members must not restart now, unless a person requests it.
     pub hold: Option<Hold>,
-    /// The operator's limit of simultaneous updates allows one of this ensemble.
+    /// The operator's limit of simultaneous updates allows this ensemble to update.
     pub has_update_slot: bool,
-    /// The ordinal of the member that a person wants to lead, and the only term in which this request counts.
+    /// The ordinal of the member that a user has requested as leader, and the only term in which the request is valid.
     pub move_leader: Option<(u32, u64)>,
 }
 
@@ -296,8 +296,8 @@ impl Observed {
         (!ordinals.is_empty()).then_some(Reason::ClaimsBeingDeleted { ordinals })
     }
 
-    /// Returns the pods below `replicas` that have an outdated template and may be replaced. A pod whose claim is being
-    /// deleted may not be replaced if the claim holds data: the volume would be deleted with the pod.
+    /// Returns the pods below `replicas` that have an outdated template and may be replaced. This excludes a pod whose
+    /// claim holds data and is being deleted: the volume would be deleted with the pod.
     pub(crate) fn outdated(&self, replicas: u32) -> impl Iterator<Item = (u32, &Pod)> {
         let stays =
             |ordinal| self.claims.get(ordinal).is_none_or(|claim| !claim.leaving || !claim.initialized);
@@ -312,7 +312,7 @@ impl Observed {
     }
 
     /// Whether this member keeps up *and* its process answers from its own disk. The leader's value alone is not
-    /// enough: while nothing is written, it stays good even for a member that is down.
+    /// enough: while nothing is written, the leader reports even a stopped member as in sync.
     pub(crate) fn in_sync(&self, leader: &Leader, id: MemberId) -> bool {
         leader.members.get(&id).is_some_and(|member| {
             let disk = self.disks.get(&member.ordinal);
@@ -341,7 +341,7 @@ impl Leader {
         self.members.iter().any(|(id, member)| member.ordinal == ordinal && self.is_voter(*id))
     }
 
-    /// Returns the number of members, if the membership consists of the voters 0 up to that number and no others.
+    /// Returns the number of members n, if the membership consists of exactly the voters with ordinals below n.
     pub(crate) fn settled(&self) -> Option<u32> {
         let replicas = self.voting_replicas();
         let members: BTreeSet<_> = (0..replicas).filter_map(|ordinal| self.member_at(ordinal)).collect();

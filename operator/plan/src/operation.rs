@@ -19,7 +19,7 @@ pub enum Decision {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
     pub kind: OperationKind,
-    /// The number of members at its end.
+    /// The number of members at the end of the operation.
     pub replicas: u32,
     pub ensemble_id: EnsembleId,
     /// Bootstrap, Recover: the disk that was chosen as the first voter. No other disk begins an ensemble with this id.
@@ -34,7 +34,7 @@ pub struct Operation {
 }
 
 impl Operation {
-    /// Creates an operation that begins.
+    /// Creates an operation in its initial state.
     pub const fn new(kind: OperationKind, replicas: u32, ensemble_id: EnsembleId) -> Self {
         Self { kind, replicas, ensemble_id, seed: None, abandoned: None, good: None, removal: None }
     }
@@ -78,7 +78,7 @@ pub struct Discard {
     /// With `Retain`, the reclaim policy of the volume is changed first.
     pub volume: ClaimRetention,
     pub pod_uid: Option<String>,
-    /// Do not wait until the node confirms the end of the pod.
+    /// Do not wait until the node confirms that the pod has stopped.
     pub force: bool,
 }
 
@@ -144,7 +144,7 @@ pub enum Step {
         ordinal: u32,
         uid: String,
     },
-    /// Delete the StatefulSet, which has no pods, so that a new one is created from the present spec.
+    /// Delete a StatefulSet that has no pods, so that a new one is created from the present spec.
     DeleteStatefulSet {
         uid: String,
     },
@@ -169,7 +169,7 @@ pub enum Step {
         ordinal: u32,
         uid: String,
     },
-    /// Record that a resized pod is like those of this template.
+    /// Record that a resized pod now matches this template.
     MarkResized {
         ordinal: u32,
         uid: String,
@@ -194,7 +194,7 @@ pub enum Step {
         failed: Revision,
         good: Revision,
     },
-    /// Remove the latch: the ensemble has this many members since this config index.
+    /// Remove the latch, and record the number of members and the config index.
     Finish {
         replicas: u32,
         config_index: u64,
@@ -206,7 +206,7 @@ pub enum Step {
 pub enum RemovalBy {
     /// Through the Eviction API, so that the API server respects the budget and other drains.
     Eviction,
-    /// By deletion, which no budget prevents, because the pod does not work.
+    /// By deletion, which ignores budgets. Used for a pod that does not work.
     Deletion,
 }
 

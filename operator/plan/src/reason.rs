@@ -32,7 +32,8 @@ pub enum Reason {
     SeedLost,
     /// According to the claims the ensemble has served clients, but every disk is blank.
     DataLost,
-    /// The member is replaced after its fault has lasted for `patience`. Without one, a person decides.
+    /// The member is replaced after its fault has lasted for `patience`. If `patience` is `None`, only a user can start
+    /// the replacement.
     Faulty { ordinal: u32, fault: Fault, patience: Option<Duration> },
     /// These members have lost their disks, and the others are not a majority.
     DisksLost { ordinals: Vec<u32> },
@@ -42,11 +43,11 @@ pub enum Reason {
     DiskRetired { ordinal: u32 },
     /// A claim has to be replaced and its volume kept, but the operator may not change volumes.
     VolumeNotKept { ordinal: u32 },
-    /// No claim is replaced, because the new one would get no volume.
+    /// No claim is replaced, because the storage class does not exist and a new claim would get no volume.
     StorageClassMissing,
     /// A recovery waits for these members: they do not answer, and are not known to be lost.
     MembersNotFenced { ordinals: Vec<u32> },
-    /// A recovery finds no disk to begin with.
+    /// A recovery has found no surviving disk.
     NoSurvivor,
     /// This member has data, but runs a version that neither reports its log nor can recover.
     VersionTooOld { ordinal: u32 },
@@ -56,9 +57,9 @@ pub enum Reason {
     UpdatePending(Hold),
     /// The node has not applied the new CPU and memory of this pod yet.
     Resizing { ordinal: u32 },
-    /// The claims of these members are being deleted, and only their pods still keep the volumes.
+    /// The claims of these members are being deleted, and the volumes remain only as long as the pods do.
     ClaimsBeingDeleted { ordinals: Vec<u32> },
-    /// The spec asks for certain data to begin with, but claims that were kept hold other data.
+    /// The spec names initial data, but kept claims hold other data.
     VolumesInTheWay { ordinals: Vec<u32> },
     /// These volumes do not have the size or the attributes of the spec yet.
     VolumesChanging { ordinals: Vec<u32> },
@@ -79,7 +80,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// A member whose disk is not replaced by itself.
+    /// Creates the reason for a member whose disk is not replaced automatically.
     pub const fn unusable(ordinal: u32, fault: Fault) -> Self {
         Self::Faulty { ordinal, fault, patience: None }
     }

@@ -1,8 +1,9 @@
 //! Recovers an ensemble whose majority is lost permanently, after a person has accepted the loss of data.
 //!
 //! First the lost members are fenced: their claims and pods are deleted, and their volumes are kept. Every remaining
-//! disk must answer, and together they must be no majority, so the old ensemble can never commit again. Then the disk
-//! with the newest log begins an ensemble under a new id. The other disks set their data aside, and join as new members.
+//! disk must answer, and together they must not be a majority, so the old ensemble can never commit again. Then the
+//! disk with the newest log begins an ensemble under a new id. The other disks set their data aside, and join as new
+//! members.
 
 use std::cmp::Reverse;
 
@@ -62,7 +63,7 @@ fn choose_survivor(observed: &Observed, desired: &Desired, replicas: u32, old_id
     let silent: Vec<_> = observed.silent(replicas).into_iter().filter(may_hold_data).collect();
     let unknown: Vec<_> = silent.iter().copied().filter(|ordinal| !is_given_up(observed, *ordinal)).collect();
     if !unknown.is_empty() {
-        // A chosen survivor restarts. Its claim must not be given up for that.
+        // The chosen survivor is restarting. That must not cause its claim to be treated as lost.
         let restarts = observed.ensemble_id != Some(old_id) && observed.nodes.is_empty();
         return Decision::Wait(if restarts {
             Reason::PodsPending { ordinals: unknown }
@@ -106,7 +107,8 @@ fn is_given_up(observed: &Observed, ordinal: u32) -> bool {
     is_asked && is_down || matches!(observed.fault(ordinal), Some(Fault::NodeGone | Fault::ClaimLost))
 }
 
-/// Keeps the volume wherever the operator may, because it can hold writes that the survivor lacks.
+/// Fences a lost member. Its volume is kept if the operator has permission, because it can hold writes that the
+/// survivor lacks.
 fn fence(observed: &Observed, desired: &Desired, ordinal: u32) -> Option<Decision> {
     let volume = if observed.claims.get(&ordinal)?.volume_forbidden {
         desired.when_scaled
@@ -128,7 +130,7 @@ fn convert(observed: &Observed, begun: &Operation) -> Option<Decision> {
     })
 }
 
-/// Accepts clients without waiting for the other members, whose nodes may be lost. They are vacancies from now on.
+/// Accepts clients without waiting for the other members, whose nodes may be lost. Their ordinals become vacancies.
 fn serve(observed: &Observed, begun: &Operation, leader: &Leader) -> Decision {
     let Operation { replicas, ensemble_id, .. } = *begun;
     mark_claims(observed, 0, ensemble_id).unwrap_or_else(|| {
@@ -141,7 +143,7 @@ fn serve(observed: &Observed, begun: &Operation, leader: &Leader) -> Decision {
     })
 }
 
-/// Makes a disk blank that still belongs to the ensemble before a recovery, also if it returns much later.
+/// Makes a disk blank if it still belongs to the ensemble from before a recovery, even if the disk returns much later.
 fn set_former_data_aside(observed: &Observed) -> Option<Decision> {
     let is_former = |id| observed.former_ids.contains(&id);
     let (ordinal, disk) = observed.disks.iter().find(|(_, disk)| disk.ensemble_id.is_some_and(is_former))?;

@@ -14,7 +14,7 @@ pub struct Leaving {
     pub deleted: Timestamp,
     /// The Job that makes the backup still exists, and may still write.
     pub backup_job: bool,
-    /// Whether there can be an archive. A backup that never started has none.
+    /// Whether an archive may exist. A backup that never started has none.
     pub archive: bool,
     pub claim: ClaimState,
     pub removal: RemovalJob,
@@ -23,7 +23,7 @@ pub struct Leaving {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClaimState {
     There,
-    /// The claim is deleted or being deleted, and the archive with it if its volume is deleted.
+    /// The claim is deleted or being deleted. The archive is deleted too if the volume is.
     Gone,
 }
 

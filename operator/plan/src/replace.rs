@@ -17,7 +17,8 @@ use crate::{
     Operation, OperationKind, PodState, Reason, Step,
 };
 
-/// Returns the spec with three members while its only member has to be replaced: others must hold the data meanwhile.
+/// Returns the desired state, raised to three members while a single member has to be replaced. The additional members
+/// hold the data meanwhile.
 pub(crate) fn with_stand_ins(observed: &Observed, desired: &Desired) -> Desired {
     let votes = observed.leader().is_some_and(|leader| leader.serving && leader.votes_at(0));
     let is_asked = observed.claims.get(&0).is_some_and(|claim| claim.replace_asked || claim.outdated);
@@ -37,7 +38,7 @@ pub(crate) struct Replacement<'a> {
 impl Replacement<'_> {
     /// Returns the replacement that has begun or can begin now.
     pub(crate) fn way(&self) -> Option<Way> {
-        // A change of voters may still be on its way, so the budget for it must stay.
+        // A change of voters may still be in flight, so its budget must stay.
         let is_paused = |next: &Decision| {
             self.begun().is_some() && matches!(next, Decision::Wait(Reason::NotInSync { .. }))
         };
@@ -46,7 +47,8 @@ impl Replacement<'_> {
         Some(Way { kind: OperationKind::Replace, replicas: self.replicas(), next })
     }
 
-    /// Returns the next step, or the reason why a member is not replaced yet. One member that waits delays no other.
+    /// Returns the next step, or the reason why a member is not replaced yet. A waiting member does not delay the
+    /// others.
     pub(crate) fn next(&self) -> Option<Decision> {
         let mut ordinals: Vec<_> = (0..self.desired.replicas).collect();
         let [voters] = self.leader.voter_sets.as_slice() else {
@@ -70,7 +72,8 @@ impl Replacement<'_> {
         self.vacancies().next().is_some()
     }
 
-    /// The number of members without any vacancy. It is odd, so a vacancy at the highest ordinal shows too.
+    /// The number of members, including vacancies. It is rounded up to an odd number, so that a vacancy at the highest
+    /// ordinal is detected too.
     fn replicas(&self) -> u32 {
         self.leader.voting_replicas().max(self.begun().map_or(0, |begun| begun.replicas)) | 1
     }
@@ -106,7 +109,8 @@ impl Replacement<'_> {
         Some(Reason::Faulty { ordinal, fault, patience: fault.patience(self.desired.replace) })
     }
 
-    /// A scaling completes its own joint change, but waits for all members, and has no vacancies.
+    /// Completes a joint change, unless it can be left to a scaling. A scaling completes its own joint change, but
+    /// waits for all members and cannot handle vacancies.
     fn complete_joint_change(&self, is_needed: bool) -> Option<Decision> {
         let voters = self.leader.voter_sets.last()?.clone();
         let is_ours = self.begun().is_some() || voters.len() as u32 != self.leader.next_replicas() | 1;
@@ -141,7 +145,7 @@ impl Replacement<'_> {
             }
         }
         let rest = voters.iter().copied().filter(|voter| *voter != id).collect();
-        // The member that was replaced before holds data by now.
+        // The previously replaced member now holds data.
         let mark = mark_as_used(observed, leader.voting_replicas(), self.ensemble_id);
         Some(mark.unwrap_or_else(|| set_voters(observed, desired, leader, rest, [id].into())))
     }
@@ -166,8 +170,9 @@ impl Replacement<'_> {
         })
     }
 
-    /// Removes the last member if the spec no longer asks for it, while a new pod does not start in time. That pod may
-    /// need its node, and a scaling would wait for that pod. At most one voter fewer remains than the spec asks for.
+    /// Removes the highest member if the spec no longer includes it and a new pod does not start in time. The new pod
+    /// may need that member's node, and a scaling would wait for the new pod. The number of voters falls at most one
+    /// below the spec.
     fn make_room(&self, voters: &BTreeSet<MemberId>) -> Option<Decision> {
         let Self { observed, desired, leader, ensemble_id, .. } = *self;
         let is_down = |ordinal| observed.pods.get(&ordinal).is_none_or(|pod| pod.state == PodState::Down);
@@ -205,7 +210,7 @@ impl Replacement<'_> {
         let newcomers = usable().filter(|ordinal| leader.member_at(*ordinal).is_none());
         let admissions = newcomers.filter_map(|ordinal| admit(observed, ordinal, end, ensemble_id, leader));
         let ordinals: Vec<_> = self.vacancies().collect();
-        // The budget of a promotion or of a removal stays, because the call may still be on its way.
+        // Keep the budget for a promotion or a removal, because the call may still be in flight.
         let has_learner = ordinals.iter().any(|ordinal| leader.member_at(*ordinal).is_some());
         let may_change = has_learner || leader.voting_replicas() > desired.replicas;
         let budget = set_budget(observed, desired, leader).filter(|_| !may_change);
@@ -220,7 +225,7 @@ impl Replacement<'_> {
     }
 }
 
-/// Deletes a claim and its pod. `None` when Kubernetes has been asked for both.
+/// Deletes a claim and its pod. `None` once both deletions have been requested.
 pub(crate) fn discard(
     observed: &Observed,
     ordinal: u32,
@@ -255,7 +260,8 @@ pub(crate) fn due_fault(observed: &Observed, desired: &Desired, ordinal: u32) ->
     (*observed.fault_ages.get(&ordinal)? >= fault.patience(desired.replace)?).then_some(fault)
 }
 
-/// A new budget takes effect within moments, and another step could undo it.
+/// Whether the decision is a step or a wait for the budget. A new budget takes effect quickly, and another step could
+/// undo it.
 fn makes_progress(next: &Decision) -> bool {
     matches!(next, Decision::Act(_) | Decision::Wait(Reason::BudgetPending))
 }

@@ -1,15 +1,15 @@
 //! Decides which backups of a schedule may be deleted.
 //!
-//! Only successful backups count: a failed one never replaces a good one. Some backups always stay: the newest good one
-//! of each ensemble id, one that an ensemble is to be restored from, and one that has not ended. An ensemble that is
-//! created again has another id, so its backups never replace the last one of the lost ensemble.
+//! Only successful backups count: a failed one never replaces a good one. These backups are always kept: the newest
+//! good one of each ensemble id, those that an ensemble is to be restored from, and unfinished ones. An ensemble that
+//! is created again has another id, so its backups never replace the last one of the lost ensemble.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
-/// The retention rules of a schedule. A successful one stays if `keep_last` or `keep_within_s` covers it; if neither is
-/// set, all stay.
+/// The retention rules of a schedule. A successful backup is kept if `keep_last` or `keep_within_s` covers it; if
+/// neither is set, all are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
     /// The number of newest successful backups to keep.
@@ -27,7 +27,7 @@ pub struct Kept {
     pub outcome: Outcome,
     /// The id of the ensemble whose data it holds, if it is known.
     pub ensemble_id: Option<String>,
-    /// An ensemble is to be restored from it.
+    /// An ensemble is to be restored from this backup.
     pub referenced: bool,
 }
 

@@ -19,7 +19,7 @@ use crate::{
 /// An operation that the spec asks for, with its next step.
 pub(crate) struct Way {
     pub kind: OperationKind,
-    /// The number of members at its end.
+    /// The number of members at the end of the operation.
     pub replicas: u32,
     pub next: Decision,
 }
@@ -54,7 +54,8 @@ pub(crate) fn run(
     let Some(leader) = leader else {
         return Decision::Wait(without_leader(observed, replicas));
     };
-    // The API server may refuse the template for any time. Replacements continue with the one that the StatefulSet has.
+    // The API server may refuse the template indefinitely. Replacements continue with the StatefulSet's current
+    // template.
     let may_replace = latched.is_none_or(|latched| latched.kind == OperationKind::Replace)
         && observed.outdated_set.is_none();
     if observed.update_revision.is_none() && !may_replace {
@@ -165,9 +166,8 @@ pub(crate) fn known_replicas(observed: &Observed, latched: Option<&Operation>) -
 /// Whether this wait should end soon, so that no other operation should begin.
 ///
 /// A new budget takes effect within moments. Any other wait may last until another operation acts: for example, new
-/// members may find no node until the present ones run with the corrected template. But an update of a single voter
-/// interrupts all clients, and after other voters have joined it does not. New members of a single voter therefore get
-/// their time to join first.
+/// members may find no node until the present ones run with the corrected template. The exception is a single voter:
+/// updating it interrupts all clients, so new members first get time to join.
 fn passes(observed: &Observed, leader: &Leader, next: &Decision) -> bool {
     match next {
         Decision::Wait(Reason::BudgetPending) => true,
@@ -197,8 +197,8 @@ fn take(
     }))
 }
 
-/// Waits until a pod was ready with the template that the ensemble has woken with, or none was in time. Members can elect
-/// a leader before that, and the previous template must stay latched, so that it can be restored.
+/// Waits until a pod has become ready with the template used at wake-up, or until the deadline has passed. Members can
+/// elect a leader earlier, but the previous template must stay latched so that it can be restored.
 fn prove_template(observed: &Observed, latched: Option<&Operation>, leader: &Leader) -> Option<Decision> {
     let good = latched.filter(|latched| latched.kind == OperationKind::Wake)?.good.as_ref()?;
     let is_new = observed.update_revision.as_ref() != Some(good);
@@ -249,7 +249,7 @@ fn rest(observed: &Observed, desired: &Desired, leader: &Leader, ensemble_id: En
         .unwrap_or(Decision::Done)
 }
 
-/// Returns the part of the spec that healthy members do not have yet.
+/// Returns the part of the spec that healthy members do not meet yet.
 fn unmet(observed: &Observed, desired: &Desired, leader: &Leader) -> Option<Reason> {
     let changing = observed.claims.range(..leader.voting_replicas()).filter(|(_, claim)| claim.changing);
     let ordinals: Vec<_> = changing.map(|(ordinal, _)| *ordinal).collect();

@@ -18,7 +18,7 @@ pub struct Timetable {
     pub suspend: bool,
     /// Make one backup as soon as the schedule exists.
     pub immediate: bool,
-    /// The longest delay after its slot with which a backup may still start. `None`: there is no limit.
+    /// The maximum delay between a slot and the start of its backup. `None` means no limit.
     pub starting_deadline_s: Option<u32>,
 }
 

@@ -11,7 +11,7 @@ use crate::{
     Decision, Desired, DiskState, JobState, Observed, Operation, OperationKind, Pod, PodState, Revision, Step,
 };
 
-/// Deletes a pod that does not work and that no quorum needs, if the next pod gets another template.
+/// Deletes a pod that does not work and is not needed for a quorum, if its replacement gets a different template.
 ///
 /// While there is a leader, an update does this for voters: it counts the quorum, and restores the good template if the
 /// new one fails.
@@ -22,7 +22,7 @@ pub(crate) fn renew_stuck(
 ) -> Option<Decision> {
     let may_go = |ordinal: u32, pod: &Pod| match observed.leader() {
         Some(leader) => {
-            // There is no update before clients are served.
+            // No update runs before clients are served.
             let may_go = match leader.member_at(ordinal).filter(|id| leader.is_voter(*id)) {
                 Some(voter) => !leader.serving && spared(observed, leader, voter),
                 None => ordinal < desired.replicas,
@@ -44,7 +44,8 @@ fn is_stuck(observed: &Observed, latched: Option<&Operation>, ordinal: u32, pod:
         latched.kind == OperationKind::Bootstrap
             && (latched.seed.is_none() || matches!(observed.restore, JobState::Waiting | JobState::Failed))
     }) && disk.is_none_or(|disk| disk.state == DiskState::Blank);
-    // While an archive is restored to the first voter of a new ensemble, its pod may be late. That can take any time.
+    // While an archive is restored to the first voter of a new ensemble, its pod may be late. A restore can take
+    // arbitrarily long.
     let late = observed.late.contains(&ordinal) && (disk.is_none() || holds_data(observed, ordinal));
     // An update has restarted this member with a template that is outdated by now.
     let removal = latched.and_then(|latched| latched.removal.as_ref());
@@ -54,7 +55,7 @@ fn is_stuck(observed: &Observed, latched: Option<&Operation>, ordinal: u32, pod:
 }
 
 /// Whether this pod may get the present template. Called only when there is no leader. If a member with data already
-/// tries a template that has never worked, the others keep theirs, because they may still recover with it.
+/// runs a template that has never worked, the others keep theirs, because they may still recover with it.
 fn may_try(observed: &Observed, ordinal: u32) -> bool {
     let answers = |ordinal: u32| observed.disks.contains_key(&ordinal);
     let mut present = observed.pods.iter().filter(|(_, pod)| pod.revision == observed.update_revision);
@@ -80,12 +81,13 @@ fn holds_data(observed: &Observed, ordinal: u32) -> bool {
 /// Restores the last good template. This happens if a voter with the present template was not ready within its
 /// deadline, or got no pod at all, and no other pod shows that the template works.
 pub(crate) fn put_back(observed: &Observed, latched: Option<&Operation>) -> Option<Decision> {
-    // If a template was restored already, the present one has worked before, and only another spec can help.
+    // If a template was already restored, the present template has worked before, so only a change of the spec can
+    // help.
     let target = observed.update_revision.as_ref().filter(|_| !observed.put_back)?;
     let good = good_revision(observed).or_else(|| latched?.good.clone()).filter(|good| good != target)?;
     let tries = |pod: &Pod| pod.revision.as_ref() == Some(target) && pod.state != PodState::Leaving;
     let answers = |ordinal| observed.disks.contains_key(ordinal);
-    // A process that answers for an empty disk works. A lost disk or node is not the fault of the template.
+    // A process that answers works, even if its disk is empty. A lost disk or node is not the fault of the template.
     let lost = |ordinal: &u32| {
         observed.disks.get(ordinal).is_some_and(|disk| disk.state != DiskState::Member)
             || observed.fault(*ordinal).is_some()
@@ -132,7 +134,7 @@ pub(crate) fn proven_revision(observed: &Observed) -> Option<Revision> {
 }
 
 fn most_used<'a>(observed: &Observed, pods: impl Iterator<Item = (u32, &'a Pod)>) -> Option<Revision> {
-    // Right after a start, no pod has been ready for long. Without a leader, none can be ready.
+    // Right after a start, no pod has been ready for long enough. Without a leader, none can be ready.
     let works = |ordinal| match observed.leader() {
         Some(leader) => observed.is_well(leader, ordinal),
         None => observed.disks.contains_key(&ordinal),

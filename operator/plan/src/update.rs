@@ -11,8 +11,8 @@ use crate::{
     Removal, RemovalBy, Resize, Step,
 };
 
-/// Returns the update that the present template asks for. `None` when every voter has it and the last one is back. For
-/// a single member, a corrected `clusterDomain` also changes its address.
+/// Returns the update to the present template. `None` when every voter has that template and the last restarted member
+/// is back. For a single member, a corrected `clusterDomain` also changes its address.
 pub(crate) fn update(
     observed: &Observed,
     desired: &Desired,
@@ -45,8 +45,9 @@ pub(crate) fn update(
     Some(Way { kind: OperationKind::Update, replicas, next: unusable.unwrap_or(next) })
 }
 
-/// Returns the last removal until its member is back: on the same disk, ready, and in sync up to the latched index. The
-/// member also counts as back if its pod was not removed after all, or if it has left the ensemble or lost its disk or node.
+/// Returns the last removal if its member is not back yet. Back means: on the same disk, ready, and in sync up to the
+/// latched index. The member also counts as back if its pod was not removed after all, or if it has left the ensemble
+/// or lost its disk or node.
 pub(crate) fn out<'a>(
     observed: &Observed,
     latched: Option<&'a Operation>,
@@ -113,7 +114,7 @@ fn victims<'a>(observed: &'a Observed, leader: &'a Leader) -> impl Iterator<Item
 }
 
 /// Chooses the next voter: first members that do not work, then the follower that is furthest behind, and the leader
-/// last. A follower whose resize has failed tries the template before others are resized.
+/// last. A follower whose resize has failed is restarted with the template before others are resized.
 fn next_victim<'a>(observed: &'a Observed, desired: &'a Desired, leader: &'a Leader) -> Option<Victim<'a>> {
     // While voters change, only the pod of a member that does not work is removed. An ensemble with two voters needs
     // both, so it is scaled first.
@@ -136,7 +137,8 @@ fn remove(observed: &Observed, desired: &Desired, leader: &Leader, victim: Victi
     let voters = leader.members.iter().filter(|(id, _)| leader.is_voter(**id) && **id != victim.member_id);
     let mut others_out: Vec<_> =
         voters.filter(|(id, _)| !observed.in_sync(leader, **id)).map(|(_, member)| member.ordinal).collect();
-    // A member that is being replaced is out too. If it is late, it may need this update to find a node.
+    // A member that is being replaced also counts as unavailable. If it is late, its pod may need this update to be
+    // scheduled.
     let is_vacant = |ordinal: &u32| !leader.votes_at(*ordinal) && !observed.late.contains(ordinal);
     others_out.extend((0..leader.voting_replicas() | 1).filter(is_vacant));
     others_out.sort_unstable();
@@ -166,13 +168,13 @@ fn remove(observed: &Observed, desired: &Desired, leader: &Leader, victim: Victi
     Decision::Act(Step::RemovePod { removal, by })
 }
 
-/// Returns the next step of a resize in place. It takes no member down, so it needs no quorum to spare.
+/// Returns the next step of a resize in place. It takes no member down, so it does not endanger the quorum.
 fn resize(observed: &Observed, victim: &Victim<'_>) -> Option<Decision> {
     let (ordinal, uid) = (victim.ordinal, victim.pod.uid.clone());
     Some(match victim.resize() {
         Resize::Impossible => return None,
         Resize::Possible => Decision::Act(Step::ResizePod { ordinal, uid }),
-        // The next member waits until this one has been ready with the new amounts for as long as after a restart.
+        // Before the next member is resized, this member must stay ready for as long as it would after a restart.
         Resize::Applied if victim.pod.state == PodState::Settled => {
             Decision::Act(Step::MarkResized { ordinal, uid, revision: observed.update_revision.clone()? })
         }

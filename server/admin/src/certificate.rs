@@ -31,7 +31,7 @@ pub fn issue_of_pem(pem: &[u8]) -> Option<u64> {
     Some(issue(&certificate))
 }
 
-/// Whether this CA has signed the certificate, at whatever time both are valid.
+/// Whether this CA has signed the certificate. Validity periods are not checked.
 pub fn is_signed_by(certificate: &CertificateDer<'_>, ca: &CertificateDer<'_>) -> bool {
     let parse = x509_parser::parse_x509_certificate;
     let (Ok((_, certificate)), Ok((_, ca))) = (parse(certificate), parse(ca)) else { return false };

@@ -75,7 +75,7 @@ pub(crate) async fn tcp(address: &str) -> io::Result<TcpStream> {
     Ok(tcp)
 }
 
-/// The host is without brackets.
+/// Splits `address` into its host, without brackets, and its port.
 pub(crate) fn host_and_port(address: &str) -> io::Result<(&str, u16)> {
     let parts = address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
     let (host, port) = parts.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "not host:port"))?;

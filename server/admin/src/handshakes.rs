@@ -33,8 +33,8 @@ impl<H> Handshakes<H> {
         Self { max: max.max(1), begun: 0, len: 0, by_network: HashMap::new() }
     }
 
-    /// Adds a handshake with a peer at `address`. Returns its identifier, and the handle of the
-    /// connection to close for it, if any.
+    /// Adds a handshake with a peer at `address`. Returns its identifier, and the handle of the connection to close to
+    /// make room for it, if any.
     #[must_use]
     pub fn begin(&mut self, address: IpAddr, handle: H) -> (Handshake, Option<H>) {
         let closed = if self.len >= self.max { self.take_oldest() } else { None };
@@ -45,8 +45,8 @@ impl<H> Handshakes<H> {
         (handshake, closed)
     }
 
-    /// Removes a handshake that succeeded or failed. Returns `None` if it was already closed for
-    /// another one.
+    /// Removes a handshake that succeeded or failed. Returns `None` if it was already closed to make room for another
+    /// one.
     pub fn end(&mut self, handshake: Handshake) -> Option<H> {
         let network = network(handshake.address);
         let of_network = self.by_network.get_mut(&network)?;
@@ -86,7 +86,7 @@ impl<H> Handshakes<H> {
     }
 }
 
-/// The address without the part that a client can choose. A client with one IPv6 address usually
+/// Returns the network of an address, without the part that a client can choose. A client with one IPv6 address usually
 /// has all 2^64 addresses of its network.
 fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {

@@ -4,8 +4,8 @@
 //! limit, [`Handshakes`] selects a connection to close. There is one limit for connections that
 //! have not started HTTP/2 yet, and another one for those that have.
 //!
-//! Members may also start with [`FRAMES`] instead of HTTP/2. The server of such connections is not
-//! tonic, so they are passed on separately.
+//! Members may also start with [`FRAMES`] instead of HTTP/2. tonic does not serve such connections, so they are passed
+//! on separately.
 
 use std::io;
 use std::net::IpAddr;
@@ -31,10 +31,10 @@ use crate::tls::{self, HANDSHAKE_TIMEOUT, PeerInfo, TlsError};
 /// Maximum number of connections that have not started HTTP/2 yet. Members and the operator need
 /// some milliseconds for this.
 const HANDSHAKES_MAX: usize = 64;
-/// Maximum number of connections after that. A member has at most six to each other member, and the
-/// operator has one or two.
+/// Maximum number of connections that have completed the handshake. A member has at most six to each other member, and
+/// the operator has one or two.
 const CONNECTIONS_MAX: usize = 256;
-/// Connections that the server has not taken yet, which it does at once.
+/// Maximum number of accepted connections that the server has not taken yet. It takes them at once.
 const READY_MAX: usize = 16;
 /// Pause after a failed accept, which means that the process has no file descriptors or memory
 /// left.
@@ -44,8 +44,8 @@ const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const CONFIG_INTERVAL: Duration = Duration::from_secs(1);
 /// The first bytes of every HTTP/2 client.
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// The first bytes of a member that sends frames without HTTP/2. They have the length of
-/// [`PREFACE`], so that one read is enough to distinguish both.
+/// The first bytes of a member that sends frames without HTTP/2. They have the length of [`PREFACE`], so that one read
+/// is enough to distinguish the two.
 pub const FRAMES: &[u8; 24] = b"zkensemble: frames 1\r\n\r\n";
 
 /// Receives the connections that start with [`FRAMES`], without these bytes. With `None`, they are
@@ -68,8 +68,8 @@ pub fn tls_incoming(
     incoming(listener, greet, frames)
 }
 
-/// Calls `config` at most once in [`CONFIG_INTERVAL`], unless it fails. The argument is the current
-/// time.
+/// Caches the result of `config` for [`CONFIG_INTERVAL`]. Errors are not cached. The returned function takes the
+/// current time.
 fn kept<T: Clone, E>(config: impl Fn() -> Result<T, E>) -> impl FnMut(Instant) -> Result<T, E> {
     let mut kept: Option<(Instant, T)> = None;
     move |now| {
@@ -224,7 +224,7 @@ async fn hear_start<S: AsyncRead + Unpin>(
     Err(TlsError::Accept(io::Error::new(io::ErrorKind::InvalidData, "it does not speak HTTP/2")))
 }
 
-/// A limited number of connections. At the limit, a new one closes another one.
+/// A limited set of connections. At the limit, a new connection closes an existing one.
 #[derive(Clone)]
 struct Places(Arc<Taken>);
 
@@ -294,8 +294,8 @@ impl Drop for Place {
 pub struct Connection<S> {
     stream: S,
     info: PeerInfo,
-    /// The number of bytes of [`PREFACE`] that the server has read from here, since they were
-    /// already read from the stream.
+    /// The number of bytes of [`PREFACE`] that were replayed to the server. The real preface was already read from the
+    /// stream.
     replayed: usize,
     place: Place,
 }

@@ -61,7 +61,7 @@ pub struct Summary {
     pub connections: u64,
     /// The value for `expect_ticket` of the call `CloseConnections`.
     pub close_ticket: u32,
-    /// The number of connections that this call has closed since the start.
+    /// The number of connections that `CloseConnections` has closed since the start.
     pub closed_on_request: u64,
     /// The membership, including this member.
     pub peers: Vec<Peer>,
@@ -79,7 +79,7 @@ pub struct Peer {
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Progress {
-    /// The committed log entries that its disk lacks.
+    /// The number of committed log entries that the peer's disk lacks.
     pub lag_entries: u64,
     pub in_sync: bool,
     pub silent: bool,
@@ -128,7 +128,7 @@ pub struct Load {
     pub writes: Option<Operations>,
     pub latency_ms: Option<f64>,
     pub queued: u64,
-    /// The busiest ones. `None` if the caller may not see them.
+    /// The busiest paths. `None` if the caller may not see them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub paths: Option<Vec<BusyPath>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -139,7 +139,7 @@ pub struct Load {
 #[serde(default, rename_all = "camelCase")]
 pub struct Operations {
     pub count: u64,
-    /// The mean. `None` without operations.
+    /// The mean latency. `None` without operations.
     pub latency_ms: Option<f64>,
 }
 

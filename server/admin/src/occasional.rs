@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 /// The minimum time between two lines of the same kind.
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// Decides when to write a line of one kind.
+/// Decides when the next log line of one kind is due.
 #[derive(Debug, Default)]
 pub(crate) struct Occasional(Mutex<Lines>);
 

@@ -11,8 +11,8 @@
 pub enum Role {
     /// A pod whose disk is in the membership, with or without a vote.
     Member,
-    /// A pod whose disk is unknown to the called member. After a long downtime, a member knows neither the newest
-    /// members nor the leader among them. They may act as its leader, but may not send it requests of their own.
+    /// A pod whose disk is unknown to the called member. After a long downtime, a member's membership may lack the
+    /// newest members, including the leader. A newcomer may act as its leader, but may not send it other requests.
     Newcomer,
     Operator,
     Backup,

@@ -85,7 +85,7 @@ impl ClientIdentity {
         Ok(identity)
     }
 
-    /// Refuses members with a certificate of an earlier issue than this; see [`certificate`].
+    /// Refuses members whose certificate has an issue below `lowest_issue`; see [`certificate`].
     pub fn expecting_issue(self, lowest_issue: u64) -> Self {
         Self { lowest_issue, ..self }
     }
@@ -140,7 +140,7 @@ pub struct Target {
 }
 
 impl Target {
-    /// The server at `address` must have the identity `expected_uri`.
+    /// Creates a target whose server at `address` must have the identity `expected_uri`.
     ///
     /// # Errors
     /// Those of [`ClientIdentity::load`].
@@ -156,8 +156,8 @@ impl Target {
         Ok(Target { address: address.to_owned(), connector: TlsConnector::from(config), name })
     }
 
-    /// The server has another certificate than those of an ensemble's own CA. `config` verifies it,
-    /// and gets the name of its host.
+    /// Creates a target whose certificate is not from an ensemble's own CA. `config` verifies the certificate against
+    /// the host name in `address`.
     ///
     /// # Errors
     /// If the address has no valid host name.
@@ -172,7 +172,7 @@ impl Target {
     /// Opens one connection without HTTP/2.
     ///
     /// # Errors
-    /// If there is no reply within 5 s, or one that is refused.
+    /// If there is no reply within 5 s, or the handshake fails.
     pub async fn dial(&self) -> io::Result<client::TlsStream<TcpStream>> {
         let connect = async { self.connector.connect(self.name.clone(), tcp(&self.address).await?).await };
         within_deadline(connect).await
@@ -240,8 +240,8 @@ pub struct PeerInfo {
 }
 
 impl PeerInfo {
-    /// Whether none of these CAs has signed the caller's certificate. A connection may be older than
-    /// the trusted CAs. Returns false if the file has no readable CA, which may be so for a moment.
+    /// Whether none of these CAs has signed the caller's certificate. A connection may be older than the trusted CAs.
+    /// Returns false if the file has no readable CA, which can happen briefly.
     pub fn is_foreign_to(&self, ca_pem: &[u8]) -> bool {
         let (Some(own), Ok(cas)) = (&self.certificate, certificates(ca_pem, "the CA")) else { return false };
         !cas.iter().any(|ca| certificate::is_signed_by(own, ca))

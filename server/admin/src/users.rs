@@ -15,7 +15,8 @@ use crate::certificate::is_signed_by;
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct UsersFile {
-    /// Changes with this file and with the certificates beside it. Members report the one that they use.
+    /// Identifies the content of this file and of the certificates beside it. Members report the revision that they
+    /// use.
     pub revision: String,
     pub super_user: Option<SuperUser>,
     /// The passwords of `auth.usersSecretRef`, by user.
@@ -23,7 +24,7 @@ pub struct UsersFile {
     /// The passwords of ZkUsers, by user.
     pub requested: BTreeMap<String, String>,
     /// Former users, the most recently removed first. Members refuse every `digest` password for them, because ACLs may
-    /// still contain the digest of the last one.
+    /// still contain the digest of their last password.
     pub removed: Vec<String>,
     pub certificates: Option<UserCertificates>,
     pub tokens: Option<Tokens>,
@@ -63,7 +64,7 @@ pub struct Tokens {
 }
 
 impl UsersFile {
-    /// Returns the password of each user. A ZkUser cannot take a name that the ensemble's own spec has given away.
+    /// Returns the password of each user. A ZkUser cannot take a name that the ensemble's own spec already uses.
     pub fn passwords(&self) -> BTreeMap<String, String> {
         let mut passwords = self.requested.clone();
         passwords.extend(self.listed.clone());

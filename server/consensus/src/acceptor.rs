@@ -123,7 +123,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
         Ok(())
     }
 
-    /// `false` if there is no room for so many bytes in time.
+    /// Waits for room for `bytes` in the log. Returns `false` if there is none in time.
     async fn wait_log_room(&self, bytes: u64) -> bool {
         for _ in 0..ROOM_LOOKS_MAX {
             if self.log_room.takes(bytes, self.space.shares()) {
@@ -167,7 +167,8 @@ impl<R: AsyncRuntime> Acceptor<R> {
         expect_own(&header.vote, from)?;
         let own_vote = self.core.raft.metrics().borrow_watched().vote;
         if own_vote > header.vote {
-            // Raft would refuse it at the end too. A former leader must not use the turn of the current one.
+            // Raft would also refuse the snapshot, but only after the transfer. A former leader must not delay the
+            // current one.
             answer_and_end::<R>(stream, Answer::Done { vote: own_vote }.encode()).await;
             return Ok(());
         }
@@ -202,7 +203,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
     }
 }
 
-/// A member asks for votes and leads in its own name.
+/// Checks that the vote is the sender's own: a member may request votes and lead only in its own name.
 fn expect_own(vote: &RaftVote, from: MemberId) -> io::Result<()> {
     if vote.leader_id.voted_for == from.0 { Ok(()) } else { Err(Refusal::WrongName.into()) }
 }

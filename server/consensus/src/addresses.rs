@@ -24,8 +24,7 @@ use crate::options::Configured;
 use crate::peer::{FrameStream, Hello, Transport, closed};
 use crate::types::PeerNode;
 
-/// Time before the second address is tried too. A machine that is gone does not answer, and a vote must
-/// arrive within 200 ms.
+/// Time before the second address is tried too. A failed machine does not answer, and a vote must arrive within 200 ms.
 const HEAD_START: Duration = Duration::from_millis(60);
 
 /// Opens streams to members at all their known addresses.
@@ -67,8 +66,7 @@ impl Book {
     }
 }
 
-/// Whether this is the address of a server that listens at all addresses of its machine. Others cannot use
-/// it.
+/// Whether this is a wildcard address: the server listens at all addresses of its machine. Others cannot connect to it.
 fn is_unspecified(address: &str) -> bool {
     Address::parse(address).is_some_and(|address| address.host.is_unspecified())
 }
@@ -126,7 +124,7 @@ impl<R: AsyncRuntime> Transport for Addresses<R> {
                         }
                         return Ok(stream);
                     }
-                    // An answer of a member is more useful than the error that nobody is there.
+                    // A member's refusal is more useful than a connection error.
                     Err(error) if failure.is_none() || error.kind() == io::ErrorKind::PermissionDenied => {
                         failure = Some(error);
                     }
@@ -220,7 +218,7 @@ mod tests {
             addresses.open(at(replicated), hello()).await.expect("it is there");
             assert!(begun.elapsed() < Duration::from_secs(5), "{in_file} {replicated}");
             assert_eq!(addresses.is_where_the_file_says("server.2"), in_file == "here:1");
-            // This address is the first one from now on.
+            // From now on, this address is tried first.
             assert_eq!(addresses.places(&at(replicated))[0].address, "here:1");
         }
     }

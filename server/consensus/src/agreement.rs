@@ -1,10 +1,9 @@
 //! Compares the states of the members, to find bugs of apply and flipped bits in memory.
 //!
-//! After every 256th entry, each member sends its leader a digest of its replicated state. A member whose
-//! digest differs from that of a majority of the voters stops serving at once, marks its disk, hands over the
-//! leadership if it has it, and shuts down. Its disk cannot be started again and must be replaced, like a
-//! corrupt one. If no majority agrees, it is unknown who is wrong: all members continue, and a metric reports
-//! it.
+//! After every 256th entry, each member sends its leader a digest of its replicated state. A member whose digest
+//! differs from that of a majority of the voters stops serving at once, marks its disk, hands over the leadership if it
+//! has it, and shuts down. Its disk cannot be started again and must be replaced, like a corrupt one. If no majority
+//! agrees, it is unknown which state is wrong: all members continue, and a metric reports it.
 //!
 //! The members that shut down are never part of the majority that agrees, so a quorum remains.
 
@@ -112,17 +111,17 @@ impl Divergence {
         self.behind.lock().is_some()
     }
 
-    /// Records that a majority has another state after the entry at `index`.
+    /// Records that a majority has a different state after the entry at `index`.
     pub(crate) fn learn(&self, index: LogIndex) {
         self.behind.lock().get_or_insert(index);
     }
 
-    /// Completes [`Divergence::found`].
+    /// Wakes the task that waits in [`Divergence::found`].
     pub(crate) fn announce(&self) {
         self.told.notify_one();
     }
 
-    /// Completes when a majority has another state than this member, with the entry after which the states
+    /// Completes when this member's state differs from that of a majority. Returns the entry after which the states
     /// were compared.
     pub(crate) async fn found(&self) -> LogIndex {
         loop {

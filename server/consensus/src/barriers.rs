@@ -1,4 +1,4 @@
-//! The requests of this process for read barriers that no link to a leader has taken yet.
+//! The queue of this process's read barrier requests that have not been sent to a leader yet.
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};

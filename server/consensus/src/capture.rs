@@ -47,7 +47,7 @@ impl Read for Capture {
     }
 }
 
-/// The archives that this member writes and reads: one at a time, because each costs as much disk bandwidth as a
+/// Limits this member to writing or reading one archive at a time, because each costs as much disk bandwidth as a
 /// snapshot.
 pub(crate) struct Archives {
     snapshots: Arc<Snapshots>,

@@ -4,15 +4,15 @@
 //! member would cause that member's own commands to be skipped. Some commands are reserved for the leader:
 //! for example, a member that does not support an apply level stops when the level is raised.
 //!
-//! What a member reports about its clients, their sessions and identities is not checked, because only that
-//! member has this information.
+//! A member's reports about its clients, their sessions and their identities are not checked, because only that member
+//! has this information.
 
 use bytes::Bytes;
 use zke_tree::{Command, CorruptProposal, Origin, Proposal};
 use zke_wire::ErrorCode;
 
-/// Replaces a command that the sender may not propose. A former leader gets this result too, for commands
-/// that were not in its own log in time. The next leader does the same work again, and so does an operator.
+/// The error that replaces a command that the sender may not propose. A former leader also gets it, for commands that
+/// did not reach its own log in time. The next leader, or the operator, repeats that work.
 pub(crate) const NOT_THE_LEADER: ErrorCode = ErrorCode::NoAuth;
 
 #[derive(Debug, thiserror::Error)]
@@ -23,7 +23,7 @@ pub(crate) enum WrongBatch {
     Contradiction,
 }
 
-/// Returns the batch as it may be appended, for a sender that does not lead. `first` and `last` are the
+/// Checks the batch of a sender that is not the leader, and returns the batch to append. `first` and `last` are the
 /// sequences that the sender announced.
 pub(crate) fn check(batch: Bytes, sender: Origin, first: u64, last: u64) -> Result<Bytes, WrongBatch> {
     let mut proposal = Proposal::decode(batch.clone())?;

@@ -89,7 +89,7 @@ impl Decoder {
         String::from_utf8(blob.to_vec()).map_err(|_| self.wrong())
     }
 
-    /// Reads the number of items that have at least `item_bytes_min` bytes each. The number is never higher
+    /// Reads the length of a list whose items have at least `item_bytes_min` bytes each. The length is never higher
     /// than the remaining bytes allow.
     pub fn count(&mut self, item_bytes_min: usize) -> Decoded<usize> {
         let count = self.u32()? as usize;
@@ -172,7 +172,7 @@ pub fn put_optional_log_id(out: &mut BytesMut, log_id: Option<&RaftLogId>) {
     }
 }
 
-/// Writes sixteen bytes, which are all 0 if there is no ensemble yet. No ensemble has this id.
+/// Writes an ensemble id as sixteen bytes. All zeros mean that there is no ensemble yet: no ensemble has that id.
 pub fn put_ensemble(out: &mut BytesMut, ensemble: Option<EnsembleId>) {
     out.put_slice(&ensemble.map_or([0; 16], |id| id.0));
 }

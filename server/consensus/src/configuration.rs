@@ -34,7 +34,7 @@ use plan::{Change, Known};
 
 /// The time between two checks for the first configuration of a new ensemble.
 const CONFIGURED_POLL: Duration = Duration::from_secs(1);
-/// The time between two checks of a member that waits for the leader to finish.
+/// The time between two checks while a member waits for the leader to finish a membership change.
 const SETTLED_POLL: Duration = Duration::from_millis(20);
 
 /// Makes the membership follow the configuration, or the configuration follow the membership.
@@ -56,7 +56,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
             };
             match step {
                 Ok(()) => told.clear(),
-                // This is checked again and again, but logged only once.
+                // The step is retried regularly, but its error is logged only once.
                 Err(error) => {
                     let text = error.to_string();
                     if told != text {
@@ -101,7 +101,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
     }
 
     async fn follow_clients(&self, first: &[Server]) -> Result<(), AdminError> {
-        // This is repeated, because others may have joined since the last check.
+        // This is repeated, because other servers may have joined since the last check.
         self.start_serving_if_wanted();
         let Some(configuration) = self.core.replica.look::<R, _>(State::configuration).await else {
             return self.configure(Zxid(0), file::lines(first)).await;
@@ -260,8 +260,8 @@ pub(crate) async fn compare_with_file<R: AsyncRuntime>(core: &Core<R>) {
     }
 }
 
-/// The line for a pod. Like ZooKeeper's ids, the number starts at 1. Clients use the same address as other
-/// members.
+/// Returns the configuration line for a pod. Like ZooKeeper's ids, its number starts at 1. Clients use the same address
+/// as other members.
 fn shown(node: &PeerNode, votes: bool, client_port: u16) -> Option<Server> {
     let ordinal: u64 = node.name.rsplit_once('-')?.1.parse().ok()?;
     let peer = Address::parse(&node.address)?;
@@ -270,7 +270,7 @@ fn shown(node: &PeerNode, votes: bool, client_port: u16) -> Option<Server> {
     Some(Server { id: ServerId(ordinal + 1), election_port: peer.port, peer, role, clients })
 }
 
-/// The lines can be in a different order, because members are sorted by id and servers by number.
+/// Compares lines regardless of their order, because members are sorted by id and servers by number.
 fn same_lines(one: &str, other: &str) -> bool {
     one.lines().collect::<BTreeSet<_>>() == other.lines().collect::<BTreeSet<_>>()
 }

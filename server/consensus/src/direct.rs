@@ -1,11 +1,11 @@
-//! Streams between members with a connection of their own and without HTTP/2, for the messages of each write.
+//! Streams between members that have their own connection and do not use HTTP/2. They carry the messages of each write.
 //!
 //! One task moves the frames of a stream in both directions. With gRPC, three tasks and the bookkeeping of HTTP/2 did
 //! this, and cost more than the write itself.
 //!
 //! The caller sends [`FRAMES`] and its hello. The other member answers with a gRPC status: one byte for the code, then
-//! the message. After `Ok`, both sides send frames, as clients do: a length of four bytes, then the bytes. The side that
-//! has sent its last frame closes its half of the connection, and the other side ends the stream.
+//! the message. After `Ok`, both sides send frames, as clients do: a length of four bytes, then the bytes. The side
+//! that sent its last frame closes its half of the connection, and the other side ends the stream.
 
 use std::io;
 use std::pin::pin;
@@ -29,8 +29,8 @@ const GREETING_DEADLINE: Duration = Duration::from_secs(5);
 const GREETING_BYTES_MAX: usize = 4 << 10;
 /// The free space for each read. Small frames arrive alone, and large ones need few reads.
 const READ_BYTES: usize = 64 << 10;
-/// A read buffer with less free space is replaced. The entries of the log keep their buffers, so it must not be replaced
-/// for each small frame.
+/// A read buffer with less free space than this is replaced. Log entries keep their buffers alive, so the buffer must
+/// not be replaced for each small frame.
 const READ_BYTES_MIN: usize = 1 << 10;
 /// Waiting frames are collected up to this size for one write.
 const WRITE_BYTES: usize = 64 << 10;
@@ -40,7 +40,7 @@ const WRITE_KEEP_BYTES: usize = 256 << 10;
 /// it earlier, the last frames might be lost.
 const END_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Whether streams of this kind are opened directly: those that stay open.
+/// Whether streams of this kind get a direct connection. This is true for long-lived streams.
 pub(crate) fn is_direct(kind: StreamKind) -> bool {
     matches!(kind, StreamKind::Append | StreamKind::Link)
 }
@@ -94,8 +94,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Direct<S> {
         .await
     }
 
-    /// Moves frames between the connection and the queues of `far`, until one side has sent its last frame or the connection
-    /// fails.
+    /// Moves frames between the connection and the queues of `far`, until one side sends its last frame or the
+    /// connection fails.
     pub async fn carry(self, far: FrameStream) -> io::Result<()> {
         let FrameStream { outgoing: received, incoming: sending } = far;
         let (from, to) = tokio::io::split(self.connection);
@@ -107,8 +107,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Direct<S> {
         timeout(END_DEADLINE, reading).await.unwrap_or(Ok(()))
     }
 
-    /// Does the same for the member that has opened the stream. When that member drops it, the connection is closed at
-    /// once: frames that still wait are sent again on the next stream, and must not delay it.
+    /// Like `carry`, for the member that opened the stream. When that member drops the stream, the connection is closed
+    /// at once: queued frames are sent again on the next stream, and must not delay it.
     pub async fn carry_until_dropped(self, far: FrameStream) -> io::Result<()> {
         let received = far.outgoing.clone();
         tokio::select! {
@@ -118,8 +118,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Direct<S> {
     }
 }
 
-/// Puts the frames of the other side into a queue until the last one. Discards them after the reader of the queue has
-/// ended.
+/// Queues the frames from the other side until the last one. Discards them after the queue's receiver is dropped.
 async fn read<S: AsyncRead>(
     mut from: ReadHalf<S>,
     mut buffer: BytesMut,
@@ -163,7 +162,7 @@ async fn write<S: AsyncWrite>(mut to: WriteHalf<S>, mut sending: mpsc::Receiver<
 
 fn put_frame(out: &mut BytesMut, frame: &[u8]) {
     out.reserve(size_of::<u32>() + frame.len());
-    // The other side refuses frames that are much shorter than the largest length.
+    // The other side's frame limit is far below `u32::MAX`, so it refuses a saturated length.
     out.put_u32(u32::try_from(frame.len()).unwrap_or(u32::MAX));
     out.put_slice(frame);
 }
@@ -255,7 +254,7 @@ mod tests {
     #[tokio::test]
     async fn the_last_frames_of_a_member_that_ends_a_stream_to_it_arrive() {
         let (mut other, one) = open(None).await.expect("accepted");
-        // They are more than the connection takes at once, and the other side still sends.
+        // These frames exceed the connection's buffer, and the other side is still sending.
         for number in 0..50 {
             one.outgoing.send(Bytes::from(vec![number; 1_000])).await.expect("open");
             other.outgoing.send(Bytes::from(vec![number; 1_000])).await.expect("open");
@@ -271,7 +270,7 @@ mod tests {
     #[tokio::test]
     async fn frames_that_wait_are_not_sent_after_the_caller_has_dropped_the_stream() {
         let (one, mut other) = open(None).await.expect("accepted");
-        // Nobody reads them yet. About half of them fit into the queue of the other side.
+        // The frames are not read yet. About half of them fit into the queue of the other side.
         for number in 0..120 {
             one.outgoing.send(Bytes::from(vec![number; 1_000])).await.expect("open");
         }

@@ -2,8 +2,8 @@
 //!
 //! openraft has timers for both. They are off, because on a busy machine they end the term of a healthy leader: a
 //! heartbeat that is answered after 50 ms counts as lost, and a leader without answers for 200 ms stops its heartbeats
-//! for another 400. Here, silence only counts while this process was able to receive messages. A process that gets to
-//! run late has more to read, so it reads first and decides afterwards.
+//! for another 400. Here, silence only counts while this process was able to receive messages. A process that is
+//! scheduled late reads its pending messages first, and decides afterwards.
 //!
 //! This module only decides when an election begins. Raft decides whether it can succeed: members ask for a pre-vote
 //! first, and refuse it as long as their lease to the leader lasts.
@@ -29,8 +29,8 @@ const VOTE_SILENCE_MS_MAX: u64 = 150;
 /// Voters take turns, so that two of them do not split the votes: each waits this much longer than the one before it,
 /// in milliseconds. On a quiet machine an election takes a tenth of it.
 const TURN_MS: u64 = 60;
-/// The least time that a member sleeps before it asks for votes, in milliseconds. A process that got to run late reads
-/// the messages that have arrived meanwhile.
+/// The minimum time that a member sleeps before it asks for votes, in milliseconds. In this time, a process that was
+/// scheduled late reads its pending messages.
 const LAST_SLEEP_MS: u64 = 100;
 /// A leader that no quorum has answered for this long, in milliseconds, stops its heartbeats. It may be able to send
 /// but not to receive, and would keep the others from electing a leader that can do both.
@@ -81,7 +81,7 @@ struct Timer {
 }
 
 impl Timer {
-    /// Does one check after a sleep of `slept_ms`. Returns what to do, and how long to sleep now at most.
+    /// Does one check after a sleep of `slept_ms`. Returns the next action and the maximum time to sleep.
     fn look(&mut self, slept_ms: u64, seen: Seen) -> (Advice, u64) {
         if std::mem::discriminant(&self.role) != std::mem::discriminant(&seen.role) {
             *self = Timer { role: seen.role, ..Timer::default() };
@@ -150,7 +150,8 @@ impl<R: AsyncRuntime> Core<R> {
                 };
                 done.is_ok().then_some(sleep_ms)
             };
-            // Raft answers late if it waits for a disk that hangs. The other checks continue meanwhile and notice that.
+            // Raft answers late if it waits for a disk that hangs. The other checks continue meanwhile and detect the
+            // hang.
             let Some(sleep_ms) = self.looks.look_until(step).await else { return };
             let begun = R::Instant::now();
             let end = begun + Duration::from_millis(sleep_ms);
@@ -202,8 +203,8 @@ impl<R: AsyncRuntime> Core<R> {
         if matches!(role, Role::Follower { leader_known: true, .. })
             && since_leader_ms < LEADER_SILENCE_MS_MAX
         {
-            // Raft would return the same, except for the time that a flush took. Asking it costs more than the rest of
-            // this check.
+            // Raft would return the same, except for the time that a flush took. Querying Raft costs more than the rest
+            // of this check.
             return Some(Seen { role, heard_ms_ago: Some(since_leader_ms) });
         }
         let heard = self.raft.with_raft_state(|state| state.vote_last_modified()).await.ok()?;
@@ -275,7 +276,7 @@ mod tests {
 
     #[test]
     fn time_in_which_a_member_did_not_run_is_no_silence() {
-        // It gets to run 200 ms late each time, and received nothing for 800 ms.
+        // The process is scheduled 200 ms late each time, and receives nothing for 800 ms.
         let late = advice(3_000, 200, |now_ms| follower(0, now_ms % 800));
         assert_eq!(late, []);
         let mut timer = Timer::default();

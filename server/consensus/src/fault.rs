@@ -10,10 +10,10 @@ use crate::types::RaftEntry;
 
 /// The number of entries that `cut-tail` removes.
 const CUT_ENTRIES: u64 = 4;
-/// `lost-watch` omits the events of one in this many changes on a leader ...
+/// `lost-watch` omits the events of one in this many changes on a leader.
 const CHANGES_PER_LOST_WATCH: u32 = 10_000;
-/// ... and this is its number. It is low, so that most runs reach it: leaders in the simulation rarely apply
-/// more than a hundred changes.
+/// The number of the change whose events `lost-watch` omits. It is low, so that most runs reach it: leaders in the
+/// simulation rarely apply more than a hundred changes.
 const LOST_CHANGE: u32 = 60;
 
 /// `reused-id`: every disk that a pod ever gets has the same member id.

@@ -7,7 +7,7 @@
 //! adds the other servers by the ids of their disks. After a crash in between, the next server that starts
 //! continues with what was agreed.
 //!
-//! A disk that belongs to an ensemble stays in it, whatever the others have, and logs it.
+//! A disk that belongs to an ensemble stays in it. If the other servers have a different ensemble, this is logged.
 
 use std::time::Duration;
 
@@ -27,14 +27,14 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// A server that stays outside of an ensemble, or cannot find its own, asks the others only at every tenth check. It
 /// can do nothing but log the reason.
 const LOOKS_PER_QUESTION: u32 = 10;
-/// The number of checks that a server waits, for each server before it, until it creates the ensemble. They take two
-/// seconds, which is far longer than the creation.
+/// The number of checks that a server waits before it creates the ensemble, for each server whose turn is earlier.
+/// These checks take two seconds, which is far longer than the creation.
 const LOOKS_PER_TURN: usize = 4;
 
 impl<R: AsyncRuntime> MemberHandle<R> {
-    /// Brings a blank disk into an ensemble: into one of its own, if it is the only participant; into a new
-    /// one with the other servers of the file, if none of them has an ensemble; otherwise by waiting until it
-    /// is added. Returns when the disk belongs to an ensemble.
+    /// Brings a blank disk into an ensemble, and returns when the disk belongs to one. The only participant creates its
+    /// own ensemble. If no server of the file has an ensemble, they create one together. Otherwise this server waits
+    /// until it is added.
     ///
     /// `random` becomes the id of a new ensemble. When a majority of the participants is there, this function
     /// waits for the others for at most `patience`.
@@ -200,8 +200,8 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         self.initialize(ensemble, me, charter.voters).await
     }
 
-    /// Returns when this server has found a leader of its ensemble. Until then, it logs if the other servers have
-    /// another ensemble, which cannot use the data on this disk.
+    /// Returns when this server has found a leader of its ensemble. Until then, it logs a message if the other servers
+    /// have a different ensemble, which cannot use the data on this disk.
     pub async fn find_ensemble(&self, listed: &[Listed]) {
         let parts = &self.parts;
         let mut told = String::new();

@@ -24,12 +24,13 @@ use crate::log_room::LogRoom;
 use crate::looks::LOOK_INTERVAL_MS;
 use crate::stall::{Seen, StallWatch, Stalled, UNDER_WAY_MS_MAX, count_ms};
 
-/// The longest flush that a leader tolerates, in milliseconds. Ordinary disks stall for some hundred under load.
+/// The longest flush that a leader tolerates, in milliseconds. Ordinary disks stall for a few hundred milliseconds
+/// under load.
 const HANG_MS_MAX: u64 = 1_000;
 /// Time limit for another leader to appear, in milliseconds: as long as ten elections.
 const SUCCESSOR_WAIT_MS: u64 = 2_000;
 
-/// Measures for how long the log has finished none of its operations. Shared with the log's thread.
+/// Measures how long the log has gone without finishing an operation. Shared with the log's thread.
 pub(crate) struct Flushes {
     clock: Arc<dyn Clock>,
     begun: AtomicU64,
@@ -63,12 +64,12 @@ impl Flushes {
         self.under_way.fetch_sub(1, Ordering::Release);
     }
 
-    /// Returns how many operations the log got so far.
+    /// Returns the number of operations that the log has received so far.
     pub(crate) fn begun(&self) -> u64 {
         self.begun.load(Ordering::Relaxed)
     }
 
-    /// Returns how long none of the operations in progress has ended, in milliseconds, or 0 if there are none.
+    /// Returns how long the pending operations have made no progress, in milliseconds, or 0 if there are none.
     pub(crate) fn without_progress_ms(&self) -> u64 {
         // The order matters: otherwise an operation that begins in between would seem to hang since the last one ended.
         if self.under_way.load(Ordering::Acquire) == 0 {
@@ -116,7 +117,7 @@ impl FlushWatch {
 /// The stalls that the watch has found, shared with the other parts of the process.
 pub(crate) struct Stalls {
     flushes: Arc<Flushes>,
-    /// The reason at the last check.
+    /// The reason for the stall at the last check, if any.
     reason: Mutex<Option<Stalled>>,
     /// Notified when the disk does not respond while this member leads and there is no other known leader. Raft cannot
     /// learn of another leader while it waits for the disk to save a vote.
@@ -140,7 +141,7 @@ impl Stalls {
         self.reason.lock().or_else(|| hangs.then_some(Stalled::Disk))
     }
 
-    /// Returns for how long writes have waited for a flush or for room in the log, at least, in milliseconds.
+    /// Returns a lower bound on how long writes have waited for a flush or for room in the log, in milliseconds.
     pub(crate) fn disk_ms(&self) -> u64 {
         let full_ms = if *self.reason.lock() == Some(Stalled::Full) { UNDER_WAY_MS_MAX } else { 0 };
         self.flushes.without_progress_ms().max(full_ms)
@@ -178,7 +179,7 @@ pub(crate) async fn run<R: AsyncRuntime>(
         let lacks_room = full || log_room.is_wanted();
         let seen = Seen { writes: core.proposals.outstanding(), lacks_room, flush_ms };
         let is_new = stalls.note(stall_watch.look(elapsed_ms, &seen));
-        // After a restart the process would wait for room again, or for the disk if no other voter can lead.
+        // A restart does not help if the volume is full, or if no other voter can lead.
         let restart_helps = !full && !core.is_its_own_quorum();
         match watch.look(elapsed_ms, flush_ms, core.raft.is_leader(), restart_helps) {
             Advice::GoOn if is_new => leadership.lead_elsewhere().await,

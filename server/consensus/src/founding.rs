@@ -5,9 +5,9 @@
 //! it, a majority of the participants in the file has it on disk. Any two majorities share a disk, so there
 //! is only one ensemble, whichever servers are missing and however often they try.
 //!
-//! No ensemble is created if a server already has one, or if a blank disk has seen one and servers are
-//! missing. A lost disk has lost what it agreed to. If this happens to a majority, it cannot be distinguished
-//! from a first start.
+//! No ensemble is created if a server already has one, or if a blank disk has seen one and servers are missing. The
+//! promises on a lost disk are lost too. The loss of a majority of the disks cannot be distinguished from a first
+//! start.
 
 mod frame;
 
@@ -19,7 +19,7 @@ use crate::types::PeerNode;
 
 pub(crate) use frame::Answer;
 
-/// A server of the file with which the servers of a new ensemble start.
+/// A server that is listed in the file from which a new ensemble starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
     pub node: PeerNode,
@@ -75,7 +75,7 @@ impl Record {
         Record { member, met: None, promised: Ballot::default(), agreed: None }
     }
 
-    /// The record for the disk of `member`. If it belonged to another member before, that member has left an
+    /// Returns the record for the disk of `member`. If the record belonged to another member, that member has left an
     /// ensemble.
     pub fn of(self, member: MemberId) -> Record {
         if self.member == member {
@@ -85,8 +85,8 @@ impl Record {
         Record { met, promised: self.promised, ..Record::new(member) }
     }
 
-    /// Does what is requested, unless a later attempt has been promised. The new record shows the sender which of the
-    /// two happened.
+    /// Applies the request, unless this disk has promised to support a later attempt. The updated record shows the
+    /// sender which of the two happened.
     pub fn hear(&mut self, question: &Question) {
         match question {
             Question::Promise(ballot) if *ballot > self.promised => self.promised = *ballot,
@@ -98,15 +98,15 @@ impl Record {
         }
     }
 
-    /// Whether this disk has seen an ensemble that it did not agree to itself. Creating the one that it
-    /// agreed to again, with the same voters, changes nothing.
+    /// Whether this disk has seen an ensemble other than the one that it agreed to. Creating the agreed ensemble again,
+    /// with the same voters, is harmless.
     fn met_another(&self) -> bool {
         self.met.is_some_and(|met| self.agreed.as_ref().is_none_or(|(_, charter)| charter.ensemble != met))
     }
 }
 
-/// Returns what an attempt must propose, from the records of the disks that have answered: an ensemble of
-/// those that promised to support it, unless a majority may already have agreed to another charter. `None` if
+/// Returns the charter that an attempt must propose, given the records of the disks that answered. Its voters are the
+/// disks that promised to support the attempt, unless a majority may already have agreed to another charter. `None` if
 /// fewer than a majority of the participants promised.
 pub(crate) fn charter(
     participants: usize,
@@ -141,11 +141,11 @@ pub(crate) fn is_majority(count: usize, participants: usize) -> bool {
 /// The next step of a blank server.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
-    /// Create an ensemble. `turn` servers that can do the same come first.
+    /// Create an ensemble. `turn` is the number of servers that may try before this one.
     Found {
         turn: usize,
     },
-    /// There is an ensemble. This disk has seen it now.
+    /// An ensemble exists, and this server is not in it.
     Outside {
         ensemble: EnsembleId,
         why: String,

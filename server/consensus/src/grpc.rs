@@ -1,4 +1,4 @@
-//! The transport between members: gRPC streams over mutual TLS, or in plain text. Streams that stay open do without
+//! The transport between members: gRPC streams over mutual TLS, or in plain text. Streams that stay open do not use
 //! HTTP/2 ([`crate::direct`]), unless the other member has an earlier release.
 //!
 //! For every new connection, the address is resolved and the certificates are read again, because pods change
@@ -70,17 +70,17 @@ pub struct PemFiles {
 /// The authentication between members.
 #[derive(Clone)]
 pub enum Security {
-    /// None: for members on loopback, or if the configuration explicitly asks for it.
+    /// No authentication: for members on loopback, or if the configuration explicitly asks for it.
     Plain,
-    /// None, but callers with a public address are refused.
+    /// No authentication, but callers with a public address are refused.
     PrivateNetworks,
     Tls(Arc<Credentials>),
     /// Certificates that the user created for the servers of the file.
     Stores(Arc<StoreTls>),
 }
 
-/// Decides which certificates belong to members, if certificates contain no names of pods. It is asked for
-/// each connection.
+/// Decides which certificates belong to members, if certificates contain no names of pods. It is called for each
+/// connection.
 pub struct StoreTls {
     pub connecting: Box<dyn Fn() -> io::Result<Arc<rustls::ClientConfig>> + Send + Sync>,
     pub accepting: Box<dyn Fn() -> io::Result<Arc<rustls::ServerConfig>> + Send + Sync>,
@@ -114,7 +114,7 @@ impl Credentials {
 
     /// Whether the CA that signed the certificate of a connected caller is no longer trusted.
     pub fn distrusts(&self, caller: &PeerInfo) -> bool {
-        // Nobody is refused because the file cannot be read for a moment.
+        // A file that is briefly unreadable must not cause a refusal.
         (self.load)().is_ok_and(|files| caller.is_foreign_to(&files.ca))
     }
 
@@ -148,7 +148,8 @@ enum Lane {
     Control,
     Replication,
     Snapshot,
-    /// A connection runs on the runtime that opened it, and surveys do not come from that of Raft.
+    /// Surveys have their own lane: a connection runs on the runtime that opened it, and surveys do not use Raft's
+    /// runtime.
     Survey,
 }
 
@@ -321,7 +322,7 @@ impl Transport for SharedTransport {
             if direct::is_direct(hello.kind) && transport.accepts_frames(&to).await? {
                 let opened = transport.open_direct(&to, &hello).await;
                 if opened.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::PermissionDenied) {
-                    // It may run an earlier release now.
+                    // The member may have restarted with an earlier release.
                     transport.direct.lock().remove(&to);
                 }
                 return opened;

@@ -1,6 +1,7 @@
 //! One member of an ensemble: the interface for the daemon.
 //!
-//! All calls of the daemon are methods of [`MemberHandle`], and no type of openraft is visible. A handle is cheap to clone.
+//! All calls of the daemon are methods of [`MemberHandle`], and no openraft type is visible. A handle is cheap to
+//! clone.
 //!
 //! A member consists of parts. Each has its own state, and uses the [`Core`] and the parts that it was given. This
 //! module puts them together and starts their tasks.
@@ -127,7 +128,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                     volume_watch.run(core, leadership),
                 )
             };
-            // In this order and in one task: see `Looks::next`.
+            // These must be polled in this order and in one task: see `Looks::next`.
             tokio::select! {
                 biased;
                 () = core.run_elections() => {}
@@ -181,8 +182,8 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         }
     }
 
-    /// Waits until the membership matches the configuration, as far as this member knows, for at most
-    /// `patience`. Observers that are not there yet do not matter.
+    /// Waits at most `patience` until this member's view of the membership matches the configuration. Observers that
+    /// have not joined yet are ignored.
     pub async fn settled(&self, patience: Duration) {
         configuration::settled(&self.parts.core, patience).await;
     }
@@ -252,8 +253,8 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     }
 
     async fn raft_stopped(&self) -> String {
-        // These change only with the leader and the membership. The others change with every write, and waking a thread
-        // for each would slow it down.
+        // The server metrics change only with the leader and the membership. The other metrics change with every write,
+        // and waking a thread each time would slow writes down.
         let mut changes = self.parts.core.raft.server_metrics();
         while changes.changed().await.is_ok() {}
         match &self.parts.core.raft.metrics().borrow_watched().running_state {
@@ -268,7 +269,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         self.parts.core.restart.notified().await;
     }
 
-    /// Stops the member. All client connections must be closed before.
+    /// Stops the member. All client connections must be closed first.
     pub async fn shutdown(&self) {
         self.parts.core.stop();
         self.parts.serving.review();

@@ -15,11 +15,11 @@ use crate::probe::ProbeAnswer;
 use crate::survey::Standing;
 use crate::transfer_frame::{Answer, Header};
 
-/// Decodes the bytes as each kind of message between members. What can be decoded must have the same meaning
-/// after it is encoded again.
+/// Decodes the bytes as each kind of message between members. A decoded message must have the same meaning after it is
+/// encoded again.
 ///
 /// # Panics
-/// If it has another meaning.
+/// If the meaning changes.
 pub fn frames(bytes: &[u8]) {
     let bytes = Bytes::copy_from_slice(bytes);
     again(&bytes, Hello::decode, Hello::encode);
@@ -54,7 +54,8 @@ mod tests {
 
     use super::*;
 
-    /// Numbers of four and eight bytes that are often small, after bytes that are often a kind or a flag.
+    /// Generates plausible input: bytes that are often a kind or a flag, then numbers of four and eight bytes that are
+    /// often small.
     fn believable() -> impl Strategy<Value = Vec<u8>> {
         let piece = prop_oneof![
             (0..4u8).prop_map(|byte| vec![byte]),

@@ -6,7 +6,7 @@
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// The latest value of something.
+/// A shared value that wakes waiting tasks when it changes.
 #[derive(Debug, Default)]
 pub struct Latest<T> {
     value: Mutex<T>,
@@ -76,7 +76,7 @@ mod tests {
     fn tasks_are_woken_in_the_order_in_which_they_began_to_wait() {
         let latest = Latest::new(0);
         let woken = Arc::new(Mutex::new(Vec::new()));
-        // More than tokio wakes at a time.
+        // More tasks than tokio wakes in one batch.
         let mut waiting: Vec<_> =
             (0..100).map(|_| Box::pin(latest.until(|value| (value > 1).then_some(value)))).collect();
         let wakers: Vec<_> = (0..100).map(|task| Waker::from(Arc::new(Noted(task, woken.clone())))).collect();

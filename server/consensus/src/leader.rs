@@ -35,8 +35,8 @@ pub(crate) async fn run<R: AsyncRuntime>(
             leadership.end();
             tracing::info!(term, "leadership has ended");
         }
-        // `metrics` change with each message, but only they change together with `is_leader`. The others change a
-        // little earlier.
+        // `metrics` change with each message, but they are the only ones that change together with `is_leader`. The
+        // server metrics change a little earlier.
         let leads = changes.borrow_watched().state == ServerState::Leader;
         let changed = if leads { metrics.changed().await } else { changes.changed().await };
         if changed.is_err() {

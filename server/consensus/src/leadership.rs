@@ -34,8 +34,8 @@ use crate::sync_tracker::SyncTracker;
 
 use appends::{APPENDS_UNRESOLVED_MAX, Fate};
 
-/// The time between two checks whether leadership has ended, because that is not announced before its duties have
-/// begun.
+/// The time between two checks whether leadership has ended. No notification is sent if it ends before the leader's
+/// duties have begun.
 pub(crate) const LEADING_REVIEW: Duration = Duration::from_millis(100);
 
 /// The duties of this member while it is the leader.
@@ -79,8 +79,8 @@ impl<R: AsyncRuntime> TermState<R> {
         links.map(|(_, link)| link.clone()).collect()
     }
 
-    /// Returns the frames that tell each origin where to continue after proposals were dropped. None while they are
-    /// held back.
+    /// Returns the frames that tell each origin where to continue after proposals were dropped. Empty while proposals
+    /// are held back.
     fn resume(&self) -> Vec<(mpsc::Sender<Bytes>, Bytes)> {
         if self.holding {
             return Vec::new();
@@ -134,7 +134,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         self.raise_apply_level(term);
     }
 
-    /// Ends what [`Leadership::begin`] has begun.
+    /// Ends the term that [`Leadership::begin`] started.
     pub(crate) fn end(&self) {
         self.solitude.set(false);
         *self.state.lock() = None;

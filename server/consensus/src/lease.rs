@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::looks::LOOK_INTERVAL_MS;
 
-/// The most requests of one member that wait for the leader. The lease ends before the member has sent more.
+/// Maximum number of pending lease requests of one member. The lease ends before the member can send more.
 const REQUESTS_WAITING_MAX: usize = 8;
 
 /// Returns the time between two requests for a lease, in milliseconds. Three of them may be lost before the lease ends.
@@ -24,8 +24,8 @@ pub fn renew_interval_ms(lease_ms: u64) -> u64 {
 
 /// The requests of one member that the leader has not granted yet.
 ///
-/// A request is granted when it is certain that no other member led when the request arrived. That may be late,
-/// because on a busy machine the other members take long to acknowledge the leader.
+/// A request is granted when it is certain that no other member led when the request arrived. That may be late, because
+/// on a busy machine the other members are slow to acknowledge the leader.
 #[derive(Debug)]
 pub struct LeaseRequests<I> {
     /// The pending requests: the time when each was sent, by the member's clock, and the time when it arrived.

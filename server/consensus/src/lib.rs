@@ -1,10 +1,9 @@
 //! Consensus between the members of one ensemble.
 //!
-//! This is the only crate that uses openraft. It contains the log, the replicated state and all communication
-//! between members: Raft itself, proposals to the leader, read barriers, serving leases, the expiry of
-//! sessions, and membership. The decisions are in small synchronous modules ([`proposer`], `sequencer`,
-//! `session_clock`, `lease`, `member`), and the rest of the code calls them. `ensemble` builds a member from parts that
-//! keep their state private.
+//! This is the only crate that uses openraft. It contains the log, the replicated state and all communication between
+//! members: Raft itself, proposals to the leader, read barriers, serving leases, the expiry of sessions, and
+//! membership. The decisions are in small synchronous modules ([`proposer`], `sequencer`, `session_clock`, `lease`,
+//! `member`), and the rest of the code calls them. `handle` builds a member from parts that keep their state private.
 //!
 //! Guarantees: an accepted command is applied once, and in the order of its origin, on every member, or the
 //! process ends before that. A read barrier is never older than the request for it. A member serves clients

@@ -28,25 +28,26 @@ use crate::serving::ServingState;
 use crate::space::Space;
 use crate::types::PeerNode;
 
-/// The pause after a link has ended. The member that closed it may not have learned yet who leads now.
+/// The pause after a link has ended. The member that closed it may not have learned of the new leader yet.
 const RELINK_PAUSE: Duration = Duration::from_millis(2);
 /// The pause between two attempts to open a link to a leader that does not answer.
 const REDIAL_INTERVAL: Duration = Duration::from_millis(25);
 /// The pause after a leader has refused this member: it was retired, or the leader has not learned of it yet.
 const REFUSED_INTERVAL: Duration = Duration::from_millis(500);
-/// The longest time for opening a link. The leader's heartbeats use the same network, so a new leader may exist then.
+/// Time limit for opening a link. The leader's heartbeats use the same network, so after this time there may be a new
+/// leader.
 const DIAL_DEADLINE: Duration = Duration::from_millis(500);
 /// The time for which the link requests votes after the leader closed it. Afterwards, `elections.rs` requests them.
 const ELECTION_HINTS_MAX: Duration = Duration::from_millis(500);
-/// The pause between two attempts, and the longest wait for an answer of a leader that closed the link.
+/// The pause between two requests for votes, and the time limit for an answer from a leader that closed the link.
 const ELECTION_HINT_INTERVAL: Duration = Duration::from_millis(25);
-/// The other voters may have received a message from the leader a moment later than this member. They refuse their
-/// votes for this much longer.
+/// The extra wait before requesting votes. The other voters may have received the leader's last message a moment later
+/// than this member, and refuse their votes for that much longer.
 const ELECTION_MARGIN: Duration = Duration::from_millis(2);
 /// The time between the turns of two voters, so that they rarely ask at the same moment and split the votes.
 const ELECTION_STAGGER: Duration = Duration::from_millis(8);
 
-/// The member's end of its links, and what is requested over them.
+/// The member's end of the link to its leader, with the pending requests.
 pub(crate) struct LeaderLink<R: AsyncRuntime> {
     core: Arc<Core<R>>,
     addresses: Arc<Addresses<R>>,
@@ -251,10 +252,9 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         loop {
             match self.probe_leader(lost).await {
                 Probed::Answers => return,
-                // On a busy machine the leader may still run. `elections.rs` waits longer before it gives a leader up.
+                // On a busy machine the leader may still run. `elections.rs` waits longer before it starts an election.
                 Probed::Silent if !is_gone => continue,
-                // Perhaps only the connection is broken, which is as old as the link was. The next probe uses a new
-                // one.
+                // Perhaps only the old connection is broken. The next probe uses a new one.
                 Probed::Gone if !is_gone => {
                     is_gone = true;
                     R::sleep(ELECTION_HINT_INTERVAL).await;
@@ -273,8 +273,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         }
     }
 
-    /// Returns for how long this member still refuses its vote because it has received a message from a leader or a
-    /// candidate.
+    /// Returns how much longer this member refuses to vote, after its last message from a leader or a candidate.
     async fn lease_left(&self) -> Option<Duration> {
         let heard = self.core.raft.with_raft_state(|state| state.vote_last_modified()).await.ok()??;
         Duration::from_millis(LEADER_LEASE_MS).checked_sub(heard.elapsed())
@@ -297,7 +296,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
     }
 }
 
-/// The result of a question to a leader that closed its link.
+/// The result of probing a leader that closed its link.
 enum Probed {
     Answers,
     /// The leader cannot be reached.

@@ -39,7 +39,7 @@ pub enum FromLeader {
     LeaseGranted {
         sent_ms: u64,
     },
-    /// A majority has another state than this member after this entry.
+    /// This member's state after this entry differs from that of a majority.
     Diverged {
         index: LogIndex,
     },

@@ -1,4 +1,4 @@
-//! Loads a snapshot with two threads, because the next start of a member is as long as this takes.
+//! Loads a snapshot with two threads, because loading determines how long a member takes to start.
 //!
 //! One thread reads and checks the file while the other one builds the nodes. Then one fills the table that finds
 //! children while the other one computes the digest. The simulation, which has no threads, uses
@@ -27,7 +27,7 @@ pub(crate) fn load(content: impl Read + Send) -> io::Result<State> {
     })
 }
 
-/// Reads until the end of `content`, the first error, or the end of the receiver.
+/// Reads until the end of `content`, until the first error, or until the receiver is dropped.
 fn read(mut content: impl Read, pieces: &mpsc::SyncSender<io::Result<Vec<u8>>>) {
     loop {
         let mut piece = vec![0; PIECE_BYTES];

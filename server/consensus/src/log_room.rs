@@ -57,7 +57,7 @@ struct Filling {
     bytes: u64,
     /// See [`Reserve::lacks_room`].
     lacks_room: bool,
-    /// The longest segment for which there is room. Without one, the rest of the last segment is reserved for
+    /// The longest segment for which there is room. If no segment fits, the rest of the last segment is reserved for
     /// votes and purges.
     segment_bytes_max: u64,
 }
@@ -73,7 +73,7 @@ impl Filling {
 
 pub(crate) struct LogRoom {
     files: Box<dyn Files>,
-    /// The size of the longest entry that was refused since there was room, or 0 if there was none.
+    /// The size of the longest entry that was refused since the log last had room, or 0 if there was none.
     wanted_bytes: AtomicU64,
     /// The size of all entries that were accepted since the start.
     taken_bytes: AtomicU64,
@@ -132,7 +132,7 @@ impl LogRoom {
         self.stretched_bytes.store(bytes, Relaxed);
     }
 
-    /// Completes [`LogRoom::review_due`], also if that is called later.
+    /// Wakes [`LogRoom::review_due`], even if it is called later.
     pub(crate) fn review(&self) {
         self.review.notify_one();
     }
@@ -147,7 +147,7 @@ impl LogRoom {
         self.wanted_bytes.load(Relaxed) > 0
     }
 
-    /// Whether there is room again for the refused entries. Returns true once.
+    /// Whether there is room again for the refused entries. Returns true only once for each shortage.
     pub(crate) fn is_found(&self, shares: Shares) -> bool {
         let wanted_bytes = self.wanted_bytes.load(Relaxed);
         // If a longer entry was refused in the meantime, there must be room for that one.

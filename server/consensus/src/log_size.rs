@@ -34,12 +34,12 @@ const SHORT_INTERVAL: Duration = Duration::from_millis(20);
 struct Limits {
     /// Bytes after the newest snapshot at which the next one is taken.
     after_snapshot: u64,
-    /// Bytes before the newest snapshot that are kept, for members that were away for a short time.
+    /// Bytes before the newest snapshot that are kept, for members that were down or unreachable for a short time.
     kept: u64,
 }
 
 impl Limits {
-    /// If the log is `short` of room, everything is purged that can be.
+    /// Computes the limits. If the log is `short` of room, as much as possible is purged.
     fn of(shares: Shares, short: bool) -> Limits {
         if short {
             return Limits { after_snapshot: 1, kept: 0 };
@@ -48,8 +48,8 @@ impl Limits {
     }
 }
 
-/// Whether a snapshot makes the next start so much shorter that it is worth its writing, after `log_bytes` since the
-/// last one. On average, snapshots then write at most four times as much as the log.
+/// Whether a snapshot shortens the next start enough to be worth writing, given `log_bytes` since the last snapshot. On
+/// average, snapshots then write at most four times as much as the log.
 fn shortens_start(log_bytes: u64, snapshot_bytes: u64) -> bool {
     log_bytes >= QUIET_LOG_BYTES.max(snapshot_bytes / 4)
 }

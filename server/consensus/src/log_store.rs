@@ -25,7 +25,7 @@ use crate::types::{self, RaftEntry, RaftLogId, RaftVote, TypeConfig, log_id};
 /// be transferred well within a heartbeat interval on an ordinary network.
 const REPLICATION_BYTES_MAX: usize = 1 << 20;
 
-/// The log of this member. A thread or the caller does the work.
+/// The log of this member. Its I/O runs on a separate thread, or in the caller.
 pub struct LogStore<L: LogDriver> {
     driver: Arc<L>,
     flushes: Arc<Flushes>,
@@ -247,7 +247,7 @@ mod tests {
         let entries = RaftLogReader::<TypeConfig<TokioRuntime>>::entries_stream(&mut view, 1..8).await;
         let mut indexes = pin!(entries.map_ok(|entry| entry.log_id.index));
         assert_eq!(indexes.try_next().await.unwrap(), Some(1));
-        // A stream that has read everything by now would end without these.
+        // If the stream had read everything in advance, it would miss these entries.
         append(5..9);
         assert_eq!(indexes.try_collect::<Vec<_>>().await.unwrap(), [2, 3, 4, 5, 6, 7]);
     }

@@ -14,8 +14,8 @@ use openraft::AsyncRuntime;
 use openraft::async_runtime::Instant;
 use tokio::sync::Notify;
 
-/// The time between two heartbeats of a leader, in milliseconds. After each, voters refuse their votes to others for
-/// 200 ms. An idle leader does little else than send heartbeats.
+/// The time between two heartbeats of a leader, in milliseconds. After each heartbeat, voters refuse to vote for other
+/// members for 200 ms. Heartbeats are most of the work of an idle leader.
 pub(crate) const HEARTBEAT_INTERVAL_MS: u64 = 160;
 /// The time between two checks, in milliseconds.
 pub(crate) const LOOK_INTERVAL_MS: u64 = 2 * HEARTBEAT_INTERVAL_MS;
@@ -79,7 +79,7 @@ impl<R: AsyncRuntime> Looks<R> {
         }
     }
 
-    /// Runs `step`, and calls [`Looks::look`] at its end, or as often as usual if it takes longer.
+    /// Runs `step`, and calls [`Looks::look`] when it ends. During a long step, also calls it at the usual interval.
     pub(crate) async fn look_until<T>(&self, step: impl Future<Output = T>) -> T {
         let mut step = pin!(step);
         let done = loop {
@@ -126,7 +126,7 @@ mod tests {
         let next = || looks.next(LOOK_INTERVAL_MS).boxed_local();
         let mut waiting = next();
         let mut looked_ms = Vec::new();
-        // The fourth one comes late.
+        // The fourth heartbeat is late.
         for heartbeat_ms in [160, 320, 480, 679, 800, 960, 1_120] {
             looks.hear_leader_at(heartbeat_ms);
             assert!(waiting.as_mut().now_or_never().is_none(), "nothing has called `look`");

@@ -212,7 +212,7 @@ impl From<Refusal> for io::Error {
     }
 }
 
-/// The information of this member about the sender of a hello.
+/// This member's information about the sender of a hello.
 #[derive(Clone, Copy, Debug)]
 pub struct Known<'a> {
     /// Whether the id was removed forever, according to the replicated state.

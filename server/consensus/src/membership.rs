@@ -47,7 +47,7 @@ impl<R: AsyncRuntime> Core<R> {
         Err(precondition(format!("the control epoch is {current}, another operator took over")))
     }
 
-    /// The log id of the membership, if it is the expected one. Finishes a remaining joint configuration
+    /// Checks that the membership is the expected one, and returns its log id. Finishes a remaining joint configuration
     /// first.
     pub(crate) async fn expect_config(&self, expect: LogIndex) -> Result<Option<RaftLogId>, AdminError> {
         let membership = self.membership();

@@ -47,7 +47,7 @@ const RETRY_FIRST: [Duration; 3] =
 const OPEN_DEADLINE: Duration = Duration::from_millis(500);
 /// Time limit for a member to send the result of an append, or the next result. Raft does not purge entries that are
 /// being sent to a member, so the log of a small volume stays full for this long when a member stops. The limit is
-/// longer than a slow flush, and shorter than writes may wait until members hand leadership over.
+/// longer than a slow flush, and shorter than the write stall after which a leader hands over.
 const RESULT_DEADLINE: Duration = Duration::from_secs(1);
 /// A heartbeat without an answer is repeated after this time. Members answer when their disk has finished the flush in
 /// progress, and ask for votes if they receive nothing meanwhile.
@@ -88,7 +88,8 @@ pub struct PeerClient<R> {
     away: Arc<Away>,
     target: MemberId,
     node: PeerNode,
-    /// Stays open between heartbeats. openraft uses it for one thing at a time, so the lock is always free.
+    /// The append stream, which stays open between heartbeats. openraft uses it for one operation at a time, so the
+    /// lock is always free.
     appends: Arc<tokio::sync::Mutex<Option<Idle>>>,
 }
 
@@ -207,8 +208,8 @@ impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for PeerClient<R> {
             let Idle { stream, surplus } = match idle.take() {
                 Some(idle) => idle,
                 None => {
-                    // After a failure openraft pauses before it makes a request, but not before it asks for a stream.
-                    // If this did not wait for a request, a member that is away would be called a thousand times a
+                    // After a failure, openraft pauses before it makes a request, but not before it opens a stream.
+                    // Without waiting for a request here, an unreachable member would be called a thousand times a
                     // second.
                     next = next_of(&mut input).await.map(|request| Request::of(&request));
                     if next.is_none() {
@@ -248,10 +249,10 @@ impl Request {
     }
 }
 
-/// A stream between two uses. It is kept because opening one costs many times what a heartbeat does.
+/// An idle stream. It is kept because opening a stream costs many times more than a heartbeat.
 struct Idle {
     stream: FrameStream,
-    /// The number of results of repeated heartbeats that arrive before all others.
+    /// The number of outstanding results of repeated heartbeats. They arrive before all other results.
     surplus: usize,
 }
 
@@ -280,7 +281,8 @@ struct Appending<S, R: AsyncRuntime> {
 type NextResult<R, S> = Option<(Rpc<R, StreamAppendResult<TypeConfig<R>>>, Option<Appending<S, R>>)>;
 
 impl<S, R: AsyncRuntime> Appending<S, R> {
-    /// Sends what there is and returns the next result, and itself unless that was the last one on this stream.
+    /// Sends the available requests and returns the next result. Also returns `self`, unless that was the last result
+    /// on this stream.
     async fn next_result(mut self) -> NextResult<R, S>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Unpin,

@@ -30,11 +30,10 @@ pub struct Options {
     /// A snapshot is also taken after this many bytes of the log, since an entry may contain one small write or
     /// hundreds of large ones. Only whole segments count. At most half of these bytes are kept after a snapshot.
     pub snapshot_log_bytes: u64,
-    /// The number of entries that are kept after a snapshot, so that a member that was away for a moment needs no
-    /// snapshot.
+    /// The number of entries that are kept after a snapshot, so that a member that was briefly down needs no snapshot.
     pub keep_entries: u64,
-    /// Whether clients are admitted as soon as there is a leader. For an ensemble without an operator, which would
-    /// decide that.
+    /// Whether clients are admitted as soon as there is a leader. Set for an ensemble without an operator; otherwise
+    /// the operator decides.
     pub serve_at_once: bool,
     /// The settings that this member writes into entries while it leads.
     pub settings: Settings,
@@ -63,7 +62,8 @@ impl Default for Options {
             // As in ZooKeeper.
             container_check_interval_ms: 60_000,
             snapshot_entries: 100_000,
-            // It is read within seconds at a start, and fits on the small volumes that such a service usually gets.
+            // A log of this size is read within seconds at a start, and fits on the small volumes that such a service
+            // usually gets.
             snapshot_log_bytes: 1 << 30,
             keep_entries: 20_000,
             serve_at_once: false,
@@ -115,12 +115,12 @@ impl Options {
             reset_backoff_on_transfer_leader: Some(true),
             // A log that has become shorter has lost entries that it acknowledged. It must not be continued.
             allow_log_reversion: Some(false),
-            // This was seen to fail: a leader that was restarted with its whole ensemble continued in its old term, and
-            // its read barrier returned index 1 after 201 acknowledged writes, in 15 of 15 runs.
+            // Restoring the leader is unsafe: a leader that was restarted with its whole ensemble continued in its old
+            // term, and its read barrier returned index 1 after 201 acknowledged writes, in 15 of 15 runs.
             enable_leader_restore: Some(false),
             ..Config::default()
         };
-        // openraft sends no heartbeats by itself, so they may take longer than an election.
+        // openraft sends no heartbeats by itself, so this interval may exceed the election timeout.
         config.validate().map(|config| Config { heartbeat_interval: HEARTBEAT_DEADLINE_MS, ..config })
     }
 }

@@ -19,9 +19,9 @@ use crate::types::PeerNode;
 /// waits.
 const FRAMES_QUEUED_MAX: usize = 64;
 
-/// The version of the frames after a hello of this kind. A member refuses only streams with an unknown
-/// version. Members of two releases can therefore vote and replicate while a changed kind waits until the
-/// older member is updated.
+/// The version of the frames after a hello of this kind. A member refuses only streams with an unknown version. Members
+/// of two releases can therefore vote and replicate even if another kind of stream has changed. Only that kind is
+/// unavailable until the older member is updated.
 fn version(kind: StreamKind) -> u8 {
     match kind {
         // Version 1 had no offsets, and always sent the whole file.

@@ -1,6 +1,6 @@
 //! The promises of this disk to the other servers of a new ensemble, and its answers to their questions.
 //!
-//! [`crate::founding`] decides what is promised. It is durable before it is sent to another server.
+//! [`crate::founding`] decides what is promised. A promise is durable before it is sent to another server.
 
 use std::io;
 
@@ -69,7 +69,7 @@ impl Promises {
         self.change(|record| record.met = Some(ensemble)).map(|_| ())
     }
 
-    /// Does what another server asks, and returns this server's answer.
+    /// Applies the request of another server, and returns this server's answer.
     pub(crate) fn answer<R: AsyncRuntime>(
         &self,
         core: &Core<R>,

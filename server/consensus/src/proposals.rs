@@ -16,7 +16,8 @@ pub type Outcome = Result<Reply, ErrorCode>;
 
 pub struct Proposals {
     proposer: Mutex<Proposer>,
-    /// There are few, for administration and expiry. Results of client writes go to the observer.
+    /// The callers that wait for a result: only a few, for administration and expiry. Results of client writes go to
+    /// the observer.
     waiters: Mutex<HashMap<u64, oneshot::Sender<Outcome>>>,
     more_to_send: Notify,
     room: Notify,
@@ -50,7 +51,7 @@ impl Proposals {
     /// first.
     pub fn propose_and_hear(&self, command: Command) -> Result<oneshot::Receiver<Outcome>, Busy> {
         let (sender, receiver) = oneshot::channel();
-        // The waiter must be there before the command can be applied.
+        // The waiter must be registered before the command can be applied.
         let mut waiters = self.waiters.lock();
         let sequence = self.change(|proposer| proposer.propose(command))?;
         waiters.insert(sequence, sender);
@@ -93,16 +94,16 @@ impl Proposals {
         self.more_to_send.notified().await;
     }
 
-    /// Called when an own command was applied. Passes the result to the code that waits for this command.
+    /// Called when a command of this process was applied. Passes the result to its waiter.
     pub fn hear(&self, applied: &Applied<'_>) {
         let mut waiters = self.waiters.lock();
         if let Some(waiter) = waiters.remove(&applied.sequence) {
-            // If this fails, nobody waits any more. The command was applied anyway.
+            // If this fails, the caller has stopped waiting. The command was applied anyway.
             let _ = waiter.send(applied.result.clone());
         }
     }
 
-    /// All own commands up to `sequence` were applied.
+    /// Records that all commands of this process up to `sequence` were applied.
     pub fn applied(&self, sequence: u64) {
         let had_room = self.change(|proposer| {
             let had_room = proposer.has_room();
@@ -114,7 +115,8 @@ impl Proposals {
         }
     }
 
-    /// Changes the proposer. Wakes the link if it has something to send then: under load, most commands only wait.
+    /// Changes the proposer, and wakes the link only if there is something to send. Under load, most commands are just
+    /// queued.
     fn change<T>(&self, change: impl FnOnce(&mut Proposer) -> T) -> T {
         let mut proposer = self.proposer.lock();
         let changed = change(&mut proposer);

@@ -100,8 +100,8 @@ impl Proposer {
         first..self.next_sequence
     }
 
-    /// Called when the leader needs `next` next on this link. Earlier batches are already in its log, and all
-    /// others are sent again.
+    /// Called when the leader reports that it expects the sequence `next` on this link. Earlier batches are already in
+    /// its log, and all others are sent again.
     pub fn resume(&mut self, next: u64) {
         let in_log = self.batches.iter().take_while(|batch| batch.last_sequence < next).count();
         self.sent = Some(in_log);
@@ -112,7 +112,7 @@ impl Proposer {
         self.sent = None;
     }
 
-    /// Whether [`Proposer::next_batch`] would return one.
+    /// Whether [`Proposer::next_batch`] would return a batch.
     pub fn has_more(&self) -> bool {
         self.sent.is_some_and(|sent| {
             sent < self.batches.len() || sent < BATCHES_IN_FLIGHT_MAX && !self.waiting.is_empty()

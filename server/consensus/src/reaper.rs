@@ -7,11 +7,11 @@ use std::collections::VecDeque;
 
 use zke_tree::Outlived;
 
-/// The most removals that are proposed at one check. With a check every 320 ms, these are 7,700 a minute. ZooKeeper
-/// allows itself 10,000.
+/// Maximum number of removals that are proposed at one check. With a check every 320 ms, that is 7,700 a minute.
+/// ZooKeeper's limit is 10,000.
 const REMOVALS_PER_LOOK_MAX: usize = 41;
 
-/// The state of one term of leadership.
+/// The search for expired nodes during one term of leadership.
 #[derive(Debug)]
 pub(crate) struct Reaper {
     interval_ms: u64,
@@ -38,7 +38,7 @@ impl Reaper {
         if self.next.is_none() && self.since_search_ms >= self.interval_ms {
             self.since_search_ms = 0;
             self.next = Some(0);
-            // The new search finds the remaining ones again.
+            // The new search finds the remaining nodes again.
             self.due.clear();
         }
         if self.due.len() < REMOVALS_PER_LOOK_MAX

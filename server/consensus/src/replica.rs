@@ -64,7 +64,7 @@ pub struct Replica {
     observer: Arc<dyn Observer>,
     applied_index: AtomicU64,
     applied_more: Notify,
-    /// Rises when a snapshot is installed. Earlier read barriers do not apply to the state after it.
+    /// The number of installed snapshots. A read barrier from before an installation is not valid after it.
     installs: AtomicU64,
     installed: Notify,
 }
@@ -112,12 +112,12 @@ impl Replica {
         }
     }
 
-    /// Does the same, but returns `None` if apply holds the lock.
+    /// Like `look`, but returns `None` if apply holds the lock.
     pub fn look_now<T>(&self, read: impl FnOnce(&State) -> T) -> Option<T> {
         self.state.try_read_for(STATE_PATIENCE).map(|state| read(&state))
     }
 
-    /// Whether nobody reads or changes the state at this moment.
+    /// Whether the state is unlocked at this moment.
     pub fn is_free(&self) -> bool {
         self.state.try_write().is_some()
     }
@@ -207,16 +207,16 @@ impl Replica {
         self.age.hear(state.now().age);
         self.reports.applied(&state);
         self.observer.entry_done(&state, index);
-        // This comes before the lock is released, so that a reader of the state finds an applied index that
-        // is at least as high.
+        // The index is stored before the lock is released, so that a reader of the state finds an applied index that is
+        // at least as high.
         self.applied_index.store(index.0, Ordering::Release);
         drop(state);
         self.applied_more.notify_waiters();
         Ok(())
     }
 
-    /// Checks the whole proposal before any part of it is applied, because the commands after a raise already
-    /// use the new level.
+    /// Checks the whole proposal before any part of it is applied, because the commands after a rise of the apply level
+    /// already use the new level.
     fn expect_levels(&self, proposal: &Proposal) -> io::Result<()> {
         proposal.commands.iter().try_for_each(|command| match command {
             Command::RaiseApplyLevel { to } => self.expect_level(*to),

@@ -1,8 +1,8 @@
 //! Creates a new ensemble with the data of an archive.
 //!
-//! The whole archive is read, checked and converted into a state before anything is written. The storage
-//! crate defines the order of durable writes: after a crash at any moment, the disk is either blank, or that
-//! of a member at the next start.
+//! The whole archive is read, checked and converted into a state before anything is written. The storage crate defines
+//! the order of durable writes: after a crash at any moment, the next start finds either a blank disk or the disk of a
+//! member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
@@ -79,8 +79,8 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     }
 }
 
-/// Does the same without a running server: makes an empty `disk` that of a server with the data of `archive`,
-/// as the only member of its ensemble. Returns the member id, which is derived from `fresh_member_id`.
+/// Restores `archive` to an empty `disk` without a running server. The disk becomes the only member of its ensemble.
+/// Returns the member id, which is derived from `fresh_member_id`.
 ///
 /// After an error, the disk contains nothing that is used.
 pub fn restore_offline<D: Disk>(
@@ -95,8 +95,8 @@ pub fn restore_offline<D: Disk>(
     begin_offline(disk, disk, segment_bytes_max, name, fresh_member_id, asked, state)
 }
 
-/// Makes an empty `disk` that of a server with the data of another product, as the only member of its
-/// ensemble. The log is on `log_disk`, which can be the same disk. The written data is read back.
+/// Imports the data of another product to an empty `disk`, which becomes the only member of its ensemble. The log is on
+/// `log_disk`, which can be the same disk. The written data is read back.
 ///
 /// After an error, the disk contains nothing that is used, unless the error says so.
 pub fn import_offline<D: Disk>(

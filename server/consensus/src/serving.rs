@@ -51,9 +51,10 @@ pub(crate) struct ServingState<R: AsyncRuntime> {
     barriers: Arc<Barriers>,
     lease: ServingLease,
     divergence: Divergence,
-    /// The answer at the last review.
+    /// The result of the last review.
     serving: Latest<Serving>,
-    /// The number of installed snapshots plus 1 at the last read barrier that was reached. 0 before the first one.
+    /// 1 plus the number of snapshots that were installed when this member last reached a read barrier. 0 before the
+    /// first barrier.
     caught_up: AtomicU64,
 }
 
@@ -69,7 +70,7 @@ impl<R: AsyncRuntime> ServingState<R> {
         }
     }
 
-    /// The answer at the last review, and its changes.
+    /// Returns whether this member could serve at the last review. Callers can wait for changes.
     pub(crate) fn latest(&self) -> &Latest<Serving> {
         &self.serving
     }
@@ -107,8 +108,8 @@ impl<R: AsyncRuntime> ServingState<R> {
         if self.lease_holds() { None } else { Some(NotServing::NoLease) }
     }
 
-    /// A leader that is its own quorum needs no lease. Even if its disk prevents it from extending one, no
-    /// other leader can have been elected.
+    /// Whether the serving lease is valid. A leader that is its own quorum needs no lease: even if its disk prevents it
+    /// from extending one, no other leader can have been elected.
     pub(crate) fn lease_holds(&self) -> bool {
         #[cfg(feature = "fault")]
         if zke_tree::fault::is_on("endless-lease") {
@@ -126,14 +127,14 @@ impl<R: AsyncRuntime> ServingState<R> {
         self.review();
     }
 
-    /// Called when the leader reports that a majority has another state after this entry.
+    /// Called when the leader reports that a majority has a different state after this entry.
     pub(crate) fn hear_divergence(&self, index: LogIndex) {
         self.divergence.learn(index);
         self.review();
         self.divergence.announce();
     }
 
-    /// Notifies the daemon if the answer has changed.
+    /// Checks whether this member may serve, and notifies the daemon of a change.
     pub(crate) fn review(&self) {
         let now = self.serving_now();
         if !self.serving.set(now) {
@@ -163,8 +164,8 @@ impl<R: AsyncRuntime> ServingState<R> {
         }
     }
 
-    /// Waits for the end of the lease, or for the next check, because no event reports some other reasons to stop
-    /// serving, such as the retirement of this member.
+    /// Waits for the end of the lease or for the next check. The check is needed because some reasons to stop serving,
+    /// such as the retirement of this member, cause no event.
     async fn next_review(&self) {
         let serving = self.serving.get();
         let sleep_ms = match (serving, self.lease.left_ms(self.core.clock.boot_ms())) {

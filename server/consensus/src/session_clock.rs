@@ -18,9 +18,9 @@ use zke_wire::SessionId;
 
 use crate::lease::renew_interval_ms;
 
-/// The number of sessions and ephemeral nodes that may end at one advance. Thousands of clients may disconnect at once,
-/// and each session that ends takes some microseconds in which nothing else is applied. The others end at the next
-/// advances.
+/// Maximum number of sessions and ephemeral nodes that may end at one advance. Thousands of clients may disconnect at
+/// once, and each session that ends takes some microseconds in which nothing else is applied. The others end at the
+/// next advances.
 const ENDINGS_MAX: usize = 20_000;
 /// The cost of a session in addition to its nodes. So at most 4,000 sessions end at one advance, a quarter of the
 /// commands that may wait to be sent. A session for which there is no room starts again with a full timeout.
@@ -59,8 +59,8 @@ impl SessionClock {
         SessionClock { now_ms: 0, lease_ms, deadlines: HashMap::new(), reported_ms: HashMap::new() }
     }
 
-    /// Records the sessions of `origin` that have sent something since its last report. One that is new here, or was
-    /// attached again, gets its full timeout when the clock advances next.
+    /// Records the sessions of `origin` that have sent something since its last report. A session that is new here, or
+    /// was attached again, gets its full timeout when the clock advances next.
     pub fn touch(&mut self, origin: Origin, sessions: &[SessionId]) {
         self.reported_ms.insert(origin.member, (self.now_ms, origin));
         for id in sessions {
@@ -99,7 +99,8 @@ impl SessionClock {
             self.deadlines.retain(|id, _| sessions.binary_search_by_key(id, |session| session.id).is_ok());
             self.deadlines.shrink_to(2 * sessions.len());
         }
-        // The longest overdue is first: otherwise a session with many nodes would wait for as long as others end.
+        // The most overdue session comes first. Otherwise a session with many nodes would wait as long as other
+        // sessions keep expiring.
         due.sort_unstable_by_key(|(end_ms, session)| (*end_ms, session.id));
         let mut expired = Vec::new();
         let mut endings = 0;

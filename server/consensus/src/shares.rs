@@ -47,7 +47,7 @@ impl Shares {
     }
 }
 
-/// Whether the free space alone would be too small a volume for this tree.
+/// Whether this tree would be too large for a volume of `free_bytes`.
 pub(crate) fn is_tight(free_bytes: u64, segment_bytes: u64, tree_bytes: u64) -> bool {
     Shares::of(free_bytes, segment_bytes, u64::MAX).snapshot_bytes_max <= tree_bytes
 }

@@ -44,7 +44,7 @@ pub struct Snapshots {
     worker: Worker,
     /// A separate thread, so that transfers do not wait while a snapshot is written.
     transfers: Worker,
-    /// Cloned for each handle that is given out to be sent: the clones are counted.
+    /// Counts the snapshots that are being sent: each handle holds a clone.
     senders: Mutex<Arc<()>>,
 }
 
@@ -264,9 +264,9 @@ trait Files: Send + Sync {
     fn source(&self, last: LogId) -> io::Result<Arc<dyn Sending>>;
     /// Writes what `next` appends to its buffer, until `next` returns true.
     fn write(&self, meta: &SnapshotMeta, next: Next<'_>) -> io::Result<()>;
-    /// Writes the same under a temporary name, and deletes an earlier file with that name.
+    /// Like `write`, but under a temporary name. Deletes an earlier file with that name.
     fn stage(&self, meta: &SnapshotMeta, next: Next<'_>) -> io::Result<()>;
-    /// Writes the same to a file without a name. Returns the content and its size.
+    /// Like `write`, but to a file without a name. Returns the content and its size.
     fn write_nameless(&self, meta: &SnapshotMeta, next: Next<'_>) -> io::Result<(Box<dyn Read + Send>, u64)>;
     fn receive(&self, of: SnapshotFingerprint) -> io::Result<Box<dyn Receiving>>;
     fn make_room(&self, bytes: u64) -> io::Result<()>;
@@ -358,7 +358,7 @@ fn write_all<D: Disk>(
     }
 }
 
-/// Uses several threads if `worker` has one.
+/// Loads a state, with several threads unless `worker` runs its jobs in the caller.
 fn load(content: impl Read + Send, worker: &Worker) -> io::Result<State> {
     match worker {
         Worker::Inline => restore(content),

@@ -4,13 +4,13 @@
 //! runs on. A single write then waits only for the disk, and not for one thread to wake another. This decides only
 //! where work is done, never what is done. If it is wrong for a moment, a heartbeat is late by one flush.
 //!
-//! Followers do not write there: if their disk hung, they would lose their lease, and their clients would have to
-//! connect to other members.
+//! Followers do not write on Raft's thread: if their disk hung, they would lose their lease, and their clients would
+//! have to connect to other members.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Entries of more bytes than this together are left to their usual threads: with many commands at once, the work of
-/// these threads overlaps.
+/// Entries whose total size exceeds this are handled by the usual threads, because those work in parallel when there
+/// are many commands.
 const SMALL_BYTES: usize = 1 << 10;
 
 #[derive(Debug, Default)]

@@ -46,8 +46,8 @@ pub(crate) struct Seen {
 #[derive(Debug, Default)]
 pub(crate) struct StallWatch {
     now_ms: u64,
-    /// The time of each check, and the sequence of the next write at that time. Begins with the last check that is
-    /// longer ago than the limit.
+    /// The time of each check, and the sequence of the next write at that time. Begins with the newest check that is
+    /// older than the limit.
     sequences: VecDeque<(u64, u64)>,
     lacks_room_ms: u64,
     flush_ms: u64,

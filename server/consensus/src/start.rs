@@ -75,7 +75,7 @@ pub enum StartError {
     Raft(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
-/// A member whose Raft runs, but none of its own tasks.
+/// A member whose Raft is running, but whose own tasks have not started yet.
 pub(crate) struct Opened<R: AsyncRuntime> {
     pub(crate) core: Arc<Core<R>>,
     pub(crate) addresses: Arc<Addresses<R>>,
@@ -167,7 +167,7 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Op
     Ok(Opened { core, addresses, promises, snapshots, solitude, volume_watch, is_full })
 }
 
-/// Finishes what an earlier process has begun with this disk, and begins the next incarnation of its member.
+/// Finishes the interrupted work of an earlier process on this disk, and begins the next incarnation of its member.
 fn open_disk<D: Disk>(
     disk: &D,
     log_disk: &D,
@@ -200,7 +200,7 @@ fn open_disk<D: Disk>(
     Ok((identity, store))
 }
 
-/// The files that a start writes are small, but a full volume refuses them too.
+/// Frees space for the files that a start writes. They are small, but do not fit on a full volume.
 fn make_room<D: Disk>(store: &SnapshotStore<D>, log_disk: D, segment_bytes: u64) -> Result<(), StorageError> {
     tracing::warn!("the volume is full: starting with the reserved space");
     store.keep_newest_only()?;

@@ -24,8 +24,8 @@ const APPLY_ENTRIES_MAX: usize = 256;
 /// Interval between checks for room for a snapshot. Nothing is written before there is room.
 const FULL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The time between two checks of a new snapshot that waits for the transfer of an older one. Writes may wait for as
-/// long when the log is full.
+/// The time between two checks of a new snapshot that waits for the transfer of an older one. If the log is full,
+/// writes may be delayed by this time.
 const TRANSFER_INTERVAL: Duration = Duration::from_millis(20);
 
 pub struct StateMachine {
@@ -66,9 +66,10 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
                 chunk.into_iter().collect::<io::Result<Vec<_>>>()?.into_iter().unzip();
             #[cfg(feature = "fault")]
             let entries = crate::fault::to_apply(entries);
-            // Small entries are applied on the thread that Raft runs on, so that a single write does not wait for another
-            // thread to wake up. This takes microseconds, and at most 50 ms, at the end of a session with the largest
-            // number of ephemeral nodes. A read may hold the lock for longer. Only other members would notice that.
+            // Small entries are applied on the thread that Raft runs on, so that a single write does not wait for
+            // another thread to wake up. This takes microseconds, and at most 50 ms, at the end of a session with the
+            // largest number of ephemeral nodes. A read may hold the lock for longer. That could only affect other
+            // members.
             let here = solitude::are_small(entries.iter().map(bytes_of))
                 && (self.solitude.is_alone() || self.replica.is_free());
             let replica = self.replica.clone();
@@ -168,8 +169,8 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<TypeConfig<R>> for Builder {
     }
 }
 
-/// Whether there was no room on the volume. Errors of the storage crate are wrapped, by itself and by its
-/// callers.
+/// Whether the error means that the volume is full. Also checks wrapped errors, because the storage crate and its
+/// callers wrap them.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
         return true;

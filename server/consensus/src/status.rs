@@ -33,10 +33,10 @@ pub struct MemberStatus {
     pub last_log_term: Term,
     pub commit_index: LogIndex,
     pub applied_index: LogIndex,
-    /// The log index of the membership below.
+    /// The log index of the reported membership.
     pub config_index: LogIndex,
     pub members: BTreeMap<MemberId, PeerNode>,
-    /// One set, or two during a joint change.
+    /// The voters: one set, or two during a joint change.
     pub voter_sets: Vec<Vec<MemberId>>,
     pub serving: Serving,
     /// Whether the ensemble accepts clients. Part of the replicated state.

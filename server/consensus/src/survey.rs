@@ -19,7 +19,7 @@ use crate::handle::MemberHandle;
 use crate::peer::{StreamKind, Transport};
 use crate::types::PeerNode;
 
-/// A page that waits for a lost member still takes less than a second.
+/// Time limit for the answer of a member. Even if a member is unreachable, a page loads in less than a second.
 const ANSWER_DEADLINE: Duration = Duration::from_millis(600);
 /// A member that has not answered the leader for this time has missed about ten heartbeats.
 const HEARD_WITHIN: Duration = Duration::from_millis(1_500);
@@ -30,14 +30,15 @@ pub struct Standing {
     pub term: Term,
     pub last_zxid: Zxid,
     pub low_on_space: bool,
-    /// All members, including this one. Empty unless it leads.
+    /// The progress of all members, including this one. Empty unless this member leads.
     pub replication: BTreeMap<MemberId, Replication>,
 }
 
 /// The progress of one member, as the leader sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replication {
-    /// The committed log entries that the member lacks. 0 while it keeps up, although some are always on their way.
+    /// The number of committed log entries that the member lacks. 0 while it keeps up, although some are always in
+    /// transit.
     pub lag_entries: u64,
     /// Whether it answers heartbeats.
     pub is_heard: bool,

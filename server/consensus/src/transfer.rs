@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! sender                                    receiver
-//!   header ──────────────────────────────►    what is here of these very bytes?
+//!   header ──────────────────────────────►    finds the part of this file that it has
 //!   ◄──────────────── working …  from offset
 //!   bytes from there on ─────────────────►    written, synced now and then
 //!   ◄──────────────── working, for each piece
@@ -41,8 +41,8 @@ const ROOM_LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum number of checks for room: one minute. After that, the leader has a newer snapshot, which may be smaller.
 const ROOM_LOOKS_MAX: u32 = 120;
 
-/// Sends what the receiver does not have yet. Returns the receiver's vote. If it is later than the one in the
-/// header, the receiver has refused.
+/// Sends the bytes that the receiver does not have yet. Returns the receiver's vote. If that vote is later than the one
+/// in the header, the receiver has refused the snapshot.
 pub(crate) async fn send<R: AsyncRuntime>(
     stream: FrameStream,
     header: Header,
@@ -76,7 +76,7 @@ pub(crate) async fn send<R: AsyncRuntime>(
     }
 }
 
-/// Waits until a piece can be sent. Messages of the receiver in the meantime show that it is there.
+/// Waits until a piece can be sent. Messages of the receiver in the meantime show that it is still alive.
 async fn hand_over<R: AsyncRuntime>(
     outgoing: &mpsc::Sender<Bytes>,
     incoming: &mut mpsc::Receiver<Bytes>,
@@ -106,8 +106,7 @@ async fn hand_over<R: AsyncRuntime>(
     }
 }
 
-/// Stores what the sender sends. Returns the snapshot after all of it was received and checked, under its
-/// final name.
+/// Receives and stores a snapshot. Returns it under its final name, after it is complete and checked.
 pub(crate) async fn receive<R: AsyncRuntime>(
     snapshots: &Snapshots,
     stream: &mut FrameStream,
@@ -132,7 +131,7 @@ pub(crate) async fn receive<R: AsyncRuntime>(
     working::<R, _>(outgoing, file.finish(&header.meta)).await
 }
 
-/// Starts when there is room. If the leader were refused, it would try again at once.
+/// Waits for room on the volume, then starts to receive. A refusal would only make the leader try again at once.
 async fn begin<R: AsyncRuntime>(snapshots: &Snapshots, header: &Header) -> io::Result<Incoming> {
     for _ in 0..ROOM_LOOKS_MAX {
         match snapshots.receive(header).await {
@@ -198,7 +197,7 @@ mod tests {
 
     const LAST: LogId = LogId { term: 3, index: 9 };
     const CONTENT_BYTES: usize = 700_000;
-    /// This is after the first block.
+    /// An offset after the first block.
     const PART_BYTES: usize = 300_000;
 
     fn vote(term: u64) -> RaftVote {

@@ -107,9 +107,9 @@ impl VolumeWatch {
         }
     }
 
-    /// Waits until the volumes have to be checked again. `written` is the number of operations that the log had got at
-    /// the last check. If it gets more, the next check is soon: between two checks, a fast disk writes less than the
-    /// reserve holds.
+    /// Waits until the volumes have to be checked again. `written` is the number of operations that the log had
+    /// received at the last check. If it receives more, the next check comes soon, so that even a fast disk cannot
+    /// write more than the reserve between two checks.
     ///
     /// The log is also reviewed after the first interval without writes, which is the best moment for a snapshot.
     async fn wait_written<R: AsyncRuntime>(&self, core: &Core<R>, written: u64) {

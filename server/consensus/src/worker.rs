@@ -1,7 +1,7 @@
 //! Runs blocking work in order, on a thread of its own or directly in the caller.
 //!
-//! The second form is for simulation, where everything has to happen in one thread. The first keeps the apply of
-//! entries and the writing of snapshots away from the threads that answer heartbeats.
+//! Running in the caller is for simulation, where everything has to happen in one thread. A separate thread keeps the
+//! apply of entries and the writing of snapshots away from the threads that answer heartbeats.
 
 use std::io;
 use std::sync::mpsc;
@@ -36,7 +36,7 @@ impl Worker {
             Worker::Thread(sender) => {
                 let (done, outcome) = oneshot::channel();
                 let job: Job = Box::new(move || {
-                    // The caller may have been cancelled. The work is done all the same.
+                    // The caller may have been cancelled. The work is done anyway.
                     let _ = done.send(job());
                 });
                 sender.try_send(job).map_err(|error| match error {

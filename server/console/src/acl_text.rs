@@ -18,7 +18,7 @@ pub fn permissions(entry: &Acl) -> impl Iterator<Item = &'static str> {
     PERMISSIONS.into_iter().filter(|(bit, _)| entry.perms & bit != 0).map(|(_, name)| name)
 }
 
-/// Returns the text for a form, unless saving that text would change the list.
+/// Returns the text for a form. Fails if saving that text would change the list.
 pub fn to_form(acl: &[Acl]) -> Result<String, Problem> {
     let lines = write(acl);
     let reason = if acl.iter().any(|entry| entry.id.scheme == "digest" && entry.id.id.ends_with(":x")) {

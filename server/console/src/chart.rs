@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use crate::history::{History, Points};
 use crate::text;
 
-/// The time axis of a process that has just started.
+/// The shortest time axis, used while the process has few samples.
 const SPAN_MIN_S: f64 = 60.0;
 
 pub fn all(history: &History) -> Markup {

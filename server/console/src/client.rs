@@ -19,7 +19,7 @@ use crate::visit::Visit;
 /// The limit for each answer, and the timeout of the session. An election takes much less.
 const PATIENCE_MS: u16 = 10_000;
 const PIPE_BYTES: usize = 64 << 10;
-/// The longest reply is that to a `multi` of deletes, with 13 bytes for each.
+/// The longest reply is the one to a `multi` of deletes, with 13 bytes for each delete.
 const REPLY_MAX_BYTES: usize = 1 << 20;
 
 pub async fn send(visit: &Visit, request: Request) -> Result<(), Problem> {
@@ -29,7 +29,7 @@ pub async fn send(visit: &Visit, request: Request) -> Result<(), Problem> {
         let limit = text::size(max_bytes);
         return Err(Problem::Invalid(format!("The request is longer than {limit} (jute.maxbuffer).")));
     }
-    // A task, because a connection must be served to its end even if the browser disconnects.
+    // Use a separate task, because the request must finish even if the browser disconnects.
     tokio::spawn(connect_and_send(visit.clone(), request)).await.unwrap_or(Err(Problem::NoAnswer))
 }
 

@@ -1,4 +1,4 @@
-//! The data of a node as JSON, text or hex: to be read, and to be edited without changing other bytes.
+//! Formats the data of a node as JSON, text or hex, for display and for editing without side effects on other bytes.
 
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -6,7 +6,7 @@ use serde::de::IgnoredAny;
 
 use crate::problem::Problem;
 
-/// A browser lays out this much at once. The download has the rest.
+/// The most text that is shown, so that a browser renders it quickly. The download has all data.
 const TEXT_MAX_BYTES: usize = 64 << 10;
 const HEX_MAX_BYTES: usize = 8 << 10;
 const HEX_LINE_BYTES: usize = 16;
@@ -41,7 +41,7 @@ impl Format {
         if is_json { &[Self::Json, Self::Text, Self::Hex] } else { &[Self::Text, Self::Hex] }
     }
 
-    /// Returns the beginning of the data for a `pre`, and how many bytes that is.
+    /// Returns the beginning of the data for a `pre` element, and the number of bytes shown.
     pub fn show(self, data: &[u8]) -> (Markup, usize) {
         let data = &data[..data.len().min(if self == Self::Hex { HEX_MAX_BYTES } else { TEXT_MAX_BYTES })];
         let shown = match self {
@@ -61,7 +61,7 @@ pub fn to_form(data: &[u8]) -> (Format, String) {
     }
 }
 
-/// Returns the bytes that a text area stands for.
+/// Converts the content of a text area to bytes.
 pub fn from_form(format: Format, text: &str) -> Result<Vec<u8>, Problem> {
     if format != Format::Hex {
         return Ok(text.replace("\r\n", "\n").into_bytes());

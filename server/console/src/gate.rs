@@ -1,8 +1,8 @@
 //! Refuses requests from other hosts and from other websites, and restricts what a browser does with the answers.
 //!
-//! The port is plain HTTP and open to everybody who reads metrics, so only connections from this host are answered. A
-//! website in the user's browser can open such a connection too. It is recognised by `Host` (DNS rebinding), `Origin`
-//! and `Sec-Fetch-Site`, which a script cannot set.
+//! The port is plain HTTP and open to all readers of metrics, so only connections from this host are answered. A
+//! website in the user's browser can open such a connection too. Its requests are recognised by `Host` (DNS rebinding),
+//! `Origin` and `Sec-Fetch-Site`, which a script cannot set.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 

@@ -8,7 +8,7 @@ use zke_front::stats::LatencySummary;
 
 pub const INTERVAL: Duration = Duration::from_secs(2);
 const SAMPLES_MAX: usize = 302;
-/// The thread also answers probes, so a sample is skipped rather than waited for.
+/// Time limit for getting the lock. The thread also answers probes, so it skips a sample instead of waiting longer.
 const LOCK_PATIENCE: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy)]
@@ -43,7 +43,7 @@ impl Sample {
     }
 }
 
-/// The oldest first.
+/// The samples, oldest first.
 #[derive(Clone, Default)]
 pub struct History(VecDeque<Sample>);
 
@@ -68,7 +68,7 @@ impl History {
         })
     }
 
-    /// 0 for an interval without requests.
+    /// Returns the mean latencies; 0 for an interval without requests.
     pub fn mean_ms(&self, of: fn(&Sample) -> LatencySummary) -> Points {
         self.points(|before, now| {
             let count = of(now).count.saturating_sub(of(before).count);

@@ -11,7 +11,7 @@ use crate::problem::Problem;
 use crate::text::{self, PATH_MAX_BYTES, url};
 use crate::visit::Visit;
 
-/// Ancestors in a trail. Each link contains its whole path.
+/// The maximum number of ancestors in a breadcrumb trail. Each link contains its whole path.
 const TRAIL_MAX: usize = 16;
 
 pub struct Page {

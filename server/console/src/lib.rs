@@ -3,8 +3,8 @@
 //! The path of a request: `gate` refuses other hosts and other websites, `visit` finds the identities of the login, and
 //! one of the `pages` reads the state with them. A change goes through a real client connection (`client`).
 //!
-//! The console never shows or changes a node that a client with the same credentials could not. It holds a lock that
-//! clients need only to copy a bounded amount, never to sort, search or render.
+//! The console never shows or changes a node that a client with the same credentials could not. It holds locks that
+//! clients need only while it copies a bounded amount of data, never while it sorts, searches or renders.
 
 mod acl_text;
 mod chart;
@@ -58,7 +58,7 @@ pub struct Settings {
     pub mode: Mode,
     /// `namespace/name` under the operator.
     pub ensemble: Option<String>,
-    /// The address of the HTTP port, if it has only one. Connections of this host to it also come from it.
+    /// The IP address of the HTTP port, if it has only one. Local connections to the port have this source address.
     pub address: Option<IpAddr>,
     /// Whether every client must show a certificate. A browser cannot, so it sees no nodes and no sessions.
     pub needs_certificate: bool,

@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 use subtle::ConstantTimeEq as _;
 use zke_front::login::Login;
 
-/// Maximum number of logins: more than one member ever has. A further login ends the oldest.
+/// Maximum number of logins, far above normal use. One more login evicts the oldest.
 const LOGINS_MAX: usize = 256;
 /// A working day.
 const LIFETIME: Duration = Duration::from_secs(8 * 3_600);
 
-/// The oldest first.
+/// The active logins, oldest first.
 #[derive(Default)]
 pub struct Logins(VecDeque<Entry>);
 

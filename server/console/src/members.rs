@@ -31,7 +31,7 @@ pub enum Health {
     },
     /// The member runs, but no leader reports it as a follower.
     WithoutLeader,
-    /// The member answers neither this one nor the leader. The lag is 0 if it is unknown.
+    /// The member answers neither this member nor the leader. The lag is 0 if it is unknown.
     Silent {
         entries: u64,
     },

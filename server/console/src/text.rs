@@ -8,7 +8,7 @@ use crate::problem::Problem;
 
 /// The longest path that the console opens. Two of them must fit into an address, which has at most 64 KiB.
 pub const PATH_MAX_BYTES: usize = 4 << 10;
-/// The length at which names are cut. A name can have a megabyte.
+/// The length at which names are truncated. A name can be a megabyte long.
 const SHOWN_MAX_BYTES: usize = 300;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
 

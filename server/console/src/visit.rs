@@ -1,4 +1,4 @@
-//! One request with the identities of its login, and what they allow.
+//! One request, with the identities and permissions of its login.
 //!
 //! Pages get the state only from here, after the checks that a client would have to pass.
 
@@ -24,7 +24,7 @@ use zke_wire::Id;
 use crate::problem::Problem;
 use crate::{Console, Mode, gate};
 
-/// The pause after a page, as a multiple of the time that it took: a flood gets a quarter of one core.
+/// The pause after a page, as a multiple of its render time. A flood of requests gets at most a quarter of one core.
 const PAUSE_FACTOR: u32 = 3;
 /// A page that was slow because the machine is busy must not delay the next one for seconds.
 const PAUSE_MAX: Duration = Duration::from_millis(300);
@@ -39,7 +39,8 @@ pub struct Visit {
     pub console: Arc<Console>,
     pub peer: SocketAddr,
     pub uri: Uri,
-    /// Contains the port, because all ports of a host share their cookies, and each tunnel leads to another member.
+    /// The name of the login cookie. It contains the port, because all ports of a host share cookies, and each tunnel
+    /// leads to a different member.
     pub cookie_name: String,
     pub token: Option<u128>,
     pub login: Option<Login>,
@@ -131,7 +132,7 @@ impl Visit {
         if self.may_write() { self.reader() } else { Err(Problem::ReadOnly) }
     }
 
-    /// Does `work` after that of earlier requests, on a thread that serves neither clients nor probes.
+    /// Runs `work` after all earlier requests, on a thread that serves neither clients nor probes.
     pub async fn in_turn<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Visit) -> Result<T, Problem> + Send + 'static,
@@ -139,7 +140,7 @@ impl Visit {
         let turn = timeout(PATIENCE, Arc::clone(&self.console.turn).acquire_owned()).await;
         let turn = turn.map_err(|_| Problem::Busy)?;
         let (visit, (answer, answered)) = (self.clone(), oneshot::channel());
-        // The thread owns the turn, so that a caller who disconnects cannot start a second one.
+        // The thread holds the permit, so that a caller cannot start a second thread by disconnecting.
         spawn_blocking(move || {
             let begun = Instant::now();
             let _ = answer.send(work(&visit));

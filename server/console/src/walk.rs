@@ -12,7 +12,7 @@ use crate::paging;
 use crate::text::{PATH_MAX_BYTES, child_path};
 use crate::visit::Reader;
 
-/// The unit of work is the visit of one node. These take about as long.
+/// The unit of work is the visit of one node. The following amounts each cost about one unit.
 const NAMES_PER_UNIT: usize = 16;
 const BYTES_PER_UNIT: usize = 256;
 
@@ -79,7 +79,7 @@ impl<'a> Walk<'a> {
             self.has_skipped |= !fits;
             fits && *name > after
         });
-        // One more than can be visited, so that a list that is cut here never looks complete.
+        // Keep one name more than can be visited, so that a truncated list never looks complete.
         let names = paging::first(names, self.work_left + 1, Ord::cmp);
         let names: Vec<String> = names.into_iter().map(str::to_owned).collect();
         self.levels.push((parent.to_owned(), names.into_iter()));

@@ -7,14 +7,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use zke_tree::{Command, WriteOp};
 use zke_wire::Zxid;
 
-/// Figures of one connection. [`reset`](Self::reset) sets back all but the time when it began.
+/// Statistics of one connection. [`reset`](Self::reset) clears all of them except the start time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Activity {
     /// When the connection began, in ms since the Unix epoch.
     pub established_ms: u64,
-    /// The latest operation, in ZooKeeper's four letters.
+    /// The latest operation, as ZooKeeper's four-letter abbreviation.
     pub operation: &'static str,
-    /// -1 before the first answer, as in ZooKeeper. The same is true of `zxid`.
+    /// The xid of the latest answer. -1 before the first answer, as in ZooKeeper. The same is true of `zxid`.
     pub cxid: i64,
     pub zxid: i64,
     /// The time of the latest answer, in ms since this process started.
@@ -27,7 +27,7 @@ pub struct Activity {
 }
 
 impl Activity {
-    /// Returns the figures of a connection that begins now.
+    /// Returns the statistics of a connection that begins now.
     pub fn begin() -> Self {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self { established_ms: millis(now), ..Self::none() }
@@ -81,7 +81,7 @@ impl Activity {
     }
 }
 
-/// Returns ZooKeeper's four letters for a write.
+/// Returns ZooKeeper's four-letter abbreviation for a write.
 pub fn operation_of(command: &Command) -> &'static str {
     match command {
         Command::Client { op, .. } | Command::Write { op, .. } => match op {

@@ -24,7 +24,7 @@ use zke_wire::{Acl, CreateMode, EventKind, Id, SessionId, perms};
 
 use crate::stats::Stats;
 
-/// The number of lines that the queue can hold: those of one second of writes, or less.
+/// The number of lines that the queue can hold: at most one second of writes.
 const QUEUE_LINES: usize = 16_384;
 /// The number of bytes that the queue can hold: enough for `QUEUE_LINES` lines of ordinary length. A name can be as
 /// long as a message, so a limit on the number of lines alone would not limit the memory.
@@ -201,7 +201,7 @@ fn user(identities: &[Id], ip: IpAddr) -> String {
     if shown.is_empty() { ip.to_string() } else { shown.join(",") }
 }
 
-/// Returns the part of an identity that may be shown: what follows the colon of a digest is as good as a password.
+/// Returns the part of an identity that may be shown: the part after the colon of a digest is as good as a password.
 fn public(id: &Id) -> &str {
     if id.scheme == "digest" { id.id.split(':').next().unwrap_or_default() } else { &id.id }
 }

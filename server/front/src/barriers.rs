@@ -1,4 +1,4 @@
-//! Read barriers for `sync`. One at a time is requested from the leader, for all syncs that wait.
+//! Read barriers for `sync`. One barrier at a time is requested from the leader, and serves all pending syncs.
 //!
 //! A barrier that is in progress may have begun before a sync arrived, so that sync waits for the next one. The number
 //! of waiting syncs is bounded by the number of requests that connections may have outstanding.

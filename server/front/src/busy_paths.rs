@@ -1,4 +1,4 @@
-//! Counts requests by path, while somebody measures. At other times a request costs one atomic load.
+//! Counts requests by path, during a measurement. At other times a request costs one atomic load.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;

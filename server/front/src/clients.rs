@@ -34,9 +34,9 @@ const READ_ONLY_DELAY_MIN: Duration = Duration::from_secs(2);
 /// progress after each 80 KiB or so that the client has read (see the daemon's listener), so a client that reads 30 KiB
 /// per second is never closed.
 const UNREAD_PATIENCE: Duration = Duration::from_secs(3);
-/// The time between two checks for verdicts, and whether others need the memory.
+/// The time between two checks for pending verdicts and for a shortage of memory.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// The time between two connections that are closed while others need the memory.
+/// The pause between closing two connections during a shortage of memory.
 const UNREAD_CLOSE_INTERVAL: Duration = Duration::from_millis(200);
 /// Limit on the unwritten bytes of all clients. At this limit, clients that do not read are disconnected even if no
 /// long answer is pending.
@@ -62,7 +62,7 @@ pub struct Clients<R: AsyncRuntime = TokioRuntime> {
     pub waiting_room: WaitingRoom,
     pub(crate) random: Random,
     known: Arc<KnownNow>,
-    /// Limits the rate of new connections, if the configuration asks for it.
+    /// Limits the rate of new connections, if that is configured.
     throttle: Option<Mutex<Bucket>>,
     began: R::Instant,
 }
@@ -98,7 +98,7 @@ impl<R: AsyncRuntime> Clients<R> {
         })
     }
 
-    /// Runs what is common to all connections, as long as it is polled: admits clients while the ensemble allows it,
+    /// Runs the tasks that all connections share, as long as it is polled: admits clients while the ensemble allows it,
     /// requests read barriers, gives verdicts, and closes connections whose clients do not read.
     pub async fn run(&self) {
         tokio::select! {
@@ -143,7 +143,7 @@ impl<R: AsyncRuntime> Clients<R> {
     }
 
     /// Closes up to `count` connections whose sessions own no ephemeral nodes, and returns their number. The oldest are
-    /// first, so that a client that comes back is not disturbed again.
+    /// closed first, so that a client that reconnects is not disturbed again.
     pub fn send_away(&self, count: usize) -> usize {
         let sent_away = self.hub.connections().into_iter().filter(|connection| {
             let state = self.ensemble.state().read();

@@ -1,7 +1,7 @@
 //! One client's connection without its socket: the session, the pending requests, and the bytes that are to be sent.
 //!
-//! Three parties use it under one lock. The connection's thread reads requests, answers expensive reads and writes what
-//! is queued. The apply thread brings results and watch events, with the answers to cheap reads after them. Read
+//! Three parties use it under one lock. The connection's thread reads requests, answers expensive reads and writes the
+//! queued bytes. The apply thread queues results and watch events, with the answers to cheap reads after them. Read
 //! barriers do the same for syncs. Locks are taken in the order state, connection, pending writes or watches. The
 //! evaluation of a read holds the state's lock until the reply is queued. No lock is held across an await.
 //!
@@ -52,15 +52,15 @@ pub use outbox::Outbox;
 /// The number of requests of one connection that may wait for an answer. With more, the socket is not read. ZooKeeper
 /// allows as many for a whole server (globalOutstandingLimit), so no client that worked there is slowed down here.
 pub const MAX_OUTSTANDING: usize = 1_000;
-/// The number of bytes that these requests may have. With more, the socket is not read either. A thousand messages of
-/// jute.maxbuffer would be a gigabyte for each client, as long as there is no leader. A client that sends the largest
-/// ones can have four in progress.
+/// Limit on the bytes of pending requests of one connection. Above it, the socket is not read. Without it, a thousand
+/// messages of jute.maxbuffer would take a gigabyte for each client while there is no leader. A client can have four of
+/// the largest requests in progress.
 const OUTSTANDING_MAX_BYTES: usize = 4 << 20;
 /// Limit on the bytes of pending requests of all connections together. At this limit, each connection may have one
 /// request. A disk that writes half a gigabyte per second needs 60 ms for them, so more would only add latency.
 const ALL_OUTSTANDING_MAX_BYTES: u64 = 32 << 20;
-/// The outbox size above which the socket is not read. So many bytes fill any link until the writer runs again. An
-/// expensive read is answered only when fewer bytes than this wait to be sent.
+/// The outbox size above which the socket is not read. This is enough to keep any network link busy until the writer
+/// runs again. An expensive read is answered only when fewer bytes than this wait to be sent.
 const OUTBOX_PAUSE_BYTES: usize = 256 << 10;
 
 /// Identifies a connection within this process. An id is never used twice.
@@ -102,7 +102,7 @@ struct Inner {
     /// The number of wrong passwords that were ignored.
     ignored_passwords: u8,
     sasl: Exchange,
-    /// The answer to a change of the ensemble, until the ensemble has changed.
+    /// The answer to a reconfig, held back until the ensemble has changed.
     held: Option<Box<Held>>,
     /// Whether an answer was ever held back.
     has_changed_ensemble: bool,
@@ -112,7 +112,7 @@ struct Inner {
     outbox: Unsent,
     /// Bytes in `outbox` that are for this client alone, and bytes that the writer has taken and not sent yet.
     unwritten_bytes: usize,
-    /// When the socket last took some of the bytes that the writer has; `None` if it has none.
+    /// When the socket last accepted bytes from the writer. `None` if the writer has no pending bytes.
     writing_since: Option<Duration>,
     /// Whether the writer was woken, or is about to be, and has not taken the outbox since.
     woken: bool,
@@ -125,8 +125,8 @@ struct Inner {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Ending {
     Open,
-    /// Takes no further requests, and ends when those it has are answered. Only the reader may begin this stage, since
-    /// it may hold requests that it has read and not queued yet.
+    /// Takes no further requests, and ends when the pending ones are answered. Only the reader may begin this stage,
+    /// since it may hold requests that it has read and not queued yet.
     Draining,
     /// Ends when the queued bytes are written.
     Flushing,
@@ -259,7 +259,7 @@ impl Connection {
         (inner.activity, inner.session.map(|attached| (attached.id, attached.timeout_ms)))
     }
 
-    /// Resets the figures that operators may reset.
+    /// Resets the statistics that operators may reset.
     pub fn reset_stats(&self) {
         self.received.reset();
         self.sent.reset();
@@ -305,7 +305,7 @@ impl Connection {
         self.signals.wait(Signal::Cut)
     }
 
-    /// Asks the reader to take nothing more from the socket and to begin draining.
+    /// Signals the reader to stop reading from the socket and to begin draining.
     pub fn stop_reading(&self) {
         self.signals.raise(Signal::StopReading);
     }
@@ -384,13 +384,13 @@ impl Connection {
         self.until(|inner| self.room(inner, outstanding_max)).await
     }
 
-    /// Does the same, but returns `None` instead of waiting.
+    /// Like `has_room`, but returns `None` instead of waiting.
     pub fn has_room_now(&self, outstanding_max: Option<NonZeroU32>) -> Option<bool> {
         self.room(&self.inner.lock(), outstanding_max)
     }
 
-    /// `outstanding_max` is for all connections together. A connection without pending requests may always send one: so
-    /// each makes progress, and is woken by its own answers.
+    /// Checks for room for another request. `outstanding_max` is for all connections together. A connection without
+    /// pending requests may always send one, so that each connection makes progress and is woken by its own answers.
     fn room(&self, inner: &Inner, outstanding_max: Option<NonZeroU32>) -> Option<bool> {
         #[cfg(feature = "fault")]
         if zke_tree::fault::is_on("no-back-pressure") {
@@ -410,7 +410,7 @@ impl Connection {
         self.until(|inner| inner.room_or_over(inner.fifo.takes_writes())).await
     }
 
-    /// Does the same, but returns `None` instead of waiting.
+    /// Like `takes_writes`, but returns `None` instead of waiting.
     pub fn takes_writes_now(&self) -> Option<bool> {
         let inner = self.inner.lock();
         inner.room_or_over(inner.fifo.takes_writes())
@@ -455,7 +455,7 @@ impl Connection {
                 }
             }
         };
-        // There are at most 64.
+        // There are at most 64 identities.
         let identified = identify.as_ref().map(|_| identities.len() as u8);
         pending.propose(ensemble, self, identify, command)?;
         inner.identities_in_log = identified.or(known);
@@ -521,8 +521,8 @@ impl Connection {
         self.signals.raise(Signal::Output);
     }
 
-    /// Does the same for a part of the connection's own task that runs before the writer. To wake a task that runs
-    /// would run it once more for nothing.
+    /// Like `wake_writer`, for a part of the connection's own task that runs before the writer. Waking a task that is
+    /// already running would cause a needless extra poll.
     pub fn output_follows(&self) {
         self.signals.leave(Signal::Output);
     }
@@ -537,7 +537,7 @@ impl Connection {
                 }
                 inner.reader_waits = true;
             }
-            // The reader may wait until queued bytes are written.
+            // The reader may be waiting for the queued bytes to be written.
             self.output_follows();
             self.signals.take(Signal::Progress).await;
         }

@@ -13,7 +13,7 @@ impl Default for DigestAlgorithm {
     }
 }
 
-/// Java's names. Upper and lower case do not matter, as in Java.
+/// The names of the algorithms in Java. As in Java, they are case-insensitive.
 const NAMES: [(&str, &Algorithm); 11] = [
     ("SHA1", &digest::SHA1_FOR_LEGACY_USE_ONLY),
     ("SHA-1", &digest::SHA1_FOR_LEGACY_USE_ONLY),

@@ -1,4 +1,4 @@
-//! Digests of the replicated state at round zxids. Members that agree have the same digest for the same zxid.
+//! Digests of the replicated state at every 128th zxid. Members that agree have the same digest for the same zxid.
 //!
 //! Their number and interval are those of ZooKeeper's digests. The digests themselves are computed in another way.
 
@@ -17,7 +17,7 @@ const KEPT: usize = 1_024;
 pub struct DigestLog(VecDeque<(Zxid, u64)>);
 
 impl DigestLog {
-    /// Whether a digest is kept of this zxid.
+    /// Whether the digest at this zxid is recorded.
     pub fn wants(zxid: Zxid) -> bool {
         // The first zxid of an epoch belongs to a new leader, not to a command.
         zxid.counter() > 0 && zxid.0 % INTERVAL == 0

@@ -4,7 +4,7 @@
 //! process no longer reports to the leader, the leader gives one. Nothing here is replicated, and no decision of the
 //! server depends on it.
 //!
-//! The apply thread only queues facts. They are judged at the next check, which first notices whether this process
+//! The apply thread only queues facts. They are judged at the next check, which first detects whether this process
 //! itself has stalled.
 
 mod health;
@@ -25,12 +25,13 @@ pub(crate) use health::Sample;
 pub use verdict::Reason;
 pub(crate) use verdict::{Cause, Facts, Objection};
 
-/// The verdicts that are kept of each [`Kind`], so that many of one kind do not displace the others. Each takes some
-/// 250 bytes.
+/// Maximum number of kept verdicts of each [`Kind`], so that many of one kind do not displace the others. Each takes
+/// about 250 bytes.
 const RECENT_MAX: usize = 1_000;
-/// The endings that wait for the next check: more than can expire or be cut in a second. Further ones get no verdict.
+/// Maximum number of endings that wait for the next check: more than can occur in a second. Further endings get no
+/// verdict.
 const WAITING_MAX: usize = 100_000;
-/// The lines in the log for one check. Thousands of sessions may expire at once.
+/// Maximum number of log lines for one check. Thousands of sessions may expire at once.
 const LOGGED_MAX: usize = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,7 +53,7 @@ pub struct Verdict {
     pub text: String,
 }
 
-/// The information in this process about an ending.
+/// This process's information about an ending.
 #[derive(Debug, Clone)]
 pub(crate) enum Evidence {
     Closed(SocketAddr),
@@ -73,7 +74,7 @@ struct Home {
 
 #[derive(Debug, Default)]
 pub struct Endings {
-    /// The home of each session of the ensemble: at most one per session.
+    /// The last attachment of each session of the ensemble.
     homes: Mutex<HashMap<SessionId, Home>>,
     waiting: Mutex<Vec<(SystemTime, Kind, SessionId, Evidence)>>,
     health: Mutex<Health>,
@@ -86,7 +87,7 @@ impl Endings {
         self.recent.lock().iter().flatten().cloned().collect()
     }
 
-    /// Records that the process `origin` has created or attached a session. `own` means that it is this one.
+    /// Records that the process `origin` has created or attached a session. `own` means that `origin` is this process.
     pub(crate) fn attached(&self, session: SessionId, attach_epoch: u32, origin: Origin, own: bool) {
         let mut homes = self.homes.lock();
         // The client may have given up before this was applied. Then its previous connection shows why.
@@ -145,7 +146,7 @@ impl Endings {
         }
     }
 
-    /// Records the health of this member, and gives the verdicts that wait. `name` returns the name of a member.
+    /// Records the health of this member, and gives the pending verdicts. `name` returns the name of a member.
     pub(crate) fn check(&self, sample: Sample, stats: &Stats, name: impl Fn(MemberId) -> String) {
         let mut health = self.health.lock();
         health.note(sample);

@@ -4,8 +4,8 @@
 //! before any later one. A connection with nothing outstanding does not need the queue: its reads are evaluated on
 //! arrival.
 //!
-//! The thread that completes a write also answers the cheap reads after it, but only so many that others that wait for
-//! this thread are not delayed noticeably. Further reads are expensive: they wait for a thread that has time for them,
+//! The thread that completes a write also answers the cheap reads after it, but only a limited number, so that its
+//! other work is not delayed noticeably. Further reads are expensive: they wait for a thread that has time for them,
 //! and no later write is proposed until they are answered.
 //!
 //! This module never evaluates or answers anything itself. It is a data structure without clock, lock or wait, and its
@@ -13,23 +13,24 @@
 
 use std::collections::VecDeque;
 
-/// The requests of one connection, oldest first. `W` is what is needed to answer a write, `R` to answer anything else.
+/// The requests of one connection, oldest first. `W` is the data for answering a write, and `R` the data for any other
+/// request.
 #[derive(Debug)]
 pub struct Fifo<W, R> {
     waiting: VecDeque<Waiting<W, R>>,
-    /// Read barriers asked for and reached so far, numbered from 1 in the order of their syncs.
+    /// The read barriers that were requested and reached so far, numbered from 1 in the order of their syncs.
     barriers_asked: u64,
     barriers_reached: u64,
     /// Sum of the costs of the cheap reads that wait.
     cheap_cost: usize,
-    /// Expensive reads that wait.
+    /// The number of pending expensive reads.
     expensive: u32,
-    /// Writes that are not applied yet.
+    /// The number of writes that are not applied yet.
     writes: u32,
 }
 
-/// The most that waiting cheap reads may cost together, in bytes to be copied: some 50 microseconds of work. It is
-/// enough for a few hundred small reads between two writes of a client that does not wait for answers.
+/// Limit on the total cost of pending cheap reads, in bytes to be copied: about 50 microseconds of work. It is enough
+/// for a few hundred small reads between two writes of a client that does not wait for answers.
 pub const CHEAP_COST_MAX: usize = 256 << 10;
 
 #[derive(Debug)]
@@ -38,7 +39,7 @@ enum Waiting<W, R> {
     Write(W),
     /// Waits for the numbered read barrier.
     Sync(u64, R),
-    /// Waits only for what came before it: reads, pings, refusals.
+    /// Waits only for earlier requests. Used for reads, pings and refusals.
     Cheap(usize, R),
     /// Waits for earlier requests, and also for a thread that has time for it.
     Expensive(R),
@@ -85,7 +86,7 @@ impl<W, R> Fifo<W, R> {
         self.waiting.push_back(Waiting::Write(request));
     }
 
-    /// Queues a read whose answer costs about as much as to copy `cost` bytes.
+    /// Queues a read whose answer costs about as much as copying `cost` bytes.
     pub fn push_read(&mut self, request: R, cost: usize) {
         if self.cheap_cost.saturating_add(cost) <= CHEAP_COST_MAX {
             self.cheap_cost += cost;
@@ -170,7 +171,7 @@ impl<W, R> Fifo<W, R> {
         }
     }
 
-    /// Most connections wait for nothing most of the time, and need no memory for a queue then.
+    /// Frees the memory of an empty queue. Most connections have no pending request most of the time.
     fn free_if_empty(&mut self) {
         if self.waiting.is_empty() {
             self.waiting = VecDeque::new();

@@ -32,8 +32,8 @@ impl<'a, R: AsyncRuntime> HalfSent<'a, R> {
         Self { stats, bytes: 0, begun: R::Instant::now(), patience: PATIENCE }
     }
 
-    /// Records how many bytes of an incomplete request have arrived. `is_new` means that others were completed since
-    /// the last call.
+    /// Records how many bytes of an incomplete request have arrived. `is_new` means that other requests were completed
+    /// since the last call.
     pub fn set(&mut self, bytes: usize, is_new: bool) {
         let bytes = if bytes > SHARE_BYTES { bytes } else { 0 };
         if bytes > 0 && (is_new || self.bytes == 0) {
@@ -60,7 +60,7 @@ impl<'a, R: AsyncRuntime> HalfSent<'a, R> {
         if self.bytes == 0 {
             return std::future::pending().await;
         }
-        // This is rare, and all connections would have to keep the room for a timer.
+        // Boxed, because this is rare. Otherwise every connection would reserve memory for a timer.
         Box::pin(async {
             R::sleep_until(self.begun + self.patience).await;
             while !self.is_full() {

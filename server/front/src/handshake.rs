@@ -1,9 +1,9 @@
 //! The beginning of a connection: a four-letter word, or a session.
 //!
 //! A client that has seen a later zxid than this member is refused, but only after a short wait, so that a failover
-//! does not send clients from server to server. Then the log checks the session's password. Only if it is correct is
-//! another connection of the session cut: every ephemeral node shows the id of its session, so the id alone must not be
-//! enough for that.
+//! does not send clients from server to server. The session's password is checked when the attach is applied. Another
+//! connection of the session is cut only if the password is correct: every ephemeral node shows the id of its session,
+//! so the id alone must not be enough for that.
 //!
 //! Refusing means closing without an answer, which makes clients try the next server. An answer of zeros means that the
 //! session has ended, and only the log may decide that.
@@ -25,13 +25,14 @@ use crate::turned_away::Reason;
 /// The longest time that a client waits here for the state that it has already seen elsewhere. A member that lags
 /// longer than this is not worth waiting for, and clients give each server at least as long to answer.
 const CATCH_UP: Duration = Duration::from_secs(1);
-/// Bytes to ask the socket for: a connect request, and what eager clients send right after it.
+/// The size of the first read: enough for a connect request, and for the requests that some clients send right after
+/// it.
 const FIRST_READ: usize = 512;
 /// The longest first message. A connect request has some 50 bytes. A client without a session must not be able to use
 /// as much memory as others.
 const FIRST_MESSAGE_MAX_BYTES: usize = 4 << 10;
 
-/// Reads until the first message is complete. Returns `None` if the peer disconnects or sends what no client sends. The
+/// Reads until the first message is complete. Returns `None` if the peer disconnects or sends an invalid message. The
 /// caller limits the time.
 pub async fn first_bytes(from: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut) -> Option<FirstBytes> {
     let frames = FrameDecoder::new(FIRST_MESSAGE_MAX_BYTES);
@@ -46,8 +47,8 @@ pub async fn first_bytes(from: &mut (impl AsyncRead + Unpin), buffer: &mut Bytes
     }
 }
 
-/// Attaches `connection` to the session that its client asks for. Returns false if it gets none. The answer, if there
-/// is one, is queued then.
+/// Attaches `connection` to the session that its client asks for. Returns false if it gets no session. In that case,
+/// any answer is already queued.
 pub async fn attach<R: AsyncRuntime>(
     clients: &Clients<R>,
     connection: &Arc<Connection>,
@@ -90,9 +91,9 @@ async fn begin<R: AsyncRuntime>(
     connection.attached().await
 }
 
-/// Begins a session for reads only. Without a quorum, the log cannot check anything. A new session exists only here and
-/// ends with its connection. A session of the ensemble may read if its id and password are known here. Any other client
-/// gets no answer and tries another server, because its session may still exist.
+/// Begins a session for reads only. Without a quorum, nothing can be checked through the log. A new session exists only
+/// here and ends with its connection. A session of the ensemble may read if its id and password are known here. Any
+/// other client gets no answer and tries another server, because its session may still exist.
 fn begin_read_only<R: AsyncRuntime>(
     clients: &Clients<R>,
     connection: &Connection,
@@ -137,7 +138,7 @@ fn command<R: AsyncRuntime>(clients: &Clients<R>, request: &ConnectRequest) -> C
         let (session, password) = fresh_session(&clients.random);
         return Command::CreateSession { session, password, timeout_ms };
     }
-    // A password of another length is never correct. Zeros are not either, because session passwords are random.
+    // A password of the wrong length becomes zeros, which never match, because session passwords are random.
     let password = request.password.as_ref().try_into().unwrap_or_default();
     Command::AttachSession { session: request.session_id, password, timeout_ms }
 }

@@ -1,4 +1,4 @@
-//! The connection between the log and the clients: passes on to the connections of this process what was applied.
+//! The bridge between the log and the clients: passes applied results and events to the connections of this process.
 //!
 //! Guarantees for each connection: events of a zxid are queued before the reply to the write that caused them, and
 //! before any read here can see that state. Results arrive in the order of the session. A connection is cut at once
@@ -36,8 +36,8 @@ pub struct Hub {
     local: Mutex<Local>,
     /// Buffers of the apply thread. They have a lock only because the hub is shared.
     apply: Mutex<Apply>,
-    /// Connections whose clients were active since the last report to the leader. Each is in the list once, which
-    /// bounds it.
+    /// Connections whose clients were active since the last report to the leader. Each is listed at most once, so the
+    /// list is bounded.
     touched: Mutex<Vec<Arc<Connection>>>,
     last_zxid: Latest<Zxid>,
     /// Wakes clients that wait to be admitted.
@@ -48,7 +48,7 @@ pub struct Hub {
     pub endings: Endings,
     /// Returns the uptime by the clock of the runtime. It is set before a client is admitted.
     pub(crate) clock: OnceLock<Box<dyn Fn() -> Duration + Send + Sync>>,
-    /// The audit log, if the configuration asks for it and it has been started.
+    /// The audit log, if it is enabled and has been started.
     pub audit: OnceLock<Audit>,
     /// Term of the last applied entry, or 0 before the first one in this process.
     term: AtomicU64,
@@ -112,7 +112,7 @@ impl Hub {
 
     /// Removes a connection whose socket is closed, and its watches. The session continues.
     pub fn forget(&self, connection: &Connection) {
-        // This comes first, so that the connection arms no watch after its watches were removed.
+        // The connection is cut first, so that the connection arms no watch after its watches were removed.
         connection.end(Ending::Cut);
         let (session, evidence) = (connection.session(), self.evidence(connection));
         let mut local = self.local.lock();
@@ -149,7 +149,8 @@ impl Hub {
         connection.evidence(self.clock.get().map_or(Duration::ZERO, |now| now()))
     }
 
-    /// Follows the beginning, the moves and the end of sessions. `client` has sent the command through this process.
+    /// Tracks the creation, moves and end of sessions. `client` is the sender, if the command came through this
+    /// process.
     fn follow_session(&self, state: &State, applied: &Applied<'_>, own: bool, client: Option<SocketAddr>) {
         match (applied.command, &applied.result) {
             (Command::CreateSession { session, .. } | Command::AttachSession { session, .. }, Ok(_)) => {
@@ -259,7 +260,7 @@ impl Hub {
         }
     }
 
-    /// Makes `connection` the one of `session` here, and cuts the one before it.
+    /// Makes `connection` the local connection of `session`, and cuts the previous one.
     fn speak_for(&self, session: SessionId, connection: &Arc<Connection>) {
         self.cut_moved(session);
         let mut local = self.local.lock();
@@ -268,7 +269,7 @@ impl Hub {
         }
     }
 
-    /// Counts an election if the last entry has another term than the one before.
+    /// Counts an election if the last entry has a different term from the previous entry.
     fn note_election(&self, state: &State) {
         let (_, Term(term)) = state.applied();
         let before = self.term.swap(term, Relaxed);
@@ -349,7 +350,7 @@ impl Hub {
         let attached = connection.complete_attach(&applied.result, applied.zxid, state);
         match (attached, applied.command, &applied.result) {
             (Some(session), ..) => self.speak_for(session, &connection),
-            // The session was attached to a connection that has ended since. The one before it must not continue
+            // The session was attached to a connection that has since ended. Its previous connection must not continue
             // either.
             (None, Command::AttachSession { session, .. }, Ok(_)) => self.cut_moved(*session),
             (None, ..) => {}
@@ -380,7 +381,8 @@ impl Observer for Hub {
                 audit.session_closed(*session, applied);
             }
         }
-        // This comes before the session is cut, so that the connection that closed it still gets its answer.
+        // The result is delivered before the session is cut, so that the connection that closed it still gets its
+        // answer.
         if let Some(connection) = waiting {
             self.complete(connection, state, applied);
         }

@@ -2,8 +2,8 @@
 //!
 //! A connection begins with the address of its client and, with TLS, the subject of its certificate. `auth` and `sasl`
 //! requests add further identities. They belong to the connection, not to the session: clients present them again after
-//! a reconnect. `world:anyone` is implied and never listed. Passwords are hashed here and not passed on. What is
-//! compared with a secret is compared in constant time.
+//! a reconnect. `world:anyone` is implied and never listed. Passwords are hashed here and not passed on. Comparisons
+//! with secrets take constant time.
 
 use std::net::IpAddr;
 
@@ -18,10 +18,10 @@ use crate::digest_algorithm::DigestAlgorithm;
 use crate::known::{Known, Switch};
 use crate::token::{TokenError, Tokens};
 
-/// The most identities of one connection. Every member stores those of each session that writes. Real clients have one
-/// or two.
+/// Maximum number of identities of one connection. Every member stores the identities of each session that writes. Real
+/// clients have one or two.
 const MAX_IDENTITIES: usize = 64;
-/// The most bytes of all identities of a connection. Otherwise a client that authenticates with names as long as a
+/// Maximum total size of the identities of a connection. Otherwise a client that authenticates with names as long as a
 /// message could create log entries that are too long to be sent to any member. The longest real identities, subjects
 /// of certificates, have some hundred bytes.
 const MAX_IDENTITY_BYTES: usize = 32 << 10;
@@ -34,7 +34,8 @@ pub struct Identities(Vec<Id>);
 /// connection is closed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AuthError {
-    /// The message does not contain the name: a client that confuses the two fields sends a password in it.
+    /// The message does not contain the name of the scheme: a client that confuses the two fields sends a password in
+    /// it.
     #[error(
         "cannot authenticate by a scheme of this name: digest, ip and, with a certificate, x509 are known here"
     )]
@@ -82,7 +83,7 @@ impl Identities {
     /// [`AuthError`]; the identities are as before.
     pub fn add(&mut self, scheme: &str, auth: &Bytes, known: &Known) -> Result<(), AuthError> {
         match scheme {
-            // The address was an identity from the first moment, and nothing in the request can change it.
+            // The address is an identity from the start of the connection, and nothing in the request can change it.
             "ip" => Ok(()),
             // The same is true of the certificate.
             "x509" if self.0.iter().any(|id| id.scheme == "x509") => Ok(()),
@@ -140,7 +141,7 @@ impl Identities {
     /// Adds the subject of the client's certificate, which is trusted.
     ///
     /// # Errors
-    /// [`AuthError::TooMany`]: no real subject is as long.
+    /// [`AuthError::TooMany`] if the subject is too long. No real subject is that long.
     pub fn add_certificate(&mut self, subject: String, known: &Known) -> Result<(), AuthError> {
         if known.x509_super_user.as_ref() == Some(&subject) {
             self.insert(Id::new("super", subject.clone()))?;
@@ -199,7 +200,8 @@ fn digest(user_and_password: &[u8], algorithm: DigestAlgorithm) -> String {
 
 /// Whether both are numbers, and `text` is a multiple of `of`. Every number is a multiple of 0, as in ZooKeeper.
 fn is_multiple(text: &[u8], of: &[u8]) -> bool {
-    /// Enough for every i32. The node can contain a megabyte of zeros, and the caller holds the lock of the state.
+    /// Maximum length of a number: enough for every i32. The node can contain a megabyte of zeros, and the caller holds
+    /// the lock of the state.
     const NUMBER_MAX_BYTES: usize = 32;
     let number = |text: &[u8]| {
         let text = Some(text).filter(|text| text.len() <= NUMBER_MAX_BYTES)?;

@@ -18,7 +18,7 @@ pub struct Known {
     pub ensembles: Option<Vec<String>>,
     /// Whether the scheme `key` is served.
     pub has_key_scheme: bool,
-    /// Each `user:digest`.
+    /// The digests of the super users, each as `user:digest`.
     pub super_digests: Vec<Secret>,
     pub x509_super_user: Option<String>,
     /// `skipACL`: every client has the rights of a super user.
@@ -31,19 +31,19 @@ pub struct Known {
     pub tokens: Option<Tokens>,
 }
 
-/// Makes the users of SASL and the super user accounts: their passwords are also checked for the scheme `digest`,
-/// which then proves the same identity as SASL. That identity stays the same when the password changes.
+/// Turns the SASL users and the super user into accounts. The password of an account is also checked for the scheme
+/// `digest`, which then proves the same identity as SASL. That identity stays the same when the password changes.
 #[derive(Debug, Default)]
 pub struct Accounts {
     /// Identifies the content of the file.
     pub revision: String,
     pub super_user: Option<String>,
-    /// Former accounts. No password is accepted for them, because ACLs may still contain its digest.
+    /// Former accounts. No password is accepted for them, because ACLs may still contain the digest of an old one.
     pub removed: HashSet<String>,
 }
 
 impl Known {
-    /// Whether this scheme of ACLs exists only on request, and was not requested.
+    /// Whether this ACL scheme is optional and is not enabled.
     pub fn lacks_scheme(&self, scheme: &str) -> bool {
         scheme == "key" && !self.has_key_scheme || scheme == "k8s" && self.tokens.is_none()
     }

@@ -1,6 +1,6 @@
 //! A user and a password that arrive without a client connection, as in the console.
 //!
-//! They take the same steps as the credentials of a client. Nothing is compared with a secret here.
+//! They are checked by the same code as the credentials of a client. Nothing is compared with a secret here.
 
 use std::net::IpAddr;
 

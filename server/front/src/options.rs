@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::secret::Secret;
 use crate::throttle::ConnectionThrottle;
 
-/// The settings have the names and meanings of the daemon's configuration.
+/// The settings of client connections. They have the same names and meanings as in the daemon's configuration.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Options {
     /// The unit of ZooKeeper's timeouts, above 0.
@@ -21,13 +21,15 @@ pub struct Options {
     pub sessionless_timeout: Duration,
     /// False with an explicit `extendedTypesEnabled=false`: nodes with a time to live are refused.
     pub ttl_nodes: bool,
-    /// False with `localSessionsEnabled=true`, unless `localSessionsUpgradingEnabled=true`: ephemeral nodes are refused.
+    /// False with `localSessionsEnabled=true`, unless `localSessionsUpgradingEnabled=true`: ephemeral nodes are then
+    /// refused.
     pub ephemeral_nodes: bool,
     /// `readonlymode.enabled`: without a quorum, clients that ask for read-only mode may connect and read.
     pub read_only_mode: bool,
     /// `jute.maxbuffer`: the longest message a client may send, in bytes.
     pub max_message_len: usize,
-    /// A client must authenticate by one of these schemes before it sends other requests. Empty if it need not.
+    /// A client must authenticate by one of these schemes before it sends other requests. Empty if no authentication is
+    /// required.
     pub required_schemes: Vec<String>,
     /// `None` if SASL is not served.
     pub sasl: Option<SaslOptions>,

@@ -12,7 +12,8 @@ use zke_tree::Command;
 
 use crate::connection::Connection;
 
-/// The sequences of commands, in rising order. Commands that no connection waits for are missing.
+/// The waiting connections with the sequences of their commands, in rising order. Commands without a waiting connection
+/// are not listed.
 #[derive(Debug, Default)]
 pub struct Pending(Mutex<VecDeque<(u64, Arc<Connection>)>>);
 

@@ -7,8 +7,8 @@ use zke_tree::OverQuota;
 
 use crate::stats::Stats;
 
-/// The least time between two lines. A client that ignores a soft quota does so with each write, and one line is enough
-/// to find it. All such writes are counted.
+/// The minimum time between two log lines. A client that ignores a soft quota exceeds it with each write, and one line
+/// is enough to find the client. All such writes are counted.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The number of characters of a path that a line shows.

@@ -11,15 +11,16 @@ use crate::connection::{ChildrenText, ConnectionId, Watches};
 use crate::requests::{Read, ReadOp, SetWatches};
 use crate::stats::{Amounts, Namespaces};
 
-/// The most bytes of data and names in the answer to a multiRead, since a small request can ask for one large node
-/// thousands of times. Beyond it, the answer is MarshallingError. ZooKeeper's clients take 1 MiB unless configured
+/// Maximum size of the data and names in the answer to a multiRead, since a small request can ask for one large node
+/// thousands of times. Beyond it, the answer is MarshallingError. ZooKeeper's clients accept 1 MiB unless configured
 /// otherwise.
 const MULTI_READ_MAX_BYTES: usize = 16 << 20;
-/// The number of watches that are set in one step, which takes less than a millisecond. Others may write between two
-/// steps. Nothing is missed, because each path is compared with the state at the moment when its watch is armed.
+/// The number of watches that are set in one step, which takes less than a millisecond. Writes may be applied between
+/// two steps. Nothing is missed, because each path is compared with the state at the moment when its watch is armed.
 const WATCHES_AT_A_TIME: usize = 500;
 
-/// The memory that the watches of one connection may take: some 500,000 of them. Another one is answered ThrottledOp.
+/// Limit on the memory of the watches of one connection: about 500,000 watches. Further ones are refused with
+/// ThrottledOp.
 const WATCHES_MAX_BYTES: usize = 128 << 20;
 /// Limit on the memory of all watches here. At this limit, a connection gets another watch only below
 /// `WATCHES_SHARE_BYTES`.
@@ -27,14 +28,15 @@ const ALL_WATCHES_MAX_BYTES: usize = 512 << 20;
 /// The memory for watches that each connection may always use: some 4,000 watches, more than most clients ever have.
 const WATCHES_SHARE_BYTES: usize = 1 << 20;
 
-/// The least cost of an answer. All costs are in bytes that could be copied in the same time.
+/// The minimum cost of an answer. All costs are in bytes that could be copied in the same time.
 const COST_MIN: usize = 256;
 /// The cost of a name in a list of children, which has to be found and copied.
 const COST_OF_CHILD: usize = 128;
 /// The cost of one path of many, which has to be looked up or put together.
 const COST_OF_PATH: usize = 1 << 10;
 
-/// An upper bound on the length of the stat and the headers of one answer. A buffer that is a byte too short doubles.
+/// An upper bound on the length of the stat and the headers of one answer. A buffer that is even one byte too short
+/// would double in size.
 const AROUND_BYTES: usize = 128;
 /// The cost of all identities of a connection, which may have 32 KiB.
 const COST_OF_IDENTITIES: usize = 32 << 10;
@@ -47,7 +49,7 @@ pub struct Asker<'a> {
     pub session: SessionId,
     pub identities: &'a [Id],
     pub watches: &'a Watches,
-    /// Counts what is read.
+    /// The read statistics of each namespace.
     pub reads: &'a Namespaces<Amounts>,
 }
 
@@ -65,13 +67,13 @@ impl Asker<'_> {
 pub enum Answered {
     /// The reply is written, with the events before it. Contains the number of messages.
     Whole(u64),
-    /// Only events are written. Contains their number. The rest of the request has still to be answered.
+    /// Only events are written. Contains their number. The rest of the request still has to be answered.
     Part(u64),
     /// Nothing was done, since the reply would be longer than allowed.
     TooLong,
 }
 
-/// About how long an answer takes, as the number of bytes that could be copied in that time.
+/// Estimates how long an answer takes, as the number of bytes that could be copied in that time.
 pub fn cost(read: &Read, state: &State, asker: SessionId) -> usize {
     let more = match read {
         Read::Ping
@@ -261,7 +263,7 @@ fn may_watch(asker: &Asker<'_>) -> bool {
     watches.bytes_of(asker.connection) < max
 }
 
-/// Returns how many events the client has missed.
+/// Arms the watches, and queues the events that the client has missed. Returns the number of these events.
 fn set_watches(some: SetWatches, state: &State, asker: &Asker<'_>, out: &mut BytesMut) -> u64 {
     let SetWatches { relative_zxid, data, exist, child, persistent, recursive, .. } = some;
     let missed = Missed::since(state, relative_zxid, data, exist, child, asker.identities);

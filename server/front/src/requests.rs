@@ -3,7 +3,7 @@
 //! A request goes through the log, or is answered from this member's state in its turn, or concerns only the
 //! connection. Nothing here waits. Every request is answered, except those for which ZooKeeper, too, closes the
 //! connection. A request that this server does not serve is answered Unimplemented, and the connection continues. A
-//! request that no client sends gets the same answer, and then the connection ends.
+//! request that no real client would send gets the same answer, and then the connection ends.
 
 use bytes::{Buf, Bytes};
 use zke_tree::{Reconfig, WatchKind, WriteOp};
@@ -57,7 +57,7 @@ pub enum Read {
     Sync {
         path: String,
     },
-    /// Much larger than the others, and rare.
+    /// Boxed, because it is rare and much larger than the other variants.
     SetWatches(Box<SetWatches>),
     AddWatch {
         path: String,
@@ -131,7 +131,7 @@ impl SetWatches {
         self.len() == 0
     }
 
-    /// Removes and returns at most `max` of them.
+    /// Removes and returns at most `max` watches.
     pub fn take(&mut self, max: usize) -> SetWatches {
         let mut left = max;
         let mut some = |paths: &mut Vec<String>| {
@@ -231,7 +231,7 @@ fn sort(request: Request) -> Action {
             Read::SetWatches(Box::new(watches))
         }
         Request::AddWatch { path, mode: mode @ (0 | 1) } => Read::AddWatch { path, recursive: mode == 1 },
-        // As in ZooKeeper, a number that is no mode or kind counts as an error in the encoding.
+        // As in ZooKeeper, an unknown mode or kind counts as an encoding error.
         Request::AddWatch { .. } => Read::Refused(ErrorCode::MarshallingError),
         Request::CheckWatches { path, kind } => match WatchKind::from_i32(kind) {
             Some(kind) => Read::CheckWatches { path, kind },
@@ -286,7 +286,7 @@ fn create_in_multi(request: Request) -> Option<WriteOp> {
         Request::CreateTtl { path, data, acl, flags, ttl_ms } => Some(match CreateMode::from_flags(flags) {
             Ok(mode) if mode.is_ttl() => WriteOp::CreateTtl { path, data, acl, flags, ttl_ms },
             Ok(CreateMode::Container) => WriteOp::CreateContainer { path, data, acl, flags },
-            // Flags that are no mode can be read here. They are refused later, like those of a create.
+            // Flags that are not a valid mode are accepted here. They are refused later, like those of a create.
             _ => WriteOp::Create { path, data, acl, flags, with_stat: false },
         }),
         _ => None,
@@ -319,7 +319,7 @@ mod tests {
     #[test]
     fn what_is_no_request_of_a_client_is_foreign() {
         for op in [0, -1, -10, 13, 20, 999] {
-            // A path and a version, so that what is known decodes.
+            // A path and a version, so that known requests can be decoded.
             let body = [0, 0, 0, 1, b'/', 255, 255, 255, 255];
             let (xid, action) = decode(frame(7, op, &body)).unwrap();
             assert_eq!(xid, 7);

@@ -1,8 +1,8 @@
 //! SASL DIGEST-MD5 (RFC 2831) as in ZooKeeper's server: one challenge, one response, no layer of encryption.
 //!
-//! A nonce is random and good for one response. What is compared with a secret is compared in constant time, and an
-//! unknown user takes as long as a wrong password. A client may name another user to act for (`authzid`), as Java's
-//! client does with its own name. That has no effect: the client is the user whose password it has.
+//! A nonce is random and valid for one response. Comparisons with secrets take constant time, and an unknown user takes
+//! as long as a wrong password. A client may name another user to act for (`authzid`), as Java's client does with its
+//! own name. That has no effect: the client is the user whose password it has.
 //!
 //! The caller supplies the nonce, so this module needs no randomness.
 
@@ -17,7 +17,7 @@ use crate::secret::Secret;
 /// The name that ZooKeeper gives itself in every mechanism, whatever the host is called.
 const REALM: &str = "zk-sasl-md5";
 const DIGEST_URI: &str = "zookeeper/zk-sasl-md5";
-/// The longest response that Java's server takes.
+/// The longest response that Java's server accepts.
 const RESPONSE_MAX_BYTES: usize = 4_096;
 
 /// The state of one connection's only exchange.
@@ -314,7 +314,7 @@ mod tests {
         assert_ne!(response.secret("secret"), secret);
     }
 
-    /// The challenge as ZooKeeper 3.9.5 sends it, but for the nonce.
+    /// The challenge as ZooKeeper 3.9.5 sends it, except for the nonce.
     #[test]
     fn the_challenge_and_the_answer_are_zookeeper_s() {
         let users = users();

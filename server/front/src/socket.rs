@@ -1,5 +1,5 @@
 //! Drives the connection of one client that asks for a session. A reader turns frames into requests, a second part
-//! answers expensive reads, and a writer sends what is queued with as few writes as possible. All are in one task, so
+//! answers expensive reads, and a writer sends the queued bytes with as few writes as possible. All are in one task, so
 //! that a pipelined batch of reads is answered by a single write without another thread.
 
 use std::cell::RefCell;
@@ -31,8 +31,8 @@ use crate::turned_away::Reason;
 pub const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time between two checks whether there is room for a long answer.
 const ROOM_INTERVAL: Duration = Duration::from_millis(50);
-/// The bytes to ask the socket for at a time while a request is incomplete, and the number to which they grow for a
-/// client that sends much.
+/// The initial and the maximum size of a read while a request is incomplete. The size grows for a client that sends a
+/// lot.
 const READ_MIN_BYTES: usize = 2 << 10;
 const READ_MAX_BYTES: usize = 64 << 10;
 
@@ -40,15 +40,15 @@ const READ_MAX_BYTES: usize = 64 << 10;
 enum Stop {
     /// The peer has disconnected or has sent something that is not a request. It gets no further answers.
     HungUp,
-    /// No further request is taken; what is queued is still written.
+    /// No further request is read. Queued answers are still written.
     NoMore,
 }
 
 /// Serves a client from its request for a session until its connection ends. `buffer` holds what the client sent after
 /// this request. Returns true if the client has not disconnected and all its answers are written.
 ///
-/// The returned future has only what a silent client needs, because most clients are silent most of the time. What
-/// happens once or rarely has memory of its own for as long as it takes.
+/// The returned future holds only the state of an idle client, because most clients are idle most of the time. Steps
+/// that happen once or rarely allocate their own memory while they run.
 pub fn serve<R: AsyncRuntime>(
     clients: &Clients<R>,
     guest: Guest,
@@ -61,7 +61,7 @@ pub fn serve<R: AsyncRuntime>(
     async move {
         let Some((connection, is_attached)) = begun.await else { return false };
         let flushed = {
-            // Pinned first, because `select!` needs twice the size of what it is given.
+            // Pinned first, because `select!` needs twice the size of the futures that are moved into it.
             let cut = pin!(connection.cut());
             let read = pin!(read(clients, &connection, &mut from, &mut buffer, is_attached));
             let answer_expensive = pin!(answer_expensive(clients, &connection));
@@ -86,8 +86,8 @@ pub fn serve<R: AsyncRuntime>(
     }
 }
 
-/// Admits a client and attaches its session. Returns false with the connection if it gets no session. The answer, if
-/// there is one, is queued then.
+/// Admits a client and attaches its session. Returns the connection, and false if it gets no session. In that case, any
+/// answer is already queued.
 async fn begin<R: AsyncRuntime>(
     clients: &Clients<R>,
     guest: Guest,
@@ -128,8 +128,8 @@ async fn begin<R: AsyncRuntime>(
     Some((connection, is_attached))
 }
 
-/// Reads requests until the connection cannot accept another one. Then returns at once if the peer has disconnected, or else after
-/// the writer has had time to send the last answers.
+/// Reads requests until the connection cannot accept another one. Then returns at once if the peer has disconnected,
+/// otherwise after the writer has had time to send the last answers.
 async fn read<R: AsyncRuntime>(
     clients: &Clients<R>,
     connection: &Arc<Connection>,
@@ -212,7 +212,7 @@ async fn requests<R: AsyncRuntime>(
             Ok(Received { bytes, room }) => {
                 connection.heard(clients.uptime());
                 clients.stats.bytes_received.add(bytes as u64);
-                // A full buffer means that there is more: ask for more at a time.
+                // A full buffer means that more bytes are waiting, so use larger reads.
                 want = if bytes == room { (room * 2).min(READ_MAX_BYTES) } else { READ_MIN_BYTES };
             }
         }
@@ -244,7 +244,7 @@ async fn receive(
         let room = buffer.capacity() - buffer.len();
         return from.read_buf(buffer).await.map(|bytes| Received { bytes, room });
     }
-    // Frees the memory of the requests before, once they are answered.
+    // Frees the memory of earlier requests, once they are answered.
     *buffer = BytesMut::new();
     poll_fn(|context| {
         ARRIVED.with_borrow_mut(|arrived| {
@@ -269,13 +269,13 @@ fn too_slow(connection: &Connection) -> Stop {
 
 /// The condition that must be met before a request can be handled.
 enum Wait {
-    /// Room for its answer, or for the requests before it.
+    /// Room for the request or its answer.
     Room,
-    /// The answers to the reads before it, because it is a write.
+    /// The answers to earlier reads, because the request is a write.
     Reads,
     /// Room in the backlog of the ensemble.
     Backlog,
-    /// The change of the ensemble that it has proposed.
+    /// The completion of the ensemble change that the request has proposed.
     Ensemble,
 }
 
@@ -391,14 +391,14 @@ fn handle<R: AsyncRuntime>(
     }
 }
 
-/// Holds back the answer to a change of the ensemble until the members have followed it: then a server that left may be
-/// stopped. The wait is limited, because a server that joins may not be running yet, and nothing else is read from this
-/// client meanwhile.
+/// Holds back the answer to a reconfig until the membership matches it, so that a removed server can then be stopped.
+/// The wait is limited, because a new server may not be running yet, and nothing else is read from this client
+/// meanwhile.
 async fn wait_for_ensemble<R: AsyncRuntime>(clients: &Clients<R>, connection: &Connection) {
     /// The longest time that a change of the membership may take.
     const PATIENCE_MAX: Duration = Duration::from_secs(10);
     if let Some(session_timeout) = connection.changed_ensemble().await {
-        // Clients disconnect when they have received nothing for two thirds of it.
+        // Clients disconnect when they have received nothing for two thirds of the session timeout.
         let patience = PATIENCE_MAX.min(session_timeout / 2);
         tokio::select! {
             biased;
@@ -509,8 +509,8 @@ fn sasl<R: AsyncRuntime>(
     (!may_stay).then_some(Stop::NoMore)
 }
 
-/// Answers expensive reads one after the other. Between two of them, others that need the state's lock or this thread
-/// have their turn. Returns when this member may no longer answer.
+/// Answers expensive reads one after the other. Between two reads, other tasks can use the state's lock and this
+/// thread. Returns when this member may no longer answer.
 async fn answer_expensive<R: AsyncRuntime>(clients: &Clients<R>, connection: &Connection) {
     loop {
         connection.expensive_read_due().await;
@@ -532,8 +532,8 @@ async fn answer_expensive<R: AsyncRuntime>(clients: &Clients<R>, connection: &Co
     }
 }
 
-/// Writes what is queued. Returns true when the connection ends and everything is written, or false if the peer takes
-/// no more.
+/// Writes the queued bytes. Returns true when the connection ends and everything is written, or false if the peer
+/// accepts no more bytes.
 async fn write<R: AsyncRuntime>(
     clients: &Clients<R>,
     connection: &Connection,
@@ -555,7 +555,7 @@ async fn write<R: AsyncRuntime>(
                         connection.has_taken_some(clients.uptime());
                     }
                 }
-                // TLS keeps what the socket did not take at once until it is flushed; TCP has nothing to flush.
+                // TLS buffers the bytes that the socket did not accept, until it is flushed. TCP has nothing to flush.
                 if to.flush().await.is_err() {
                     return false;
                 }

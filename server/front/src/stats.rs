@@ -1,4 +1,4 @@
-//! Figures about the clients of this process, for the four-letter words, the admin commands and `/metrics`.
+//! Statistics about the clients of this process, for the four-letter words, the admin commands and `/metrics`.
 //!
 //! Counters are relaxed atomics: each is correct by itself, but two that are read together may be from different
 //! moments.
@@ -32,7 +32,7 @@ pub struct Stats {
     pub half_sent_bytes: Gauge,
     /// Size of answers and events that were not written to a socket yet.
     pub unwritten_bytes: Gauge,
-    /// Long answers that wait until clients have taken others.
+    /// Long answers that wait until clients have read other answers.
     pub answers_waiting: Gauge,
     /// Connections that were closed because their clients did not read while others needed the memory.
     pub unread_closed: Counter,
@@ -53,13 +53,13 @@ pub struct Stats {
     pub sessions_ended: [Counter; Reason::ALL.len()],
     /// Commands that were applied here, from any member.
     pub commits: Counter,
-    /// Times that the first entry of a new leader was applied here.
+    /// The number of times that the first entry of a new leader was applied here.
     pub elections: Counter,
     /// Writes of clients here that were refused because of a hard quota.
     pub quota_refused: Counter,
     /// Writes of clients here that were done although they exceeded a quota.
     pub quota_exceeded: Counter,
-    /// Both kinds of writes over a quota together, for each top node.
+    /// Writes over a quota, whether refused or done, for each top node.
     pub quota_by_namespace: Namespaces<Counter>,
     /// Bytes of each read that clients did here, as ZooKeeper counts them: path, data or names, and Stat.
     pub reads_by_namespace: Namespaces<Amounts>,
@@ -139,7 +139,7 @@ impl Stats {
         moment.duration_since(self.started)
     }
 
-    /// Returns the latency of reads and writes together since the last reset, as ZooKeeper reports it.
+    /// Returns the combined latency of reads and writes since the last reset, as ZooKeeper reports it.
     pub fn latency(&self) -> LatencySummary {
         self.reads.since_reset().merge(self.writes.since_reset())
     }
@@ -280,7 +280,7 @@ pub struct AmountsRead {
     pub last: u64,
 }
 
-/// Lowers `least` to `value` if that is less. Most values are not, and a load is cheaper than an exchange that other
+/// Lowers `least` to `value` if `value` is smaller. It rarely is, and a load is cheaper than an atomic write that other
 /// cores have to see.
 fn lower(least: &AtomicU64, value: u64) {
     if value < least.load(Relaxed) {
@@ -294,15 +294,14 @@ fn raise(most: &AtomicU64, value: u64) {
     }
 }
 
-/// Upper bounds of the latency buckets in microseconds: from a read out of memory to a write that waited for an
-/// election.
+/// Upper bounds of the latency buckets in microseconds: from an in-memory read to a write that waited for an election.
 pub const LATENCY_BUCKETS_US: [u64; 14] =
     [50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 1_000_000, 5_000_000];
 
 /// The times that requests took from their last byte to their answer.
 #[derive(Debug)]
 pub struct Latency {
-    /// One more than there are bounds: the last bucket is for what exceeds them all.
+    /// One bucket for each bound, and a last one for latencies above all bounds.
     buckets: [AtomicU64; LATENCY_BUCKETS_US.len() + 1],
     sum_us: AtomicU64,
     min_us: AtomicU64,
@@ -348,7 +347,7 @@ impl Latency {
         raise(&self.reset.max_us, us);
     }
 
-    /// Returns the figures since the start.
+    /// Returns the statistics since the start.
     pub fn summary(&self) -> LatencySummary {
         LatencySummary {
             count: self.buckets.iter().map(|bucket| bucket.load(Relaxed)).sum(),
@@ -376,8 +375,8 @@ impl Latency {
         self.reset.max_us.store(0, Relaxed);
     }
 
-    /// Returns the time in ms within which this part of all requests was answered. It is estimated from the buckets:
-    /// the latencies within a bucket are assumed to be spread evenly, and none is above the longest one.
+    /// Returns the time in ms within which the fraction `part` of all requests was answered. It is estimated from the
+    /// buckets: the latencies within a bucket are assumed to be spread evenly, and none is above the longest one.
     pub fn quantile_ms(&self, part: f64) -> f64 {
         let whole = self.summary();
         let rank = part * whole.count as f64;

@@ -76,8 +76,8 @@ impl Tokens {
         Self { audience, namespaces, keys, clock }
     }
 
-    /// Returns `namespace:serviceaccount`. The signature is not checked for an identity that `is_proven` already, so
-    /// that a client cannot occupy a thread by repeating its token.
+    /// Returns `namespace:serviceaccount`. The signature is not checked if `is_proven` returns true for the identity,
+    /// so that a client cannot occupy a thread by repeating its token.
     ///
     /// # Errors
     /// [`TokenError`].
@@ -148,7 +148,7 @@ mod tests {
 
     use super::*;
 
-    /// An API server at the second 10,000.
+    /// An API server whose clock shows second 10,000.
     struct Signer(EcdsaKeyPair);
 
     impl Signer {

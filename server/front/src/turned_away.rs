@@ -1,7 +1,7 @@
 //! Log lines about refused clients, with the reason and the setting to change.
 //!
 //! Refused clients try again at once, and anybody can connect. There is therefore one line a minute for each reason and
-//! address, with the number of those left out.
+//! address, with the number of omitted lines.
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
@@ -23,7 +23,7 @@ const INTERVAL: Duration = Duration::from_secs(60);
 /// The number of lines that are remembered, which takes some 60 KiB. Beyond it, all other addresses share one line a
 /// minute for each reason.
 const LINES_MAX: usize = 1_000;
-/// A reason may quote what the client sent.
+/// Maximum length of a logged reason, which may quote the client's input.
 const TEXT_MAX_CHARS: usize = 300;
 
 /// Why a client is refused.

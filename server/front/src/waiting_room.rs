@@ -15,8 +15,8 @@ use crate::clients::Clients;
 use crate::connection::Connection;
 use crate::guest::Guest;
 
-/// The longest time that a client may wait. An election after the leader was killed takes half of it. Clients wait
-/// longer for each server.
+/// The longest time that a client may wait. An election after the leader was killed takes half of this time. The
+/// clients' own timeout for each server is longer.
 const PATIENCE: Duration = Duration::from_millis(500);
 /// The number of clients that may wait: as many as connect at once when a member has failed. More would only fill the
 /// memory.

@@ -1,8 +1,8 @@
 //! Every key of ZooKeeper 3.9.5's configuration, and its effect here.
 //!
-//! The warnings at the start, the output of `zkd check`, the names of environment variables and docs/zoo-cfg-keys.md
-//! come from this table, and so do the keys that a ZkEnsemble accepts. For a key that zkd does not read, the table
-//! contains the reason.
+//! This table is the source of the warnings at startup, the output of `zkd check`, the names of environment variables,
+//! docs/zoo-cfg-keys.md, and the keys that a ZkEnsemble accepts. For a key that zkd does not read, the table contains
+//! the reason.
 
 /// The effect of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -11,7 +11,7 @@ pub enum Effect {
     Honoured,
     /// Supported, with a difference that users should know.
     Differs(&'static str),
-    /// No effect, because zkd has no such part, or always does what the key is for.
+    /// No effect, because zkd has no such component, or always does what the key enables.
     NotNeeded(&'static str),
     /// The key is not supported. Users who set it may miss a feature.
     NotServed(&'static str),
@@ -33,10 +33,10 @@ const KERBEROS: &str = "Kerberos is not supported";
 const THROTTLE: &str = "if there are too many requests, the server reads more slowly from its clients";
 const PLUGIN: &str = "Java classes cannot be loaded";
 
-/// The keys in ZooKeeper's spelling, without the prefix `zookeeper.`. A key that ends with a dot or `_` stands for all
-/// other keys with this beginning.
+/// The keys in ZooKeeper's spelling, without the prefix `zookeeper.`. A key that ends with a dot or `_` is a prefix: it
+/// matches all unlisted keys that start with it.
 pub const KEYS: &[(&str, Effect)] = &[
-    // The file.
+    // Basic settings of zoo.cfg.
     ("dataDir", Honoured),
     ("dataLogDir", Honoured),
     ("clientPort", Honoured),
@@ -291,19 +291,19 @@ pub const KEYS: &[(&str, Effect)] = &[
     ("log.", NotNeeded("the log is written to standard error")),
     ("console.threshold", NotNeeded("RUST_LOG chooses what is logged")),
     ("com.sun.management.", NotNeeded("there is no JMX")),
-    // Our own.
+    // Keys that only zkd has.
     ("zke.", Honoured),
 ];
 
-/// The effect of `key`: from its own entry, or else from the longest entry that is the beginning of the key.
+/// The effect of `key`: from its own entry, or else from the longest entry that is a prefix of the key.
 pub fn effect(key: &str) -> Option<Effect> {
     let whole = KEYS.iter().find(|(name, _)| *name == key);
     let begins = KEYS.iter().filter(|(name, _)| name.ends_with(['.', '_']) && key.starts_with(name));
     whole.or_else(|| begins.max_by_key(|(name, _)| name.len())).map(|(_, effect)| *effect)
 }
 
-/// The key that an environment variable sets. `name` is the part after `ZKD_`. Only letters and digits are compared, in
-/// upper or lower case, because names of variables usually have no dots or lower-case letters.
+/// The key that an environment variable sets. `name` is the part after `ZKD_`. Only letters and digits are compared,
+/// ignoring case, because names of variables usually have no dots or lower-case letters.
 pub fn of_variable(name: &str) -> Option<String> {
     if let Some(server) = name.strip_prefix("SERVER_").filter(|id| id.bytes().all(|b| b.is_ascii_digit())) {
         return Some(format!("server.{server}"));
@@ -324,7 +324,7 @@ mod tests {
 
     use super::*;
 
-    /// The table for readers. `UPDATE_DOCS=1 cargo test -p zke-keys docs_have_the_table` writes it.
+    /// Checks the table in the docs. `UPDATE_DOCS=1 cargo test -p zke-keys docs_have_the_table` rewrites it.
     #[test]
     fn docs_have_the_table() {
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/zoo-cfg-keys.md");
@@ -363,7 +363,7 @@ mod tests {
         assert_eq!(effect("ssl.quorum.keyStore.location"), Some(Honoured));
         assert!(matches!(effect("ssl.quorum.closeHandshake"), Some(NotServed(_))));
         assert_eq!(effect("tickTyme"), None);
-        // Prefixes are no keys themselves.
+        // A prefix alone is not a key.
         assert_eq!(effect("ssl"), None);
     }
 

@@ -27,7 +27,7 @@ pub(crate) const FORMAT: Format = Format { magic: *b"zke-arch", version: 1, head
 /// The description at the start of an archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArchiveHeader {
-    /// The ensemble whose state this is.
+    /// The ensemble that the state was taken from.
     pub ensemble: EnsembleId,
     /// The member that made the archive.
     pub member: MemberId,
@@ -41,8 +41,7 @@ pub struct ArchiveHeader {
     pub server_version: String,
 }
 
-/// The reason why an archive cannot be read. Only `Io` may succeed with the same file at a second
-/// attempt.
+/// The reason why an archive cannot be read. A retry with the same file can succeed only after `Io`.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
     #[error("{file} is not an archive: its header is wrong; use a .{EXTENSION} file that zkd wrote")]
@@ -75,7 +74,7 @@ pub struct ArchiveReader<R> {
 }
 
 impl<R: io::Read> ArchiveReader<R> {
-    /// `name` is used in messages.
+    /// Reads the header of an archive. `name` is used in error messages.
     pub fn open(source: R, name: &str) -> Result<Self, ArchiveError> {
         let opened = BlockReader::open(source, &FORMAT);
         let (blocks, content) = opened.map_err(|error| into_archive(name, error))?;

@@ -14,10 +14,10 @@ use std::io;
 
 use crate::codec::Fields;
 
-/// Data of a block: large enough for few calls, small enough to hold one at a time.
+/// The maximum data size of a block: large enough for few calls, small enough to keep one block in memory.
 pub(crate) const BLOCK_BYTES_MAX: usize = 256 << 10;
 
-/// Magic, version and the length of the header's content.
+/// The size of the magic, the version and the length field of the header.
 const PREFIX_BYTES: usize = 13;
 
 /// The size of a block's length and checksum.
@@ -26,7 +26,7 @@ const BLOCK_HEADER_BYTES: usize = 8;
 /// The size of the trailer: a 0 and a checksum as in a block header, and the number of data bytes.
 pub(crate) const TRAILER_BYTES: usize = BLOCK_HEADER_BYTES + 8;
 
-/// Distinguishes the kinds of files.
+/// The parameters of one file format.
 pub(crate) struct Format {
     pub magic: [u8; 8],
     /// The version that this build writes, and the newest one that it can read.
@@ -36,7 +36,7 @@ pub(crate) struct Format {
 }
 
 impl Format {
-    /// The caller ensures that `content` has at most `header_bytes_max` bytes.
+    /// Encodes a header. `content` must have at most `header_bytes_max` bytes.
     pub fn header(&self, content: &[u8]) -> Vec<u8> {
         let mut header = self.magic.to_vec();
         header.push(self.version);
@@ -244,7 +244,7 @@ impl BlockWriter {
         BlockWriter { crc, content_bytes: 0, block: vec![0; BLOCK_HEADER_BYTES] }
     }
 
-    /// Takes as much of `data` as fits into the current block, and returns how much.
+    /// Adds as much of `data` as fits into the current block. Returns the number of bytes added.
     pub fn write<E>(&mut self, data: &[u8], out: impl FnOnce(&[u8]) -> Result<(), E>) -> Result<usize, E> {
         let taken = data.len().min(BLOCK_HEADER_BYTES + BLOCK_BYTES_MAX - self.block.len());
         self.block.extend_from_slice(&data[..taken]);
@@ -279,7 +279,7 @@ impl BlockWriter {
     }
 }
 
-/// The checksum of a block or trailer that follows one with checksum `before`.
+/// The checksum of a block or trailer. `before` is the previous checksum in the chain.
 fn chain(before: u32, len: u32, data: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(before, &len.to_le_bytes()), data)
 }

@@ -31,7 +31,7 @@ impl<'a> Fields<'a> {
         self.array().map(u64::from_le_bytes)
     }
 
-    /// The inner option is `None` if the field was written as absent.
+    /// Reads an optional field. The inner option is `None` if the field was written as absent.
     pub fn option<T>(&mut self, value: impl FnOnce(&mut Self) -> Option<T>) -> Option<Option<T>> {
         match self.u8()? {
             0 => Some(None),
@@ -40,8 +40,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Returns `Some(())` only if there are no bytes left, because additional bytes are as wrong as
-    /// missing ones.
+    /// Checks that no bytes are left. Extra bytes are an error, like missing ones.
     pub fn end(&self) -> Option<()> {
         self.0.is_empty().then_some(())
     }

@@ -38,8 +38,7 @@ pub trait Disk: Clone + Send + Sync + 'static {
     /// Opens an existing file for reading and writing.
     fn open(&self, name: &str) -> io::Result<Self::File>;
 
-    /// All names, sorted, so that no result depends on the order in which a file system returns
-    /// them.
+    /// Lists all names. They are sorted, so that no result depends on the order of the file system.
     fn list(&self) -> io::Result<Vec<String>>;
 
     #[track_caller]
@@ -124,8 +123,7 @@ pub fn used_bytes(disk: &impl Disk) -> io::Result<u64> {
     Ok(used)
 }
 
-/// The extension of incomplete files. Their content is never used, and they are removed when they
-/// are found.
+/// The extension of incomplete files. They are never read, and are removed when found.
 pub(crate) const UNFINISHED: &str = ".tmp";
 
 /// Replaces the content of the file `name`. After a crash, the file has either the old or the new

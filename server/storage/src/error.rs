@@ -7,8 +7,7 @@ use std::sync::Arc;
 
 use zke_tree::MemberId;
 
-/// The reason why the disk could not be read or written. None of these errors disappears if the
-/// same process tries again.
+/// The reason why the disk could not be read or written. A retry in the same process does not help.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum StorageError {
     /// The operating system returned an error. It is unknown how much was written.

@@ -1,7 +1,7 @@
 //! The file in which a disk stores its promises while the servers of a `zoo.cfg` agree on their first ensemble.
 //!
-//! The consensus crate encodes the content. The file is always replaced as a whole. It stays after the disk belongs to
-//! an ensemble, but is not needed any more.
+//! The consensus crate encodes the content. The file is always replaced as a whole. After the disk has joined an
+//! ensemble, the file is kept but no longer needed.
 
 use crate::disk::{read_file, replace_file};
 use crate::{Disk, StorageError};

@@ -1,8 +1,7 @@
 //! Checks with arbitrary input for the decoders of files.
 //!
-//! Compiled only for tests and for `fuzz/`, so that every test run tries for seconds what a fuzzer
-//! tries for hours. Random bytes would fail at the first checksum, so these functions add correct
-//! checksums to the input.
+//! Compiled only for tests and for `fuzz/`: tests run these checks for seconds, a fuzzer for hours. Random bytes would
+//! fail at the first checksum, so these functions add correct checksums to the input.
 
 use std::io::{Read as _, Write as _};
 
@@ -132,7 +131,7 @@ mod tests {
             records(&bytes);
         }
 
-        /// Ids that are often small, so that headers are often plausible.
+        /// Uses mostly small ids, so that many headers are plausible.
         #[test]
         fn believable_headers(numbers in vec(0..4u64, 0..8), flag in 0..2u8, content in vec(any::<u8>(), 0..50)) {
             let mut header: Vec<u8> = numbers.iter().flat_map(|number| number.to_le_bytes()).collect();

@@ -1,9 +1,8 @@
-//! The identity of a disk. This is the first file on it, and determines whether other files must
-//! exist.
+//! The identity file of a disk. It is created first, and determines whether other files must exist.
 //!
-//! A member id is drawn once per disk and is durable before it is sent to anyone, so one id never
-//! stands for two logs. The file is always replaced as a whole. A directory with a log or snapshots
-//! but without an identity has lost that file, and is never treated as empty.
+//! A member id is chosen at random once per disk and is durable before it is sent to anyone, so one id never refers to
+//! two logs. The file is always replaced as a whole. A directory with a log or snapshots but without an identity has
+//! lost that file, and is never treated as empty.
 
 use zke_tree::{EnsembleId, MemberId};
 
@@ -32,7 +31,7 @@ pub struct Identity {
 pub enum DiskState {
     /// The disk belongs to no ensemble. It may have a log without entries.
     Blank,
-    /// The disk was told to join an ensemble. From here on, it must have a log.
+    /// The disk is joining an ensemble. From this state on, it must have a log.
     Joining,
     Member,
     /// The disk was removed from its ensemble permanently, and its id is never used again.
@@ -46,8 +45,8 @@ pub enum DiskState {
     /// A majority of the ensemble agreed on a state that differs from this member's. Its data is
     /// never served again.
     Diverged,
-    /// The majority of its old ensemble was lost. At its next start the disk begins the ensemble in the identity, with
-    /// its own data.
+    /// The disk's old ensemble has lost its majority. At its next start, the disk uses its own data to start the new
+    /// ensemble that the identity names.
     Recovering,
 }
 
@@ -101,9 +100,8 @@ impl Identity {
         replace_file(disk, FILE, &content)
     }
 
-    /// Call this once in each process before it uses the disk. Numbers that the process assigns
-    /// under its incarnation are then distinct from those of earlier processes. The new incarnation
-    /// is durable when this function returns.
+    /// Increments the incarnation and makes it durable. Call this once in each process before it uses the disk, so that
+    /// the numbers it assigns are distinct from those of earlier processes.
     pub fn begin_incarnation(&mut self, disk: &impl Disk) -> Result<(), StorageError> {
         self.incarnation += 1;
         self.save(disk)

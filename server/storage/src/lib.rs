@@ -6,8 +6,8 @@
 //! flips bits.
 //!
 //! Guarantees:
-//! - Everything that was reported as flushed is found again after any crash, in order, or opening
-//!   fails. The log is never silently shortened, and a vote never goes back.
+//! - Everything that was reported as flushed is found again after any crash, in order, or opening fails. The log is
+//!   never silently shortened, and a vote is never replaced by an older one.
 //! - Damage is distinguished from an incomplete last write. [`StorageError::Corrupt`] names the
 //!   file and the offset, and a member that gets it must not serve.
 //! - After a failed write or fsync, the same process never writes to the same files again.

@@ -59,13 +59,11 @@ pub const SEGMENT_OVERHEAD_BYTES: u64 = 1 << 10;
 pub struct LogOptions {
     /// The member id of this disk. Segments with another id are refused.
     pub member: MemberId,
-    /// Whether the identity says that this disk was in use. A missing log is then an error, and not
-    /// a new disk.
+    /// Whether the disk was in use before, according to its identity. If so, a missing log is an error.
     pub must_exist: bool,
-    /// Length of a segment file, from 4 KiB to 1 GiB. An entry that does not fit gets a longer one
-    /// of its own.
+    /// Length of a segment file, from 4 KiB to 1 GiB. An entry that does not fit gets its own, longer segment.
     pub segment_bytes: u64,
-    /// The size of the end of the log that stays in memory, for replication and apply.
+    /// The size of the in-memory cache of the newest entries, for replication and apply.
     pub tail_cache_bytes: usize,
 }
 
@@ -74,7 +72,7 @@ impl LogOptions {
         LogOptions {
             member,
             must_exist: false,
-            // As ZooKeeper preallocates. This means a new segment every few seconds at full load.
+            // The size that ZooKeeper preallocates. At full load, a segment fills in a few seconds.
             segment_bytes: 64 << 20,
             // Enough for a follower that is half a second behind at full load. Older entries come
             // from the page cache.
@@ -118,7 +116,7 @@ impl<D: Disk> Log<D> {
         let (must_exist, tail_cache_bytes) = (options.must_exist, options.tail_cache_bytes);
         let salt = record::salt(options.member);
         let found = recovery::recover(&disk, &options)?;
-        // After the checks that may refuse the files, so that refused files are not changed.
+        // Only after the checks above, so that a disk that fails them is not changed.
         let reserve = Reserve::open(disk.clone(), options.segment_bytes)?;
         let (writer, index, torn) = match found {
             None if must_exist => return Err(StorageError::Missing { file: "log-*".to_owned() }),
@@ -157,8 +155,7 @@ impl<D: Disk> Log<D> {
         self.queue(records);
     }
 
-    /// Removes all entries up to `upto`, which may be after the last one if a snapshot was
-    /// installed.
+    /// Removes all entries up to `upto`. If a snapshot was installed, `upto` may be after the last entry.
     pub fn purge(&mut self, upto: LogId) {
         let records = self.view.purge(upto);
         self.queue(records);
@@ -166,8 +163,8 @@ impl<D: Disk> Log<D> {
 
     /// Makes all previous operations durable, in order, with one write and one fdatasync.
     ///
-    /// Fails with [`StorageError::OutOfOrder`] if one of them did not fit the log. After this and
-    /// every other error, the log accepts nothing more.
+    /// Fails with [`StorageError::OutOfOrder`] if an operation violated the order of the log. After any error, the log
+    /// accepts no more operations.
     pub fn flush(&mut self) -> Result<(), StorageError> {
         let records = std::mem::take(&mut self.pending);
         self.write(&records)
@@ -195,7 +192,7 @@ impl<D: Disk> Log<D> {
         match records {
             Ok(records) if self.refused.is_none() => self.pending.extend(records),
             Ok(_) => {}
-            // Keep the first refused operation, because it is the cause of the others.
+            // Keep the first error, because it causes the later ones.
             Err(refused) => {
                 self.refused.get_or_insert(refused);
             }
@@ -234,8 +231,7 @@ impl<D: Disk> LogReader<D> {
         self.view.head().last
     }
 
-    /// Whether the log is waiting for disk space. The last appended entries are not durable until
-    /// there is some.
+    /// Whether the log is waiting for disk space. The last appended entries are not durable until space is available.
     pub fn waits_for_space(&self) -> bool {
         self.view.is_full()
     }
@@ -260,8 +256,8 @@ impl<D: Disk> LogReader<D> {
         self.view.bytes_after(index)
     }
 
-    /// The last entry that can be purged if whole segments of up to `bytes` must be kept before the
-    /// one that contains the entry at `index`. `None` if there is nothing to purge.
+    /// The last entry that can be purged while keeping up to `bytes` of whole segments before the segment of the entry
+    /// at `index`. `None` if there is nothing to purge.
     pub fn last_before(&self, index: u64, bytes: u64) -> Option<u64> {
         self.view.last_before(index, bytes)
     }

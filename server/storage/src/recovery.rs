@@ -1,4 +1,4 @@
-//! Turns the disk of a member into the first member of a new ensemble with the same data, after its majority was lost.
+//! Recovery after an ensemble has lost its majority: one member's disk starts a new ensemble with the same data.
 //!
 //! The new first snapshot is staged before the old files are set aside, so the disk has all data after a crash at any
 //! point. The ensemble id changes, so members of the old ensemble are refused if they return.
@@ -9,8 +9,8 @@ use crate::renewal::set_aside;
 use crate::{Disk, DiskState, Identity, SnapshotStore, StorageError};
 
 impl Identity {
-    /// Makes the next start of `disk` recover it into `ensemble`, which must be random. Durable when this function
-    /// returns.
+    /// Marks `disk` for recovery at its next start. `ensemble` is the new id and must be random. The change is durable
+    /// when this function returns.
     pub fn begin_recovery(&self, disk: &impl Disk, ensemble: EnsembleId) -> Result<(), StorageError> {
         SnapshotStore::look(disk.clone()).discard_staged()?;
         disk.sync_dir().map_err(|e| StorageError::io("sync", "the data directory", e))?;
@@ -26,7 +26,7 @@ impl Identity {
         stage: impl FnOnce(MemberId) -> Result<(), E>,
     ) -> Result<(), E> {
         assert!(self.state == DiskState::Recovering, "only a disk in state Recovering can be recovered");
-        // Random like the ensemble id, and the same after a crash, because the staged snapshot contains it.
+        // Derived from the ensemble id, so it is random but the same after a crash. The staged snapshot contains it.
         let member = MemberId(self.ensemble.map_or(0, |id| u128::from_be_bytes(id.0) as u64).max(1));
         if SnapshotStore::look(disk.clone()).staged()?.is_none() {
             stage(member)?;

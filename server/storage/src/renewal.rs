@@ -1,7 +1,7 @@
 //! Renews a retired or corrupt disk: its data is set aside, and it gets another member id.
 //!
-//! The id must change, because an id stands for one log forever. The old data stays on the volume,
-//! under names that are never read, until the new data needs the room or the disk is renewed again.
+//! The id must change, because an id refers to one log forever. The old data stays on the volume, under names that are
+//! never read, until its space is needed or the disk is renewed again.
 //!
 //! A crash at any point is harmless: the identity has the state `Renewing` until the new one is
 //! written.
@@ -13,7 +13,7 @@ use crate::{Disk, DiskState, Identity, StorageError, log, snapshot};
 const PREFIX: &str = "set-aside-";
 
 impl Identity {
-    /// Makes `disk` blank at its next start, also if its identity is damaged. Durable when this function returns.
+    /// Makes `disk` blank at its next start, even if its identity is damaged. Durable when this function returns.
     pub fn begin_renewal(disk: &impl Disk) -> Result<(), StorageError> {
         let member = Identity::load(disk).ok().flatten().map_or(MemberId(0), |old| old.member);
         Identity { ensemble: None, member, incarnation: 0, state: DiskState::Renewing }.save(disk)

@@ -1,9 +1,8 @@
 //! Turns a blank disk into the first member of a new ensemble, with the data of an archive.
 //!
-//! The archive's data is written as a staged snapshot, which has no effect by itself. Replacing one
-//! file, the identity, makes it valid. After a crash before that, the disk is still blank. After a
-//! crash later, the next start finishes the restore. A blank disk has no entries and no ensemble,
-//! so there is no older data that could conflict.
+//! The archive's data is written as a staged snapshot, which has no effect until the identity file is replaced. After a
+//! crash before that step, the disk is still blank. After a later crash, the next start finishes the restore. A blank
+//! disk has no entries and no ensemble, so there is no older data that could conflict.
 
 use crate::{Disk, DiskState, Identity, Log, LogId, LogOptions, SnapshotStore, StorageError, Vote};
 
@@ -27,8 +26,8 @@ impl Identity {
         Ok(restored)
     }
 
-    /// Starts the log. The vote prevents this member from being a candidate in a term that is not
-    /// above the snapshot's.
+    /// Starts the log after the snapshot. The stored vote ensures that this member is a candidate only in terms above
+    /// the snapshot's term.
     fn begin_log_behind(
         &self,
         last: LogId,

@@ -6,8 +6,8 @@
 //! [`SnapshotReader`] reports the end only after the trailer, so a caller that reaches the end has
 //! read a complete snapshot.
 //!
-//! Another member receives the same bytes ([`SnapshotSource`]) and stores them
-//! ([`SnapshotReceiver`]) in a file with another kind of name until it has all of them.
+//! A transfer sends the file's bytes unchanged ([`SnapshotSource`]). The receiving member stores them under a temporary
+//! name until the file is complete ([`SnapshotReceiver`]).
 
 mod fingerprint;
 mod format;
@@ -98,7 +98,7 @@ impl<D: Disk> SnapshotStore<D> {
         if available()? < bytes { Err(failed(io::ErrorKind::StorageFull.into())) } else { Ok(()) }
     }
 
-    /// The last entries of all snapshots, starting with the newest.
+    /// Lists the id of the last entry of each snapshot, newest first.
     pub fn list(&self) -> Result<Vec<LogId>, StorageError> {
         let mut found: Vec<LogId> =
             list(&self.disk)?.iter().filter_map(|name| parse_name(name, PREFIX)).collect();
@@ -108,8 +108,7 @@ impl<D: Disk> SnapshotStore<D> {
 
     /// Opens the newest snapshot and checks its header. Returns `None` if there is none.
     ///
-    /// If it is damaged, an older one cannot replace it, because the log is purged up to the
-    /// newest.
+    /// If it is damaged, an older snapshot cannot be used instead, because the log is purged up to the newest one.
     pub fn newest(&self) -> Result<Option<SnapshotReader<D::File>>, StorageError> {
         self.list()?.first().map(|&last| self.read(last)).transpose()
     }
@@ -223,7 +222,7 @@ pub(crate) fn is_partial(name: &str) -> bool {
 
 const PREFIX: &str = "snapshot-";
 
-/// Prefix of a snapshot that is not valid until the identity says so.
+/// Prefix of a staged snapshot, which becomes valid only when the identity is updated.
 const STAGED: &str = "staged-";
 
 fn name(prefix: &str, last: LogId) -> String {

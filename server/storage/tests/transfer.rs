@@ -160,7 +160,7 @@ fn the_bytes_of_another_snapshot_are_never_mixed_in() {
         transfer(&store, next).unwrap();
         assert_eq!((store.list().unwrap(), partials(&disk)), (vec![next.of.last], vec![]));
     }
-    // The content belongs to another file than the name says.
+    // The content does not match the fingerprint in the file's name.
     let disk = SimDisk::new(1);
     let store = open(&disk);
     let mut receiver = store.receive(one.of).unwrap();

@@ -113,8 +113,8 @@ impl AccessList {
         varint_len(self.len() as u64) + self.entries.iter().map(entry).sum::<usize>()
     }
 
-    /// The expanded entries: permissions, scheme and id. The expansion of a long list may not fit
-    /// into memory.
+    /// The expanded entries: permissions, scheme and id. This is an iterator, because the expansion of a long list may
+    /// not fit into memory.
     pub(crate) fn written_out(&self) -> impl Iterator<Item = (i32, &str, &str)> {
         self.entries.iter().flat_map(|Entry { perms, who }| {
             let (one, group) = match who {
@@ -132,7 +132,7 @@ impl AccessList {
         self.written_out().map(|(perms, scheme, id)| Acl { perms, id: Id::new(scheme, id) }).collect()
     }
 
-    /// Digest of the expanded entries, which is equal on all members, however they store the list.
+    /// The digest of the expanded entries. It is equal on all members, regardless of how they store the list.
     pub(crate) fn digest(&self) -> u64 {
         *self.digest.get_or_init(|| self.digest_written_out())
     }

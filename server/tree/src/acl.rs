@@ -48,7 +48,7 @@ pub(crate) struct Requester<'a> {
 /// that its address cannot be reused for another list.
 type Granted = HashMap<*const AccessList, (Arc<AccessList>, i32), FixedState>;
 
-/// The identities, in a form that is fast to compare with entries.
+/// A client's identities, in a form that is fast to compare with entries.
 struct Proved<'a> {
     is_super: bool,
     /// Whether this is the user `super` of the scheme `sasl`, who matches every entry of that scheme.
@@ -145,7 +145,7 @@ impl<'a> Proved<'a> {
         }
     }
 
-    /// Whether one of the identities matches the one that an entry names.
+    /// Whether one of the client's identities matches this principal.
     fn is(&self, Principal { scheme, id, network }: &Principal) -> bool {
         match scheme {
             Scheme::Ip => {
@@ -169,7 +169,7 @@ impl<'a> Proved<'a> {
 pub(crate) fn stored_form(acl: &[Acl], requester: &Requester<'_>) -> Result<AccessList, ErrorCode> {
     let mut entries = Vec::with_capacity(acl.len());
     let mut group = Arc::default();
-    // A frame can contain a hundred thousand entries, too many to compare each with each.
+    // A frame can contain a hundred thousand entries, too many to compare pairwise.
     let mut seen: HashSet<&Acl, RandomState> = HashSet::default();
     for entry in acl {
         if acl.len() > 1 && !seen.insert(entry) {
@@ -233,9 +233,8 @@ fn without_duplicates(list: AccessList, requester: &Requester<'_>) -> AccessList
 }
 
 impl WriteOp {
-    /// Empties the lists that apply would refuse regardless of the state. Call this before the
-    /// write is proposed: an empty list is refused in the same way, and a long invalid list does
-    /// not get into the log.
+    /// Empties the access control lists that apply would refuse in any state. Call this before the write is proposed,
+    /// to keep long invalid lists out of the log. An empty list is refused with the same error.
     pub fn empty_invalid_lists(&mut self, identities: &[Id]) {
         self.empty_lists(&mut BoundedLists::default(), &Requester::new(identities));
     }
@@ -277,8 +276,7 @@ fn is_authenticated(identity: &Id) -> bool {
 /// The identity that an entry names. Returns `None` if the id is invalid in its scheme.
 fn named(id: &Id) -> Option<Who> {
     let is_valid = match id.scheme.as_str() {
-        // As ZooKeeper splits it: the part before the colon may be empty, the part after it may
-        // not.
+        // As in ZooKeeper, the part before the colon may be empty, but the part after it may not.
         "digest" => {
             matches!(id.id.split_once(':'), Some((_, digest)) if !digest.is_empty() && !digest.contains(':'))
         }
@@ -292,8 +290,8 @@ fn named(id: &Id) -> Option<Who> {
     who.filter(|who| !matches!(who, Who::One(one) if one.scheme == Scheme::Ip && one.network.is_none()))
 }
 
-/// Whether Kerberos could have a principal of this name, which ZooKeeper requires for every id of
-/// the scheme `sasl`: a service with at most one host, and an optional realm.
+/// Whether `name` is a valid Kerberos principal: a service with at most one host, and an optional realm. ZooKeeper
+/// requires this for every id of the scheme `sasl`.
 fn is_principal(name: &str) -> bool {
     match name.split_once('@') {
         None => true,

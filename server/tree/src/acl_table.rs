@@ -8,7 +8,7 @@ use crate::arena::Slot;
 use crate::capture::Capture;
 use crate::interned::Interned;
 
-/// Refers to a list in the table. Like every slot, it has no meaning on other members.
+/// A reference to a list in the table. Like every slot, it has no meaning on other members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct AclRef(Slot);
 
@@ -90,7 +90,7 @@ impl AclTable {
         self.lists.at(index)
     }
 
-    /// Lists of the same client share its identities.
+    /// Makes the list share its group of identities with other lists that have an equal group.
     fn with_shared_group(&mut self, mut acl: Arc<AccessList>) -> Arc<AccessList> {
         if acl.group().members().is_empty() {
             return acl;
@@ -136,7 +136,7 @@ mod tests {
     #[test]
     fn lists_of_one_client_share_its_identities() {
         let mut table = AclTable::new();
-        // A create still uses the list after the node is there.
+        // A create still holds the list after the node was inserted.
         let in_use = of_group(1);
         let (first, second) = (table.acquire(in_use.clone()), table.acquire(of_group(2)));
         assert!(Arc::ptr_eq(table.get(first).group(), table.get(second).group()));

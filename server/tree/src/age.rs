@@ -5,9 +5,9 @@ use std::num::NonZeroU64;
 
 /// The age of an ensemble, in milliseconds.
 ///
-/// Each leader continues it from the replicated value with its own monotonic clock. It therefore
-/// does not jump when a wall clock is set, and continues after restarts and elections. It starts
-/// when the ensemble reaches apply level 2.
+/// Each leader advances the age from the replicated value, with its own monotonic clock. The age therefore does not
+/// jump when a wall clock is set, and continues after restarts and elections. It starts when the ensemble reaches apply
+/// level 2.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Age(
     /// The milliseconds plus one. Because the value is never 0, `Option<Extra>` of a znode stays

@@ -1,9 +1,8 @@
 //! Values in numbered slots. The slots of removed values are reused.
 //!
-//! Slots are allocated in chunks of fixed size, so growth copies nothing. To double one vector of
-//! ten million nodes would block every client during the copy and use twice the memory. Slot
-//! numbers are local: two members with the same tree may number its nodes differently, so no result
-//! may depend on them.
+//! Slots are allocated in chunks of fixed size, so growth copies nothing. Doubling one vector of ten million nodes
+//! would block every client during the copy and use twice the memory. Slot numbers are local: two members with the same
+//! tree may number its nodes differently, so no result may depend on them.
 
 use std::num::NonZeroU32;
 use std::ops::{Index, IndexMut};

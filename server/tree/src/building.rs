@@ -17,11 +17,11 @@ use crate::tree::{NewNode, Tree};
 
 /// Builds a state from the nodes and sessions of another server.
 ///
-/// It begins with the nodes of a new ZooKeeper. They are replaced when nodes with the same paths are added.
+/// The builder starts with the nodes of a new ZooKeeper. Adding a node with the same path replaces such a node.
 #[derive(Default)]
 pub struct StateBuilder {
     state: State,
-    /// Paths of the nodes with the usage of a quota.
+    /// The paths of the stats nodes of quotas.
     quotas: Vec<String>,
 }
 
@@ -39,7 +39,7 @@ pub enum CannotHold {
     Owner { path: String, owner: i64 },
 }
 
-/// Whether a session may have this id: other values stand for containers and TTLs.
+/// Whether this is a valid session id. Some values are reserved to mark containers and TTL nodes.
 pub fn is_session_id(id: SessionId) -> bool {
     Owner::may_be(id)
 }

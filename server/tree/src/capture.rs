@@ -16,7 +16,7 @@ pub(crate) struct Capture<T> {
 }
 
 struct Running<T> {
-    /// Alive as long as the caller keeps the snapshot, so that dropping the snapshot ends it.
+    /// Alive as long as the caller keeps the snapshot. Dropping the snapshot ends the capture.
     handle: Weak<()>,
     /// Slots before `next` are written. Slots from `end` on were empty at the start.
     next: u32,
@@ -84,7 +84,7 @@ impl<T> Capture<T> {
         })
     }
 
-    /// `bytes` is the approximate size of `value`.
+    /// Keeps the original value of a slot. `bytes` is the approximate size of `value`.
     pub fn keep(&mut self, slot: Slot, value: T, bytes: usize) {
         if let Some(running) = &mut self.running {
             running.held_bytes += bytes;

@@ -19,7 +19,7 @@ pub(crate) struct ChildTable {
 }
 
 impl ChildTable {
-    /// Prepares room for `len` nodes.
+    /// Creates a table with capacity for `len` nodes.
     pub fn with_capacity(len: usize) -> Self {
         Self { table: SlotTable::with_capacity(len), hasher: RandomState::default() }
     }
@@ -29,7 +29,7 @@ impl ChildTable {
         self.table.find(hash, |slot| is_child(&nodes[slot], parent, name.as_bytes()))
     }
 
-    /// `child` must have its parent set, and the parent must not have a child of this name yet.
+    /// Inserts `child`. Its parent must be set, and must not have a child of this name yet.
     pub fn insert(&mut self, nodes: &Arena<Node>, child: Slot) {
         let Self { table, hasher } = self;
         let hash_of = |slot| hash_of(hasher, &nodes[slot]);

@@ -1,8 +1,8 @@
 //! The encoding of proposals and snapshots: fixed big-endian integers, LEB128 lengths,
 //! length-prefixed strings.
 //!
-//! Decoding never panics, and never allocates more than a small multiple of the input's size,
-//! whatever lengths and counts the input contains.
+//! Decoding never panics, and never allocates more than a small multiple of the input's size, regardless of the lengths
+//! and counts in the input.
 
 use bytes::{Buf, BufMut, Bytes};
 use zke_wire::{Acl, Id};
@@ -68,7 +68,7 @@ impl Reader {
         u32::try_from(value).map_err(|_| self.malformed(what))
     }
 
-    /// Reads the number of items that take at least `min_len` bytes each.
+    /// Reads a count of items, and checks that the input can hold them at `min_len` bytes each.
     pub fn count(&mut self, min_len: usize, what: &'static str) -> Result<usize, Malformed> {
         let count = self.varint(what)?;
         let most = self.rest.len() / min_len;

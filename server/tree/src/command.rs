@@ -20,9 +20,9 @@ pub enum Command {
         identities: Vec<Id>,
         op: WriteOp,
     },
-    /// Sets the identities of the connection that currently owns a session. Each [`Command::Write`]
-    /// of the session is checked against them, until the session is attached again. `SessionMoved`
-    /// if that has already happened. Uses no zxid.
+    /// Sets the identities of the connection that currently owns a session. Each [`Command::Write`] of the session is
+    /// checked against them, until the session is attached again. `SessionMoved` if the session was attached to another
+    /// connection since `attach_epoch`. Uses no zxid.
     Identify { session: SessionId, attach_epoch: u32, identities: Vec<Id> },
     /// Like `Client`, with the identities of the last `Identify`.
     Write { session: SessionId, attach_epoch: u32, op: WriteOp },
@@ -40,8 +40,7 @@ pub enum Command {
     /// checked again when the command is applied: `NotEmpty` or `BadVersion` if the node is in use
     /// again. This is ZooKeeper's deleteContainer; clients may not send it.
     DeleteContainer { path: String },
-    /// Takes the place of a write that the leader refused, in the order of its origin. Uses a zxid,
-    /// like any write that fails.
+    /// Replaces a write that the leader refused, and takes its sequence number. Uses a zxid, like any write that fails.
     Refused { code: ErrorCode },
     /// Sets whether members accept clients. `BadVersion` unless `control_epoch` is the current one.
     SetServing { control_epoch: u64, serving: bool },
@@ -64,7 +63,7 @@ pub enum Command {
     /// level. It may be proposed only when every member supports that level, and may be applied
     /// only by a program that supports it.
     RaiseApplyLevel { to: u32 },
-    /// Has no effect itself: its entry carries the leader's clocks. Used while no client writes.
+    /// Has no effect, except that its entry carries the leader's clocks. Used while no client writes.
     KeepTime {},
 }
 

@@ -303,7 +303,7 @@ fn read_member(from: &mut Reader) -> Result<MemberId, Malformed> {
     from.u64("member").map(MemberId)
 }
 
-/// Distinguishes missing data from empty data.
+/// Writes data, distinguishing missing data from empty data.
 fn write_data(out: &mut BytesMut, data: Option<&[u8]>) {
     out.put_u8(data.is_some().into());
     if let Some(data) = data {

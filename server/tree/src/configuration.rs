@@ -46,8 +46,7 @@ impl Configuration {
         let lines = lines.split(['\n', ',']).map(str::trim).filter(|line| !line.is_empty());
         let mut configuration = Self { servers: BTreeMap::new(), version };
         let mut peers = Peers::new();
-        // The text contains the version that the sender saw. The new configuration gets another
-        // one.
+        // Skip the version that the sender saw, because the new configuration gets a new version.
         for line in lines.filter(|line| !line.starts_with("version=")) {
             configuration.insert(parse(line)?, &mut peers)?;
         }
@@ -132,8 +131,7 @@ impl Configuration {
     }
 }
 
-/// The server at each address. A request can contain tens of thousands, too many to compare each
-/// with each.
+/// The server at each address. A request can contain tens of thousands of servers, too many to compare pairwise.
 type Peers = BTreeMap<Address, ServerId>;
 
 /// Writes ZooKeeper's format, without a line break after the version.

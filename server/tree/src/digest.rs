@@ -15,7 +15,7 @@ const MULTIPLIER: u64 = 0xbb67_ae85_84ca_a73b;
 pub(crate) struct Digest(u64);
 
 impl Digest {
-    /// `seed` distinguishes parts of different kinds that have equal content.
+    /// Starts a digest. `seed` distinguishes parts of different kinds that have equal content.
     pub fn new(seed: u64) -> Self {
         Self(INITIAL).word(seed)
     }
@@ -56,7 +56,7 @@ pub(crate) struct DigestStream {
 }
 
 impl DigestStream {
-    /// `len` is the total length of all pieces.
+    /// Starts a stream. `len` is the total length of all pieces.
     pub fn new(digest: Digest, len: usize) -> Self {
         Self { digest: digest.word(len as u64), rest: [0; 8], rest_len: 0 }
     }

@@ -28,7 +28,7 @@ const KEYWORDS: &[&str] = &[
     "SERIALNUMBER",
 ];
 
-/// Whether `text` is a distinguished name; the empty one is.
+/// Whether `text` is a valid distinguished name. The empty text is valid.
 pub fn is_valid(text: &str) -> bool {
     text.is_empty() || parts(text).is_some_and(|parts| parts.into_iter().all(is_attribute))
 }

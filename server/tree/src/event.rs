@@ -68,9 +68,9 @@ pub struct Event {
     pub kind: EventKind,
     pub path: Arc<str>,
     pub table: Table,
-    /// A connection receives the event only if this list allows it to read
-    /// ([`may_read`](crate::may_read)). It is the node's own list, the parent's for
-    /// NodeChildrenChanged, and the list at the time of deletion for NodeDeleted.
+    /// The list that must allow a connection to read ([`may_read`](crate::may_read)), or else it does not receive the
+    /// event. This is the node's own list, the parent's for NodeChildrenChanged, and the list at the time of deletion
+    /// for NodeDeleted.
     pub acl: Arc<AccessList>,
     pub zxid: Zxid,
     /// The size of the data that was written. 0 for NodeDeleted and NodeChildrenChanged.

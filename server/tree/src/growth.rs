@@ -25,7 +25,7 @@ impl State {
                 let there = self.tree.find(path).map_or(0, |place| self.tree.stat(place).data_length);
                 data.as_ref().map_or(0, Bytes::len) > usize::try_from(there).unwrap_or(0)
             }
-            // The server list is short, and a new member may provide the missing space.
+            // A reconfig is allowed: the server list is short, and a new member may provide the missing space.
             WriteOp::Delete { .. } | WriteOp::Check { .. } | WriteOp::Reconfig(_) => false,
             WriteOp::Multi { ops } => ops.iter().any(|op| self.grows_by(op)),
         }

@@ -1,8 +1,7 @@
 //! Checks with arbitrary input for all decoders of logs, links and snapshots in this crate.
 //!
-//! Compiled only for tests and for `fuzz/`, so that every test run tries for seconds what a fuzzer
-//! tries for hours. Each function panics if the code is wrong. The input alone reproduces the
-//! failure.
+//! Compiled only for tests and for `fuzz/`: tests run these checks for seconds, a fuzzer for hours. Each function
+//! panics if it finds a bug. The input alone reproduces the failure.
 
 use bytes::Bytes;
 
@@ -45,8 +44,8 @@ pub fn assert_survives(state: &mut State) {
     assert_eq!(restored.digest(), state.digest());
 }
 
-/// Splits the input into pieces with a length of two bytes before each. A fuzzer can then change
-/// one piece without affecting the others.
+/// Splits the input into pieces, each with a two-byte length prefix. A fuzzer can then change one piece without
+/// affecting the others.
 fn pieces(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let (len, rest) = bytes.split_first_chunk()?;

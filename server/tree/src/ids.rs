@@ -3,9 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// Identifies one disk for its whole life. The id is drawn at random when an empty disk is first
-/// used. It is not derived from a pod's ordinal and never reused, because an id stands for one log:
-/// an emptied disk with its old id could vote twice.
+/// Identifies one disk for its whole life. The id is chosen at random when an empty disk is first used. It is not
+/// derived from a pod's ordinal and never reused, because an id refers to one log: an emptied disk with its old id
+/// could vote twice.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberId(pub u64);
 
@@ -62,8 +62,8 @@ fn parse_hex(text: &str, what: &'static str, digits: usize) -> Result<u128, Pars
     })
 }
 
-/// Index of an entry in the Raft log. Whether the first one is 0 or 1 is up to consensus; this
-/// crate only compares indexes.
+/// Index of an entry in the Raft log. The consensus crate decides whether the first index is 0 or 1; this crate only
+/// compares indexes.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogIndex(pub u64);
 
@@ -83,8 +83,8 @@ impl fmt::Display for Term {
     }
 }
 
-/// One run of one member's process. Its commands are numbered from 1, so that each is applied once,
-/// however often it is proposed.
+/// One run of one member's process. Its commands are numbered from 1, so that each is applied once, even if it is
+/// proposed several times.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Origin {
     pub member: MemberId,

@@ -1,4 +1,4 @@
-//! Stores equal values only once, and removes a value with its last user.
+//! Stores equal values only once, and removes a value when its last user releases it.
 
 use std::hash::{BuildHasher, Hash};
 use std::sync::Arc;

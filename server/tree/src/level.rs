@@ -25,7 +25,7 @@ pub(crate) const IDENTITIES_LEVEL: u32 = 2;
 /// The highest level that this program supports.
 pub(crate) const NEWEST_APPLY_LEVEL: u32 = 5;
 
-/// The first level at which requests are refused if applying them could take more work than their size justifies.
+/// The first level that refuses requests whose cost to apply could be out of proportion to their size.
 pub(crate) const BOUNDED_APPLY_LEVEL: u32 = 2;
 
 /// The first level at which quotas refuse the same writes as ZooKeeper's quotas.

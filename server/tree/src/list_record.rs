@@ -153,7 +153,7 @@ pub(crate) struct WrittenOutReader {
 }
 
 impl WrittenOutReader {
-    /// `len` is the length of the frame.
+    /// Creates a reader for a frame of `len` bytes.
     pub fn new(len: usize) -> Self {
         Self { rest: len, current: None, known: HashSet::default() }
     }

@@ -1,5 +1,5 @@
-//! The last applied command of each origin, so that a command that is proposed twice is applied
-//! once.
+//! Marks: the sequence number of the last applied command of each origin. They ensure that a command that is proposed
+//! twice is applied once.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +12,8 @@ use crate::ids::{MemberId, Origin};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Marks {
     last_sequence: BTreeMap<Origin, u64>,
-    /// Commands of earlier incarnations are skipped, because their marks were removed and it is
-    /// unknown whether they were applied.
+    /// The oldest accepted incarnation of each member. Commands of earlier incarnations are skipped, because their
+    /// marks were removed and it is unknown whether they were applied.
     oldest_incarnation: BTreeMap<MemberId, u64>,
 }
 
@@ -30,9 +30,9 @@ impl Marks {
     /// Sets the mark to `sequence` if that is the next number. Returns false if the command was
     /// already applied, if one before it is missing, or if the marks of the origin were removed.
     ///
-    /// A command is missing if Raft refused one batch and accepted the next one. The origin then
-    /// sends both again, in order. To apply the second one first would lose the first one, and
-    /// would answer a request with the result of another.
+    /// A command is missing if Raft refused one batch and accepted the next. The origin then sends both again, in
+    /// order. Applying the second batch first would lose the first batch, and would answer a request with the result of
+    /// another.
     pub fn advance(&mut self, origin: Origin, sequence: u64) -> bool {
         if self.oldest_incarnation.get(&origin.member).is_some_and(|&oldest| origin.incarnation < oldest) {
             return false;

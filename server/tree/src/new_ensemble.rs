@@ -12,8 +12,8 @@ use crate::ids::{LogIndex, Term};
 use crate::marks::Marks;
 use crate::state::{Scratch, State};
 
-/// The amount by which the epoch and the term are raised above all known values. Members of the old ensemble that are
-/// unreachable may have continued. They would need this many elections, one per second for most of a day, before one
+/// The amount by which the epoch and the term are raised above all known values. Unreachable members of the old
+/// ensemble may still be running. They would need this many elections, one per second for most of a day, before one
 /// zxid could mean two different changes.
 pub const EPOCH_MARGIN: u32 = 65_536;
 
@@ -39,8 +39,8 @@ impl State {
     /// Makes this the state of a new ensemble at [`FIRST_INDEX`] of its log, without sessions and
     /// not yet serving clients.
     ///
-    /// Sessions are closed as by a client, each at a zxid of the new epoch. Epoch and term rise by
-    /// [`EPOCH_MARGIN`] above the highest of their own values and `seen`, the highest value that is
+    /// Sessions are closed as if by their clients, each at a zxid of the new epoch. Epoch and term are each set to
+    /// [`EPOCH_MARGIN`] above their current value or `seen`, whichever is higher. `seen` is the highest value that is
     /// known from other sources.
     ///
     /// # Errors
@@ -78,7 +78,7 @@ impl State {
         self.facts.retired.clear();
         self.facts.overwritten_config = None;
         self.marks = Marks::default();
-        // These are the servers of the old ensemble, and clients must not follow them.
+        // Clear the server list of the old ensemble, so that clients do not connect to those servers.
         if let Some(place) = self.tree.find(CONFIG_PATH) {
             self.tree.set_data_at(place, 0, b"", Zxid(0), 0);
         }

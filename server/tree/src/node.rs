@@ -46,9 +46,8 @@ pub(crate) struct Extra {
     pub owner: i64,
     /// The zxid of the last creation or deletion of a child.
     pub pzxid: i64,
-    /// The number of children ever created, which is part of the names of sequential nodes.
-    /// ZooKeeper stores 32 bits and fails permanently after 2^31. Here, clients see the low 32
-    /// bits, and the numbers in names continue.
+    /// The number of children ever created, which is part of the names of sequential nodes. ZooKeeper stores 32 bits
+    /// and fails permanently after 2^31. Here, clients see the low 32 bits, and the numbers in names keep increasing.
     pub cversion: i64,
     /// The time of the last write to a TTL node. Zero for other nodes, and for writes before apply
     /// level 2.
@@ -86,7 +85,7 @@ impl Stamps {
         &room[..=len]
     }
 
-    /// Reads what [`put`](Self::put) has written, without the length.
+    /// Reads the stamps that [`put`](Self::put) has written, without the length.
     fn read(mut from: &[u8]) -> Self {
         let mut next = || varint(&mut from) as i64;
         let czxid = next();
@@ -97,7 +96,7 @@ impl Stamps {
     }
 }
 
-/// Takes a number that [`Put::put_varint`](crate::codec::Put::put_varint) has written.
+/// Reads a number that [`Put::put_varint`](crate::codec::Put::put_varint) has written.
 fn varint(from: &mut &[u8]) -> u64 {
     let (mut value, mut shift) = (0, 0);
     while let Some((&byte, rest)) = from.split_first() {
@@ -189,7 +188,7 @@ impl Node {
         Stamps::read(&self.content[self.stamps_at()..self.content.len() - 1])
     }
 
-    /// Whether the digest of the node's path and data is stored.
+    /// Whether the data is large enough for the digest of the path and data to be stored.
     pub fn is_large(&self) -> bool {
         self.data_len() >= LARGE
     }
@@ -231,8 +230,8 @@ impl Node {
         Written { age: None, quota_text: None, name_len, content }
     }
 
-    /// Replaces the content and returns the old one, which can be passed in again to undo the
-    /// change. Both must belong to this node, since they contain its name.
+    /// Replaces the content and returns the old content, which can be passed in again to undo the change. `new` must
+    /// have been made for this node, because it contains the node's name.
     pub fn replace_written(&mut self, new: Written) -> Written {
         Written {
             age: None,
@@ -253,10 +252,10 @@ impl Node {
     }
 }
 
-/// Copies the data. The data of a proposal is a slice of it, so keeping a few bytes would keep the
-/// whole proposal in memory.
+/// Packs name, data and stamps into one allocation. The data is copied, because it is a slice of a proposal and would
+/// keep the whole proposal in memory.
 fn pack(name: &str, data: Option<&[u8]>, stamps: &Stamps) -> (u32, Box<[u8]>) {
-    // Requests are shorter than 2^31 bytes, because frames have a length of 32 bits with a sign.
+    // Requests are shorter than 2^31 bytes, because the length of a frame is a signed 32-bit number.
     let name_len =
         u32::try_from(name.len()).ok().filter(|len| len & HAS_DATA == 0).expect("names fit a frame");
     let (name, bytes) = (name.as_bytes(), data.unwrap_or_default());
@@ -281,8 +280,8 @@ mod tests {
         Node::new("name", None, acl, &Stamps::new(1, 2))
     }
 
-    /// With one slot of the child table (8 bytes at its usual load), a znode takes 64 bytes, its
-    /// name and its data, and what the allocator rounds up.
+    /// A znode takes 64 bytes, including one slot of the child table (8 bytes at its usual load), plus its name, its
+    /// data and the allocator's padding.
     #[test]
     fn a_node_is_small() {
         assert_eq!(size_of::<Option<Node>>(), 40);

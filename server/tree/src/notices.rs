@@ -1,9 +1,8 @@
 //! Finds the watchers to notify of the events of one request.
 //!
-//! A request of one megabyte can cause 50,000 events, and thousands of connections may watch the
-//! same nodes. To notify each watcher of each event under the state's lock would block all clients
-//! for seconds. Therefore all watchers of one path share one list of events. The cost is the sum of
-//! the events and the watches, not their product.
+//! A request of one megabyte can cause 50,000 events, and thousands of connections may watch the same nodes. Notifying
+//! each watcher of each event under the state's lock would block all clients for seconds. Therefore all watchers of one
+//! path share one list of events. The cost is the sum of the events and the watches, not their product.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -30,8 +29,7 @@ pub struct Notices<W> {
 #[derive(Debug)]
 pub struct Notice<W> {
     pub watcher: W,
-    /// One list for each path that it watches. An event may be in several lists; the watcher is
-    /// notified of it once.
+    /// One list for each watched path. An event may be in several lists, but the watcher is notified of it only once.
     pub lists: Vec<Arc<EventList>>,
 }
 

@@ -1,27 +1,26 @@
 //! Finds the containers and TTL nodes that have expired.
 //!
-//! There may be millions of them, so each call looks at a part only. Apply waits for the state's lock
-//! meanwhile.
+//! There may be millions of them, so each call checks only a part. A call holds the state's lock, which blocks apply.
 
 use crate::age::Now;
 use crate::state::State;
 
-/// Nodes that one call looks at, which takes a few milliseconds.
+/// The number of nodes that one call checks. This takes a few milliseconds.
 const STEP_NODES: usize = 10_000;
-/// Total size of the paths that one call returns. The last one may exceed it.
+/// The limit for the total size of the paths that one call returns. The last path may exceed it.
 const STEP_BYTES: usize = 1 << 20;
 
 /// The result of one step of a search.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Outlived {
-    /// Delete these nodes with [`Command::DeleteContainer`](crate::Command::DeleteContainer).
+    /// The expired nodes. Delete them with [`Command::DeleteContainer`](crate::Command::DeleteContainer).
     pub paths: Vec<String>,
     /// The position at which the next call continues. `None` at the end of the search.
     pub next: Option<u32>,
 }
 
 impl State {
-    /// Searches for nodes that have expired at `now`. A search begins `from` 0.
+    /// Searches for nodes that have expired at `now`. Pass 0 as `from` to begin a search.
     pub fn outlived(&self, now: Now, from: u32) -> Outlived {
         let mut found = Outlived::default();
         let mut bytes = 0;

@@ -20,7 +20,7 @@ pub enum Owner {
     },
 }
 
-/// About 34 years.
+/// The longest TTL: about 34 years.
 pub(crate) const TTL_MS_MAX: i64 = (1 << 40) - 1;
 
 const CONTAINER: i64 = i64::MIN;

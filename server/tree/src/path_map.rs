@@ -12,8 +12,8 @@ use hashbrown::HashTable;
 use crate::slot_table::{SHARDS, shard_of};
 
 pub(crate) struct PathMap<T> {
-    // Never iterated, because the order would differ between processes. In shards, because a table
-    // that grows moves all its entries.
+    // Never iterated, because the order would differ between processes. Sharded, because a growing table moves all its
+    // entries.
     shards: Vec<HashTable<Entry<T>>>,
     len: usize,
     /// Has a random seed, so that clients cannot choose paths whose hashes collide.
@@ -25,7 +25,7 @@ struct Entry<T> {
     value: T,
 }
 
-/// A path in a map. Its entry is found without reading the path again, however long that is.
+/// The key of an entry in a map. It finds the entry without reading the path again, which may be long.
 #[derive(Debug, Clone)]
 pub(crate) struct PathKey {
     pub hash: u64,
@@ -33,7 +33,7 @@ pub(crate) struct PathKey {
 }
 
 impl PathKey {
-    /// Whether both come from the same entry.
+    /// Whether both keys come from the same entry.
     pub fn is_same(&self, other: &PathKey) -> bool {
         Arc::ptr_eq(&self.path, &other.path)
     }
@@ -99,8 +99,8 @@ impl<T: Default> PathMap<T> {
         for name in names(path) {
             end += 1 + name.len();
             hash = self.hasher.hash_one((hash, name));
-            // To compare the text of each ancestor would take quadratic time. Equal hashes and
-            // lengths suffice: the hash has 64 bits and a random seed.
+            // Comparing the text of each ancestor would take quadratic time. Equal hashes and lengths suffice: the hash
+            // has 64 bits and a random seed.
             let is_ancestor = |entry: &Entry<T>| entry.key.hash == hash && entry.key.path.len() == end;
             found.extend(self.shards[shard_of(hash)].find(hash, is_ancestor).map(|entry| &entry.value));
         }
@@ -109,7 +109,7 @@ impl<T: Default> PathMap<T> {
     }
 
     fn find(&self, path: &str) -> Option<&Entry<T>> {
-        // Most kinds of watches are rare, and every event looks for each kind.
+        // Fast path: most kinds of watches are rare, and every event needs a lookup for each kind.
         if self.is_empty() {
             return None;
         }
@@ -122,7 +122,7 @@ impl<T: Default> PathMap<T> {
     }
 }
 
-/// Returns nothing for the root. Also works for text that is not a valid path.
+/// Splits a path into its names; the root has none. Also works for text that is not a valid path.
 fn names(path: &str) -> impl Iterator<Item = &str> {
     let names = path.strip_prefix('/').unwrap_or(path);
     (!names.is_empty()).then(|| names.split('/')).into_iter().flatten()

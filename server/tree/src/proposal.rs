@@ -11,10 +11,10 @@ use crate::ids::{MemberId, Origin};
 /// The first byte of a proposal, which determines the fields that the leader sets. This version has
 /// the time, the settings and the age.
 const VERSION: u8 = 3;
-/// Time and settings. Members encode proposals in this version, and leaders use it before apply
-/// level 2.
+/// The version with time and settings. Members encode proposals in this version, and leaders use it before apply level
+/// 2.
 const VERSION_WITHOUT_AGE: u8 = 2;
-/// The time only. Old logs may contain it.
+/// The version with only the time. Old logs may contain it.
 const VERSION_WITHOUT_SETTINGS: u8 = 1;
 /// The size of the version byte and the longest set of fields after it.
 const STAMP_BYTES_MAX: usize = 18;
@@ -51,8 +51,7 @@ impl Proposal {
     /// Decodes a proposal. The data of the commands are slices of `encoded`, not copies.
     ///
     /// # Errors
-    /// [`CorruptProposal`] if [`Proposal::encode`] of this version or an older one cannot have
-    /// written the input.
+    /// [`CorruptProposal`] if the input is not an output of [`Proposal::encode`] in this version or an older one.
     pub fn decode(encoded: Bytes) -> Result<Proposal, CorruptProposal> {
         Self::read(&mut Reader::new(encoded)).map_err(CorruptProposal::from)
     }
@@ -72,7 +71,7 @@ impl Proposal {
         };
         let rest = encoded.get(commands_at..).ok_or(CorruptProposal { what: "stamp", offset: 1 })?;
         let mut out = BytesMut::with_capacity(STAMP_BYTES_MAX + rest.len());
-        // A member that wrote the first version cannot read another one.
+        // Keep the first version if the proposer used it, because that member cannot read later versions.
         let settings = (version != Some(VERSION_WITHOUT_SETTINGS) || now.age.is_some()).then_some(settings);
         write_stamp(&mut out, now, settings);
         out.put_slice(rest);
@@ -143,7 +142,7 @@ impl Settings {
             | bit(self.single_voter_allowed, Self::SINGLE_VOTER_ALLOWED)
     }
 
-    /// Returns `None` if there are settings that this version does not support, because it could not apply the entry.
+    /// Decodes the settings. Returns `None` for unknown bits, because this version could not apply the entry.
     fn from_bits(bits: u8) -> Option<Self> {
         let is_set = |bit| bits & bit != 0;
         (bits & !Self::KNOWN == 0).then_some(Self {

@@ -67,7 +67,7 @@ impl Quota {
         Some(Quota { at, stats, usage: usage(tree, at, stats) })
     }
 
-    /// The place of the usage, for undoing the change, and its value after this change.
+    /// Returns the place and path of the stats node, and its new text after this change.
     pub fn changed(self, tree: &Tree, change: Usage) -> (Place, String, Vec<u8>) {
         let usage = self.usage.plus(change);
         (self.stats, tree.path_of(self.stats.slot), usage.to_string().into_bytes())
@@ -111,8 +111,8 @@ fn counted(tree: &Tree, at: Place) -> Usage {
     })
 }
 
-/// Call this after a node was created. If the node completes a quota, returns the place of its
-/// usage and the current usage.
+/// Call this after a node was created. If the node completes a quota, returns the place and path of the stats node, and
+/// the current usage as text.
 pub(crate) fn begun(tree: &Tree, path: &str) -> Option<(Place, String, Vec<u8>)> {
     let (parent, name) = path.strip_prefix(ROOT)?.rsplit_once('/')?;
     if parent.is_empty() || !matches!(name, LIMITS | STATS) {

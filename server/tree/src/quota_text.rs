@@ -1,6 +1,6 @@
 //! The text format of quota nodes: the limits, and the usage.
 //!
-//! Each text is parsed once, when it is written, however many writes it then applies to.
+//! Each text is parsed once, when it is written, and not for each write that is checked against it.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ pub(crate) const LIMITS: &str = "zookeeper_limits";
 /// The name of the node with the usage.
 pub(crate) const STATS: &str = "zookeeper_stats";
 
-/// The parsed text of such a node. Both kinds use the same type.
+/// The parsed text of a limits node or a stats node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct QuotaText {
     pub limits: Limits,
@@ -18,7 +18,7 @@ pub(crate) struct QuotaText {
 }
 
 impl QuotaText {
-    /// Returns `None` if a node of this name is not part of a quota.
+    /// Parses a node's data. Returns `None` if the name is not that of a limits node or a stats node.
     pub fn of(name: &[u8], data: Option<&[u8]>) -> Option<Self> {
         if name != LIMITS.as_bytes() && name != STATS.as_bytes() {
             return None;

@@ -50,7 +50,7 @@ impl Children {
 /// Every read first fails with `NoNode` if the node does not exist, then with `NoAuth` if none of
 /// the identities may read it.
 impl State {
-    /// Returns a copy of the data. To encode it at once, use [`data`](Self::data).
+    /// Returns a copy of the data. To encode the data without a copy, use [`data`](Self::data).
     ///
     /// # Errors
     /// `NoNode`, `NoAuth`.
@@ -90,8 +90,7 @@ impl State {
         self.reads_of(identities).get_children(path)
     }
 
-    /// Like [`get_children`](Self::get_children), but takes little time however many children there
-    /// are.
+    /// Like [`get_children`](Self::get_children), but fast for any number of children.
     ///
     /// # Errors
     /// `NoNode`, `NoAuth`.
@@ -183,7 +182,7 @@ impl State {
     }
 }
 
-/// Reads of one client, which checks each access control list only once.
+/// Several reads of one client. Each access control list is checked only once.
 pub struct Reads<'a> {
     state: &'a State,
     requester: Requester<'a>,

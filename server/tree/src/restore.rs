@@ -1,7 +1,7 @@
 //! Restores a state from the bytes of a snapshot.
 //!
-//! Every count, length and link is checked. The digest of the result must equal the digest in the
-//! snapshot, so a snapshot that is accepted gives exactly the state that it was made of.
+//! Every count, length and link is checked. The digest of the result must equal the digest in the snapshot, so an
+//! accepted snapshot gives exactly the state that it was taken from.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -93,7 +93,7 @@ impl SnapshotReader {
     }
 
     /// # Errors
-    /// [`CorruptSnapshot`] if bytes are missing, or do not form the state that they describe.
+    /// [`CorruptSnapshot`] if bytes are missing, or the restored state does not match the snapshot's description.
     pub fn finish(self) -> Result<State, CorruptSnapshot> {
         self.finish_with(&|first, second| {
             first();
@@ -101,7 +101,7 @@ impl SnapshotReader {
         })
     }
 
-    /// Like [`finish`](Self::finish), with a caller that can do two things at the same time.
+    /// Like [`finish`](Self::finish), but uses `join` to run two parts of the work in parallel.
     ///
     /// # Errors
     /// See [`finish`](Self::finish).
@@ -224,7 +224,7 @@ impl CorruptSnapshot {
 /// The nodes that were read. They get new numbers without gaps, so restoring a snapshot releases
 /// unused memory.
 struct Nodes {
-    /// The lists by their old numbers. Each counts as one user.
+    /// The lists by their old numbers. This map counts as one user of each list.
     lists: BTreeMap<u32, AclRef>,
     acls: AclTable,
     nodes: Arena<Node>,

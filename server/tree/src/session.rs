@@ -1,4 +1,4 @@
-//! The open sessions in the replicated state. Only the leader tracks their timeouts, and not here.
+//! The open sessions in the replicated state. Their timeouts are tracked elsewhere, and only by the leader.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -17,8 +17,7 @@ pub struct Session {
     pub password: [u8; 16],
     /// The timeout that was negotiated when the session was last attached.
     pub timeout_ms: i32,
-    /// 0 at creation, and one more after each attach. Only the connection with the latest value may
-    /// write.
+    /// 0 at creation, and incremented by each attach. Only the connection with the latest value may write.
     pub attach_epoch: u32,
     /// Identities of the connection that owns the session, if they were set. Sessions with equal
     /// lists share one.
@@ -31,9 +30,9 @@ pub struct Session {
 /// Maximum number of ephemeral nodes of one session. All are deleted at one zxid when it ends,
 /// which blocks all clients for about 50 ms with this many.
 const EPHEMERALS_MAX: usize = 20_000;
-/// Maximum total length of their paths, for the same reason: the time to delete a node grows with
-/// the depth of its path. ZooKeeper writes the paths into one message, which `jute.maxbuffer`
-/// limits to 1 MiB, and its ensembles fail above that.
+/// Maximum total length of the paths of one session's ephemeral nodes. The time to delete a node grows with the depth
+/// of its path. ZooKeeper writes the paths into one message, which `jute.maxbuffer` limits to 1 MiB, and its ensembles
+/// fail above that.
 const EPHEMERALS_MAX_BYTES: usize = 2 << 20;
 
 impl Session {
@@ -65,9 +64,9 @@ impl Session {
 pub(crate) struct Sessions {
     /// The sessions, sorted by id because snapshots and the leader iterate over them.
     by_id: BTreeMap<SessionId, Session>,
-    /// All lists of identities, each stored once. A list is no longer than the command that
-    /// contained it, and is removed with its last session. The memory of all lists is therefore
-    /// bounded by what connected clients have sent.
+    /// All lists of identities, each stored once. A list is no longer than the command that contained it, and is
+    /// removed with its last session. The memory of all lists is therefore bounded by the bytes that connected clients
+    /// have sent.
     lists: BTreeSet<Arc<[Id]>>,
     digest: u64,
 }
@@ -93,7 +92,7 @@ impl Sessions {
         self.by_id.values()
     }
 
-    /// The session must not exist yet.
+    /// Adds a session, which must not exist yet.
     pub fn insert(&mut self, session: Session) {
         self.digest = self.digest.wrapping_add(session.digest());
         self.by_id.insert(session.id, session);
@@ -133,7 +132,7 @@ impl Sessions {
         self.by_id.get(&id).filter(|session| session.attach_epoch == attach_epoch)?.identities.clone()
     }
 
-    /// Each list with its sessions, in the order of each list's first session.
+    /// Groups the sessions by their list of identities. The groups are ordered by their first session.
     pub fn by_identities(&self) -> Vec<(&[Id], Vec<SessionId>)> {
         let mut groups: Vec<(&[Id], Vec<SessionId>)> = Vec::new();
         // By address, because equal lists are stored once. Used for lookups only, never iterated.
@@ -206,7 +205,7 @@ impl Sessions {
 
 /// Removes a list that no session uses any more.
 fn release(lists: &mut BTreeSet<Arc<[Id]>>, identities: Option<Arc<[Id]>>) {
-    /// One reference in the table, and one in the hands of this function.
+    /// One reference in the table, and one held by this function.
     const UNUSED: usize = 2;
     if let Some(identities) = identities.filter(|identities| Arc::strong_count(identities) == UNUSED) {
         lists.remove(&identities);

@@ -8,8 +8,8 @@ use hashbrown::hash_table::Entry;
 
 use crate::arena::Slot;
 
-/// A hash table that grows must rehash all its content. For ten million items this takes a second,
-/// during which no command is applied. For one of 256 shards it takes some milliseconds.
+/// The number of shards. A growing hash table must rehash all its content. For ten million items this takes a second,
+/// during which no command is applied. For one of 256 shards it takes a few milliseconds.
 pub(crate) const SHARDS: usize = 256;
 
 pub(crate) struct SlotTable {
@@ -21,9 +21,9 @@ impl SlotTable {
         Self::with_capacity(0)
     }
 
-    /// Prepares room for `len` slots, so that the table need not grow up to there.
+    /// Creates a table that holds `len` slots without growing.
     pub fn with_capacity(len: usize) -> Self {
-        // The numbers in the shards differ a little.
+        // Add a margin, because the shards do not fill evenly.
         let of_each = (len + len / 16).div_ceil(SHARDS);
         Self { shards: (0..SHARDS).map(|_| HashTable::with_capacity(of_each)).collect() }
     }
@@ -32,12 +32,12 @@ impl SlotTable {
         self.shards[shard_of(hash)].find(hash, |&slot| is_it(slot)).copied()
     }
 
-    /// The slot must not be in the table. `hash_of` returns the hash of any slot in the table.
+    /// Inserts a slot, which must not be in the table yet. `hash_of` returns the hash of any slot in the table.
     pub fn insert(&mut self, hash: u64, slot: Slot, hash_of: impl Fn(Slot) -> u64) {
         self.shards[shard_of(hash)].insert_unique(hash, slot, |&slot| hash_of(slot));
     }
 
-    /// Inserts a slot unless there is one for which `is_it` returns true. Returns whether it did.
+    /// Inserts a slot unless `is_it` matches an existing one. Returns whether the slot was inserted.
     pub fn insert_new(
         &mut self,
         hash: u64,
@@ -59,8 +59,8 @@ impl SlotTable {
     }
 }
 
-/// Uses bits from the middle of the hash, because tables use the lowest bits to choose a bucket and
-/// the highest ones to tag it.
+/// Chooses the shard by the middle bits of the hash, because tables use the lowest bits to choose a bucket and the
+/// highest bits to tag it.
 pub(crate) fn shard_of(hash: u64) -> usize {
     (hash >> 32) as usize % SHARDS
 }

@@ -44,8 +44,8 @@ pub(crate) mod kind {
 /// millions of them in one step would block writers although hardly any bytes are written.
 const SLOTS_PER_STEP: usize = 65_536;
 
-/// A snapshot in progress. Dropping it ends it; the state releases the values that it kept for it
-/// at the next change.
+/// A snapshot in progress. Dropping it cancels the snapshot. The state then releases the kept values at its next
+/// change.
 pub struct Snapshot {
     handle: Arc<()>,
     /// Everything except lists and nodes. It is small, so it is encoded at the start.
@@ -66,7 +66,7 @@ impl State {
     pub fn snapshot_begin(&mut self) -> Snapshot {
         let handle = Arc::new(());
         self.tree.capture.begin(self.tree.nodes.end(), &handle);
-        // At the first apply level, members of the previous version may still have to read it.
+        // At the first apply level, members of the previous version may still have to read the snapshot.
         let written_out = self.facts.apply_level < BOUNDED_APPLY_LEVEL
             && self.tree.acls.written_bytes() <= WRITTEN_OUT_MAX_BYTES;
         let head = if written_out {
@@ -194,7 +194,7 @@ fn put_all(
     let start = out.len();
     let mut finished = false;
     put_frame(out, kind, |body| {
-        // At least one item, because the frame's header alone may exceed the limit.
+        // Write at least one item, because the frame's header alone may exceed the limit.
         for _ in 0..SLOTS_PER_STEP {
             finished = !put_next(body);
             if finished || body.len() >= limit {

@@ -60,8 +60,8 @@ pub(crate) struct Facts {
     /// level.
     pub apply_level: u32,
     pub retired: BTreeSet<MemberId>,
-    /// The ensemble's server list while a client's data is in its node, `/zookeeper/config`. Always
-    /// `None` before apply level 4.
+    /// The ensemble's server list, while a client has overwritten the data of `/zookeeper/config`. Always `None` before
+    /// apply level 4.
     pub overwritten_config: Option<Bytes>,
 }
 
@@ -75,11 +75,10 @@ impl Facts {
         Now { wall_ms: self.wall_ms, age: self.has_age().then_some(self.age) }
     }
 
-    /// Takes over the clocks from an entry, as the leader set them.
+    /// Advances the clocks to the leader's values from an entry.
     fn advance(&mut self, leader: Now) {
         if self.has_age() {
-            // As in ZooKeeper: after a wall clock is corrected, times are right again, even if they
-            // are earlier than before.
+            // As in ZooKeeper, times follow a corrected wall clock, even if it was set back.
             self.wall_ms = leader.wall_ms;
             self.age = self.age.max(leader.age.unwrap_or_default());
         } else {
@@ -140,8 +139,8 @@ impl State {
                 self,
                 Applied { origin: proposal.origin, sequence, command, zxid, result, events, over_quota },
             );
-            // Now, because to free a hundred thousand events takes milliseconds, and the next command
-            // may be small.
+            // Clear now: freeing a hundred thousand events takes milliseconds, which must not delay a small next
+            // command.
             scratch.events.clear();
             scratch.over_quota.clear();
         }
@@ -174,8 +173,7 @@ impl State {
         self.marks.iter()
     }
 
-    /// Whether writes may refer to the identities of their session. Before that level, each write
-    /// must contain them.
+    /// Whether writes may refer to the identities of their session. If not, each write must contain them.
     pub fn keeps_identities(&self) -> bool {
         self.facts.apply_level >= IDENTITIES_LEVEL
     }
@@ -224,8 +222,7 @@ impl State {
         self.facts.control_epoch
     }
 
-    /// The server list of the ensemble, also if a client has overwritten its node. `None` if there
-    /// is none yet.
+    /// The server list of the ensemble, even if a client has overwritten its node. `None` if there is none yet.
     pub fn configuration(&self) -> Option<Configuration> {
         if let Some(text) = &self.facts.overwritten_config {
             return Configuration::parse(text);
@@ -398,8 +395,7 @@ impl Reply {
 
 #[cfg(feature = "fault")]
 impl State {
-    /// Changes the state as a flipped bit in memory or a bug on only one member would, so that it
-    /// differs from the other members.
+    /// Makes the state differ from that of the other members, as a flipped bit in memory or a bug on one member would.
     pub fn damage(&mut self) {
         let root = self.tree.root();
         self.tree.change_extra(root, |extra| extra.cversion += 1);
@@ -423,7 +419,7 @@ fn tree_of_fresh_zookeeper() -> Tree {
     let zookeeper = tree.adopt(tree.root(), &node("zookeeper", &open));
     tree.adopt(zookeeper, &node("quota", &open));
     let config = tree.adopt(zookeeper, &node("config", &open));
-    // ZooKeeper creates the node and then sets this list "at version -1", which stays visible.
+    // ZooKeeper creates the node and then sets this list with version -1, which clients see as aversion.
     tree.replace_acl(config, readable, -1);
     tree
 }

@@ -1,11 +1,11 @@
-//! Znodes as ZooKeeper stores them, for its files.
+//! Znodes in the form that ZooKeeper's files contain.
 
 use zke_wire::{Acl, Zxid};
 
 use crate::node::Stamps;
 use crate::state::State;
 
-/// A znode with everything that ZooKeeper stores of it.
+/// A znode with all fields that ZooKeeper stores.
 #[derive(Debug, Clone, Copy)]
 pub struct StoredNode<'a> {
     /// Empty for the root.

@@ -64,8 +64,8 @@ impl Kind {
         let owner = match mode {
             CreateMode::Persistent | CreateMode::PersistentSequential => Owner::Nobody,
             CreateMode::Ephemeral | CreateMode::EphemeralSequential => Owner::Session(session),
-            // ZooKeeper creates a persistent node here, and the digests of its members differ. This
-            // is a bug that is not worth repeating.
+            // ZooKeeper creates a persistent node here, and the digests of its members then differ. We do not copy this
+            // bug.
             CreateMode::Container => Owner::Container,
             CreateMode::PersistentTtl | CreateMode::PersistentSequentialTtl => {
                 return Err(ErrorCode::BadArguments);
@@ -74,8 +74,8 @@ impl Kind {
         Ok(Kind { owner, sequential: mode.is_sequential() })
     }
 
-    /// The kind for createContainer: always a container, whatever the flags say. Modes with a TTL
-    /// are refused, because the request has no field for it.
+    /// The kind for createContainer: always a container, regardless of the flags. Modes with a TTL are refused, because
+    /// the request has no field for a TTL.
     fn of_container(mode: CreateMode) -> Result<Kind, ErrorCode> {
         if mode.is_ttl() {
             return Err(ErrorCode::BadArguments);
@@ -134,7 +134,7 @@ impl Transaction<'_> {
 
     fn roll_back(&mut self) {
         self.events.clear();
-        // Report refused writes. Writes that were only warned about have been rolled back.
+        // Report only refused writes. Warnings no longer apply, because their writes are rolled back.
         self.over_quota.retain(|over| over.refused);
         for undo in self.undo.take().into_iter().flatten().rev() {
             undo.take_back(self.tree, self.sessions);
@@ -220,15 +220,15 @@ impl Transaction<'_> {
         Ok(self.write_configuration(place, &next))
     }
 
-    /// Permissions are not checked, because clients cannot send this command.
+    /// Writes the server list. Permissions are not checked, because clients cannot send this command.
     pub fn configure(mut self, servers: &str) -> Result<Reply, ErrorCode> {
         let configuration = self.bounded(Configuration::of_lines(servers, self.zxid)?)?;
         let place = self.tree.find(CONFIG_PATH).ok_or(ErrorCode::NoNode)?;
         Ok(self.write_configuration(place, &configuration))
     }
 
-    /// Refuses more servers than ZooKeeper can number. Every later change, however small, has to
-    /// read all of them.
+    /// Refuses more servers than ZooKeeper has ids for. The limit is needed because every later change reads all
+    /// servers.
     fn bounded(&self, configuration: Configuration) -> Result<Configuration, ErrorCode> {
         const SERVERS_MAX: usize = 255;
         let fits = self.apply_level < BOUNDED_APPLY_LEVEL || configuration.servers().count() <= SERVERS_MAX;
@@ -244,7 +244,7 @@ impl Transaction<'_> {
         Reply::Reconfigured { text: text.into(), stat: self.tree.stat(place) }
     }
 
-    /// Permissions are not checked, because clients cannot send this command.
+    /// Deletes an expired node. Permissions are not checked, because clients cannot send this command.
     pub fn delete_container(mut self, path: &str) -> Result<Reply, ErrorCode> {
         let (parent, node) = self.tree.find_with_parent(path).ok_or(ErrorCode::NoNode)?;
         if self.tree.extra(node.slot).num_children > 0 {
@@ -448,8 +448,8 @@ impl Transaction<'_> {
     }
 }
 
-/// Splits a path into parent and name. Create and delete check no more than this before anything
-/// else.
+/// Splits a path into parent and name. This is the only path check that create and delete make before their other
+/// checks.
 fn split(path: &str) -> Result<(&str, &str), ErrorCode> {
     path.rsplit_once('/').filter(|_| !path.contains('\0')).ok_or(ErrorCode::BadArguments)
 }

@@ -158,7 +158,7 @@ impl Tree {
         path.strip_prefix('/')?.split('/').try_fold(Place::ROOT, |parent, name| self.child(parent, name))
     }
 
-    /// Returns `None` for the root, which has no parent.
+    /// Finds a node and its parent. Returns `None` for the root, which has no parent.
     pub fn find_with_parent(&self, path: &str) -> Option<(Place, Place)> {
         let (parent, name) = path.rsplit_once('/')?;
         let parent = self.find(parent)?;
@@ -182,7 +182,7 @@ impl Tree {
         node.extra.map_or_else(|| Extra::of(node), |extra| self.extras[extra].clone())
     }
 
-    /// Like [`extra_of`](Self::extra_of), if the caller has read when the node was created.
+    /// Like [`extra_of`](Self::extra_of), for a caller that already has the node's czxid.
     fn extra_since(&self, node: &Node, czxid: i64) -> Extra {
         node.extra.map_or_else(|| Extra::first(czxid), |extra| self.extras[extra].clone())
     }
@@ -195,7 +195,7 @@ impl Tree {
         self.acls.get(self.node(place).acl)
     }
 
-    /// The parsed quota text, if the node is part of a quota by its name.
+    /// The parsed quota text, if the node has the name of a limits node or a stats node.
     pub fn quota_text(&self, place: Place) -> Option<QuotaText> {
         self.quota_texts.get(&place.slot).copied()
     }
@@ -222,7 +222,7 @@ impl Tree {
         }
     }
 
-    /// The latest child first, until a snapshot is restored. ZooKeeper does not define an order.
+    /// The children of a node, newest first until a snapshot is restored. ZooKeeper does not define an order.
     pub fn children(&self, parent: Slot) -> impl Iterator<Item = Slot> {
         let next = |&slot: &Slot| self.nodes[slot].next_sibling;
         iter::successors(self.extra(parent).first_child, next)
@@ -309,7 +309,7 @@ impl Tree {
         });
     }
 
-    /// Returns the previous fields. Pass them to [`replace_written`](Self::replace_written) to undo
+    /// Sets the data and returns the previous fields. Pass them to [`replace_written`](Self::replace_written) to undo
     /// the change.
     pub fn set_data(&mut self, place: Place, data: Option<&[u8]>, zxid: Zxid, now: Now) -> Written {
         let new = self.node(place).next_written(data, zxid.0, now);
@@ -350,7 +350,7 @@ impl Tree {
         before
     }
 
-    /// Raises only aversion. As in ZooKeeper, mzxid and mtime do not change.
+    /// Sets the list and increments aversion. As in ZooKeeper, mzxid and mtime do not change.
     pub fn set_acl(&mut self, place: Place, acl: Arc<AccessList>) {
         let aversion = self.extra(place.slot).aversion.wrapping_add(1);
         self.replace_acl(place, acl, aversion);
@@ -403,7 +403,7 @@ impl Tree {
             }
     }
 
-    /// Gives a node that has a parent a slot, and adds it to all tables and counters.
+    /// Allocates a slot for a node whose parent is set, and adds the node to all tables and counters.
     fn place(&mut self, parent: Place, node: Node, name: &str, quota_text: Option<Box<QuotaText>>) -> Place {
         let slot = self.nodes.insert(node);
         self.capture.slot_filled(slot);
@@ -467,7 +467,7 @@ impl Tree {
         &mut self.extras[extra]
     }
 
-    /// Call this before a node is changed or removed.
+    /// Keeps the original node for a running snapshot. Call this before a node is changed or removed.
     fn keep_for_snapshot(&mut self, slot: Slot) {
         if self.capture.must_keep(slot) {
             let image = record::image(slot, &self.nodes[slot], &self.extra(slot));

@@ -22,7 +22,7 @@ pub(crate) enum Undo {
 const AS_IT_WAS: &str = "every later change was taken back";
 
 impl Undo {
-    /// Call this when the change is final.
+    /// Releases the data that was kept for the undo. Call this when the change is final.
     pub fn forget(self, tree: &mut Tree) {
         if let Self::Delete { node, .. } = self {
             tree.forget(&node);

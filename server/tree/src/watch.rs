@@ -18,8 +18,8 @@ use crate::event::{Event, Table};
 use crate::path_map::{PathKey, PathMap};
 use crate::state::State;
 
-/// Watches that [`WatchTable::remove_some`] removes from each table. A connection can have hundreds of
-/// thousands, and apply waits for the table meanwhile.
+/// The number of watches that [`WatchTable::remove_some`] removes from each table in one call. A connection can have
+/// hundreds of thousands, and apply is blocked during the call.
 const REMOVED_AT_ONCE: usize = 1_000;
 
 /// Finds the watchers of a change. `W` identifies a connection.
@@ -151,7 +151,7 @@ impl<W: Copy + Eq + Hash> WatchTable<W> {
         self.tables().iter().map(|(table, _)| table.bytes).sum()
     }
 
-    /// Removes all watches of a connection that was closed. If others wait for the table, call
+    /// Removes all watches of a closed connection. If other threads may be waiting for the table, call
     /// [`remove_some`](Self::remove_some) instead.
     pub fn remove_watcher(&mut self, watcher: W) {
         while self.remove_some(watcher) {}
@@ -194,13 +194,12 @@ impl<W: Copy + Eq + Hash> WatchTable<W> {
         by_watcher.flat_map(|(watcher, held)| held.paths.iter().map(|key| (*watcher, &key.path)))
     }
 
-    /// The number of paths with such watches. A path with a persistent watch and a one-time watch
-    /// counts twice.
+    /// The number of paths with a watch on the node. A path with a persistent watch and a one-time watch counts twice.
     pub fn node_paths(&self) -> usize {
         self.data.by_path.len() + self.persistent.by_path.len() + self.recursive.by_path.len()
     }
 
-    /// The number of connections with at least one such watch.
+    /// The number of connections with at least one watch on a node.
     pub fn node_watchers(&self) -> usize {
         let tables = [&self.data, &self.persistent, &self.recursive];
         let watchers: HashSet<W, FixedState> =
@@ -238,8 +237,8 @@ impl<W: Copy + Eq + Hash> Default for WatchTable<W> {
     }
 }
 
-/// The result of setWatches: the events that the client missed while it was disconnected, and the
-/// watches to set because it missed none.
+/// The result of setWatches: the events that the client missed while it was disconnected, and the watches that missed
+/// no event and must be set again.
 ///
 /// Events about nodes that the client may not read any more are left out. Otherwise a list of
 /// watches would bypass the access control list (CVE-2026-59739). These watches are set, and the
@@ -254,8 +253,8 @@ pub struct Missed {
 }
 
 impl Missed {
-    /// `last_zxid_seen` is the client's last zxid. `data`, `exist` and `child` are the paths that
-    /// it watches, by the request that set the watch. `identities` are those of the client.
+    /// Finds the events after `last_zxid_seen`, the client's last zxid. `data`, `exist` and `child` are the watched
+    /// paths, grouped by the request that set the watch. `identities` are those of the client.
     pub fn since(
         state: &State,
         last_zxid_seen: Zxid,
@@ -324,8 +323,8 @@ fn bytes_of(path: &str) -> usize {
     WATCH_BYTES + path.len()
 }
 
-/// Iterated when an event is delivered. Its order must depend only on the watchers, so that a
-/// simulation can be repeated.
+/// The watchers of one path. The set is iterated when an event is delivered. Its order must depend only on the
+/// watchers, so that a simulation can be repeated.
 pub(crate) type Watchers<W> = HashSet<W, FixedState>;
 
 impl<W: Copy + Eq + Hash> Watches<W> {
@@ -349,7 +348,7 @@ impl<W: Copy + Eq + Hash> Watches<W> {
         self.by_path.get(path).is_some_and(|watchers| watchers.contains(&watcher))
     }
 
-    /// Returns false if the watch was not set.
+    /// Removes a watch. Returns false if it was not set.
     fn disarm(&mut self, path: &str, watcher: W) -> bool {
         let Some(key) = self.by_path.key(path).cloned() else { return false };
         let was_armed = self.leave(&key, watcher);

@@ -1,9 +1,8 @@
-//! The names of the children of very large nodes, stored so that a reader can take all of them in
-//! one short step.
+//! The child names of nodes with very many children, stored so that a reader can take all of them quickly.
 //!
-//! Writers wait while a reader uses the state. To follow the links between a million children takes
-//! 100 ms; to take references to the chunks with their names takes 0.1 ms. A chunk that a reader
-//! still uses is copied before it changes.
+//! Writers wait while a reader uses the state. Following the links between a million children takes 100 ms; taking
+//! references to the chunks with their names takes 0.1 ms. A chunk that a reader still uses is copied before it
+//! changes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -25,7 +24,7 @@ const SHORT_MAX_BYTES: usize = 127;
 /// Names of children. A short one takes one byte more than its text.
 #[derive(Debug, Clone, Default)]
 struct Chunk {
-    /// Each name after its length in one byte.
+    /// The short names, each with a one-byte length prefix.
     short: Vec<u8>,
     /// The long names. Each is stored with its slot, because comparing hundreds of long names would take milliseconds.
     long: Vec<(Slot, Arc<str>)>,
@@ -64,15 +63,15 @@ impl WideNodes {
         Self { by_parent: HashMap::default(), wide_from }
     }
 
-    /// Returns `None` if the node has too few children to be stored here.
+    /// The names of a node's children. Returns `None` if the node has too few children to be stored here.
     pub fn names(&self, parent: Slot) -> Option<ChildNames> {
         let Names { chunks, len, bytes } = self.by_parent.get(&parent)?;
         let chunks: Vec<Arc<Chunk>> = chunks.values().cloned().collect();
         Some(ChildNames { chunks: chunks.into_iter(), next: 0, len: *len, bytes: *bytes })
     }
 
-    /// Records a new child of a node, which now has `count` children. `all` is called when the node
-    /// reaches the minimum.
+    /// Records a new child of a node, which now has `count` children. `all` lists the children, and is called when
+    /// their number reaches `wide_from`.
     pub fn added<'a, I>(&mut self, parent: Slot, child: (Slot, &str), count: u32, all: impl FnOnce() -> I)
     where
         I: Iterator<Item = (Slot, &'a str)>,
@@ -101,8 +100,8 @@ impl WideNodes {
         }
     }
 
-    /// Half of the minimum for a new entry, so that a node near the limit is not added and removed
-    /// all the time.
+    /// Whether a node with `count` children may be stored here. The limit is half of `wide_from`, so that a node near
+    /// that number is not added and removed repeatedly.
     fn may_have(&self, count: u32) -> bool {
         count > self.wide_from / 2
     }

@@ -35,8 +35,8 @@ impl Id {
 impl Record for Id {
     const MIN_LEN: usize = 8;
 
-    /// Reads a null id as an empty one where it is not used: kazoo sends every empty string as null, also the id of `auth`. A null
-    /// scheme is read as an empty one, which makes the whole list invalid.
+    /// Reads an identity. For the scheme `auth`, a null id is read as empty, because kazoo sends every empty string as
+    /// null. A null scheme is read as empty, which makes the whole list invalid.
     fn read(from: &mut Reader) -> Result<Self, DecodeError> {
         const ID: &str = "acl id";
         let Some(scheme) = from.nullable_string("acl scheme")? else {
@@ -99,7 +99,7 @@ mod tests {
     fn only_auth_has_a_null_id() {
         assert_eq!(with_null_id(Some("auth")), Ok(Id::new("auth", "")));
         assert_eq!(with_null_id(Some("digest")), Err(DecodeError::Null { field: "acl id" }));
-        // Answered InvalidACL when it is applied.
+        // The request fails with InvalidACL when it is applied.
         assert_eq!(with_null_id(None), Ok(Id::default()));
     }
 }

@@ -21,9 +21,9 @@ impl Host {
         }
     }
 
-    /// Parses a host that only this machine uses. An IPv6 address may then have a zone, which names the
-    /// network interface that leads to it: `fe80::1%eth0`. Only link-local addresses need it. Java also writes
-    /// `::1%lo`, which the system's resolver refuses.
+    /// Parses a host that only this machine uses. An IPv6 address may then have a zone, which names a network
+    /// interface: `fe80::1%eth0`. Only link-local addresses need a zone. Java also writes `::1%lo`, which the system's
+    /// resolver refuses.
     pub fn parse_local(text: &str) -> Option<Self> {
         let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
         let Some((ip, zone)) = bare.split_once('%') else { return Self::parse(text) };
@@ -34,13 +34,14 @@ impl Host {
         (!zone.is_empty() && zone.chars().all(is_part)).then_some(Self(host))
     }
 
-    /// The host for other machines, which have interfaces of their own.
+    /// The host without its IPv6 zone, for other machines, whose interfaces differ.
     #[must_use]
     pub fn without_zone(&self) -> Self {
         Self(self.0.split('%').next().unwrap_or_default().to_owned())
     }
 
-    /// Whether this stands for every address of a machine. It cannot be used to reach a machine.
+    /// Whether this is the wildcard address, which stands for all addresses of a machine and cannot be used to reach
+    /// it.
     pub fn is_unspecified(&self) -> bool {
         self.0.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
     }

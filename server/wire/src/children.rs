@@ -32,7 +32,7 @@ impl ChildrenReply {
         Self::LENGTH_BYTES + BEFORE + self.count * size_of::<i32>() + self.name_bytes + stat_bytes
     }
 
-    /// Whether a message can have this length.
+    /// Whether the reply fits into one frame.
     pub fn fits(&self) -> bool {
         i32::try_from(self.bytes()).is_ok()
     }

@@ -77,15 +77,15 @@ pub struct ConnectResponse {
     pub timeout_ms: i32,
     pub session_id: SessionId,
     pub password: [u8; PASSWORD_LEN],
-    /// Whether this server serves without a quorum. Must be `None` exactly if the request's field
-    /// was. Old clients would read a 37th byte as part of the next frame, and the C client would
-    /// wait forever for a missing one.
+    /// Whether this server serves without a quorum. Must be `None` if and only if the request's field was `None`. Old
+    /// clients would read a 37th byte as part of the next frame, and the C client would wait forever if the byte is
+    /// missing.
     pub read_only: Option<bool>,
 }
 
 impl ConnectResponse {
-    /// The reply for an unknown or expired session and for a wrong password: all fields are zero.
-    /// All are needed, because different clients check different fields.
+    /// The reply for an unknown or expired session and for a wrong password. All fields are zero, because different
+    /// clients check different fields.
     pub fn expired(request: &ConnectRequest) -> Self {
         Self {
             timeout_ms: 0,
@@ -135,8 +135,8 @@ impl Record for ConnectResponse {
 
 fn read_password(from: &mut Reader) -> Result<[u8; PASSWORD_LEN], DecodeError> {
     let password = from.buffer("passwd")?.unwrap_or_default();
-    // A password of another length cannot belong to a session of this server. The length fits,
-    // because it was read from an int.
+    // A password of another length cannot belong to a session of this server. The cast is safe, because the length was
+    // read from an int.
     password
         .as_ref()
         .try_into()

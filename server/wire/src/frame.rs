@@ -14,10 +14,10 @@ pub struct FrameDecoder {
     max_len: usize,
 }
 
-/// The start of a connection.
+/// The first message of a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FirstBytes {
-    /// A client that requests a session: the body of its connect request.
+    /// The body of a connect request.
     Frame(Bytes),
     /// A four-letter command: four lower-case letters. The caller checks whether it exists.
     FourLetter([u8; 4]),

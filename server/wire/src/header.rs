@@ -4,8 +4,8 @@ use crate::error_code::ErrorCode;
 use crate::ids::Zxid;
 use crate::jute::{DecodeError, Reader, Record, Writer};
 
-/// The xids with a special meaning. The server uses the opcode and returns the xid of the request;
-/// only the reply to a ping always has [`PING`](xid::PING).
+/// The xids with a special meaning. The server identifies a request by its opcode, and copies its xid into the reply.
+/// Only the reply to a ping always has [`PING`](xid::PING).
 pub mod xid {
     pub const NOTIFICATION: i32 = -1;
     pub const PING: i32 = -2;
@@ -63,7 +63,7 @@ impl Record for ReplyHeader {
     }
 }
 
-/// 0 is no error. An unknown number means that the reply is malformed.
+/// Decodes an error code. 0 means no error. An unknown number means that the reply is malformed.
 pub(crate) fn read_error(code: i32) -> Result<Option<ErrorCode>, DecodeError> {
     if code == 0 {
         return Ok(None);

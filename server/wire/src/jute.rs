@@ -64,7 +64,7 @@ impl Reader {
         self.rest
     }
 
-    /// Any byte except 0 is true, as in Java's `readBoolean`.
+    /// Reads a boolean. Any byte except 0 is true, as in Java's `readBoolean`.
     pub fn bool(&mut self, field: &'static str) -> Result<bool, DecodeError> {
         Ok(self.rest.try_get_u8().map_err(|_| DecodeError::Truncated { field })? != 0)
     }
@@ -77,7 +77,7 @@ impl Reader {
         self.rest.try_get_i64().map_err(|_| DecodeError::Truncated { field })
     }
 
-    /// Returns `None` for null, which is different from an empty buffer.
+    /// Reads a buffer. Returns `None` for null, which is different from an empty buffer.
     pub fn buffer(&mut self, field: &'static str) -> Result<Option<Bytes>, DecodeError> {
         Ok(self.length(field, 1)?.map(|len| self.rest.split_to(len)))
     }

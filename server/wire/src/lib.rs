@@ -1,9 +1,8 @@
 //! The Apache ZooKeeper client protocol: jute codec, records, frames, paths. This crate does no
 //! input or output.
 //!
-//! No input from a peer causes a panic. Decoding allocates at most a small multiple of the input's
-//! size, whatever lengths and counts the input contains. Everything that is encoded here is decoded
-//! unchanged.
+//! No input from a peer causes a panic. Decoding allocates at most a small multiple of the input's size, regardless of
+//! the lengths and counts in the input. Everything that is encoded here is decoded unchanged.
 //!
 //! This crate uses no sockets and no clock, and does not decide the effect of a request.
 //!

@@ -22,8 +22,8 @@ pub enum Request {
         flags: i32,
         with_stat: bool,
     },
-    /// Always a container, whatever `flags` are. The flags can still make its name sequential. The
-    /// reply has a stat, like that of `CreateTtl`.
+    /// Creates a container, regardless of `flags`. The flags can still make its name sequential. The reply has a stat,
+    /// like that of `CreateTtl`.
     CreateContainer {
         path: String,
         data: Option<Bytes>,

@@ -85,8 +85,8 @@ impl Response {
         }
     }
 
-    /// Appends the refusal of a sasl request: the code in the header, and a null token after it. Java's client always reads a
-    /// token. Without one it does not notice the refusal.
+    /// Appends the refusal of a sasl request: the code in the header, then a null token. Java's client always reads a
+    /// token, and does not detect the refusal without one.
     pub fn encode_sasl_error(code: ErrorCode, xid: i32, out: &mut BytesMut) {
         frame::write(out, |to| {
             ReplyHeader { xid, zxid: Zxid(0), err: Some(code) }.write(to);

@@ -5,7 +5,7 @@ use std::fmt;
 
 use crate::address::{Address, Host, Listen, parse_port};
 
-/// The N of a `server.N` line. A server that stores it in its `myid` file has one from 0 to 255.
+/// The N of a `server.N` line. An id in a `myid` file is from 0 to 255.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServerId(pub u64);
 
@@ -80,7 +80,7 @@ impl Server {
         Self::parse_with(name, description, Host::parse_local)
     }
 
-    /// The line for other machines.
+    /// This server without IPv6 zones, for use on other machines.
     #[must_use]
     pub fn without_zones(&self) -> Self {
         let mut server = self.clone();

@@ -33,7 +33,7 @@ pub struct Access {
     files: FollowedFiles<Contents>,
 }
 
-/// Why a server does not start, or keeps its previous users.
+/// An error in the files. The server then does not start, or keeps its previous users.
 #[derive(Debug, thiserror::Error)]
 pub enum AccessError {
     #[error("cannot read {}", path.display())]
@@ -83,7 +83,8 @@ impl Access {
 
     /// Reads the files again.
     pub fn reload(&self) {
-        // The revision of the users also stands for the certificates, so it is read before them and used after them.
+        // The revision of the users also covers the certificates. So read the users before the certificates, and apply
+        // them afterwards.
         let contents = Contents::read(&self.security);
         if let Some(tls) = &self.tls {
             tls.reload();
@@ -97,7 +98,7 @@ impl Access {
         });
     }
 
-    /// Whether a client's verified chain is that of a ZkUser which no longer exists, or has another key now.
+    /// Whether a client's verified chain belongs to a ZkUser that was deleted or has a different key now.
     pub fn is_revoked(&self, chain: &[CertificateDer<'_>]) -> bool {
         let users = self.user_certificates.read();
         users.as_ref().zip(chain.first()).is_some_and(|(users, leaf)| users.is_revoked(leaf))
@@ -248,7 +249,7 @@ mod tests {
         fs::write(&jaas, "").unwrap();
         let sasl = Sasl { jaas, section: "Server".to_owned() };
         let mut security = Security { sasl: Some(sasl), ..Security::default() };
-        // As in ZooKeeper, a file without the section is a server without SASL.
+        // As in ZooKeeper, SASL is off if the file lacks the section.
         assert!(Access::load(&security).unwrap().known.read().sasl_users.is_none());
         security.required_schemes = vec!["sasl".to_owned()];
         assert!(matches!(Access::load(&security), Err(AccessError::NoUsers { .. })));

@@ -35,7 +35,7 @@ use crate::start::{self, Membership};
 /// Simultaneous calls on one connection. The operator makes one call after the other.
 const STREAMS_MAX: u32 = 16;
 
-/// The disk that is administrated.
+/// The disk that the API manages.
 #[derive(Clone)]
 pub(crate) enum Disk {
     Open(Front),
@@ -123,7 +123,7 @@ impl Service {
         }
     }
 
-    /// Returns what [`Credentials::in_use`] does. Zero and empty on the unix socket.
+    /// Returns the result of [`Credentials::in_use`]. Zero and empty on the unix socket.
     fn certificates(&self) -> (u64, String) {
         self.credentials.as_ref().map(|credentials| credentials.in_use()).unwrap_or_default()
     }
@@ -182,8 +182,8 @@ impl Service {
     }
 }
 
-/// Returns the state of the disk. If a member was told to begin an ensemble and crashed before it did, its disk counts
-/// as blank, so that the call is repeated.
+/// Returns the state of the disk. If a member crashed after the call to begin an ensemble but before it began one, its
+/// disk counts as blank, so that the call is repeated.
 fn disk_state(status: &MemberStatus) -> api::DiskState {
     let named = status.members.contains_key(&status.identity.member);
     match status.identity.state {

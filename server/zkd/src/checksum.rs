@@ -1,7 +1,7 @@
-//! Readers that compute the SHA-256 of the bytes that they read; one fails at the end if it is not the expected one.
+//! Readers that compute the SHA-256 of the bytes that they read, and can compare it with an expected checksum.
 //!
-//! A file on a shared volume may change between two reads, or during one. So a restore compares the checksum of the
-//! bytes that it has used, not of an earlier read.
+//! A file on a shared volume may change between two reads, or during a read. So a restore verifies the bytes that it
+//! has used, not those of an earlier read.
 
 use std::io::{self, Read};
 
@@ -19,7 +19,7 @@ impl<R> Hashing<R> {
         Self { source, hash: Sha256::new(), bytes: 0 }
     }
 
-    /// The checksum in lower-case hex, and the number of bytes, of all that was read.
+    /// Returns the checksum of all bytes read, in lower-case hex, and their number.
     pub fn finish(self) -> (String, u64) {
         (hex(self.hash), self.bytes)
     }
@@ -44,8 +44,8 @@ pub struct Changed {
     expected: String,
 }
 
-/// A reader that ends like its source if the bytes have the expected checksum, and with [`Changed`] if not. A caller
-/// that reads to the end before it uses anything uses exactly the verified bytes.
+/// A reader that fails at the end with [`Changed`] unless the bytes have the expected checksum. A caller that reads to
+/// the end before it uses the data therefore uses only verified bytes.
 pub struct Expecting<R> {
     source: Hashing<R>,
     /// The expected checksum, in hex.

@@ -1,5 +1,4 @@
-//! The commands that end by themselves: write an archive, verify one, begin an ensemble with one, delete old ones,
-//! inspect a disk.
+//! The one-shot commands: write an archive, verify it, begin an ensemble from it, delete old archives, inspect a disk.
 //!
 //! `check`, `inspect` and `status` print their result. Each other command prints one sentence to stderr and, for a Job,
 //! writes one JSON object to the file that `--report` names. The exit code is 0 or 1. It is safe to run a command twice.

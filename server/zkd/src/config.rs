@@ -1,8 +1,8 @@
 //! The configuration of a server: the command line, and a ZooKeeper `zoo.cfg` or the file that our operator writes.
 //!
-//! A [`Config`] that exists is valid: ports are ports, bounds are in order, the own server is in the list. A setting
-//! that asks for something unsupported was refused with its line. An unknown key is a warning and never an error,
-//! because ZooKeeper's files contain many.
+//! Every [`Config`] is valid: ports are in range, minimums do not exceed maximums, and this server is in the list. An
+//! unsupported setting is refused, with its line number. An unknown key causes only a warning, because ZooKeeper's
+//! files contain many.
 //!
 //! Reads the named files and `myid` once. Opens no port, resolves no name and creates no file.
 
@@ -41,15 +41,15 @@ use settings::Settings;
 /// All settings, as they are when the process starts.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
-    /// Holds snapshots and identity.
+    /// The directory for snapshots and the identity.
     pub data_dir: PathBuf,
-    /// Holds the log; the same as `data_dir` unless `dataLogDir` says otherwise.
+    /// The directory for the log; the same as `data_dir` unless `dataLogDir` is set.
     pub log_dir: PathBuf,
     /// Address for clients in plain text; `None` if only TLS is served.
     pub clients: Option<Listen>,
     /// The settings that the connections of clients need.
     pub client_options: Options,
-    /// The time that a new ensemble waits for the other servers after a majority is there. In ticks, not below 0.
+    /// How long a new ensemble waits for the remaining servers once it has a majority. In ticks, not below 0.
     pub init_limit_ticks: i32,
     /// ZooKeeper's `syncLimit`, in ticks, not below 0. It is only shown in the configuration.
     pub sync_limit_ticks: i32,
@@ -67,7 +67,7 @@ pub struct Config {
     pub enforce_quota: bool,
     /// `reconfigEnabled`: whether clients may change the ensemble while this server leads.
     pub reconfig_enabled: bool,
-    /// `standaloneEnabled`: whether reconfig refuses to leave a single voter.
+    /// `standaloneEnabled`: whether reconfig refuses to reduce the ensemble to a single voter.
     pub standalone_enabled: bool,
     /// `audit.enable`.
     pub audit: bool,
@@ -79,7 +79,7 @@ pub struct Config {
     pub security: Security,
     /// Address of admin commands, probes and metrics; `None` if they are switched off.
     pub admin_http: Option<Listen>,
-    /// `admin.commandURL`: the path below which the admin commands are.
+    /// `admin.commandURL`: the base path of the admin commands.
     pub admin_url: String,
     /// `zke.console`: what the console at `admin_http` allows.
     pub console: zke_console::Mode,
@@ -112,7 +112,7 @@ pub enum Ensemble {
         my_id: ServerId,
         servers: Vec<Server>,
         listening: Listening,
-        /// `None` if servers speak plain text with each other.
+        /// `None` if connections between servers are not encrypted.
         tls: Option<Box<QuorumTls>>,
     },
     /// The members that our operator announces over the admin port.
@@ -156,7 +156,7 @@ pub struct Loaded {
     pub warnings: Vec<String>,
 }
 
-/// Why the server does not start. Each message names the place, and what to do there.
+/// A configuration error that prevents the start. Each message names the location and the fix.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     #[error(
@@ -178,7 +178,7 @@ impl Config {
     /// Reads the configuration that the command line names.
     ///
     /// # Errors
-    /// [`ConfigError`] if a file cannot be read, or if this server cannot do what a setting asks for.
+    /// [`ConfigError`] if a file cannot be read, or if a setting is invalid or unsupported.
     pub fn load(arguments: &Arguments) -> Result<Loaded, ConfigError> {
         let mut settings = Settings::new(&arguments.properties);
         let environment = env::vars_os()
@@ -214,8 +214,8 @@ pub(crate) fn of_text(file: &Path, text: &str) -> Result<Loaded, ConfigError> {
     Ok(Loaded { config, warnings: settings.into_warnings() })
 }
 
-/// Reads the second file, if the first one names it. As in ZooKeeper, it lists the servers, and the first file then
-/// lists none.
+/// Reads the dynamic configuration file, if the main file names one. As in ZooKeeper, the servers are then listed only
+/// in the dynamic file.
 fn read_dynamic_file(settings: &mut Settings) -> Result<(), ConfigError> {
     let Some(setting) = settings.take("dynamicConfigFile") else { return Ok(()) };
     if let Some(server) = settings.prefixed("server.").next() {
@@ -227,12 +227,12 @@ fn read_dynamic_file(settings: &mut Settings) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Reads a text file. One that is not in UTF-8 is read as Latin-1, as Java does: the difference is usually in comments.
+/// Reads a text file as UTF-8, or else as Latin-1 like Java. The encoding usually matters only in comments.
 fn read_text(path: &Path) -> Result<String, ConfigError> {
     let bytes = fs::read(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
     let text = String::from_utf8(bytes);
     let text = text.unwrap_or_else(|error| error.as_bytes().iter().map(|byte| char::from(*byte)).collect());
-    // Some editors write a byte order mark first, which belongs to no key.
+    // Some editors write a byte order mark, which is not part of the first key.
     Ok(text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text))
 }
 

@@ -29,9 +29,9 @@ const LIVE_INTERVAL: Duration = Duration::from_secs(2);
 pub struct Daemon {
     pub clients: Arc<Clients>,
     pub config: Config,
-    /// The address for clients in plain text: that of `config`, until `reconfig` changes it.
+    /// The address for clients in plain text. It comes from `config` until `reconfig` changes it.
     pub(crate) client_address: watch::Sender<Option<Listen>>,
-    /// The settings that have replaced those of `config`.
+    /// The current live settings, which override those in `config`.
     live: Mutex<Live>,
     pub access: Arc<Access>,
     pub seats: Arc<Seats>,
@@ -75,8 +75,8 @@ impl Daemon {
         })
     }
 
-    /// Runs the background work for clients, and looks for new certificates and users from time to time. Runs as long
-    /// as it is polled.
+    /// Runs the background work for clients, and periodically reloads certificates and users. Runs as long as it is
+    /// polled.
     pub async fn run(&self) {
         tokio::join!(self.clients.run(), self.access.follow_files());
     }

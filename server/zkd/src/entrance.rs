@@ -1,8 +1,8 @@
 //! The beginning of a connection: whether it is encrypted, which certificate the client shows, and whether it begins
 //! with a four-letter word or with a request for a session.
 //!
-//! The TLS handshake and the first message share one deadline, so that a client that is slow at both takes no more of
-//! the server than a silent one.
+//! The TLS handshake and the first message share one deadline, so that a slow client holds resources no longer than a
+//! silent one.
 
 use std::io;
 use std::net::SocketAddr;
@@ -29,7 +29,7 @@ use crate::{four_letter, tls};
 pub enum Entrance {
     Plain,
     Tls,
-    /// Plain text or TLS, as the client begins.
+    /// Plain text or TLS, depending on the client's first byte.
     Unified,
 }
 
@@ -53,8 +53,8 @@ impl Transport for TlsStream<TcpStream> {
 
 /// Serves an accepted connection until it is closed.
 ///
-/// The returned future is small, because a server has one for each client. The beginning and the end of a connection,
-/// and all that only TLS needs, have memory of their own.
+/// The returned future is small, because a server has one for each client. The futures for the setup, for closing and
+/// for TLS are allocated separately.
 pub fn serve(
     daemon: Arc<Daemon>,
     stream: std::net::TcpStream,
@@ -98,7 +98,7 @@ enum Begun {
     Tls(Box<Client<TlsStream<TcpStream>>>, Box<Greeting>),
 }
 
-/// Returns the client if it asks for a session. Anyone else is served or refused here.
+/// Returns the client if it requests a session. All other connections are served or refused here.
 async fn begin(
     daemon: Arc<Daemon>,
     stream: std::net::TcpStream,
@@ -106,7 +106,7 @@ async fn begin(
     entrance: Entrance,
     stay: Stay,
 ) -> Option<Begun> {
-    // A socket is woken by the runtime in which it is registered: here, that of the client's thread.
+    // Register the socket with the runtime of the client's thread, because that runtime must receive its events.
     let stream = TcpStream::from_std(stream)
         .inspect_err(|error| tracing::warn!(%peer, %error, "cannot read from a client"))
         .ok()?;
@@ -153,7 +153,7 @@ fn silent<T>(peer: SocketAddr) -> Option<T> {
 
 enum Accepted {
     Plain(TcpStream),
-    // Much larger than a socket alone.
+    // Boxed, because a TLS stream is much larger than a socket.
     Tls(Box<TlsStream<TcpStream>>),
 }
 
@@ -199,7 +199,7 @@ async fn listen<S: Transport>(
         FirstBytes::FourLetter(word) => {
             let argument = argument(&mut stream, buffer, word).await;
             if let Some(text) = four_letter::answer(word, &argument, &daemon, &guest).await {
-                // An error means that the peer does not wait for its answer.
+                // An error means that the peer did not wait for the answer.
                 let _ = timeout(FLUSH_TIMEOUT, async {
                     stream.write_all(text.as_bytes()).await?;
                     stream.flush().await
@@ -230,7 +230,7 @@ async fn talk<S: Transport>(mut client: Box<Client<S>>, greeting: Box<Greeting>)
     }
 }
 
-/// Reads the bytes after a word that needs them, as far as they arrive in time.
+/// Reads the argument of a four-letter word. It is incomplete if it does not arrive in time.
 async fn argument(stream: &mut impl Transport, mut buffer: BytesMut, word: [u8; 4]) -> BytesMut {
     if four_letter::takes_argument(word) {
         let _ = timeout(FLUSH_TIMEOUT, async {
@@ -242,8 +242,8 @@ async fn argument(stream: &mut impl Transport, mut buffer: BytesMut, word: [u8; 
     buffer
 }
 
-/// Ends the sending direction, then reads what the peer still sends: closing a socket with unread bytes would reset the
-/// connection, and could destroy the last answer on its way.
+/// Shuts down the sending side, then reads the peer's remaining bytes. Closing a socket with unread bytes would reset
+/// the connection, and the last answer could be lost.
 async fn hang_up(stream: &mut impl Transport) {
     let drained = async {
         stream.shutdown().await?;
@@ -267,8 +267,8 @@ mod tests {
         unreachable!("only the type is needed")
     }
 
-    /// Each client needs this memory, its [`Connection`](zke_front::connection::Connection) of half a KiB, and what the
-    /// runtime, the socket and the replicated session take.
+    /// Each client needs this memory, half a KiB for its [`Connection`](zke_front::connection::Connection), and the
+    /// memory of the runtime, the socket and the replicated session.
     #[test]
     fn a_silent_client_needs_less_than_a_kibibyte_for_its_task() {
         let size = size_of_future(|| serve(any(), any(), any(), Entrance::Plain, any()));

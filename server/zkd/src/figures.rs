@@ -1,8 +1,8 @@
 //! The figures that monitoring reads: one list for `mntr`, the admin command `monitor` and `/metrics`, under
 //! ZooKeeper's names.
 //!
-//! Every figure is counted or measured here. A figure of ZooKeeper for a part that this server does not have is left
-//! out: docs/monitoring.md lists them with the reasons.
+//! Every figure is really counted or measured. ZooKeeper's figures for components that zkd does not have are omitted:
+//! docs/monitoring.md lists them with the reasons.
 
 use zke_front::stats::{Amounts, Counter, Latency, Stats};
 
@@ -19,7 +19,7 @@ pub struct Figure {
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Value {
-    /// A text, which Prometheus cannot hold.
+    /// A text, which Prometheus cannot represent.
     Text(String),
     /// A whole number; -1 where ZooKeeper uses it for a missing value.
     Gauge(i64),

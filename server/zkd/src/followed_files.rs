@@ -1,8 +1,7 @@
 //! Files that may change while the server runs, such as certificates and users.
 //!
 //! The files are read whole and compared, not watched: Kubernetes replaces a Secret by swapping symbolic links, which
-//! file watches report late or never. If new contents cannot be used, the caller keeps what it made from the previous
-//! ones.
+//! file watches report late or never. If the new contents are invalid, the caller keeps using the previous contents.
 
 use std::error::Error;
 
@@ -12,7 +11,7 @@ use parking_lot::Mutex;
 pub struct FollowedFiles<C> {
     /// A plural for log messages, such as `users`.
     name: &'static str,
-    /// Whether or not they could be used; `None` if the files could not be read.
+    /// The contents at the last read, valid or not; `None` if the files could not be read.
     last_read: Mutex<Option<C>>,
 }
 
@@ -22,7 +21,7 @@ impl<C: PartialEq> FollowedFiles<C> {
         Self { name, last_read: Mutex::new(Some(contents)) }
     }
 
-    /// Reads the files again, and calls `apply` if they have changed. Both results are logged, once for each change.
+    /// Reads the files again, and calls `apply` if they have changed. Logs success or failure once for each change.
     pub fn reload<E: Error + 'static>(
         &self,
         read: impl FnOnce() -> Result<C, E>,
@@ -32,7 +31,7 @@ impl<C: PartialEq> FollowedFiles<C> {
         let mut last_read = self.last_read.lock();
         let contents = match read() {
             Ok(contents) => contents,
-            // During a replacement, a file may be missing. One message is enough until they can be read again.
+            // A file may be missing while it is replaced. Log this only once until the files can be read again.
             Err(error) => {
                 if last_read.take().is_some() {
                     let error = &error as &dyn Error;

@@ -1,10 +1,10 @@
 //! Four-letter words: short commands to the client port, which answers with text.
 //!
 //! The words and the texts are exactly those of ZooKeeper 3.9: clients, probes and dashboards parse them. The whitelist
-//! alone decides which words are answered, in any state of the server. Long lists are made one at a time and cut (see
-//! [`crate::turns`] and [`crate::view::lists`]), so that no flood of words slows down the writes of clients.
+//! alone decides which words are answered, in any state of the server. Long lists are built one at a time and truncated
+//! (see [`crate::turns`] and [`crate::view::lists`]), so that a flood of words cannot slow down writes.
 //!
-//! Three more words are the questions of `zke`: see [`crate::insight`].
+//! Three additional words serve the queries of `zke`: see [`crate::insight`].
 
 mod configuration;
 mod environment;

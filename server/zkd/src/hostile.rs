@@ -1,7 +1,7 @@
 //! Runs the code for files and requests on malformed input.
 //!
-//! Only built for tests and for `fuzz/`: each test run does for seconds what a fuzzer does for hours. A function that
-//! returns has found no error.
+//! Built only for tests and for `fuzz/`. Tests run these functions for seconds, and a fuzzer for hours. A function
+//! panics if it finds a bug.
 
 use std::path::Path;
 

@@ -1,6 +1,6 @@
 //! HTTP: probes, metrics, ZooKeeper's admin commands, and the console.
 //!
-//! Apart from the console, changes only counters for monitoring and the trace mask. An error is never fatal: a port
+//! Except for the console, requests change only monitoring counters and the trace mask. An error is never fatal: a port
 //! that is in use causes a warning, so that three servers can run on one host.
 
 mod answers;
@@ -31,9 +31,9 @@ use bounded::Bounded;
 
 /// Limit for locking the state. A thread that holds the lock for longer is stuck: a batch takes about a millisecond.
 const LIVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Probes, Prometheus and people need only a few connections. Each uses a file, and clients need most of the files.
+/// Probes, Prometheus and people need only a few connections. Most file descriptors must remain free for clients.
 const CONNECTIONS_MAX: usize = 128;
-/// Time for the answers in progress when the process stops.
+/// Time limit for finishing pending answers when the process stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Serves on the configured addresses until `stop` is cancelled.
@@ -150,8 +150,8 @@ async fn metrics_text(State(daemon): State<Arc<Daemon>>) -> Answer {
     }
 }
 
-/// Returns the figures for each top node, if everybody may see them by the four-letter word `mntr`: HTTP has no
-/// identities.
+/// Returns the figures for each top node, but only if the four-letter word `mntr` is allowed, because HTTP callers are
+/// anonymous.
 fn by_namespace(daemon: &Daemon) -> Vec<ByNamespace> {
     let is_allowed = daemon.allows_word("mntr");
     if is_allowed { figures::by_namespace(&daemon.clients.stats).into() } else { Vec::new() }

@@ -1,4 +1,4 @@
-//! The answers to the questions of `zke` (see [`zke_admin::insight`]), and the closing of connections on its request.
+//! Answers the queries of `zke` (see [`zke_admin::insight`]), and closes connections at its request.
 //!
 //! An anonymous caller sees clients and paths only if a four-letter word in the whitelist shows them anyway.
 
@@ -18,15 +18,15 @@ use crate::daemon::Daemon;
 use crate::view::recent::Recent;
 use crate::view::{self, millis};
 
-/// Callers within this time share one measurement, which bounds the work that a flood of questions causes.
+/// Callers within this time share one measurement, which bounds the work that a flood of queries causes.
 const SHARED_FOR: Duration = Duration::from_millis(100);
-/// A leader without a majority never confirms that it leads.
+/// Time limit for confirming leadership, which never succeeds without a majority.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Caller {
     Anonymous,
-    /// May use the admin socket, or forward a port of the pod.
+    /// A caller who may use the admin socket, or forward a port of the pod.
     Administrator,
 }
 
@@ -65,7 +65,7 @@ impl Insight {
     }
 }
 
-/// Random, so that a request for an earlier process has no effect.
+/// Returns a random ticket, so that a request meant for an earlier process has no effect.
 fn ticket() -> u32 {
     rand::random_range(1..=u32::MAX)
 }

@@ -31,10 +31,10 @@ pub enum JaasError {
     UnknownModule { line: usize },
 }
 
-/// The users of `section`; `None` if the file has no such section, which to ZooKeeper means that SASL is not served.
+/// Returns the users of `section`, or `None` if the file has no such section. ZooKeeper then does not offer SASL.
 ///
 /// # Errors
-/// [`JaasError`] if the syntax is wrong, or if the section asks for something other than passwords.
+/// [`JaasError`] if the syntax is wrong, or if the section configures anything other than passwords.
 pub fn users(text: &str, section: &str) -> Result<Option<Users>, JaasError> {
     let mut tokens = Tokens { chars: text.chars().peekable(), line: 1 };
     let mut found = None;

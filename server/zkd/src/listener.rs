@@ -22,11 +22,11 @@ use crate::workers::Workers;
 
 /// Connections that the kernel queues while we are busy: all clients of a failed member connect at once.
 const BACKLOG: i32 = 4_096;
-/// The system's send buffer for one client; the system takes twice that for its own use. Enough for 100 MB/s within a
+/// The kernel's send buffer for one client; the kernel allocates twice this size. Enough for 100 MB/s within a
 /// data centre, and for 2 MB/s with a delay of 50 ms.
 const SEND_BUFFER_BYTES: usize = 128 << 10;
-/// Pause after a failed accept: the process or the system has no more files or memory, and only waiting helps. Clients
-/// wait longer than this before they give up.
+/// Pause after a failed accept. The process or the system is out of file descriptors or memory, so only waiting helps.
+/// The timeouts of clients are longer.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 /// Pause before a port that `reconfig` has chosen is tried again.
 const BIND_RETRY: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// IPv6 if it has both.
 ///
 /// # Errors
-/// Those of the system: the name has no address here, or the port is in use.
+/// A system error: the name has no address here, or the port is in use.
 pub async fn bind(listen: &Listen) -> io::Result<TcpListener> {
     let Some(host) = listen.host.as_ref().filter(|host| !host.is_unspecified()) else {
         let any = |ip: IpAddr| bind_address(SocketAddr::new(ip, listen.port));
@@ -53,8 +53,8 @@ pub async fn bind(listen: &Listen) -> io::Result<TcpListener> {
     bind_address(preferred(found).ok_or(io::ErrorKind::AddrNotAvailable)?)
 }
 
-/// Chooses among the addresses of a name: IPv4 first, as Java does. The system lists `::1` first for `localhost`, where
-/// clients of `127.0.0.1` would find nobody.
+/// Chooses among the addresses of a name: IPv4 first, as Java does. The system lists `::1` first for `localhost`, but
+/// clients of `127.0.0.1` could not connect to that address.
 pub(crate) fn preferred(found: impl Iterator<Item = SocketAddr>) -> Option<SocketAddr> {
     found.min_by_key(SocketAddr::is_ipv6)
 }
@@ -62,7 +62,7 @@ pub(crate) fn preferred(found: impl Iterator<Item = SocketAddr>) -> Option<Socke
 /// Binds a socket for clients to exactly this address.
 ///
 /// # Errors
-/// Those of the system.
+/// A system error.
 pub fn bind_address(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     // A restarted server can bind its port again, although connections of the previous process still linger.
@@ -164,7 +164,7 @@ fn admit(
     stream: TcpStream,
     peer: SocketAddr,
 ) {
-    // On a socket for both families, an IPv4 client is shown, counted and identified by its IPv4 address.
+    // On a dual-stack socket, an IPv4 client is shown, counted and identified by its IPv4 address.
     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
     let seat = match daemon.seats.take(peer.ip()) {
         Ok(seat) => seat,

@@ -22,7 +22,7 @@ fn main() -> anyhow::Result<ExitCode> {
     }
     logging::init();
     use_small_pages();
-    // Now, because the system no longer reports the path after an upgrade has replaced the file.
+    // Read the path now, because the system no longer reports it after an upgrade has replaced the file.
     let program = env::current_exe();
     match start::run(Config::load(&serve)?)? {
         Ended::Stopped => Ok(ExitCode::SUCCESS),
@@ -30,8 +30,8 @@ fn main() -> anyhow::Result<ExitCode> {
     }
 }
 
-/// Asks the system for memory in pages of 4 KiB. The allocator asks for huge pages, where each thread and each size of
-/// object takes 2 MiB as soon as it is used.
+/// Makes the system use pages of 4 KiB. By default the allocator requests huge pages, so that each thread and each
+/// object size takes 2 MiB at its first use.
 fn use_small_pages() {
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
         tracing::debug!(%error, "cannot switch off huge pages");

@@ -182,7 +182,7 @@ impl Families {
     }
 }
 
-/// Returns `None` for a text, which Prometheus cannot hold.
+/// Converts a value. Returns `None` for a text, which Prometheus cannot represent.
 fn metric(value: &Value) -> Option<(MetricType, Metric)> {
     let mut metric = Metric::default();
     let kind = match value {

@@ -1,5 +1,4 @@
-//! Refuses to start this server with an empty tree in a directory that has data of Apache ZooKeeper, or the beginning of an
-//! import.
+//! Refuses to start with an empty tree in a directory that contains data of Apache ZooKeeper or an unfinished import.
 //!
 //! `zkd import` reads ZooKeeper's snapshots and logs, and the server does not. To its clients, an empty tree would look
 //! like the loss of all data.
@@ -11,7 +10,7 @@ use std::path::{Path, PathBuf};
 const FOLDER: &str = "version-2";
 /// The file that zkd writes first into a `dataDir`: see [`zke_storage::Identity`].
 const IDENTITY: &str = "identity";
-/// The beginning of the names of our own snapshots. An import and a restore write one before the identity.
+/// The file name prefix of our own snapshots. An import and a restore write a snapshot before the identity.
 const SNAPSHOT: &str = "snapshot-";
 
 #[derive(Debug, thiserror::Error)]
@@ -31,8 +30,8 @@ pub enum OldData {
     Unreadable { folder: PathBuf, source: io::Error },
 }
 
-/// Checks the directories of a server before it uses them. A disk that zkd has used before may hold ZooKeeper's files
-/// too: its tree is not empty by mistake.
+/// Checks the directories of a server before it uses them. ZooKeeper's files are allowed on a disk that zkd has used
+/// before, because its tree cannot be empty by mistake.
 ///
 /// # Errors
 /// [`OldData`].
@@ -61,7 +60,7 @@ pub fn refuse(data_dir: &Path, log_dir: &Path) -> Result<(), OldData> {
     Ok(())
 }
 
-/// Finds a file in `folder` whose name has one of these beginnings.
+/// Finds a file in `folder` whose name has one of these prefixes.
 fn first_file(folder: &Path, beginnings: &[&str]) -> io::Result<Option<PathBuf>> {
     let entries = match folder.read_dir() {
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {

@@ -1,8 +1,8 @@
-//! The limit on open files, which is the limit on connections: raised at start to what the system allows.
+//! Raises the limit on open files, which also limits connections, to the system's maximum at the start.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Files that are not for clients: log segments, snapshots, peers, admin and HTTP connections, with room to spare.
+/// File descriptors reserved for log segments, snapshots, peers, admin and HTTP connections, with a margin.
 pub const RESERVED: usize = 256;
 
 /// Raises the limit as far as this process may and returns it.

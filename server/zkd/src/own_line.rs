@@ -1,7 +1,8 @@
 //! Moves the ports of this server when `reconfig` changes its line in `/zookeeper/config`.
 //!
-//! Only changes after the server has begun to serve count. At the start, the file decides: its author may have edited
-//! it after the last `reconfig`. No connection is closed, and a server without a port in plain text never opens one.
+//! Only changes after the server has begun to serve have an effect. At the start, the file has priority, because it may
+//! have been edited after the last `reconfig`. No connection is closed, and a server without a plain-text port never
+//! opens one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,8 +20,8 @@ use crate::peer_port;
 /// The configuration is read at most this often, however many entries are applied.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Follows the line of `my_id` as long as it is polled. `peers` is the address for members from the file. It stays open,
-/// because the files of the other servers name it.
+/// Follows the line of `my_id` as long as it is polled. `peers` is the peer address from the file. That port stays
+/// open, because the files of the other servers name it.
 pub(crate) async fn follow(daemon: Arc<Daemon>, my_id: ServerId, peers: Listen, security: Security) {
     let ensemble = &daemon.clients.ensemble;
     ensemble.serving().until(|serving| (serving == Serving::Yes).then_some(())).await;
@@ -61,7 +62,7 @@ async fn next_configuration(ensemble: &MemberHandle, seen: &mut LogIndex) -> Con
     }
 }
 
-/// The new address for clients, if the change of the line from `before` to `now` moves the `open` one.
+/// Returns the new address for clients, if the line's change from `before` to `now` requires moving the `open` port.
 fn moved(open: Option<&Listen>, before: Option<&Listen>, now: Option<&Listen>) -> Option<Listen> {
     let (open, now) = (open?, now.filter(|_| now != before)?);
     // `clientPortAddress` still applies if only the port changes.
@@ -94,7 +95,7 @@ mod tests {
     #[test]
     fn only_the_changed_part_of_an_address_moves() {
         for row in [
-            // Open, in the line before, in the line now, expected.
+            // Columns: open address, old line, new line, expected result.
             ["a:1", "a:1", "b:2", "b:2"],
             ["a:1", "a:1", "0.0.0.0:1", ":1"],
             ["a:1", "0.0.0.0:1", "0.0.0.0:2", "a:2"],

@@ -1,7 +1,7 @@
 //! The port on which this server listens for the other members.
 //!
-//! The DNS may have this server's own name only after the server has started, as in each StatefulSet, and its address
-//! exists only when its network is up. So the server tries again, as `electionPortBindRetry` says.
+//! This server's own name may appear in DNS only after the start, as in every StatefulSet. Its address exists only when
+//! the network is up. So the server retries as configured by `electionPortBindRetry`.
 
 use std::io;
 use std::net::IpAddr;
@@ -48,7 +48,7 @@ pub(crate) async fn bind(listen: &Listen, retry: BindRetry) -> anyhow::Result<Tc
     }
 }
 
-/// Returns whether a name that is meant for others leads to loopback. Debian maps the machine's name to 127.0.1.1.
+/// Returns whether a name for other servers resolves to loopback. Debian maps the machine's name to 127.0.1.1.
 fn is_hidden(listen: &Listen, bound: IpAddr) -> bool {
     bound.is_loopback() && listen.host.as_ref().is_some_and(|host| !host.is_loopback())
 }
@@ -61,8 +61,8 @@ fn tries_again(retry: BindRetry, failures: u32, may_appear: bool) -> bool {
     }
 }
 
-/// Returns whether the name or the address is missing, and may appear. For an unknown name, the resolver's error has no
-/// code of the system.
+/// Returns whether the name or the address is missing and may appear later. The resolver's error for an unknown name
+/// has no OS error code.
 fn may_appear(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::AddrNotAvailable || error.raw_os_error().is_none()
 }

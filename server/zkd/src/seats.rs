@@ -1,8 +1,8 @@
-//! The places for connections, and the choice of the connection to close when none is left.
+//! Connection slots, and the choice of the connection to evict when no slot is free.
 //!
-//! `maxClientCnxns` and `maxCnxns` count every connection from its first moment, as in ZooKeeper. A connection that has
-//! not yet sent its first message is unfinished. It is closed if a new connection needs its place, so that silent
-//! connections and half-finished TLS handshakes keep nobody out. A finished connection is never closed for another.
+//! `maxClientCnxns` and `maxCnxns` count every connection as soon as it is accepted, as in ZooKeeper. A connection is
+//! unfinished until it has sent its first message. It is evicted if a new connection needs its slot, so that silent
+//! connections and incomplete TLS handshakes cannot block clients. A finished connection is never evicted.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -19,8 +19,8 @@ use zke_front::turned_away::Reason;
 
 use crate::open_files;
 
-/// Unfinished connections of the whole process: all clients of a failed member may connect at once. Each holds about 20
-/// KiB of buffers for TLS and its first message, 80 MiB together.
+/// Maximum number of unfinished connections in the process: all clients of a failed member may connect at once. Each
+/// holds about 20 KiB of buffers for TLS and its first message, 80 MiB in total.
 const UNFINISHED_MAX: usize = 4_096;
 
 pub struct Seats {
@@ -46,20 +46,20 @@ struct Unfinished {
     closed: CancellationToken,
 }
 
-/// The places that are taken, with their limits.
+/// The numbers of used slots, with their limits.
 pub struct Usage {
     pub total: usize,
     pub total_max: usize,
-    /// The places of the address that has the most.
+    /// The highest number of slots that one address uses.
     pub of_address: u32,
     pub of_address_max: Option<NonZeroU32>,
 }
 
-/// The place of one connection; given back on drop.
+/// The slot of one connection. It is released on drop.
 pub struct Seat {
     seats: Arc<Seats>,
     address: IpAddr,
-    /// False after this connection has lost its place to another one.
+    /// False after this connection was evicted.
     is_kept: bool,
     /// `None` once the connection is finished.
     unfinished: Option<Box<(Handshake, CancellationToken)>>,
@@ -86,10 +86,10 @@ impl Seats {
         self.taken.lock().per_address_max = max;
     }
 
-    /// Takes a place for a connection from `address`.
+    /// Takes a slot for a connection from `address`.
     ///
     /// # Errors
-    /// The limit that is reached, if finished connections have all places.
+    /// The limit that is reached, if finished connections hold all slots.
     pub fn take(self: &Arc<Self>, address: IpAddr) -> Result<Seat, Reason> {
         let mut taken = self.taken.lock();
         let from_there = taken.per_address.get(&address).copied().unwrap_or_default();
@@ -134,8 +134,7 @@ impl Seats {
         }
     }
 
-    /// Closes an unfinished connection. Its place is free at once, although its socket stays open until its task
-    /// notices.
+    /// Evicts an unfinished connection. Its slot is free at once, but its socket stays open until its task runs.
     fn close(&self, taken: &mut Taken, unfinished: &Unfinished) {
         taken.give_back(unfinished.address);
         unfinished.closed.cancel();
@@ -157,8 +156,8 @@ impl Taken {
 }
 
 impl Seat {
-    /// Marks the connection as finished, because its first message has arrived. It now keeps its place. Returns false
-    /// if another connection has taken it before.
+    /// Marks the connection as finished, because its first message has arrived. It can no longer be evicted. Returns
+    /// false if it was already evicted.
     pub fn finish(&mut self) -> bool {
         if let Some(unfinished) = self.unfinished.take() {
             self.is_kept = self.seats.taken.lock().unfinished.end(unfinished.0).is_some();
@@ -169,7 +168,7 @@ impl Seat {
         self.is_kept
     }
 
-    /// Returns when the connection has to be closed for another one.
+    /// Waits until the connection is evicted.
     pub async fn closed(&self) {
         match &self.unfinished {
             Some(unfinished) => unfinished.1.cancelled().await,

@@ -1,11 +1,11 @@
-//! The signals that ask the process to stop.
+//! The signals that stop the process.
 
 use std::io;
 
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Returns the name of the signal when the process is asked to stop. A second signal does not kill the process, and
-/// need not: every wait during the shutdown is bounded.
+/// Waits for a stop signal and returns its name. A second signal does not kill the process. That is not needed, because
+/// every wait during the shutdown is bounded.
 ///
 /// # Errors
 /// If the system refuses to install a handler.

@@ -41,13 +41,13 @@ use crate::workers::{self, Workers};
 use crate::{http, listener, old_data, own_line, peer_port, shutdown};
 
 /// The number of threads for Raft. On one thread, tasks wake each other without a system call. With two threads, a
-/// single write on three members took a tenth more CPU, and was answered in 0.49 ms instead of 0.46. Long work has
-/// threads of its own.
+/// single write on three members took a tenth more CPU, and was answered in 0.49 ms instead of 0.46. Long tasks run on
+/// separate threads.
 const RAFT_THREADS: usize = 1;
 /// The tasks that accept clients and serve probes and administrators need little CPU. A panic ends only the task that
 /// panicked, as on the threads that serve clients.
 const FRONT_THREADS: usize = 1;
-/// The size that ZooKeeper preallocates, too.
+/// The same size that ZooKeeper preallocates.
 pub(crate) const LOG_SEGMENT_BYTES: u64 = 64 << 20;
 /// The pod name of a standalone server.
 pub(crate) const ALONE_NAME: &str = "server";
@@ -65,7 +65,7 @@ const AUDIT_DEADLINE: Duration = Duration::from_secs(1);
 pub enum Ended {
     /// The server received a signal to stop.
     Stopped,
-    /// The server must restart: on request, or because its disk now belongs to a different member, or to its first one.
+    /// The server must restart: on request, or because its disk now has a new member identity.
     Restart,
 }
 
@@ -81,14 +81,14 @@ pub fn run(loaded: Loaded) -> anyhow::Result<Ended> {
     let raft = runtime("raft", RAFT_THREADS)?;
     let front = runtime(workers::NAME, FRONT_THREADS)?;
     let outcome = front.block_on(serve(config, &raft));
-    // Their remaining tasks, such as streams of peers or a read of a mounted file that hangs, end with the process.
+    // Remaining tasks, such as peer streams or a blocked read of a mounted file, end with the process.
     raft.shutdown_background();
     front.shutdown_background();
     outcome
 }
 
-/// Makes a panic end the process, except on the threads for clients, where it ends one client's connection. Without its
-/// log, apply or Raft thread, the process would look alive and answer nobody. The other members take over at once.
+/// Makes a panic end the process, except on client threads, where it ends one connection. Without its log, apply or
+/// Raft thread, the process would look alive but answer nothing. After an exit, the other members take over at once.
 fn end_with_any_thread_of_raft() {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -108,7 +108,7 @@ fn runtime(name: &str, threads: usize) -> anyhow::Result<Runtime> {
 async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<Ended> {
     let stats = Arc::new(Stats::default());
     let hub = Arc::new(Hub::new(Arc::clone(&stats)));
-    // First, before the disk is changed: an error in these files has to be corrected by their author.
+    // Load these files before the disk is changed, because an error in them needs a manual fix.
     let access =
         Access::load(&config.security).context("cannot read the certificates and users of clients")?;
     old_data::refuse(&config.data_dir, &config.log_dir).context("cannot start this server")?;
@@ -244,7 +244,7 @@ async fn entrances(config: &Config) -> anyhow::Result<Vec<(TcpListener, Entrance
     Ok(entrances)
 }
 
-/// Hands over leadership before the sockets close, while this member still takes part.
+/// Hands over leadership before the sockets close, while this member still takes part in Raft.
 async fn leave(ensemble: &MemberHandle, clients: &Clients) {
     match tokio::time::timeout(HAND_OVER_DEADLINE, ensemble.hand_over()).await {
         Ok(Ok(())) => {}
@@ -276,7 +276,7 @@ async fn serve_corrupt(
 
 fn open_disks(config: &Config) -> Result<(RealDisk, RealDisk), StorageError> {
     let disk = RealDisk::open(&config.data_dir)?;
-    // One directory can have two names, and only one lock.
+    // Two paths can name the same directory, which can be locked only once.
     let is_same = config
         .log_dir
         .canonicalize()
@@ -406,8 +406,8 @@ impl Membership {
     }
 
     /// Refuses a disk that the configuration does not describe. `known` are the members that the disk has recorded.
-    /// The disk of a standalone server is a quorum of its own, and would serve a second history next to that of the
-    /// ensemble. In the other cases, the server would never find a quorum.
+    /// The disk of a standalone server is a quorum by itself, so its data would diverge from the ensemble's. With any
+    /// other wrong disk, the server would never find a quorum.
     fn expect_own_disk(&self, disk: MemberId, known: &BTreeMap<MemberId, PeerNode>) -> anyhow::Result<()> {
         match (self, known.get(&disk).map(|node| node.name.as_str())) {
             (Membership::Servers { my_id, .. }, Some(ALONE_NAME)) => bail!(

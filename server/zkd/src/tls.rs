@@ -48,9 +48,10 @@ const HANDSHAKE: u8 = 0x16;
 
 /// Time limit from a client's hello to the end of the handshake: two round trips and its signature.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The longest time that a handshake counts against the limit on simultaneous handshakes. That limit lets each of many
-/// clients finish soon instead of all of them late. The work for one takes about a millisecond. So a client that has
-/// not answered by then costs only memory, which [`crate::seats`] bounds, and must not delay others.
+/// The longest time that a handshake counts against the limit on simultaneous handshakes. With that limit, the first of
+/// many clients finish early instead of all finishing late. One handshake needs about a millisecond of CPU time. A
+/// client that is slower than this constant costs only memory, which [`crate::seats`] bounds, and must not delay
+/// others.
 const TURN: Duration = Duration::from_millis(100);
 
 /// The TLS side of a server.
@@ -105,8 +106,8 @@ impl ClientTls {
         });
     }
 
-    /// Does the handshake on a new connection. After the client's hello, it waits for its turn, which lasts at most
-    /// [`TURN`]. So neither silent clients nor those that stop half-way keep others out.
+    /// Performs the handshake on a new connection. After the client's hello, the handshake waits for a permit and holds
+    /// it for at most [`TURN`]. So silent or stalled clients cannot block others.
     ///
     /// # Errors
     /// The client does not use TLS, shows no trusted certificate, or takes longer than [`HANDSHAKE_TIMEOUT`].
@@ -126,13 +127,13 @@ impl ClientTls {
 /// Returns whether the first byte is that of a handshake, without consuming it.
 ///
 /// # Errors
-/// Those of the socket.
+/// An error of the socket.
 pub async fn speaks_tls(stream: &TcpStream) -> io::Result<bool> {
     let mut first = [0];
     Ok(stream.peek(&mut first).await? == 1 && first == [HANDSHAKE])
 }
 
-/// Returns the subject of the client's certificate, which was verified, as ZooKeeper writes it.
+/// Returns the subject of the client's verified certificate, in ZooKeeper's format.
 pub fn client_subject(stream: &TlsStream<TcpStream>) -> Option<String> {
     let (_, connection) = stream.get_ref();
     subject::of(connection.peer_certificates()?.first()?)
@@ -201,7 +202,7 @@ impl Contents {
         let Some(Ok((_, leaf))) = leaf else {
             return Err(TlsError::Store { path: path.clone(), source: StoreError::NoCertificate });
         };
-        // A kind of key that cannot report its public half is accepted.
+        // A key type that cannot report its public key is accepted without this check.
         if key.public_key().is_some_and(|public| public.as_ref() != leaf.public_key().raw) {
             return Err(TlsError::Mismatch { path: path.clone() });
         }
@@ -217,7 +218,7 @@ fn password(store: &Store) -> Result<Option<Secret>, TlsError> {
     match &store.password {
         None => Ok(None),
         Some(Password::Text(text)) => Ok(Some(text.clone())),
-        // As in ZooKeeper, only the first line counts, since editors end a file with a line end.
+        // As in ZooKeeper, only the first line is used, because editors end a file with a newline.
         Some(Password::File(path)) => {
             let text = String::from_utf8_lossy(&read(path)?).into_owned();
             Ok(Some(Secret::new(text.lines().next().unwrap_or_default())))

@@ -1,7 +1,7 @@
 //! Limits the requests for long lists: one at a time, and not too often.
 //!
-//! The cost of listing every watch or session grows with their number (CVE-2017-5637), and the list holds a lock that
-//! writes need. So lists are made one after the other, with a pause after each that is in proportion to its cost.
+//! The cost of listing every watch or session grows with their number (CVE-2017-5637), and listing holds a lock that
+//! writes need. So lists are built one at a time, each followed by a pause in proportion to its cost.
 
 use std::time::Duration;
 
@@ -11,8 +11,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 /// The pause after a list, as a multiple of the time that the list took: lists get at most a tenth of one core, however
 /// many clients ask.
 const PAUSE_FACTOR: u32 = 9;
-/// The longest time that a request waits for its turn. A person at a terminal waits as long; a flood is refused after
-/// it.
+/// The longest time that a request waits for its turn before it is refused. Acceptable for a person at a terminal.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// The queue of requests. Holds the time when the next list may begin.
@@ -26,7 +25,7 @@ impl Default for Turns {
 }
 
 impl Turns {
-    /// Does `work` when it is its turn; returns `None` if the wait is too long.
+    /// Waits for earlier requests, then runs `work`. Returns `None` if the wait is too long.
     pub async fn take<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
         let turn = timeout(PATIENCE, async {
             let next = self.0.lock().await;

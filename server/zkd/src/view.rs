@@ -19,8 +19,8 @@ use crate::config::Ensemble;
 use crate::daemon::Daemon;
 use recent::Recent;
 
-/// The leader confirms that it still leads before it reports the progress of the others. If that takes longer, the
-/// answer contains the other figures without it.
+/// Time limit for the leader to confirm its leadership and report the progress of the other members. After it, the
+/// answer omits the progress.
 const PROGRESS_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Maximum age of the figures about files.
@@ -48,7 +48,7 @@ struct Files {
     log_dir_bytes: u64,
 }
 
-/// The figures of a server that serves, at one moment.
+/// The figures of a serving member at one moment.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ServerView {
     pub mode: Mode,
@@ -107,7 +107,7 @@ pub struct LeaderView {
     pub synced_followers: u64,
     /// Observers that are up to date.
     pub synced_observers: u64,
-    /// Time since it was first seen to lead.
+    /// Time since this member was first seen as the leader.
     pub uptime_ms: u64,
 }
 
@@ -165,7 +165,7 @@ pub async fn server(daemon: &Daemon) -> ServerView {
         let watches = clients.hub.watches.lock();
         (watches.watches() as u64, watches.bytes() as u64)
     };
-    // The system may need long for these. So they are collected before the state is locked, because writes wait for it.
+    // These system calls may be slow. Make them before locking the state, because writes wait for that lock.
     let files = daemon.findings.files.get(async {
         Files {
             open: fs::read_dir("/proc/self/fd").map_or(0, |files| files.count() as u64),

@@ -1,9 +1,9 @@
 //! The threads that serve clients.
 //!
-//! Each thread has its own runtime. A connection goes to the thread with the fewest connections, and stays there. So
-//! the tasks that it wakes run next on the same thread, without a system call, and no idle thread is woken to look for
-//! work. With such wake-ups, a single write cost a fifth more CPU and was answered in 0.31 ms instead of 0.27 (medians,
-//! two cores).
+//! Each thread has its own runtime. A connection is assigned to the thread with the fewest connections, and stays
+//! there. So the tasks that it wakes run next on the same thread, without a system call, and no idle thread is woken to
+//! look for work. With such wake-ups, a single write cost a fifth more CPU and was answered in 0.31 ms instead of 0.27
+//! (medians, two cores).
 //!
 //! Never moves a connection: a busy client slows down only the clients of its own thread.
 
@@ -17,7 +17,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 /// Name of these threads.
 pub const NAME: &str = "clients";
 
-/// The running threads. They stop when it is dropped, and close the connections that they still serve.
+/// The running threads. On drop, they stop and close their remaining connections.
 pub struct Workers {
     /// The threads: at least one.
     workers: Vec<Worker>,
@@ -30,14 +30,14 @@ struct Worker {
     place: Place,
 }
 
-/// The place of a connection on a thread. The connection keeps it for as long as it is served.
+/// A token that counts a connection on a thread. The connection holds it for as long as it is served.
 pub type Place = Arc<()>;
 
 impl Workers {
     /// Starts as many threads as the machine can run at the same time.
     ///
     /// # Errors
-    /// Those of the system: it has no more threads or files.
+    /// A system error if no more threads or file descriptors are available.
     pub fn start() -> io::Result<Workers> {
         let count = thread::available_parallelism().map_or(1, usize::from);
         let stop = CancellationToken::new();
@@ -55,8 +55,8 @@ impl Workers {
 
 impl Worker {
     fn start(stop: CancellationToken) -> io::Result<Worker> {
-        // Every second task is one that another thread has woken, if there is one: usually that of a client whose
-        // write was applied. The default is every 31st: while many clients read, those that write then waited longest.
+        // Check for tasks woken by other threads at every second task. These are usually clients whose write was
+        // applied. With the default of every 31st task, writers had the longest waits while many clients were reading.
         let mut runtime = runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().global_queue_interval(2).build()?;
         let handle = runtime.handle().clone();

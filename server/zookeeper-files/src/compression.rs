@@ -24,7 +24,7 @@ struct SnappyJava<R> {
 }
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
-/// Magic, version, and the oldest version that can read it.
+/// The size of the header: magic, version, and the oldest version that can read the file.
 const HEADER_BYTES: usize = 16;
 /// The limit for one block. ZooKeeper uses the default of snappy-java, 32 KiB.
 const BLOCK_BYTES_MAX: usize = 64 << 20;
@@ -40,7 +40,7 @@ impl<R: BufRead> SnappyJava<R> {
         while self.block.is_empty() && !self.from.fill_buf()?.is_empty() {
             let mut len = [0; 4];
             self.from.read_exact(&mut len)?;
-            // The header is at the beginning, and again where files were joined.
+            // The header is at the beginning, and is repeated where files were concatenated.
             if len == MAGIC[..4] {
                 let mut header = [0; HEADER_BYTES - 4];
                 self.from.read_exact(&mut header)?;

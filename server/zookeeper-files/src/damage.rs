@@ -5,11 +5,11 @@ use std::fmt;
 
 use zke_wire::DecodeError;
 
-/// The first difference between a file and what ZooKeeper writes.
+/// The first place where a file violates ZooKeeper's format.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {
-    /// The offset in bytes. In a compressed snapshot, it counts the bytes after decompression. `None` if the damage is
-    /// in no single place.
+    /// The offset in bytes. In a compressed snapshot, it counts the bytes after decompression. `None` if the damage has
+    /// no specific offset.
     pub offset: Option<u64>,
     pub what: Cow<'static, str>,
 }

@@ -84,9 +84,8 @@ impl DataTree {
         Ok(())
     }
 
-    /// Deletes the ephemeral nodes of sessions that do not exist, as ZooKeeper does when it starts. `may_be` returns
-    /// whether a number can be a session id. Sessions for which it returns false end too. Returns the number of ended
-    /// sessions.
+    /// Deletes the ephemeral nodes of sessions that do not exist, as ZooKeeper does when it starts. Also ends the
+    /// sessions whose id is invalid according to `may_be`. Returns the number of ended sessions.
     pub fn end_sessions(&mut self, zxid: i64, may_be: impl Fn(i64) -> bool) -> usize {
         let ended: Vec<i64> = self.sessions.keys().copied().filter(|id| !may_be(*id)).collect();
         let is_dead = |owner: &i64| may_be(*owner) && !self.sessions.contains_key(owner);
@@ -106,7 +105,7 @@ impl DataTree {
         self.nodes.values().any(|node| node.acl.is_none())
     }
 
-    /// Gives such nodes a list that allows only the superuser.
+    /// Gives each node without an access control list a list that allows only the superuser.
     pub(crate) fn close_lists(&mut self) {
         let closed: Arc<[Acl]> = Arc::from([Acl { perms: 0, id: Id::anyone() }]);
         for node in self.nodes.values_mut() {
@@ -199,8 +198,8 @@ impl DataTree {
         }
     }
 
-    /// Deletes a session and its ephemeral nodes. `paths` are the nodes in the log. Versions before 3.6 do not write
-    /// them.
+    /// Deletes a session and its ephemeral nodes. `paths` are the nodes that the transaction lists. Versions before 3.6
+    /// do not list them.
     fn close_session(&mut self, session: i64, paths: &[String], zxid: i64) {
         self.sessions.remove(&session);
         let own = self.by_owner.remove(&session).unwrap_or_default();
@@ -208,7 +207,7 @@ impl DataTree {
     }
 }
 
-/// Returns the key of a node. Transactions call the root `/`.
+/// Returns the key of a node. The root is `/` in transactions, but its key is empty.
 fn at(path: &str) -> &str {
     if path == "/" { "" } else { path }
 }

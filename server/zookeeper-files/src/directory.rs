@@ -24,10 +24,10 @@ use crate::log::Log;
 use missing::without_log;
 use progress::read;
 
-/// The folders that may contain the files, relative to the path that a user names: ZooKeeper's `dataDir`, the folder
-/// `version-2` in it, or the root of a volume. Volumes of pravega's operator have the `dataDir` as their root
-/// (pravega/zookeeper-operator, pkg/zk/generators.go), those of Bitnami's chart in the folder `data` (bitnami/charts,
-/// bitnami/zookeeper/templates/statefulset.yaml).
+/// The folders that may contain the files, relative to the path that the user gives. That path can be ZooKeeper's
+/// `dataDir`, the folder `version-2` in it, or the root of a volume. With pravega's operator, the `dataDir` is the
+/// volume's root (pravega/zookeeper-operator, pkg/zk/generators.go). With Bitnami's chart, it is the folder `data`
+/// (bitnami/charts, bitnami/zookeeper/templates/statefulset.yaml).
 const FOLDERS: [&str; 4] = ["version-2", "", "data/version-2", "zookeeper/data/version-2"];
 
 /// The files of one server.
@@ -48,8 +48,8 @@ struct Numbered {
     path: PathBuf,
 }
 
-/// The position of a server. Among a majority of the servers, the one with the highest position has all acknowledged
-/// writes.
+/// How far a server's log has advanced. Among a majority of the servers, the one with the highest position has all
+/// acknowledged writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     pub epoch: i64,
@@ -104,7 +104,7 @@ impl Directory {
     /// [`DirectoryError`], if there are no such files.
     pub fn open(data_dir: &Path, log_dir: Option<&Path>) -> Result<Directory, DirectoryError> {
         let (folder, mut snapshots, own_logs) = match find(data_dir) {
-            // ZooKeeper 3.4 creates its first snapshot late.
+            // ZooKeeper 3.4 starts without a snapshot, so there may be only logs.
             Err(DirectoryError::Nothing { .. }) if log_dir.is_some() => {
                 (data_dir.join(FOLDERS[0]), Vec::new(), Vec::new())
             }

@@ -15,7 +15,7 @@ use crate::transaction::Transaction;
 /// # Panics
 /// If a reader panics instead of returning an error.
 pub fn files(bytes: &[u8]) {
-    /// A limit, because one compressed byte can become a thousand.
+    /// The limit for decompressed content, because one compressed byte can expand to a thousand.
     const CONTENT_BYTES_MAX: u64 = 16 << 20;
     for name in ["snapshot.0", "snapshot.0.gz", "snapshot.0.snappy"] {
         let content = decompressed(name, bytes).take(CONTENT_BYTES_MAX);

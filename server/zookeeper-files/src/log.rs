@@ -10,11 +10,11 @@ use crate::damage::Damage;
 use crate::transaction::Transaction;
 
 const MAGIC: &[u8; 4] = b"ZKLG";
-/// Magic, version, database.
+/// The size of the header: magic, version, database.
 const HEADER_BYTES: usize = 16;
-/// Checksum and length.
+/// The size of a record's checksum and length.
 const PREFIX_BYTES: usize = 12;
-/// The header of a transaction.
+/// The size of a transaction's header.
 const PAYLOAD_BYTES_MIN: usize = 32;
 const END_OF_RECORD: u8 = b'B';
 
@@ -26,14 +26,15 @@ pub(crate) fn header() -> [u8; HEADER_BYTES] {
     header
 }
 
-/// A log, from which transactions are taken one by one, each with its offset.
+/// A reader that returns the transactions of a log one by one, each with its offset.
 pub(crate) struct Log {
     rest: Bytes,
     offset: u64,
 }
 
 impl Log {
-    /// Returns `None` if the file is shorter than a header: the server stopped just after it had created the file.
+    /// Opens a log. Returns `None` if the file is shorter than a header, which means that the server stopped just after
+    /// creating the file.
     pub fn open(mut file: Bytes) -> Result<Option<Log>, Damage> {
         if file.len() < HEADER_BYTES {
             return Ok(None);
@@ -83,8 +84,8 @@ fn framed(bytes: &[u8]) -> Option<(u64, &[u8])> {
     (end.first() == Some(&END_OF_RECORD)).then_some((u64::from_be_bytes(checksum), payload))
 }
 
-/// Whether the file ends before the end of the first record. ZooKeeper fills a log with zeros before it writes to it.
-/// So if a server stops while it writes a record, zeros follow the record.
+/// Whether the file ends inside the first record. A crash does not cause this: ZooKeeper fills a log with zeros in
+/// advance, so zeros follow a partly written record.
 fn is_cut(bytes: &[u8]) -> bool {
     match bytes.split_first_chunk::<PREFIX_BYTES>() {
         Some(([.., a, b, c, d], rest)) => {
@@ -97,8 +98,8 @@ fn is_cut(bytes: &[u8]) -> bool {
 
 /// Whether these bytes contain a complete record. ZooKeeper fills the end of a log with zeros.
 fn holds_record(bytes: &[u8]) -> bool {
-    /// The limit for places that look like a record. Each costs the calculation of a checksum. The rest of an
-    /// incomplete record has hardly any.
+    /// The maximum number of possible records to check. Each needs a checksum calculation. The remains of an incomplete
+    /// record contain very few.
     const CANDIDATES_MAX: usize = 100;
     let Some(last) = bytes.iter().rposition(|byte| *byte != 0) else { return false };
     let candidates = (0..=last).filter_map(|begin| framed(&bytes[begin..=last]));
@@ -144,7 +145,7 @@ mod tests {
         assert_eq!(read(three.clone()), (vec![1, 2, 3], None));
         for cut in 1..len {
             let mut torn = three[..three.len() - cut].to_vec();
-            // The first four bytes of a record are zeros, like those after the end.
+            // The first four bytes of a record are zeros, like the padding after the end of the log.
             let begin = (len - cut > 4).then_some((HEADER_BYTES + 2 * len) as u64);
             assert_eq!(read(torn.clone()), (vec![1, 2], begin), "{cut} bytes cut");
             torn.resize(4096, 0);

@@ -18,9 +18,9 @@ const VERSION: i32 = 2;
 const DATABASE: i64 = -1;
 /// The number of the access control list that allows everything to everyone. The file does not contain this list.
 const OPEN: i64 = -1;
-/// The text that follows the last node in the place of a path.
+/// The marker that is written instead of a path after the last node.
 const END: &str = "/";
-/// Zxid, version, digest; checksum, `/`.
+/// The size of the digest section: zxid, version, digest, checksum and `/`.
 const DIGEST_BYTES: usize = 8 + 4 + 8 + 8 + 5;
 /// An upper bound on the bytes that any version writes after the tree.
 const TAIL_BYTES_MAX: usize = 256;
@@ -29,7 +29,7 @@ const TAIL_BYTES_MAX: usize = 256;
 #[derive(Debug, PartialEq, Eq)]
 pub struct Snapshot {
     pub tree: DataTree,
-    /// ZooKeeper 3.6 and later write it.
+    /// The digest of the tree. Only ZooKeeper 3.6 and later write it.
     pub digest: Option<TreeDigest>,
 }
 
@@ -186,8 +186,8 @@ fn check_seal<R: BufRead>(from: &mut Stream<R>) -> Result<(), Damage> {
     Ok(())
 }
 
-/// Reads the digest after the tree. Versions before 3.6 do not write one. Version 3.9 writes another field after it, or
-/// only that field, which is shorter.
+/// Reads the digest after the tree. Versions before 3.6 do not write one. Version 3.9 adds another, shorter field,
+/// which can also appear without the digest.
 fn read_digest<R: BufRead>(from: Stream<R>) -> Result<Option<TreeDigest>, Damage> {
     let (mut from, len) = from.into_rest(TAIL_BYTES_MAX)?;
     if len < DIGEST_BYTES {

@@ -55,8 +55,8 @@ impl<R: BufRead> Stream<R> {
         self.array().map(i64::from_be_bytes)
     }
 
-    /// Reads bytes with their length. Returns `None` for null. Does not reserve memory for a length that the file only
-    /// claims.
+    /// Reads a length-prefixed buffer. Returns `None` for null. Does not allocate by the length field, which may be
+    /// wrong.
     pub fn buffer(&mut self) -> Result<Option<Vec<u8>>, Damage> {
         let begin = self.offset;
         let len = match self.int()? {

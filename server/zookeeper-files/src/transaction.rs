@@ -52,7 +52,7 @@ pub(crate) enum Change {
 
 /// The only version of the digest that releases of ZooKeeper write.
 pub(crate) const DIGEST_VERSION: i32 = 2;
-/// Version and value.
+/// The size of a digest's version and value.
 const DIGEST_BYTES: usize = 12;
 /// The owner that marks a container.
 const CONTAINER: i64 = i64::MIN;
@@ -168,7 +168,7 @@ fn multi(from: &mut Reader, session: i64) -> Result<Vec<Change>, DecodeError> {
 
 /// Reads the paths of the ephemeral nodes that were deleted with a session. Versions before 3.6 do not write them.
 fn closed(from: &mut Reader) -> Result<Vec<String>, DecodeError> {
-    // Later versions can be configured not to write them. Then the digest follows directly.
+    // Later versions can be configured to omit the paths. Then the digest follows directly.
     if from.remaining() == 0 || from.remaining() == DIGEST_BYTES {
         return Ok(Vec::new());
     }

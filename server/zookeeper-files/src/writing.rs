@@ -11,7 +11,7 @@ use crate::snapshot::Snapshot;
 /// durable when this returns.
 ///
 /// # Errors
-/// Those of the file system. The snapshot is renamed last, so ZooKeeper ignores what is left after an error.
+/// Those of the file system. The snapshot is renamed last, so ZooKeeper ignores the files that an error leaves.
 #[expect(clippy::disallowed_methods, reason = "the directory is synced after the rename")]
 pub fn write_directory(data_dir: &Path, snapshot: &Snapshot, zxid: i64) -> io::Result<()> {
     let folder = data_dir.join("version-2");

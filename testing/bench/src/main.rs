@@ -42,7 +42,7 @@ async fn run(arguments: &Arguments) -> anyhow::Result<String> {
     line.context("cannot print the outcome")
 }
 
-/// Each connection is an open file. The usual limit of 1,024 can be raised by the process itself.
+/// Raises the limit for open files, which is usually 1,024. Each connection needs one.
 fn raise_open_files() -> anyhow::Result<()> {
     let maximum = getrlimit(Resource::Nofile).maximum;
     let raised = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });

@@ -15,16 +15,16 @@ use crate::sessions::{SETTLE, open_one, reply};
 
 /// Maximum number of pending requests.
 pub const WINDOW: usize = 256;
-/// A million nodes take ZooKeeper a minute on two cores.
+/// Time limit for the fill. ZooKeeper creates a million nodes in a minute on two cores.
 const FILL_LIMIT: Duration = Duration::from_secs(600);
 const FILL_ROOT: &str = "/large-tree";
 const FOLDER_NODES: usize = 1_000;
-/// Creates in each multi, to save time. With more, a million nodes would be fewer log entries than
-/// the 100,000 after which both servers take a snapshot.
+/// The number of creates per multi. With more, a million nodes would need fewer than the 100,000 log entries after
+/// which both servers take a snapshot.
 const MULTI_NODES: usize = 8;
 const OVERWRITES_PER_MS: usize = 10;
 /// The distance between two nodes that are overwritten one after the other. A large prime reaches all nodes, in an
-/// order that no cache helps with.
+/// order that defeats caches.
 const OVERWRITE_STRIDE: usize = 2_654_435_761;
 
 /// The op `fill`. Returns the memory of the servers at the end.

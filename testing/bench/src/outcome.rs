@@ -7,8 +7,7 @@ use serde::Serialize;
 
 use crate::processes::{Memory, Usage};
 
-/// Longer latencies are counted as this value. No request waits longer, because the run ends before
-/// that.
+/// The highest recorded latency. Longer ones count as this value, but cannot occur because the run ends earlier.
 const LATENCY_MAX_US: u64 = 600_000_000;
 /// A precision of 0.1 %, which is better than the difference between two runs.
 const SIGNIFICANT_DIGITS: u8 = 3;
@@ -61,7 +60,7 @@ pub struct Outcome {
     /// Replies that were not for the next pending request.
     pub order_faults: u64,
     pub first_error: Option<String>,
-    /// The sum for all servers.
+    /// CPU time per operation, summed over all servers.
     pub server_cpu_us_per_op: f64,
     pub load_cpu_us_per_op: f64,
     /// Cores that were used by neither the servers nor the load generator.
@@ -74,7 +73,7 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// `usage` is that of almost the measured period.
+    /// Computes the results. `usage` covers approximately the measured period.
     pub fn new(tally: Tally, measured: Duration, usage: &Usage) -> Outcome {
         let latencies = &tally.latencies_us;
         let ms = |us: u64| us as f64 / 1_000.0;

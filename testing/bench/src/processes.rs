@@ -9,7 +9,7 @@ use serde::Serialize;
 /// Linux reports CPU time to user space in hundredths of a second, on all machines.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// CPU seconds that were used until a moment.
+/// The CPU time used so far, in seconds.
 #[derive(Debug, Clone, Copy)]
 pub struct CpuSeconds {
     /// CPU time of all given processes together.
@@ -44,7 +44,7 @@ impl CpuSeconds {
 pub struct Memory {
     #[serde(rename = "server_rss_mib")]
     pub now_mib: f64,
-    /// The sum of their maximums.
+    /// The sum of the peak values of the processes.
     #[serde(rename = "server_rss_peak_mib")]
     pub peak_mib: f64,
 }

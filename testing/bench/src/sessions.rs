@@ -14,14 +14,14 @@ use crate::arguments::Arguments;
 use crate::outcome::{Outcome, Tally};
 use crate::processes::{Memory, Meter};
 
-/// Long enough that no session expires on a busy machine. No pings are needed, because connections
+/// The session timeout, long enough that no session expires on a busy machine. No pings are needed, because connections
 /// are either active or closed within seconds.
 const SESSION_TIMEOUT_MS: i32 = 40_000;
 /// Time limit for everything that is not measured: connecting, creating nodes, closing. ZooKeeper
 /// needs a few seconds.
 pub const PATIENCE: Duration = Duration::from_secs(60);
-/// Below the backlog of ZooKeeper's listener, which is 50. A client that exceeds it has to connect
-/// again a second later.
+/// The number of sessions that are opened concurrently. It is below the backlog of ZooKeeper's listener, which is 50. A
+/// client that exceeds the backlog has to connect again a second later.
 const AT_A_TIME: usize = 16;
 /// Time for the servers to finish their work in the background before their memory is measured.
 pub const SETTLE: Duration = Duration::from_secs(2);
@@ -42,8 +42,8 @@ pub async fn run(arguments: &Arguments) -> Result<Outcome> {
     Ok(Outcome::new(tally, elapsed, &usage))
 }
 
-/// Opens the connections for a load. Each can have `window` unanswered requests. All members have
-/// applied all earlier writes then.
+/// Opens the connections for a load. Each can have `window` unanswered requests. On return, all members have applied
+/// all earlier writes.
 pub async fn open_all(servers: &[SocketAddr], count: usize, window: usize) -> Result<Vec<Connection>> {
     let opening = async {
         let mut connections = open(servers, count, window, AT_A_TIME, |_| {}).await?;

@@ -1,4 +1,4 @@
-//! The period in which operations are counted, after a time under load.
+//! The period in which operations are counted. It follows the warm-up.
 
 use std::time::Instant;
 
@@ -15,7 +15,7 @@ pub struct Window {
 }
 
 impl Window {
-    /// Begins with the time under load.
+    /// Starts the warm-up.
     pub fn begin(arguments: &Arguments) -> Window {
         let from = Instant::now() + arguments.warm_up();
         Window { from, to: from + arguments.measure() }

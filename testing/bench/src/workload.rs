@@ -45,7 +45,7 @@ pub struct Requests<'a> {
     folder: String,
     created: u64,
     random: u64,
-    /// The only request that is created each time.
+    /// The only request that is built again for each use.
     create: Request,
 }
 
@@ -153,7 +153,7 @@ impl Requests<'_> {
         format!("{}/{number:08}", self.folder)
     }
 
-    /// Xorshift: random enough to choose nodes, and takes two nanoseconds.
+    /// Returns a random number. Xorshift is random enough to choose nodes, and takes two nanoseconds.
     fn draw(&mut self) -> u32 {
         self.random ^= self.random << 13;
         self.random ^= self.random >> 7;

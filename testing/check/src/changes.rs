@@ -1,5 +1,5 @@
-//! The acknowledged changes of znodes, in the order of their zxids, and the nodes that other
-//! operations may have changed. All checks that need no search use this.
+//! The acknowledged changes of znodes, in the order of their zxids, and the nodes that other operations may have
+//! changed. All checks that need no search are based on these changes.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -19,8 +19,8 @@ pub(crate) struct Changes {
     open_prefixes: HashSet<String>,
     /// The parents of all these nodes.
     open_parents: HashSet<String>,
-    /// Acknowledged writes in the order of their replies: the time, and the largest zxid until then
-    /// with its operation.
+    /// Acknowledged writes in the order of their replies. Each entry has the time of the reply, the largest zxid until
+    /// then, and the operation with that zxid.
     acknowledged: Vec<(u64, i64, usize)>,
     /// Successful writes by their zxid.
     pub writes: BTreeMap<i64, usize>,
@@ -41,7 +41,7 @@ pub(crate) struct Change {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum What {
-    /// `mortal` is set for nodes that the server may delete by itself: ephemeral nodes, containers
+    /// A node was created. `mortal` is set for nodes that the server may delete by itself: ephemeral nodes, containers
     /// and TTL nodes.
     Created {
         data: std::sync::Arc<str>,
@@ -59,7 +59,7 @@ pub(crate) enum What {
 pub(crate) struct End {
     /// The zxid at which its client closed it, and the operation.
     pub closed: Option<(i64, usize)>,
-    /// The time by which its client had requested the end, or had been informed of it.
+    /// The time by which the client had closed the session or had been informed of its end.
     pub told_us: Option<u64>,
     /// The server reported the session as expired.
     pub expired: bool,
@@ -224,8 +224,8 @@ impl Changes {
         }
     }
 
-    /// Adds the deletions at the end of a session. Only those of nodes that no uncertain operation
-    /// may have changed are certain.
+    /// Adds the deletions at the end of a session. A deletion is certain only if no uncertain operation may have
+    /// changed the node.
     fn end_sessions(&mut self) {
         let mut closes: Vec<(i64, usize, i64)> = self
             .ends

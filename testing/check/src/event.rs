@@ -50,8 +50,8 @@ pub enum Event {
         session: i64,
         kind: EventKind,
         path: String,
-        /// The zxid in the notification's header. Missing or not above 0 with older servers, and
-        /// for missed events that setWatches found.
+        /// The zxid in the notification's header. It is missing or at most 0 with older servers, and for missed events
+        /// that setWatches found.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         zxid: Option<i64>,
     },
@@ -63,7 +63,7 @@ pub enum Event {
         state: SessionState,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         member: Option<String>,
-        /// The negotiated timeout, with `connected`.
+        /// The negotiated timeout. It is set for `connected`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         timeout_ms: Option<u64>,
     },
@@ -165,7 +165,7 @@ pub enum Op {
         #[serde(default = "any_version")]
         version: i32,
     },
-    /// Only in a multi.
+    /// A version check. It is valid only in a multi.
     Check {
         path: String,
         version: i32,
@@ -200,7 +200,7 @@ pub enum Op {
     RemoveWatches {
         path: String,
     },
-    /// A client library sends this automatically after a reconnect.
+    /// Restores watches. A client library sends this request automatically after a reconnect.
     SetWatches {
         relative_zxid: i64,
         #[serde(default)]

@@ -6,10 +6,10 @@ use std::io::{self, BufRead, Read};
 
 use crate::event::{Answer, Event, EventKind, Op, Outcome, Phase, SessionState, Stat};
 
-/// A line has one operation or one node. ZooKeeper limits requests to 1 MiB, and JSON can make them
-/// six times as long.
+/// The maximum length of a line, which has one operation or one node. ZooKeeper limits requests to 1 MiB, and JSON can
+/// make them six times as long.
 const LINE_MAX_BYTES: u64 = 8 << 20;
-/// This many lines take about 10 GiB of memory. Split longer recordings into several histories.
+/// The maximum number of lines. They take about 10 GiB of memory. Split longer recordings into several histories.
 const LINES_MAX: usize = 20_000_000;
 
 /// Operations, events and faults of all processes.
@@ -46,7 +46,7 @@ pub(crate) struct Watch {
     pub at_us: u64,
     pub kind: EventKind,
     pub path: String,
-    /// Above 0, or unknown.
+    /// The zxid of the event, which is above 0. `None` if it is unknown.
     pub zxid: Option<i64>,
 }
 
@@ -136,7 +136,7 @@ impl History {
     /// Adds another file, with other processes and the same clock.
     ///
     /// # Errors
-    /// Those of [`read`](Self::read).
+    /// The same as for [`read`](Self::read).
     pub fn append(&mut self, mut reader: impl BufRead) -> Result<(), HistoryError> {
         self.sources += 1;
         let mut names: HashMap<String, usize> =

@@ -1,5 +1,5 @@
-//! LIN: there is one order of all writes, that of their zxids. It agrees with the clock and
-//! explains every result. A read shows the state at the zxid of its reply.
+//! LIN: the zxids define one order of all writes, which agrees with the clock and explains every result. A read shows
+//! the state at the zxid of its reply.
 //!
 //! Nodes are checked together only if something uncertain connects them: an operation of unknown
 //! outcome or zxid, a multi that failed, or the end of a session. All other nodes are checked in
@@ -175,7 +175,6 @@ fn short(data: &str) -> String {
     }
 }
 
-/// Finds the nodes that must be checked together.
 struct Ties(Vec<Cell<Node>>);
 
 impl Ties {

@@ -9,8 +9,8 @@ use crate::live::Gaps;
 pub struct Options {
     /// The maximum time without an acknowledged write, while clients were sending writes.
     pub max_gap_ms: Option<u64>,
-    /// Maximum number of steps in the search for one group of operations with unknown outcome. It
-    /// takes some seconds.
+    /// Maximum number of steps in the search for one group of operations with unknown outcome. A search of the default
+    /// length takes a few seconds.
     pub search_steps: u64,
     /// Maximum number of findings per check. The first ones are the most useful.
     pub max_findings: usize,
@@ -22,7 +22,7 @@ impl Default for Options {
     }
 }
 
-/// The checks, with the names of the test plan.
+/// The checks, named as in the test plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Oracle {
     Lin,
@@ -73,7 +73,7 @@ pub struct Finding {
 /// Whether a correct server could have produced the history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// Every check can explain it.
+    /// Every check can explain the history.
     Right,
     /// At least one check cannot explain the history.
     Wrong,

@@ -50,7 +50,8 @@ struct Session<'a> {
     asked: VecDeque<usize>,
     /// The last Stat of each path, with the operation that showed it.
     seen: HashMap<&'a str, (Stat, usize)>,
-    /// The minimum state after its last `sync`: the sync, the zxid, and the write with that zxid.
+    /// The oldest state that the session may see after its last `sync`: the sync, the zxid, and the write with that
+    /// zxid.
     floor: Option<(usize, i64, usize)>,
 }
 

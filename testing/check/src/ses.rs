@@ -41,12 +41,12 @@ pub(crate) fn check(history: &History, changes: &Changes) -> Vec<Fault> {
     faults
 }
 
-/// The observations of a session's ephemeral nodes that only its end can have deleted.
+/// Observations of those ephemeral nodes of a session that only the end of the session can have deleted.
 #[derive(Default)]
 struct Life<'a> {
-    /// The smallest zxid at which one of them was missing.
+    /// The smallest zxid at which one of the nodes was missing.
     gone: Option<(i64, Witness<'a>)>,
-    /// The largest zxid at which one of them existed.
+    /// The largest zxid at which one of the nodes existed.
     there: Option<(i64, Witness<'a>, &'a str)>,
     /// The first time at which the end was known, with the source.
     known_us: Option<(u64, Witness<'a>)>,
@@ -140,7 +140,7 @@ impl<'a> Life<'a> {
 /// Finds ephemeral nodes that exist after the end of their session.
 fn outlived(history: &History, changes: &Changes) -> Vec<Fault> {
     let mut faults = Vec::new();
-    // If a client was only informed of the end, the end was before the writes that started later.
+    // If a client was only informed that its session ended, the end precedes all writes that started after that.
     let mut begun: Vec<(u64, i64)> =
         changes.writes.iter().map(|(&zxid, &index)| (history.operations[index].invoked_us, zxid)).collect();
     begun.sort_unstable();

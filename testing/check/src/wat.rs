@@ -75,8 +75,7 @@ enum Table {
 
 #[derive(Debug, Clone, Copy)]
 struct Armed {
-    /// Changes after this zxid must be reported. `None` if the client does not know the server's
-    /// zxid at that time.
+    /// Changes after this zxid must be reported. `None` if the server's zxid was unknown when the watch was set.
     since: Option<i64>,
     by: usize,
 }
@@ -93,7 +92,7 @@ struct Connection<'a> {
     told: HashMap<(EventKind, &'a str), Vec<i64>>,
     /// Events that were already reported as late.
     late: HashSet<(EventKind, &'a str)>,
-    /// A setWatches without a reply so far, and its paths for which an event has arrived.
+    /// An unanswered setWatches, and those of its paths for which an event has arrived.
     catching_up: Option<(usize, HashSet<(Table, &'a str)>)>,
     has_nameless_events: bool,
     is_over: bool,

@@ -78,8 +78,7 @@ fn falls(history: &History, faults: &mut Vec<Fault>) {
     }
 }
 
-/// Every write by its zxid, including those that were refused when they were applied, because these
-/// use a zxid too.
+/// Maps each zxid to its write. Writes that were refused during apply are included, because they use a zxid too.
 fn places(history: &History, faults: &mut Vec<Fault>) -> HashMap<i64, usize> {
     let mut writes = HashMap::new();
     for (index, operation) in history.operations.iter().enumerate().filter(|(_, it)| it.op.is_write()) {

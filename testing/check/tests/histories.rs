@@ -47,7 +47,7 @@ fn each_history_has_its_verdict() {
     }
 }
 
-/// Otherwise the check would not be needed.
+/// A check that refuses no history on its own would be redundant.
 #[test]
 fn each_oracle_refuses_a_history_that_no_other_one_refuses() {
     let mut alone = BTreeSet::new();

@@ -105,7 +105,7 @@ impl Connection {
     /// next write.
     ///
     /// # Errors
-    /// Those of [`next`](Self::next).
+    /// The same as for [`next`](Self::next).
     pub fn take(&mut self) -> Result<Option<Message>, ClientError> {
         self.conversation.take()
     }
@@ -113,7 +113,7 @@ impl Connection {
     /// Closes the session and waits for the server's reply. Earlier replies and events are dropped.
     ///
     /// # Errors
-    /// Those of [`next`](Self::next), and [`ClientError::Full`].
+    /// The same as for [`next`](Self::next), and [`ClientError::Full`].
     pub async fn close(mut self) -> Result<(), ClientError> {
         let closing = self.send(&Request::Close)?;
         loop {

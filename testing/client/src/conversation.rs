@@ -173,7 +173,7 @@ impl Conversation {
     }
 }
 
-/// Decodes a watch event, whose frame must be as long as its header.
+/// Decodes a watch event, whose frame must be at least as long as a reply header.
 pub(crate) fn decode_event(mut frame: Bytes) -> Result<(Zxid, WatcherEvent), DecodeError> {
     let header = frame.split_to(REPLY_HEADER_BYTES);
     let mut zxid = [0; 8];

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 
 use zke_wire::{DecodeError, FrameError};
 
-/// All errors except [`ClientError::Full`] end the connection. The session may still exist: see
-/// [`same_session`](crate::same_session).
+/// An error of a connection. All errors except [`ClientError::Full`] end the connection. The session may still exist:
+/// see [`same_session`](crate::same_session).
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     #[error("cannot connect to {server}: is a server listening there?")]

@@ -10,7 +10,8 @@
 //! number of pending requests is bounded by the caller. Many requests cost one write, many replies
 //! cost one read, and buffers are reused.
 //!
-//! A [`Conversation`] is the same for streams other than TCP. [`raw::Raw`] is for tests that send what no correct client sends, over any stream.
+//! A [`Conversation`] provides the same protocol for streams other than TCP. [`raw::Raw`] is for tests that send
+//! invalid data, over any stream.
 
 mod connection;
 mod conversation;

@@ -1,9 +1,8 @@
-//! A blocking client that hides nothing: it sends any bytes over any stream, and returns each frame
-//! that comes back.
+//! A blocking client without validation: it sends any bytes over any stream, and returns each received frame.
 //!
-//! It is for tests and comparisons of servers. The methods that begin with `try_`, and
-//! [`receive`](Raw::receive), accept everything that a server does. The others panic if the server does
-//! something else than their description says, so that the calling test fails.
+//! It is for tests and comparisons of servers. The methods that begin with `try_`, and [`receive`](Raw::receive),
+//! accept everything that a server does. The others panic if the server does not behave as they describe, so that the
+//! calling test fails.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -18,8 +17,7 @@ use zke_wire::{
 use crate::connection::READ_BYTES;
 use crate::conversation::{MESSAGE_MAX_BYTES, decode_event};
 
-/// Longer than any pause of a server on a busy machine. After this time, a request counts as
-/// unanswered.
+/// The time after which a request counts as unanswered. It is longer than any pause of a server on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(15);
 /// The timeout of the sessions that [`new_session`] requests.
 const SESSION_TIMEOUT_MS: i32 = 10_000;
@@ -75,7 +73,7 @@ impl Raw {
         assert!(self.try_write(bytes), "the server hung up");
     }
 
-    /// Returns false if the server has hung up.
+    /// Writes bytes. Returns false if the server has closed the connection.
     pub fn try_write(&mut self, bytes: &[u8]) -> bool {
         self.stream.write_all(bytes).and_then(|()| self.stream.flush()).is_ok()
     }
@@ -143,7 +141,7 @@ impl Raw {
         header.err.map_or(Ok(response), Err)
     }
 
-    /// Whether the server hangs up without sending anything.
+    /// Whether the server closes the connection without sending anything.
     pub fn hung_up(&mut self) -> bool {
         assert!(self.incoming.is_empty(), "the server had more to say");
         match self.stream.read(&mut [0; 1]) {
@@ -152,7 +150,7 @@ impl Raw {
         }
     }
 
-    /// The xids of all frames until the server hangs up.
+    /// The xids of all frames until the server closes the connection.
     pub fn xids_to_the_end(&mut self) -> Vec<i32> {
         let mut xids = Vec::new();
         loop {
@@ -201,7 +199,7 @@ pub fn new_session() -> ConnectRequest {
     crate::new_session(SESSION_TIMEOUT_MS)
 }
 
-/// Requests to reconnect a session, of which the client has seen nothing.
+/// Requests to reconnect a session, as a client that has not seen any zxid.
 pub fn same_session(granted: &ConnectResponse) -> ConnectRequest {
     crate::same_session(granted, Zxid(0))
 }
@@ -276,7 +274,7 @@ pub fn auth(scheme: &str, auth: &str) -> Request {
     Request::Auth { scheme: scheme.to_owned(), auth: Bytes::copy_from_slice(auth.as_bytes()) }
 }
 
-/// The identities that the server knows of the client, as scheme and user.
+/// The client's identities on the server, as scheme and user.
 pub fn who_am_i(client: &mut Raw) -> Vec<(String, String)> {
     match client.call(Request::WhoAmI) {
         Ok(Response::WhoAmI { clients }) => {

@@ -13,7 +13,7 @@ use zke_client::new_session;
 use zke_client::raw::{Next, Raw, try_dial};
 use zke_wire::{Acl, ConnectResponse, ErrorCode, ReplyHeader, Request, Response, SessionId, Zxid};
 
-/// Much longer than the time between two programs, since the session is idle then.
+/// The session timeout. It is much longer than the time between two programs, during which the session is idle.
 const TIMEOUT_MS: i32 = 60_000;
 /// Time limit for a session to expire on a busy machine: about ten times the usual time.
 const EXPIRY: Duration = Duration::from_secs(40);

@@ -36,8 +36,8 @@ enum Theme {
 }
 
 impl Theme {
-    /// In these programs, all clients may read all nodes. In ZooKeeper, setWatches reports changes
-    /// of nodes that a client may not read.
+    /// Whether programs of this theme send setWatches. Their nodes are readable by all clients, because in ZooKeeper
+    /// setWatches also reports changes of nodes that a client may not read.
     fn sets_watches_anew(self) -> bool {
         matches!(self, Self::Watches | Self::Sessions | Self::Bytes)
     }
@@ -281,7 +281,7 @@ impl Maker<'_> {
         let (mut path, data, acl) = (self.target(), self.data(), self.acl());
         let is_sequential = CreateMode::from_flags(flags).is_ok_and(CreateMode::is_sequential);
         if is_sequential && path::parent(&path).is_none_or(|parent| parent == "/") {
-            // The number in a sequential name here would depend on other programs.
+            // Directly below `/`, the number in a sequential name would depend on other programs.
             path = self.ordinary();
         }
         match op {
@@ -290,7 +290,7 @@ impl Maker<'_> {
                 let ttl_ms = *[1 << 30, 1 << 30, 1 << 30, (1 << 40) - 1, 1 << 40, 0, -1, i64::MAX]
                     .choose(&mut self.random)
                     .unwrap_or(&1);
-                // ZooKeeper accepts a negative TTL with other flags, and its process ends.
+                // ZooKeeper accepts a negative TTL with other flags, and then its process exits.
                 let ttl_ms = if matches!(flags, 5 | 6) { ttl_ms } else { ttl_ms.max(0) };
                 Request::CreateTtl { path, data, acl, flags, ttl_ms }
             }

@@ -62,7 +62,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Returns whether there was no difference.
+/// Runs the programs. Returns true if there was no difference.
 fn run(arguments: &Arguments) -> Result<bool> {
     let mut pair = Pair::connect(&arguments.zookeeper, &arguments.zkd)?;
     if let Some(steps) = &arguments.steps {

@@ -16,8 +16,8 @@ use crate::run::{LEFT_OPEN, Seen, run};
 
 /// Time limit for the search for the shortest program. The difference is reported in any case.
 const SHRINKING: Duration = Duration::from_secs(120);
-/// Zxids of two epochs have no comparable distance, so a program runs again after an election. A
-/// busy machine causes one now and then, but not this many in a row.
+/// Maximum number of elections in a row. A program runs again after an election, because zxids of different epochs
+/// cannot be compared by distance. A busy machine causes only occasional elections.
 const ELECTIONS_MAX: usize = 10;
 
 pub struct Pair {

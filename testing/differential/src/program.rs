@@ -72,8 +72,8 @@ impl Program {
 
     /// The member to which a client connects in the step with this number.
     pub fn member(&self, number: usize, client: usize) -> usize {
-        // A session that will expire stays on one member. In ZooKeeper, a late report of its
-        // previous member would restore its previous timeout.
+        // A session that will expire stays on one member. In ZooKeeper, a late report from the previous member would
+        // restore the session's previous timeout.
         let expires =
             self.steps.iter().any(|(_, step)| step.client == client && step.action == Action::Expire);
         let number = if expires { 0 } else { number as u64 };

@@ -20,7 +20,7 @@ use crate::show::{Message, Names, Unanswered};
 /// Recorded if a session was reconnected and its previous connection was not closed.
 pub const LEFT_OPEN: &str = "the previous connection stays open";
 
-/// Below the minimum of the servers, which therefore grant their minimum.
+/// A session timeout below the servers' minimum, so that they grant that minimum.
 const SHORTEST_MS: i32 = 1;
 
 /// An observation, which must be the same on both servers.
@@ -249,7 +249,7 @@ impl Client {
         Ok(())
     }
 
-    /// Reads what the session's previous connection received before the server closed it.
+    /// Reads the messages that the session's previous connection received before the server closed it.
     fn read_to_end(&mut self, mut before: Raw, names: &mut Names) {
         loop {
             match before.receive() {
@@ -297,7 +297,7 @@ impl Client {
         if closes {
             self.session = None;
         }
-        // ZooKeeper may close the connection later than it answers further requests.
+        // ZooKeeper may answer further requests before it closes the connection.
         if closes || hangs_up {
             while self.read(names) {}
         }

@@ -23,7 +23,7 @@ pub struct Names {
     pub sessions: Vec<SessionId>,
     /// The highest zxid so far.
     last: i64,
-    /// Zxids of requests that could not be decoded. ZooKeeper uses one for some of them, see
+    /// Zxids of requests that could not be decoded. ZooKeeper assigns a zxid to some of these requests, see
     /// docs/differences.md.
     of_nothing: Vec<i64>,
 }

@@ -1,4 +1,4 @@
-//! The random decisions of a client: what it sends, and when. A seed repeats them.
+//! The random decisions of a client: what it sends, and when. The same seed gives the same decisions.
 
 use std::time::Duration;
 
@@ -46,8 +46,8 @@ impl Choices {
         }
     }
 
-    /// The time until the next request: usually very short, sometimes longer. If `may_expire`, it is
-    /// rarely longer than the session timeout.
+    /// The time until the next request: usually very short, sometimes longer. If `may_expire`, it is, in rare cases,
+    /// longer than the session timeout.
     pub fn pause(&mut self, may_expire: bool) -> Duration {
         let ms = match self.random.random_range(0..1_000) {
             0..4 if may_expire => self.random.random_range(1_000..9_000),

@@ -17,7 +17,8 @@ enum Watched {
     Recursive,
 }
 
-/// All times are in microseconds, by the clock that all processes of the history share.
+/// The state of one client process. All times are in microseconds, by the clock that all processes of the history
+/// share.
 pub struct Handle {
     name: String,
     session: Option<ConnectResponse>,
@@ -35,7 +36,7 @@ struct Asked {
     at_us: u64,
 }
 
-/// The content of a reply that matters to the client, besides the recorded event.
+/// The effect of a reply on the client, besides the recorded event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
     /// A write was acknowledged. It was sent at this time.

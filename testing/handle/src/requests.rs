@@ -36,8 +36,8 @@ pub(crate) fn random_op(random: &mut StdRng, tag: &str) -> Op {
     }
 }
 
-/// A random request of a client that only reads. It never waits for a write, so a disconnected
-/// member answers it until its lease ends.
+/// A random request of a client that only reads. Such a client never waits for a write, so a disconnected member
+/// answers it until the member's lease ends.
 pub(crate) fn random_look(random: &mut StdRng, syncs: bool) -> Op {
     let path = any_path(random);
     if syncs && random.random_bool(0.4) {
@@ -190,7 +190,7 @@ pub fn fields(stat: &zke_wire::Stat) -> Stat {
     }
 }
 
-/// Returns `None` for kinds that no server sends.
+/// Converts an event kind for the checker. Returns `None` for kinds that no server sends.
 pub fn kind(kind: zke_wire::EventKind) -> Option<EventKind> {
     match kind {
         zke_wire::EventKind::NodeCreated => Some(EventKind::NodeCreated),

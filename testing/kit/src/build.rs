@@ -12,7 +12,7 @@ use crate::progress::Progress;
 /// Time limit that allows a cold build on two slow cores.
 const BUILD_LIMIT: Duration = Duration::from_secs(3_600);
 
-/// A call of the Cargo that started this program.
+/// A command that runs the same Cargo that started this program.
 pub fn cargo(checkout: &Checkout) -> Program {
     Program::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into())).directory(checkout.root())
 }

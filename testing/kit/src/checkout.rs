@@ -42,8 +42,8 @@ impl Checkout {
         self.root.join(below)
     }
 
-    /// The state and the logs of the local cluster. This is inside the checkout, wherever Cargo writes
-    /// its output. With a link to the folder of another work tree, tests use that tree's cluster.
+    /// The folder with the state and the logs of the local cluster. It is inside the checkout, even if Cargo's output
+    /// is elsewhere. If it is a link to the folder of another work tree, tests use that tree's cluster.
     pub fn local(&self) -> PathBuf {
         let folder = self.path("target/local");
         fs::read_link(&folder).unwrap_or(folder)

@@ -1,6 +1,6 @@
 //! The parts of a documentation page that tests use.
 
-/// The commands of a page, in their order: the code blocks marked `sh`. Others are examples of output or files.
+/// The commands of a page, in their order: the code blocks marked `sh`. Other blocks are examples of output or files.
 pub fn commands(page: &str) -> Vec<String> {
     blocks(page, "sh")
 }
@@ -16,7 +16,7 @@ pub fn blocks(page: &str, language: &str) -> Vec<String> {
 pub fn section<'a>(page: &'a str, heading: &str) -> Option<&'a str> {
     let (_, rest) = page.split_once(&format!("\n{heading}\n"))?;
     let level = heading.bytes().take_while(|byte| *byte == b'#').count();
-    // A single # begins the page, and comments in commands.
+    // Skip level 1: a single # marks the title of the page, or a comment in a command.
     let next = (2..=level).filter_map(|level| rest.find(&format!("\n{} ", "#".repeat(level))));
     rest.get(..next.min().unwrap_or(rest.len()))
 }

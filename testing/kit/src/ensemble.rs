@@ -12,13 +12,13 @@ use tempfile::TempDir;
 use crate::ports::free_ports;
 use crate::server::{LOOK_INTERVAL, SERVE_LIMIT, Server};
 
-/// The servers are indexed from 0: `server.1` is the first one.
+/// The servers of an ensemble, indexed from 0. `server.1` has index 0.
 #[derive(Debug)]
 pub struct Ensemble {
     pub servers: Vec<Server>,
-    /// Their `server.N` lines, as at the start.
+    /// The initial `server.N` lines.
     pub lines: Vec<String>,
-    /// Deleted after the servers have ended.
+    /// The folder of the servers. It is deleted after they have ended.
     _folder: Option<TempDir>,
 }
 

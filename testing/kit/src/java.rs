@@ -90,7 +90,7 @@ fn build(folder: &Path, sources: &[(String, Vec<u8>)]) -> Result<()> {
         fs::create_dir_all(parent).with_context(|| format!("create {}", parent.display()))?;
         fs::write(&file, text).with_context(|| format!("write {}", file.display()))?;
     }
-    // Two Mavens at the same time damage their common folder of downloaded libraries.
+    // Two concurrent runs of Maven would damage their shared folder of downloaded libraries.
     let _lock = lock(&cache()?.join("maven.lock"))?;
     Program::new("mvn")
         .directory(folder)

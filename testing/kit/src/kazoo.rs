@@ -25,13 +25,15 @@ const SHA256: &str = "57e7e6f69295c8f922511488eeb79680729e14bb8eb382d5cad83aa113
 /// The ZooKeeper version for the suite's configuration, which is the one that `zkd` reports.
 const ZOOKEEPER_VERSION: &str = "3.9.5";
 
-/// Time limit that allows for a slow machine. Only tests that hang reach their own limit of three minutes.
+/// Time limit for the suite on a slow machine. Each test also has a limit of three minutes, which it reaches only if it
+/// hangs.
 const RUN_LIMIT: Duration = Duration::from_secs(30 * 60);
 
-/// The suite gives server `n` the ports from 10 × n on, and some tests start a fourth server.
+/// The number of ports for one run. The suite gives server `n` the ports from 10 × n on, and some tests start a fourth
+/// server.
 const PORTS: u16 = 40;
 
-/// Below the range that Linux uses for outgoing connections.
+/// The first port to try. It is below the range that Linux uses for outgoing connections.
 const FIRST_PORT: u16 = 20_000;
 const LAST_PORT: u16 = 32_000;
 
@@ -76,8 +78,7 @@ impl Suite {
             .env("ZOOKEEPER_VERSION", ZOOKEEPER_VERSION)
             // Any value works, because `zkd` ignores it.
             .env("ZOOKEEPER_CLASSPATH", "zkd")
-            // With this variable, the tests would use ZOOKEEPER_VERSION and never ask the server
-            // for its version.
+            // With this variable, the tests would use ZOOKEEPER_VERSION and never query the server's version.
             .without_env("CI")
             .within(RUN_LIMIT);
         Ok(program)

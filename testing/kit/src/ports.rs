@@ -4,8 +4,8 @@
 //! Otherwise another connection could take the port while a server is stopped, and the server could
 //! not start again. They are also outside of the range of kazoo's test suite.
 //!
-//! Tests run side by side, so ports are owned in blocks: a process owns a block as long as it
-//! listens on the first port of it.
+//! Tests run in parallel, so ports are reserved in blocks: a process owns a block as long as it listens on the block's
+//! first port.
 
 use std::net::TcpListener;
 use std::ops::Range;
@@ -15,15 +15,15 @@ use anyhow::{Context, Result};
 
 const PORTS: Range<u16> = 10_000..20_000;
 const BLOCK: u16 = 50;
-/// The most blocks that a process owns: a tenth, because some test programs run side by side. After
-/// 980 ports, the first ones are returned again, if nothing listens on them any more.
+/// Maximum number of blocks per process: a tenth of all blocks, because several test programs run in parallel. After
+/// 980 ports, the first ones are reused if nothing listens on them any more.
 const MOST_BLOCKS: usize = 20;
 
 static OWNED: Mutex<Owned> = Mutex::new(Owned { blocks: Vec::new(), given: 0 });
 
 /// The blocks of this process.
 struct Owned {
-    /// The listeners on the first port of each, with that port.
+    /// The first port of each block, with its listener.
     blocks: Vec<(u16, TcpListener)>,
     given: usize,
 }

@@ -29,16 +29,16 @@ impl Drop for Running {
     }
 }
 
-/// Begins the command line of a process that the kernel kills when the thread that started it ends, however it ends.
-/// The program and its arguments follow.
+/// Returns a command whose process the kernel kills when the starting thread ends for any reason. The caller adds the
+/// program and its arguments.
 pub fn attached() -> Command {
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL", "--"]);
     command
 }
 
-/// Like [`attached`], in new network, mount and PID namespaces. The kernel removes them with everything in them when
-/// the process ends. Needs root.
+/// Like [`attached`], in new network, mount and PID namespaces. The kernel removes the namespaces and their content
+/// when the process ends. Needs root.
 pub fn isolated() -> Command {
     let mut command = attached();
     command.args(["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);

@@ -197,8 +197,8 @@ pub fn find(program: &str) -> Option<PathBuf> {
     find_in(std::env::split_paths(&path).chain(system), program)
 }
 
-/// Skips the links that `target/local/env` adds to PATH, of any checkout. They are the result of an
-/// earlier search, and are deleted with their cluster.
+/// Searches `folders`, except for the links that `target/local/env` of any checkout adds to PATH. Those links are the
+/// result of an earlier search, and are deleted with their cluster.
 fn find_in(folders: impl Iterator<Item = PathBuf>, program: &str) -> Option<PathBuf> {
     folders
         .filter(|folder| !folder.ends_with(LINKS))

@@ -98,7 +98,7 @@ impl Step {
         self.show("…");
     }
 
-    /// Like [`Step::detail`], for values that change often. Only a terminal shows them all.
+    /// Like [`Step::detail`], for values that change often. All values are shown only on a terminal.
     pub fn flicker(&self, detail: &str) {
         if self.terminal {
             self.detail(detail);
@@ -107,8 +107,8 @@ impl Step {
         }
     }
 
-    /// Prints text while this step is running. It goes to standard output, because it is the result
-    /// of other programs.
+    /// Prints text while this step is running. It is written to standard output, because it is the output of other
+    /// programs.
     pub fn print(&self, text: &str) {
         let mut line = std::io::stderr().lock();
         // If an output is closed, there is no way to report it.

@@ -1,8 +1,8 @@
 //! One server process, configured with `zoo.cfg`, which a test can stop and start again.
 //!
-//! Beside the folder with its data are the configuration and the log of all its processes:
-//! `FOLDER.cfg` and `FOLDER.log`. The kernel kills the process when the thread that started it ends,
-//! however it ends. If a test panics, the end of the log is printed.
+//! The configuration `FOLDER.cfg` and the log `FOLDER.log`, which is kept across restarts, are next to the data folder.
+//! The kernel kills the process when the thread that started it ends for any reason. If a test panics, the end of the
+//! log is printed.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
@@ -24,20 +24,20 @@ pub const SERVE_LIMIT: Duration = Duration::from_secs(60);
 pub(crate) const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 /// Time limit for a shutdown. A member answers its clients and hands over leadership first.
 const END_LIMIT: Duration = Duration::from_secs(30);
-/// Short, because `cargo xtask gaps` measures the delay before a restart.
+/// The interval for checking whether the process has ended. It is short, because `cargo xtask gaps` measures the delay
+/// before a restart.
 const END_INTERVAL: Duration = Duration::from_millis(2);
 /// Time limit for a reply of a running server.
 const REPLY_LIMIT: Duration = Duration::from_secs(2);
 /// The number of lines of a log that an error shows.
 const LAST_LINES: usize = 25;
-/// A panic shows more lines, because no error describes what the server did.
+/// The number of lines of a log that a panic shows. It is higher, because no error describes what the server did.
 const LAST_LINES_IN_PANIC: usize = 300;
 
 /// A server of zkd or of Apache ZooKeeper.
 #[derive(Debug)]
 pub struct Server {
-    /// The program and its arguments, without the file. A change has an effect from the next start
-    /// on.
+    /// The program and its arguments, without the configuration file. A change takes effect at the next start.
     pub command: Vec<String>,
     /// The address for clients.
     pub address: SocketAddr,
@@ -45,7 +45,7 @@ pub struct Server {
     process: Option<Running>,
 }
 
-/// The command line of zkd, without the file.
+/// The command line of zkd, without the configuration file.
 pub fn zkd(program: impl AsRef<Path>) -> Vec<String> {
     vec![program.as_ref().display().to_string(), "--config".to_owned()]
 }
@@ -102,12 +102,12 @@ impl Server {
         self.number(number)
     }
 
-    /// The folder with its data.
+    /// The server's data folder.
     pub fn data(&self) -> &Path {
         &self.data
     }
 
-    /// The socket of its admin API.
+    /// The socket of the server's admin API.
     pub fn socket(&self) -> PathBuf {
         self.data.join("admin.sock")
     }
@@ -117,7 +117,7 @@ impl Server {
         self.launch_in(&[])
     }
 
-    /// The same with these environment variables for this process alone.
+    /// Starts the process like `launch`, with these environment variables for this start only.
     pub fn launch_in(&mut self, environment: &[(&str, &str)]) -> Result<()> {
         ensure!(!self.is_running()?, "the server in {} is already running", self.data.display());
         let program = Program::from(attached()).args(&self.command).arg(self.config());
@@ -132,7 +132,7 @@ impl Server {
         self.wait_serving()
     }
 
-    /// Waits until it serves clients.
+    /// Waits until the server serves clients.
     pub fn wait_serving(&mut self) -> Result<()> {
         let begun = Instant::now();
         while self.mode().is_none() {
@@ -170,7 +170,7 @@ impl Server {
         self.wait_end()
     }
 
-    /// The same for a server that must end without an error.
+    /// Sends SIGTERM and checks that the process ends without an error.
     pub fn shut_down(&mut self) -> Result<()> {
         let status = self.terminate()?;
         ensure!(status.success(), "a server ended with {status} after SIGTERM\n{}", self.last_log_lines());
@@ -195,7 +195,7 @@ impl Server {
         }
     }
 
-    /// The exit status of its last process, if that has ended by itself or was shut down.
+    /// The exit status of the last process, if it has ended by itself or was shut down.
     pub fn ended(&mut self) -> Result<Option<ExitStatus>> {
         let Some(process) = &mut self.process else { return Ok(None) };
         process.try_wait().context("look for the end of a server")
@@ -227,28 +227,28 @@ impl Server {
         Ok(self.process.as_ref().context("find a server that was not started")?.id())
     }
 
-    /// The mode that it reports. `None` while it does not serve clients.
+    /// The mode that the server reports. `None` while it does not serve clients.
     pub fn mode(&self) -> Option<String> {
         self.reported("Mode: ")
     }
 
-    /// The epoch of the last zxid that it has seen. `None` while it does not serve clients.
+    /// The epoch of the server's last zxid. `None` while it does not serve clients.
     pub fn epoch(&self) -> Option<u64> {
         let zxid = self.reported("Zxid: 0x")?;
         Some(u64::from_str_radix(&zxid, 16).ok()? >> 32)
     }
 
-    /// Whether it reports that it leads, or that it is the only server.
+    /// Whether the server reports that it is the leader or the only server.
     pub fn leads(&self) -> bool {
         matches!(self.mode().as_deref(), Some("leader" | "standalone"))
     }
 
-    /// The rest of the line that begins with `name` in its reply to `srvr`.
+    /// The rest of the line that begins with `name` in the reply to `srvr`.
     fn reported(&self, name: &str) -> Option<String> {
         self.say("srvr").lines().find_map(|line| line.strip_prefix(name)).map(str::to_owned)
     }
 
-    /// Its reply to a four-letter command. Empty if there is none, for example before it listens.
+    /// The reply to a four-letter command. Empty if there is none, for example before the server listens.
     pub fn say(&self, command: &str) -> String {
         let say = || -> io::Result<String> {
             let mut stream = TcpStream::connect_timeout(&self.address, REPLY_LIMIT)?;
@@ -261,12 +261,12 @@ impl Server {
         say().unwrap_or_default()
     }
 
-    /// The log of all its processes.
+    /// The server's log, across all restarts.
     pub fn log(&self) -> String {
         fs::read_to_string(self.log_file()).unwrap_or_default()
     }
 
-    /// The last lines of its log, with the name of the file.
+    /// The last lines of the log, with the name of the file.
     pub fn last_log_lines(&self) -> String {
         self.log_end(LAST_LINES)
     }

@@ -1,5 +1,5 @@
-//! The ordered record of a simulation: what clients and members saw, for the checker, and the
-//! actions of the harness, for reading a failure.
+//! The ordered record of a simulation. It has the observations of clients and members for the checker, and the actions
+//! of the harness for debugging.
 
 use std::fmt;
 

@@ -1,10 +1,9 @@
 //! A random client. It has one session at a time, on any member that accepts it, sends random
 //! requests and records the replies.
 //!
-//! Like a client library, it sets its watches again after a reconnect, gives up a silent member
-//! after two thirds of its timeout, and creates a new session if the old one has expired. Unlike a
-//! library, it sometimes stays silent for longer than its session timeout, and closes its session
-//! while requests are unanswered.
+//! Like a client library, it sets its watches again after a reconnect, disconnects from a silent member after two
+//! thirds of its timeout, and creates a new session if the old one has expired. Unlike a library, it sometimes stays
+//! silent for longer than its session timeout, and closes its session while requests are unanswered.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -103,8 +102,8 @@ impl Client {
         Some((near, conversation))
     }
 
-    /// Returns the minimum in half of the cases. If the ensemble wrongly expires such a session,
-    /// this happens while it is still being used.
+    /// Returns a session timeout, which is the minimum in half of the cases. If the ensemble wrongly expires such a
+    /// short session, the client is still using it.
     fn some_timeout_ms(&mut self) -> i32 {
         if self.choices.random.random_bool(0.5) {
             return TIMEOUTS_MS.start;
@@ -171,7 +170,7 @@ impl Client {
         conversation.outgoing.split().freeze()
     }
 
-    /// Breaks after the client has closed its session.
+    /// Handles a message. Returns `Break` after the client has closed its session.
     fn hear(&mut self, message: Message) -> ControlFlow<()> {
         let at_us = self.world.chronicle().now_us();
         let reply = match message {

@@ -11,9 +11,9 @@ use crate::world::World;
 
 /// The session of these commands.
 pub const SESSION: SessionId = SessionId(0x1111);
-/// Much longer than any test, so that the session never expires.
+/// The session timeout. It is much longer than any test, so that the session never expires.
 const TIMEOUT_MS: i32 = 600_000;
-/// Time limit for new members until all of them serve.
+/// Time limit until all new members serve.
 const START_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Creates the session.

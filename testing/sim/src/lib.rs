@@ -1,9 +1,8 @@
 //! Simulates a whole ensemble and its clients in one thread, from one seed, with virtual time,
 //! simulated disks and a simulated network.
 //!
-//! The members run the production code: log, Raft, links, leases and state, each driven inline. The
-//! same is true for everything between a client's messages and the log, from the handshake on. Only
-//! sockets, TLS and the listener are replaced, in [`entrance`].
+//! The members run the production code: log, Raft, links, leases and state, each driven inline. Client connections also
+//! use the production code, from the handshake on. Only sockets, TLS and the listener are replaced, in [`entrance`].
 //!
 //! [`random::run`] starts random clients while a [`nemesis`] injects faults into disks, processes,
 //! the network and the membership. The checker then judges what the clients saw. The same seed

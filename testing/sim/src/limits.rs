@@ -14,16 +14,16 @@ use zke_wire::{ConnectRequest, FrameDecoder, Zxid};
 use crate::client;
 use crate::world::World;
 
-/// Longer than the lease, and shorter than the session timeout.
+/// The duration of a pause: longer than the lease, and shorter than the session timeout.
 const PAUSE: Duration = Duration::from_secs(1);
 const SESSION_TIMEOUT_MS: i32 = 2_000;
 /// Time limit for the answer to a read, or to all requests of the client that sends too many.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// Shorter than the round trip that every `sync` needs.
+/// The polling interval. It is shorter than the round trip that every `sync` needs.
 const LOOK_INTERVAL: Duration = Duration::from_micros(50);
 
-/// Call this while all members serve and nothing is broken. `client` and the two numbers after it
-/// belong to no other client.
+/// Tests the three limits. Call this while all members serve and no fault is active. No other client may use `client`
+/// or the next two numbers.
 ///
 /// # Panics
 /// If a member ignores a limit.
@@ -41,8 +41,8 @@ fn connect_request() -> ConnectRequest {
     Handle::new("comes to a limit".to_owned()).connect_request(SESSION_TIMEOUT_MS)
 }
 
-/// A request arrives just after its member was paused. When the member continues, its lease has
-/// ended, but it has not noticed yet. The session may belong to another member by then.
+/// Sends a request just after its member was paused. When the member resumes, its lease has ended, but it has not
+/// detected that yet. The session may belong to another member by then.
 async fn read_after_the_lease(world: &World, client: usize, member: usize) {
     let connected = client::open(world, client, member, connect_request()).await;
     let (mut near, ..) = connected.expect("LIVE: a member that serves accepts clients");
@@ -57,8 +57,8 @@ async fn read_after_the_lease(world: &World, client: usize, member: usize) {
     assert!(!matches!(answer, Ok(Some(_))), "SES: member {member} answered a read after its lease");
 }
 
-/// A client sends more requests at once than may wait for answers. All are answered, but the member
-/// reads the last ones only after it has answered others.
+/// Sends more requests at once than may be pending. All are answered, but the member reads the last ones only after it
+/// has answered others.
 async fn send_too_many(world: &World, client: usize, member: usize) {
     let connected = client::open(world, client, member, connect_request()).await;
     let (mut near, conversation, _) = connected.expect("LIVE: a member that serves accepts clients");
@@ -93,8 +93,8 @@ async fn send_too_many(world: &World, client: usize, member: usize) {
     assert!(matches!(answered, Ok(Some(()))), "LIVE: member {member} did not answer {missing} requests");
 }
 
-/// A client that has seen a later state than any member has, for example because the ensemble was
-/// restored from an archive. It would see older data than before.
+/// Connects a client that has seen a later state than any member has, as after a restore from an archive. If the client
+/// were accepted, it would see older data than before.
 async fn connect_from_a_later_state(world: &World, client: usize, member: usize) {
     let asked = ConnectRequest { last_zxid_seen: Zxid(i64::MAX), ..connect_request() };
     let accepted = client::open(world, client, member, asked).await.is_some();

@@ -65,7 +65,7 @@ pub async fn inject_faults(world: World, plan: Plan, until_us: u64) {
     };
     futures::join!(network, processes, membership, slow_disks, nemesis(5).change_clocks());
     if plan.network.is_some() {
-        // Do not inject other faults after this one: they could hide that something waits forever.
+        // Do not inject other faults after this one: they could hide a hang.
         nemesis(4).silence_leaders(1..3).await;
     }
 }
@@ -109,9 +109,8 @@ impl Nemesis {
         }
     }
 
-    /// Disconnects members. Until its lease ends, a disconnected member serves clients that only
-    /// read. A disconnected leader may still be the leader when it is back, if no other one could
-    /// be elected.
+    /// Disconnects members. Until its lease ends, a disconnected member serves clients that only read. A disconnected
+    /// leader may still be the leader when it is reconnected, if no other leader could be elected.
     async fn part_members(mut self) {
         while self.goes_on() {
             self.sleep_ms(50..1_000).await;
@@ -144,7 +143,7 @@ impl Nemesis {
         self.fault(name, Phase::End);
     }
 
-    /// Returns the leader in half of the cases.
+    /// Returns a random member, which is the leader in half of the cases.
     fn someone(&mut self) -> usize {
         match self.world.leader() {
             Some(leader) if self.random.random_bool(0.5) => leader,
@@ -297,8 +296,7 @@ impl Nemesis {
         }
     }
 
-    /// Makes disks slow. It does not hold the right to end processes, so other faults can happen at
-    /// the same time.
+    /// Makes disks slow. This task does not lock `process_control`, so other faults can happen at the same time.
     async fn slow_down_disks(mut self) {
         while self.goes_on() {
             self.sleep_ms(100..2_000).await;
@@ -320,7 +318,7 @@ impl Nemesis {
             self.fault(&name, Phase::End);
             let world = self.world.clone();
             let _control = world.process_control().await;
-            // A leader ends if its disk hangs and no other member takes over.
+            // A leader exits if its disk hangs and no other member takes over.
             self.boot_all().await;
         }
     }

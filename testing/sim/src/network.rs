@@ -26,7 +26,7 @@ use zke_consensus::{AsyncRuntime, PeerNode};
 use crate::process_time::ProcessTime;
 use crate::world::Member;
 
-/// Members have numbers below this one, clients have numbers from it on.
+/// The lowest number of a client. Members have lower numbers.
 pub const FIRST_CLIENT: usize = 100;
 
 /// The delay of frames, and how often a stream breaks.
@@ -55,8 +55,7 @@ struct Inner {
     /// Blocked links: from, to.
     cut: BTreeSet<(usize, usize)>,
     weather: Weather,
-    /// The number of times that each machine was unplugged. Streams from before the last time are
-    /// broken.
+    /// The number of times that each machine was unplugged. Unplugging breaks all existing streams.
     unplugged: BTreeMap<usize, u64>,
     carried_bytes: u64,
     /// The number of streams that members could not open because no process was listening.
@@ -93,8 +92,7 @@ impl SimNetwork {
         self.inner.lock().listeners.clear();
     }
 
-    /// Ends the process on this machine for the network: its streams break, and connections to it
-    /// are refused.
+    /// Disconnects the process on this machine: its streams break, and connections to it are refused.
     pub fn unplug(&self, member: usize) {
         let mut inner = self.inner.lock();
         *inner.unplugged.entry(member).or_default() += 1;
@@ -197,7 +195,7 @@ impl SimNetwork {
         let (from, times_unplugged) = from;
         SimRuntime::sleep(self.latency()).await;
         if self.times_unplugged(from) != times_unplugged {
-            // The process has ended, but has not noticed yet.
+            // The process has ended, but this task is still running.
             return Err(io::ErrorKind::NetworkDown.into());
         }
         let listener = self.inner.lock().listeners.get(&to.address).cloned();

@@ -81,8 +81,8 @@ pub fn judged<F: Future<Output = ()> + Send + 'static>(
     }
 }
 
-/// The finding for a panic. Messages of the harness already name their check. All others are
-/// assertions of a member.
+/// Converts a panic message into a finding. Messages of the harness already name their check. All others are assertions
+/// of a member.
 fn finding_of(said: &str) -> String {
     const ORACLES: [&str; 7] = ["LIVE:", "START:", "TTL:", "DUR:", "SES:", "SEQ:", "COST:"];
     match said {
@@ -133,7 +133,7 @@ impl Shape {
 }
 
 fn options(random: &mut StdRng) -> Options {
-    // A snapshot syncs the directory, and so the names of the log's segments too.
+    // Make snapshots rare in some runs: a snapshot syncs the directory, including the names of the log's segments.
     let rare = random.random_bool(0.3);
     Options {
         session_timeout_ms_min: 2_000,
@@ -244,7 +244,7 @@ fn dump(world: &World) {
     world.chronicle().saw(Event::Dump { at_us, zxid, roots: vec!["/".to_owned()], nodes });
 }
 
-/// Returns the paths of the node's children.
+/// Records one node. Returns the paths of its children.
 fn dump_node(world: &World, state: &State, path: String) -> Vec<String> {
     let reader = [Id::new("super", "")];
     let (data, stat) = state.get_data(&path, &reader).expect("a super user may read it");

@@ -16,8 +16,8 @@ use zke_consensus::AsyncRuntime;
 use zke_storage::disk::Fault;
 use zke_storage::{Flush, Pace, SimDisk};
 
-/// A flush consists of a write, a sync and a mark, or of these twice with a new segment in between.
-/// The power fails during one of the first changes, or after them.
+/// The number of disk changes during which the power can fail. It can also fail after them. A flush consists of a
+/// write, a sync and a mark, or of these twice with a new segment in between.
 const CHANGES_MAX: u64 = 5;
 
 /// The flushes of one machine's disk.
@@ -41,7 +41,7 @@ impl Flushes {
         Flushes { inner: Arc::new(Mutex::new(inner)) }
     }
 
-    /// Sets the duration of later flushes. `None` means no time.
+    /// Sets the duration of later flushes. `None` means that they are instant.
     pub fn set_time_ms(&self, takes_ms: Option<Range<u64>>) {
         self.inner.lock().takes_ms = takes_ms;
     }
@@ -77,8 +77,8 @@ impl Flushes {
         });
     }
 
-    /// The process ends, but its machine does not: the kernel writes the data that it has received,
-    /// and nothing after it.
+    /// Simulates the end of the process while its machine keeps running. The current flush completes, and the next one
+    /// is dropped.
     pub fn end(&self) {
         if let Some(flush) = self.take(|_| true) {
             flush();
@@ -96,7 +96,8 @@ impl Flushes {
         drop(self.take(|_| true));
     }
 
-    /// Releases the lock before the flush runs, since the end of a flush starts the next one.
+    /// Takes the pending flush. The lock is released before the flush runs, since the end of a flush starts the next
+    /// one.
     fn take(&self, if_so: impl FnOnce(&Inner) -> bool) -> Option<Flush> {
         let mut inner = self.inner.lock();
         if if_so(&inner) { inner.under_way.take() } else { None }

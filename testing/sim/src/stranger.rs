@@ -13,7 +13,7 @@ use crate::commands;
 use crate::world::World;
 
 const ORIGIN: Origin = Origin { member: MemberId(0x5742), incarnation: 1 };
-/// The time for which an accepted stranger waits for a reply to its proposal.
+/// The time for which an accepted foreign disk waits for a reply to its proposal.
 const STAY: Duration = Duration::from_secs(1);
 
 /// The znode that the foreign disk tries to create.

@@ -15,7 +15,7 @@ const SHORT: (&str, Duration) = ("/zookeeper/short", Duration::from_secs(2));
 /// clocks.
 const LEVEL_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Creates a node with a TTL that is open to everyone, in the session [`commands::SESSION`].
+/// Creates a TTL node that is open to everyone, in the session [`commands::SESSION`].
 pub fn create(node: (&str, Duration)) -> Command {
     create_for(Id::anyone(), node)
 }
@@ -33,15 +33,15 @@ fn create_for(id: Id, (path, ttl): (&str, Duration)) -> Command {
 /// Creates both nodes in an ensemble that serves.
 pub async fn begin(world: &World) {
     world.wait_level(newest_apply_level(), LEVEL_DEADLINE).await;
-    // Only an identity that no client has may read these nodes, so no client gets an event for
-    // their deletion, which the checker could not explain.
+    // No client may read these nodes, so no client gets an event for their deletion. The checker could not explain such
+    // an event.
     let hidden = |node| create_for(Id::new("digest", "nobody:else"), node);
     for command in [commands::begin(), hidden(LONG), hidden(SHORT)] {
         world.propose_and_wait(0, command).await;
     }
 }
 
-/// Call this after all faults are repaired.
+/// Checks both nodes. Call this after all faults are repaired.
 ///
 /// # Panics
 /// If one node was deleted too early, or the other is not deleted in time.

@@ -25,10 +25,9 @@ use crate::witness::Witness;
 
 pub type Member = MemberHandle<ProcessRuntime>;
 
-/// Small, so that runs use several segments.
+/// The segment size. It is small, so that runs use several segments.
 pub const SEGMENT_BYTES: u64 = 64 << 10;
-/// A limit in virtual time that is longer than any valid scenario, so that one that waits forever
-/// is reported.
+/// The limit for a scenario in virtual time. It is longer than any valid scenario, and detects hangs.
 const STORY_MAX: Duration = Duration::from_secs(150);
 /// The time for which a first start waits for missing machines.
 pub const PATIENCE: Duration = Duration::from_secs(10);
@@ -56,10 +55,10 @@ struct Inner {
 /// A machine for a member. Its disk remains when its process ends.
 struct Machine {
     disk: SimDisk,
-    /// The flushes of its log. Their speed stays the same when the disk is replaced.
+    /// The flushes of the machine's log. Their speed stays the same when the disk is replaced.
     flushes: Flushes,
     process: Option<Process>,
-    /// Its member has permanently left the ensemble.
+    /// The machine's member has permanently left the ensemble.
     retired: bool,
     /// The highest apply level of the installed version.
     newest_apply_level: u32,
@@ -105,7 +104,7 @@ pub fn run<F: Future<Output = ()> + Send + 'static>(
     run_with(seed, Options::default(), scenario)
 }
 
-/// Like [`run`], with other options than the daemon's.
+/// Like [`run`], with these options instead of the daemon's.
 pub fn run_with<F: Future<Output = ()> + Send + 'static>(
     seed: u64,
     options: Options,
@@ -188,7 +187,7 @@ impl World {
         (0..self.machines()).filter(|member| self.process(*member).is_some()).collect()
     }
 
-    /// The address of a member for the others.
+    /// The address at which the other members reach a member.
     pub fn node(&self, member: usize) -> PeerNode {
         address(member)
     }

@@ -55,7 +55,7 @@ fn a_ttl_ends_although_leaders_change_and_all_members_restart_before_its_time() 
         world::run_with(2, options(), move |world| async move {
             start(&world).await;
             world.propose_and_wait(0, ttl::create(SIX_SECONDS)).await;
-            // Each pause is shorter than the TTL. Each restart of all members may lose two seconds.
+            // Each pause is shorter than the TTL. Each restart of all members may delay the expiry by two seconds.
             for _ in 0..if all { 4 } else { 2 } {
                 world.sleep(Duration::from_secs(3)).await;
                 if all {
@@ -72,8 +72,8 @@ fn a_ttl_ends_although_leaders_change_and_all_members_restart_before_its_time() 
     }
 }
 
-/// Before apply level 2, a single entry of a leader whose clock was ahead changed the time of all
-/// members permanently.
+/// Before apply level 2, a single entry from a leader whose clock was ahead changed the time of all members
+/// permanently.
 #[test]
 fn an_upgrade_restarts_each_ttl_and_corrects_a_wrong_time() {
     let old = Options { newest_apply_level: NEW_LEVEL - 1, ..options() };

@@ -41,9 +41,9 @@ use zke_tree::{Command, Term, WriteOp};
 use zke_wire::{Acl, SessionId};
 
 const SEED: u64 = 4;
-/// A script must have the same output with each of these seeds.
+/// More seeds. A script must have the same output with each of them.
 const OTHER_SEEDS: Range<u64> = 5..9;
-/// Longer than a serving lease followed by an election.
+/// Time limit for a wait: longer than a serving lease followed by an election.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// The interval between the pings of a client.
 const PING: Duration = Duration::from_millis(500);
@@ -106,7 +106,7 @@ struct Player {
 }
 
 impl Player {
-    /// Returns `None` if the line is not a command.
+    /// Runs one command. Returns `None` if the line is not a command.
     async fn run(&mut self, line: &str, out: &mut String) -> Option<()> {
         let words: Vec<&str> = line.split(' ').collect();
         match words[..] {

@@ -10,7 +10,7 @@ use zke_tree::EnsembleId;
 use zke_wire::Server;
 
 const MEMBERS: usize = 5;
-/// For an election, and for members that join later.
+/// Time limit for an election, and for members that join later.
 const DEADLINE: Duration = Duration::from_secs(30);
 
 fn options() -> Options {
@@ -32,7 +32,8 @@ async fn start(world: &World, member: usize) {
     world.found(member);
 }
 
-/// Members 0, 2 and 3 see each other, and 1, 2 and 4. Each group is a majority, and member 2 alone is in both.
+/// Members 0, 2 and 3 can reach each other, and so can 1, 2 and 4. Each group is a majority, and only member 2 is in
+/// both.
 #[test]
 fn two_groups_with_a_majority_each_found_one_ensemble() {
     for seed in 0..3 {

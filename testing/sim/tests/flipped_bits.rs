@@ -11,9 +11,8 @@ const DEADLINE: Duration = Duration::from_secs(10);
 /// empty.
 const BYTE: usize = 20;
 
-/// The member names the file and does not start, whichever file it is. After the bit is restored,
-/// it starts and has the same state as the others. Older snapshots may be damaged, because they are
-/// not needed.
+/// For any damaged file, the member does not start and its error names the file. After the bit is restored, it starts
+/// and has the same state as the others. Damage to older snapshots is tolerated, because they are not needed.
 #[test]
 fn a_member_with_a_flipped_bit_names_the_file_and_does_not_start() {
     let options = Options { snapshot_entries: 20, keep_entries: 10, ..Options::default() };

@@ -8,7 +8,7 @@ use zke_sim::world::End;
 use zke_sim::{World, world};
 
 const DEADLINE: Duration = Duration::from_secs(10);
-/// A member checks its volume twice a second and reports the result to the leader at once.
+/// The time until a change is detected. A member checks its volume twice a second and reports to the leader at once.
 const NOTICED: Duration = Duration::from_millis(1_500);
 const MEMBERS: usize = 3;
 

@@ -8,7 +8,7 @@ use zke_sim::commands::create;
 use zke_sim::{World, world};
 
 const DEADLINE: Duration = Duration::from_secs(10);
-/// The leader checks twice a second.
+/// The time until the level rises. The leader checks twice a second.
 const RAISED: Duration = Duration::from_secs(2);
 const OLD: u32 = 1;
 const NEW: u32 = 2;

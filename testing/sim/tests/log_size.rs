@@ -11,8 +11,8 @@ const DEADLINE: Duration = Duration::from_secs(60);
 const LOG_BYTES: u64 = 256 << 10;
 const WRITES: usize = 250;
 const NODE_BYTES: usize = 8 << 10;
-/// A log of that size, half of it after the snapshot, the growth between several checks, and the
-/// log's spare and reserve.
+/// The limit for the used space. It covers a log of `LOG_BYTES`, half of that after the snapshot, the growth between
+/// several checks, and the log's spare and reserve.
 const USED_MAX: u64 = 3 * LOG_BYTES;
 
 #[test]
@@ -53,7 +53,7 @@ fn a_long_log_gets_its_snapshot_within_a_second_after_the_last_write() {
     world::run(0, |world| async move {
         let member = world.start_with_session(1).await;
         let has_snapshot = || world.files(member).iter().any(|file| file.starts_with("snapshot-"));
-        // A little more than the 32 MiB from which a quiet moment is used.
+        // Write a little more than 32 MiB. From that log size on, an idle member takes a snapshot early.
         for _ in 0..70 {
             let data = Some(Bytes::from(vec![7; 512 << 10]));
             let op = WriteOp::SetData { path: "/zookeeper/quota".to_owned(), data, version: -1 };

@@ -104,8 +104,8 @@ fn a_silent_session_expires_and_a_touched_one_lives() {
     });
 }
 
-/// The leader tries to reach a missing member only a few times per second, however much data there
-/// is for it, and finds it soon after it is back.
+/// The leader tries to reach a missing member only a few times per second, however much data is pending for it. It
+/// reconnects soon after the member restarts.
 #[test]
 fn a_missing_member_is_contacted_only_a_few_times_per_second() {
     world::run(5, |world: World| async move {

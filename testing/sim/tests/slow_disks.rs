@@ -15,7 +15,7 @@ const SLOW_MS: Range<u64> = 100..5_000;
 /// How long a flush of the leader hangs. In the first case the leader hands over and its disk may
 /// recover in time; in the second it does not.
 const HANGS_MS: [u64; 2] = [2_500, 30_000];
-/// A process ends if its disk has hung for this long while it was the leader.
+/// The time after which a leader's process exits if its disk hangs.
 const GIVES_UP_MS: u64 = 3_000;
 /// The limit for a write that is on two fast disks, whatever the third disk does.
 const WRITE_MAX: Duration = Duration::from_millis(500);
@@ -50,7 +50,7 @@ fn a_slow_disk_of_a_follower_delays_no_write() {
     }
 }
 
-/// The followers answer no heartbeat before their flush ends, but they hear from the leader.
+/// The followers answer no heartbeat before their flush ends, but they still receive the leader's messages.
 #[test]
 fn a_slow_flush_of_all_followers_replaces_no_leader() {
     for seed in 0..6 {
@@ -110,8 +110,7 @@ fn a_leader_whose_flush_hangs_hands_over() {
     }
 }
 
-/// Followers with slow disks answer the leader late. A `sync` waits for them, also while clients
-/// keep their disks busy.
+/// Followers with slow disks answer the leader late. A `sync` waits for them, even while clients keep their disks busy.
 #[test]
 fn a_sync_is_answered_while_all_followers_have_slow_disks() {
     for seed in 0..6 {
@@ -134,8 +133,7 @@ fn a_sync_is_answered_while_all_followers_have_slow_disks() {
     }
 }
 
-/// All members lose power while all flushes are slow. Everything that clients saw as acknowledged
-/// is there.
+/// All members lose power while all flushes are slow. No acknowledged write is lost.
 #[test]
 fn a_power_loss_in_a_slow_flush_loses_no_acknowledged_write() {
     for seed in 0..6 {

@@ -10,11 +10,11 @@ use zke_sim::{World, world};
 use zke_tree::{Command, WriteOp};
 
 const DEADLINE: Duration = Duration::from_secs(20);
-/// A member checks its volume twice a second.
+/// The time until a change is detected. A member checks its volume twice a second.
 const NOTICED: Duration = Duration::from_millis(1_100);
 /// The size of half a batch of writes.
 const SEGMENT_BYTES: u64 = 256 << 10;
-/// The same ratio as on real volumes from 64 MiB to 2 GiB.
+/// The ratio to the segment size is the same as on real volumes from 64 MiB to 2 GiB.
 const VOLUME_BYTES: u64 = 32 * SEGMENT_BYTES;
 const NODE: &str = "/node";
 /// The number of concurrent writes on one member.

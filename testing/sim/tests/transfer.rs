@@ -16,8 +16,8 @@ const SEEDS: std::ops::Range<u64> = 1..4;
 const BREAKS_ONE_IN: u32 = 40;
 const NODES: usize = 48;
 const NODE_BYTES: usize = 256 << 10;
-/// More entries than trigger a snapshot. The log before it is purged in steps of about a thousand
-/// entries.
+/// More entries than are needed to trigger a snapshot. The log before the snapshot is purged in steps of about a
+/// thousand entries.
 const SMALL_NODES: usize = 1_400;
 const SNAPSHOT_ENTRIES: u64 = 1_300;
 const SNAPSHOT_BYTES: u64 = (NODES * NODE_BYTES) as u64;
@@ -79,7 +79,7 @@ fn one_transfer_is_enough_although_newer_snapshots_are_written_meanwhile() {
         let behind = (leader + 1) % 3;
         world.end(behind, End::Kill).await;
         write_until_snapshot(&world, leader, "early").await;
-        // Slow enough to hold the transfer up after its begin.
+        // Slow the network down, so that the transfer can be interrupted after it has begun.
         world.network().set_weather(Weather { latency_us: 40_000..40_001, ..Weather::default() });
         world.boot(behind).await;
         let receives = || world.files(behind).iter().any(|file| file.starts_with("partial-"));

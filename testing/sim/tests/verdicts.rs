@@ -1,4 +1,4 @@
-//! Injects each cause for which a session can end, and checks the verdicts of all members.
+//! Injects each cause that can end a session, and checks the verdicts of all members.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ impl Victim {
         let _ = self.stream.as_ref().expect("it is connected").outgoing.send(bytes).await;
     }
 
-    /// Acts as a client library does that gets no answer.
+    /// Sends a ping and then disconnects, like a client library that gets no reply.
     async fn ping_and_give_up(&mut self) {
         self.world.sleep(TIMEOUT / 3).await;
         self.send(&Request::Ping).await;
@@ -56,7 +56,7 @@ impl Victim {
         world.wait_until("the session has ended", DEADLINE, has_ended).await;
     }
 
-    /// Checks the reasons that its own member gives, and those that the others give.
+    /// Checks the reasons that the client's member reports, and those that the other members report.
     async fn expect(&self, own: &[Reason], others: &[Reason]) {
         self.wait_for_the_end().await;
         self.world.wait_equal(DEADLINE).await;
@@ -77,7 +77,7 @@ impl Victim {
     }
 }
 
-/// Runs a story with a client of the leader, and with a client of each follower.
+/// Runs a scenario with a client of the leader, and with a client of each follower.
 fn on_each_member<F: Future<Output = ()> + Send + 'static>(story: fn(World, Victim) -> F) {
     let seeds = if std::env::var_os("ZKE_FULL").is_some() { 90 } else { 3 };
     for seed in 0..seeds {
@@ -168,10 +168,10 @@ fn a_member_is_paused_until_the_session_has_expired() {
 #[test]
 fn the_disks_of_the_followers_hang() {
     on_each_member(|world, mut victim| async move {
-        // A leader would end its process.
+        // Hand over first, because a leader whose disk hangs would exit.
         world.member(victim.member).hand_over().await.expect("the others are in sync");
         world.sleep(SECOND).await;
-        // With one such disk, the others commit, and its own member still answers.
+        // Both disks must hang. With only one, the other members commit, and the client's member still answers.
         for follower in (0..3).filter(|member| Some(*member) != world.leader()) {
             world.set_flush_time_ms(follower, Some(7_000..7_001));
         }

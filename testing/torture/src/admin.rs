@@ -43,8 +43,8 @@ pub struct Admin<'a> {
 }
 
 impl<'a> Admin<'a> {
-    /// Tries again for some time, as every client does: on a busy machine, a member may lose contact with its leader for a
-    /// moment, and closes connections until it has a new lease.
+    /// Connects, and retries for some time, as every client does. On a busy machine, a member may briefly lose contact
+    /// with its leader, and then closes connections until it has a new lease.
     pub fn connect(runtime: &'a Runtime, member: SocketAddr) -> Result<Admin<'a>> {
         let request = new_session(SESSION_TIMEOUT_MS);
         let begun = Instant::now();

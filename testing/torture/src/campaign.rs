@@ -29,14 +29,14 @@ pub struct Campaign {
     pub zkd: PathBuf,
     /// The folder for findings.
     pub folder: PathBuf,
-    /// The mutant that all members are. Each row runs until it finds something.
+    /// The mutant that is enabled on all members. Each row runs until it has a finding.
     pub mutant: Option<String>,
 }
 
 pub enum Until {
     /// This many runs of each row.
     Runs(u64),
-    /// As many runs of each row as the test plan states.
+    /// As many runs of each row as the test plan requires.
     Stated,
     /// No run starts after this time.
     Elapsed(Duration),
@@ -168,8 +168,7 @@ impl Campaign {
         Ok(summary)
     }
 
-    /// Executes a run in a separate process with its own namespaces, which writes its story to a
-    /// file.
+    /// Executes a run in a separate process with its own namespaces, which writes its notes to a file.
     fn play(&self, row: &Row, seed: u64, zkd: &Path, folder: &Path) -> Result<Summary> {
         let report = folder.join("summary.json");
         let story = File::create(folder.join("story")).context("make a file for the story")?;
@@ -262,7 +261,7 @@ impl Line {
 }
 
 impl Table {
-    /// Whether no row found anything. For a mutant, whether every row found it.
+    /// Whether no row has a finding. With a mutant, whether every row has found the mutant.
     pub fn is_as_expected(&self) -> bool {
         self.lines.iter().all(|line| line.is_wrong() == self.mutant.is_some())
     }

@@ -1,9 +1,8 @@
 //! A random client on real sockets. It has one session at a time, on any member that accepts it.
 //!
-//! Like a client library, it sets its watches again after a reconnect, gives up a silent member
-//! after two thirds of its timeout, and creates a new session if the old one has expired. Unlike a
-//! library, it sometimes stays silent for longer than its session timeout, and closes its session
-//! while requests are unanswered.
+//! Like a client library, it sets its watches again after a reconnect, disconnects from a silent member after two
+//! thirds of its timeout, and creates a new session if the old one has expired. Unlike a library, it sometimes stays
+//! silent for longer than its session timeout, and closes its session while requests are unanswered.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -20,9 +19,9 @@ use crate::load::Shared;
 /// The number of unanswered requests per client. It is small, because the result of each may become
 /// unknown, which makes the history hard to judge.
 const WINDOW: usize = 2;
-/// Includes setWatches, which is sent before all other requests.
+/// Maximum number of unanswered requests, including setWatches, which is sent before all others.
 const MAX_UNANSWERED: usize = WINDOW + 1;
-/// Longer than the time for which a member delays a client that has seen a later zxid.
+/// Time limit for connecting. It is longer than the time for which a member delays a client that has seen a later zxid.
 const CONNECT_DEADLINE: Duration = Duration::from_millis(1_500);
 
 pub struct Client {
@@ -130,7 +129,7 @@ impl Client {
         }
     }
 
-    /// Breaks after the client has closed its session.
+    /// Handles a message. Returns `Break` after the client has closed its session.
     fn hear(&mut self, message: Message) -> ControlFlow<()> {
         let at_us = self.load.record.now_us();
         let reply = match message {

@@ -1,7 +1,7 @@
 //! The separate network, mount and process namespaces of one run.
 //!
-//! The kernel removes all of it when the first process in these namespaces ends, however it ends:
-//! members, links and mounts. Two runs therefore cannot share names, and nothing remains.
+//! When the first process in these namespaces ends for any reason, the kernel removes all members, links and mounts.
+//! Nothing remains, and the names of two runs cannot conflict.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -26,8 +26,8 @@ pub fn isolated() -> Result<Command> {
     Ok(command)
 }
 
-/// Call this first in the new namespaces. Mounts a private /run, because `ip` stores the names of
-/// network namespaces there.
+/// Mounts a private /run, because `ip` stores the names of network namespaces there. Call this first in the new
+/// namespaces.
 pub fn settle() -> Result<()> {
     Program::new("mount").args(["-t", "tmpfs", "tmpfs", "/run"]).run().context("mount a /run of its own")?;
     Program::new("ip").args(["link", "set", "lo", "up"]).run()

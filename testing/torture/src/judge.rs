@@ -15,8 +15,8 @@ use crate::ensemble::Ensemble;
 use crate::record::Record;
 use crate::scene::Scene;
 
-/// Members publish their digest once per this many zxids. The harness uses up that many, so that
-/// there is one after all other changes.
+/// The number of zxids between two digests of a member. The harness uses up that many zxids, so that a digest follows
+/// all other changes.
 const DIGEST_INTERVAL: usize = 128;
 /// Time limit for sessions that were not closed to expire, and for their ephemeral nodes to be
 /// deleted.
@@ -28,8 +28,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 pub struct Judgement {
     pub operations: usize,
     pub findings: Vec<String>,
-    /// The places where the search for the order of writes of unknown outcome was aborted, in the
-    /// checker's words.
+    /// The checker's descriptions of aborted searches for the order of writes of unknown outcome.
     pub too_hard: Vec<String>,
 }
 
@@ -47,7 +46,7 @@ pub fn read_back(scene: Scene) -> Result<Vec<String>> {
     let mut admin = Admin::connect(&runtime, addresses[0])?;
     admin.use_zxids(DIGEST_INTERVAL)?;
     admin.close()?;
-    // After this, all members have applied everything that was acknowledged, so its digest exists.
+    // After this, all members have applied all acknowledged writes, so the last digest exists.
     findings.extend(equal_tree(&runtime, &addresses).err());
     findings.extend(digests(&ensemble, &record)?);
     Ok(findings)

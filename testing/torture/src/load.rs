@@ -15,12 +15,13 @@ use zke_handle::Habit;
 use crate::client::Client;
 use crate::record::Record;
 
-/// Two for each of three members, so that there are clients on each side of a partition.
+/// The number of writing clients: two for each of three members, so that there are clients on each side of a partition.
 pub const CLIENTS: usize = 6;
 /// Additional clients that only read. A disconnected member continues to answer them until its
 /// lease ends.
 const LOOKERS: usize = 3;
-/// A client gives up a silent member after two thirds of five seconds, and ends then.
+/// Time limit for clients to end. A client disconnects from a silent member after two thirds of five seconds, and then
+/// ends.
 const END_LIMIT: Duration = Duration::from_secs(20);
 /// Maximum number of recorded findings.
 const FINDINGS_MAX: usize = 20;
@@ -63,7 +64,7 @@ impl Load {
         self.shared.asked_us.lock().iter().any(|asked_us| *asked_us > since_us)
     }
 
-    /// Whether every client did.
+    /// Whether every writing client got an acknowledgement for a write that it sent after this moment.
     pub fn all_wrote_since(&self, since_us: u64) -> bool {
         self.shared.asked_us.lock().iter().all(|asked_us| *asked_us > since_us)
     }

@@ -14,9 +14,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use zke_kit::program::Program;
 
-/// Space for two preallocated segments of the log, and for snapshots. The file is sparse.
+/// The size of the disk: enough for two preallocated segments of the log, and for snapshots. The file is sparse.
 const BYTES: u64 = 512 << 20;
-/// Longer than any run, in seconds.
+/// The interval for journal commits, in seconds. It is longer than any run.
 const COMMIT_INTERVAL_S: u32 = 3_600;
 
 #[derive(Debug)]
@@ -39,8 +39,8 @@ impl Platter {
         Ok(platter)
     }
 
-    /// Keeps the synced data and other data that the kernel has already written. No process may
-    /// have a file open there.
+    /// Simulates a power loss. Only synced data and data that the kernel has already written are kept. No process may
+    /// have a file open on the disk.
     pub fn lose_power(&self) -> Result<()> {
         let left = self.file.with_extension("left");
         Program::new("cp").arg("--sparse=always").args([&self.file, &left]).run()?;

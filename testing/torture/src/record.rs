@@ -29,7 +29,7 @@ impl Record {
         self.events.lock().push(event);
     }
 
-    /// Adds a line to the story of the run.
+    /// Adds a note to the description of the run.
     pub fn note(&self, what: &str) {
         eprintln!("{:>9.3} s  {what}", self.start.elapsed().as_secs_f64());
     }

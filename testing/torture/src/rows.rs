@@ -1,9 +1,8 @@
 //! The rows of the test plan that need real processes.
 //!
-//! A row injects a few faults in one run, at times that the seed determines. Many runs give the
-//! amounts of the test plan. A row returns an error for violations that are not visible in a
-//! history, for example a process that should have ended, or a member that should not serve. The
-//! checker finds everything else.
+//! A row injects a few faults in one run, at times that the seed determines. The test plan's numbers of faults are
+//! reached with many runs. A row returns an error for violations that are not visible in a history, for example a
+//! process that should have ended, or a member that should not serve. The checker finds everything else.
 
 mod clients;
 mod counter;
@@ -45,7 +44,7 @@ pub struct Row {
 
 const NO_LINES: &str = "";
 
-/// T1 (a crash at each disk operation) is a test of `zkd`.
+/// All rows. T1 (a crash at each disk operation) is missing here, because it is a test of `zkd`.
 pub const ROWS: &[Row] = &[
     Row::of("T2", "the leader is killed", kill::the_leader, 250),
     Row::of("T3", "all members are killed at once", kill::all, 100),

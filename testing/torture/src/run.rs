@@ -21,8 +21,8 @@ pub struct Summary {
     pub seed: u64,
     pub operations: usize,
     pub findings: Vec<String>,
-    /// The cases that the checker left open. This is neither a success nor a finding. Only the check
-    /// LIN searches, so only it can be undecided.
+    /// The cases that the checker could not decide. They are neither a success nor a finding. Only the check LIN
+    /// searches, so only LIN can be undecided.
     pub undecided: Vec<String>,
     /// The longest time from a fault, or from its end, to the next acknowledged write.
     pub slowest_ms: u64,
@@ -63,7 +63,7 @@ fn play(row: &Row, mut scene: Scene) -> (Vec<String>, Vec<Event>, u64) {
     let slowest_ms = u64::try_from(scene.slowest().as_millis()).unwrap_or(u64::MAX);
     let ended = match played {
         Ok(()) => judge::read_back(scene),
-        // Judge what the clients saw until here anyway.
+        // The history so far is still checked.
         Err(error) => Err(error),
     };
     let findings = ended.unwrap_or_else(|error| vec![format!("{error:#}")]);

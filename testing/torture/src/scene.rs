@@ -74,7 +74,7 @@ impl Scene {
         self.random.random_range(0..self.ensemble.len())
     }
 
-    /// Returns the leader in half of the cases.
+    /// Returns a random member, which is the leader in half of the cases.
     pub fn some_member(&mut self) -> Result<usize> {
         if self.random.random_bool(0.5) { self.ensemble.leader() } else { Ok(self.any_member()) }
     }

@@ -1,4 +1,4 @@
-//! Measures what takes long with a very large tree: a snapshot, a restart, and a new member.
+//! Measures the slow operations on a very large tree: a snapshot, a restart, and adding a member.
 //!
 //! Only zkd is measured. The new member is an observer, so a single voter is enough, and the machine needs memory for
 //! only two copies of the tree.
@@ -29,7 +29,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 #[derive(Debug, Serialize)]
 pub struct Event {
     pub name: &'static str,
-    /// Without the new one.
+    /// The number of members, excluding the new member.
     pub members: usize,
     pub seconds: f64,
     /// The resident memory of the member that does the work, at the end.
@@ -37,7 +37,7 @@ pub struct Event {
     pub peak_memory_mib: f64,
     /// The longest time between two acknowledged writes of one session.
     pub longest_gap_ms: f64,
-    /// Their timeout is 4 s.
+    /// The number of expired sessions. The session timeout is 4 s.
     pub sessions_lost: u32,
 }
 
@@ -138,7 +138,7 @@ fn next_snapshot(server: &mut Server) -> Result<Duration> {
     })
 }
 
-/// The names are described in `docs/disk-format.md`.
+/// Finds the newest snapshot. The file names are described in `docs/disk-format.md`.
 fn newest_snapshot(folder: &Path) -> Result<Option<PathBuf>> {
     let mut newest = None;
     for file in fs::read_dir(folder)? {

@@ -10,8 +10,7 @@ use super::report::{Figure, FigureRecord};
 use super::shape::{Load, Op, Shape};
 use crate::servers::Product;
 
-/// What `--quick` measures too: many clients with one request each, large batches, and lone
-/// requests.
+/// The workloads that also run with `--quick`: many clients with one request each, large batches, and lone requests.
 const SHAPES: [(Op, u32, u32); 9] = [
     (Op::Get, 16, 16),
     (Op::Set, 16, 16),
@@ -34,7 +33,7 @@ const MORE_SHAPES: [(Op, u32, u32); 6] = [
 ];
 /// The size of the data in each node.
 const BYTES: u32 = 100;
-/// Fewer members do not survive a kill.
+/// A smaller ensemble loses its quorum when a member is killed.
 const MEMBERS_FOR_LEADER_KILL: u8 = 3;
 
 pub struct Plan {
@@ -42,7 +41,7 @@ pub struct Plan {
     members: Vec<u8>,
     parts: Vec<Part>,
     rounds: u32,
-    /// A tree is filled fewer times, because that takes minutes.
+    /// The large tree has fewer rounds, because filling it takes minutes.
     large_tree_rounds: u32,
     pub shapes: Vec<Shape>,
     nodes: u32,
@@ -69,7 +68,7 @@ pub enum Part {
     LargeState,
 }
 
-/// One server with one part.
+/// One run of one part on one server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Turn {
     pub product: Product,

@@ -27,7 +27,7 @@ pub struct Row {
     pub values: [Option<(f64, String)>; 2],
 }
 
-/// `names` are those of the two servers. No text may contain characters with a meaning in XML.
+/// Draws a chart. `names` are the names of the two servers. No text may contain XML special characters.
 pub fn chart(title: &str, names: [&str; 2], panels: &[Panel]) -> String {
     let rows = panels.iter().map(|panel| panel.rows.len()).max().unwrap_or_default();
     let (width, height) = (PANEL_WIDTH * panels.len().max(1) + 20, HEAD_HEIGHT + rows * ROW_HEIGHT + 10);

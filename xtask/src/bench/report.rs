@@ -301,7 +301,7 @@ impl Report {
     }
 }
 
-/// Aligned, so that a terminal shows a readable table too. The first column contains text.
+/// Formats a table with aligned columns, so that it is also readable in a terminal. The first column contains text.
 fn aligned(table: &[Vec<String>]) -> String {
     let columns = table.first().map_or(0, Vec::len);
     let width = |column: usize| table.iter().map(|row| row[column].chars().count()).max().unwrap_or(0).max(3);
@@ -335,7 +335,7 @@ fn ratio([zookeeper, zkd]: [Option<f64>; 2]) -> String {
     ratio.map_or("-".to_owned(), |ratio| format!("{ratio:.2}"))
 }
 
-/// At least three digits, and commas between thousands.
+/// Formats a number with at least three digits, and commas between thousands.
 fn number(value: f64) -> String {
     let text = match value.abs() {
         0.0..10.0 => return format!("{value:.2}"),

@@ -1,4 +1,4 @@
-//! Puts load on new servers until they are as fast as they will be.
+//! Puts load on new servers until they reach their steady speed.
 //!
 //! A JVM compiles a method after it has run thousands of times, on the same cores as the server. A
 //! benchmark during that time measures the compiler: ZooKeeper then needs several times the CPU time

@@ -42,7 +42,7 @@ pub struct Report {
     pub runs: Vec<Run>,
 }
 
-/// The writers to which a row belongs.
+/// A group of writers in the table: its label, and the function that selects its gap.
 type Clients = (&'static str, fn(&Run) -> f64);
 const CLIENTS: [Clients; 2] = [("unaffected", |run| run.staying_ms), ("affected", |run| run.moving_ms)];
 
@@ -92,8 +92,8 @@ impl Run {
         self.staying_ms.max(self.moving_ms)
     }
 
-    /// Results that zkd must never have. Unanswered writes are allowed if a member is killed or
-    /// suspended, because it cannot reply.
+    /// Describes a result that zkd must never have, if there is one. Unanswered writes are allowed if a member is
+    /// killed or suspended, because it cannot reply.
     fn fault(&self) -> Option<String> {
         let Run { scenario, errors_at_others, unanswered, sessions_lost, stale, .. } = self;
         let planned = *scenario == Scenario::LeaderRestart && errors_at_others + unanswered > 0;
@@ -197,8 +197,8 @@ impl Report {
     }
 }
 
-/// The median is the mean of the two middle values if their number is even. Of ten values, nine are
-/// at most p90.
+/// Summarises values. For an even number of values, the median is the mean of the two middle ones. Of ten values, nine
+/// are at most p90.
 fn spread(mut values: Vec<f64>) -> Option<Spread> {
     values.sort_by(f64::total_cmp);
     let (last, count) = (*values.last()?, values.len());

@@ -16,7 +16,7 @@ pub struct Writers {
     words: BufReader<ChildStdout>,
 }
 
-/// The results that it prints.
+/// The results that `zke-writers` prints.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Seen {
     pub writers: Vec<Writer>,

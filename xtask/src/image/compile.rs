@@ -1,4 +1,4 @@
-//! Compiles static programs for Linux, also for the architecture that this machine does not have.
+//! Compiles static programs for Linux, and can cross-compile for the other architecture.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -63,7 +63,7 @@ impl Architecture {
         }
     }
 
-    /// Installs what is missing to compile for it on another architecture. Returns the linker.
+    /// Installs the missing tools to cross-compile for this architecture. Returns the linker.
     fn install_cross_tools(self, checkout: &Checkout, progress: &Progress) -> Result<&'static str> {
         let target = self.target();
         let tool = |name: &str| Program::new(name).directory(checkout.root());

@@ -49,7 +49,7 @@ impl Libraries {
             let (name, version) = (words.next()?, words.next()?.strip_prefix('v')?);
             let id = format!("{name}@{version}");
             let mut component = json!({"type": "library", "bom-ref": id, "name": name, "version": version});
-            // Our names may belong to other crates on crates.io.
+            // The names of our own crates may belong to unrelated crates on crates.io.
             let registry = if words.next().is_none() { "cargo" } else { "generic" };
             component["purl"] = json!(format!("pkg:{registry}/{}", id.replace('+', "%2B")));
             if let Some(licence) = fields.next().filter(|licence| !licence.is_empty()) {
@@ -65,7 +65,7 @@ impl Libraries {
         Some(Self(crates))
     }
 
-    /// The document for one of [`PROGRAMS`]. It has no time, so that the same program gives the same image.
+    /// Returns the SBOM of one of [`PROGRAMS`]. It has no timestamp, so that the same program gives the same image.
     pub fn sbom(&self, program: &str) -> String {
         let root = format!("{program}@{VERSION}");
         let (mut linked, mut next) = (BTreeSet::new(), vec![&root]);

@@ -1,7 +1,7 @@
 //! Runs tests that plain `cargo test` ignores, each as a process of its own.
 //!
-//! So the wanted number of tests runs at any time until the end, whatever programs they are in, and the
-//! output of each test is printed as one block.
+//! This keeps the requested number of tests running until the end, even across test programs. The output of each test
+//! is printed as one block.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -58,7 +58,7 @@ fn executable(message: &str, name: &str) -> Option<(PathBuf, PathBuf)> {
 /// Takes the tests with these names out of `tests`.
 ///
 /// # Errors
-/// If one does not exist, because it was renamed.
+/// If a named test does not exist, for example because it was renamed.
 pub fn take(tests: &mut Vec<Test>, names: &[&str]) -> Result<Vec<Test>> {
     let (taken, rest) = std::mem::take(tests).into_iter().partition(|test| names.contains(&&*test.name));
     *tests = rest;

@@ -15,7 +15,7 @@ pub fn at_a_time(cores: usize) -> usize {
 /// The position of the next stage to start beside those in `running`.
 ///
 /// Only one stage can use the local Kubernetes. [`Stage::Cluster`] needs little CPU time and is not counted.
-/// [`Stage::Ensembles`] fills the machine, so it runs last and alone: beside it, other tests miss their time limits.
+/// [`Stage::Ensembles`] uses the whole machine, so it runs last and alone. Other tests would miss their time limits.
 pub fn next(waiting: &[Stage], running: &[Stage], at_a_time: usize) -> Option<usize> {
     let on_kubernetes = |stage: &Stage| stage.use_of_machine() == Use::Kubernetes;
     waiting.iter().position(|stage| match stage {
@@ -31,8 +31,8 @@ mod tests {
 
     use super::*;
 
-    /// Runs all stages that can run side by side. The one that started first ends first. Returns
-    /// what runs at each time.
+    /// Simulates all stages that can run side by side; they end in the order in which they start. Returns the running
+    /// stages at each step.
     fn simulate(at_a_time: usize) -> Vec<Vec<Stage>> {
         let stages = Stage::value_variants().iter().copied();
         let mut waiting: Vec<_> = stages.filter(|stage| stage.use_of_machine() != Use::AllCores).collect();

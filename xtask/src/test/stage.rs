@@ -38,7 +38,7 @@ const ENSEMBLES: [&str; 13] = [
     "fields",
 ];
 
-/// The tests among them that stop or change the operator, or stop a node. They would disturb the others.
+/// The ensemble tests that stop or change the operator, or stop a node. They would disturb the other tests.
 const ALONE: [&str; 4] = [
     "limits::the_operator_keeps_to_its_namespaces_and_to_its_number_of_updates",
     "a_killed_operator_continues_its_operation",
@@ -93,7 +93,7 @@ pub enum Stage {
     Release,
 }
 
-/// What a stage does with the machine, which decides what may run beside it.
+/// The resources that a stage uses, which determine the stages that may run at the same time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Use {
     /// Compiles on all cores, so it runs alone. Such stages come first.
@@ -163,7 +163,7 @@ impl Stage {
             Self::Cluster => {
                 up::up_here(checkout, progress)?;
                 let alone = ignored::take(&mut ignored::list(checkout, &ENSEMBLES)?, &ALONE)?;
-                // A lost node also disturbs the ensemble of the quick start, so its tests come first.
+                // Losing a node also disturbs the quick start ensemble, so the quick start tests run first.
                 let tests = [ignored::list(checkout, &CLUSTER)?, alone].concat();
                 ignored::run(checkout, tests, 1, progress)
             }

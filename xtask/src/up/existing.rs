@@ -110,7 +110,7 @@ fn of_other_architectures(nodes: &[Value], ours: &str) -> Vec<String> {
     others.map(describe).collect()
 }
 
-/// A node reports at most 50 images, the largest first, so an image may be there and not be found.
+/// Returns the images that nodes do not report. A node reports only its 50 largest images, so they may still exist.
 fn missing_images(nodes: &[Value]) -> Vec<String> {
     let has = |node: &Value, image: &str| {
         let images = node["status"]["images"].as_array().map(Vec::as_slice).unwrap_or_default();

@@ -49,8 +49,7 @@ impl Access {
         self.kubectl.run(&rollout).map(drop)
     }
 
-    /// Waits until the ensemble is Ready. If it does not become so, shows the most useful
-    /// information.
+    /// Waits until the ensemble is Ready. On failure, prints diagnostic information.
     pub fn wait_until_ready(&self, progress: &Progress) -> Result<()> {
         let ready = progress.step("zke/quickstart is Ready", |step| self.poll(step));
         if ready.is_err() {

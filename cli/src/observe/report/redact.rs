@@ -1,4 +1,4 @@
-//! Removes from a report what belongs to clients, and what may be secret. This module is pure.
+//! Removes client data and possible secrets from a report. This module is pure.
 
 use serde_json::Value;
 
@@ -14,7 +14,7 @@ const TRUSTED: [&str; 8] = [
     "zkd::start",
     "zkd::admin",
 ];
-/// The fields of those messages that name a client.
+/// The log fields that identify a client.
 const PRIVATE_FIELDS: [&str; 4] = ["session", "peer", "address", "newest"];
 /// The fields of Kubernetes objects that hold free text of users.
 const FREE_TEXT: [&str; 5] = ["value", "args", "command", "extraConfig", "podTemplate"];

@@ -1,4 +1,4 @@
-//! Compares the pictures in `docs/cli.md` with those of the situations that they describe.
+//! Compares the example outputs in `docs/cli.md` with the real output in the same situations.
 
 use serde_json::{Value, from_value, json};
 use zke_kit::document::{blocks, section};
@@ -9,7 +9,7 @@ const EARLIER: &str = "2026-01-01T02:59:18Z";
 
 type Answers = Vec<(String, Result<Summary>)>;
 
-/// Three members, of which the first leads and the last lacks this many entries.
+/// Returns the answers of three members. The first is the leader, and the last lags by `lag` entries.
 fn members(lag: u64) -> Answers {
     let peer = |(ordinal, lag_entries)| {
         let progress = Some(Progress { lag_entries, in_sync: lag_entries == 0, silent: false });

@@ -11,10 +11,12 @@ pub const USERS: &str = "users.json";
 /// All CAs of client certificates.
 pub const CLIENT_CAS: &str = "client-cas.crt";
 const FOREIGN_CAS: &str = "foreign-cas.crt";
-/// A name has at most 253 bytes, so the names of former users take at most a quarter of a Secret.
+/// The maximum number of recorded former users. A name has at most 253 bytes, so their names take at most a quarter of
+/// a Secret.
 const REMOVED_MAX: usize = 1_000;
 
-/// The certificates are kept when TLS is disabled, because a member with the previous configuration may still restart.
+/// The content of the members' Secret. The certificates are kept when TLS is disabled, because a member with the
+/// previous configuration may still restart.
 #[derive(Clone, Default, PartialEq)]
 pub struct Files {
     pub users: UsersFile,
@@ -32,7 +34,7 @@ pub struct ServerCertificate {
 }
 
 impl Files {
-    /// A damaged part counts as missing, so it is written again.
+    /// Parses the Secret. A damaged part counts as missing, so it is written again.
     pub fn read(data: &Data) -> Self {
         Self {
             users: data.get(USERS).and_then(|json| serde_json::from_slice(&json.0).ok()).unwrap_or_default(),

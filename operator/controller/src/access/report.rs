@@ -43,7 +43,7 @@ impl Report {
     }
 
     /// Adds the report to the status. A new spec becomes Ready only after its users can connect. An ensemble that is
-    /// Ready stays so, because its members still serve with the previous files.
+    /// Ready stays Ready, because its members still serve with the previous files.
     pub fn write(report: Option<&Self>, status: &mut ZkEnsembleStatus, ensemble: &Ensemble, now: Timestamp) {
         if !ensemble.has_access() {
             status.access = None;
@@ -67,7 +67,7 @@ impl Report {
         }
     }
 
-    /// Returns when the sources are read again. No watch reports a changed Secret.
+    /// Returns the pause until the sources are read again. No watch reports a changed Secret.
     pub fn rest(status: &ZkEnsembleStatus, now: Timestamp) -> Option<Duration> {
         rest::until_true(&status.conditions, condition::ACCESS_READY, now)
     }

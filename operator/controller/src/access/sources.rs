@@ -13,7 +13,8 @@ use crate::access::files::ServerCertificate;
 use crate::certificates::{Renew, authorities, is_due};
 use crate::secrets::{Data, text};
 
-/// All sources together must fit into one Secret of 1 MiB, and the CAs into a TLS handshake.
+/// The maximum size of one source. All sources together must fit into one Secret of 1 MiB, and the CAs into a TLS
+/// handshake.
 const SOURCE_MAX_BYTES: usize = 64 << 10;
 const PASSWORD_MAX_BYTES: usize = 512;
 

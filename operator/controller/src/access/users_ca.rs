@@ -1,8 +1,8 @@
 //! The second CA of an ensemble. It signs the certificates of ZkUsers, and the one that members show to clients. The
 //! peer and admin ports do not trust it.
 //!
-//! The CA and ZkUsers keep their keys in a renewal. Applications read their files at their own pace, so old and new
-//! files must work together. Pure, apart from the randomness of the keys.
+//! A renewal keeps the keys of the CA and of ZkUsers. Applications reload their files at different times, so old and
+//! new files must work together. Pure, apart from the randomness of the keys.
 
 use std::iter::once;
 
@@ -23,7 +23,7 @@ pub fn read(secret: &Secret) -> Result<Pair, Error> {
     ca.ok_or_else(|| Error::Secret { secret: secret.name_any(), key: "ca.key" })
 }
 
-/// Returns the known CA, a renewed one, or the first one.
+/// Returns the existing CA, renewed if necessary, or a new CA if there is none.
 pub fn renewed(known: Option<Pair>, names: &Names, now: Timestamp) -> Result<Pair, rcgen::Error> {
     let key = match known {
         Some(ca) if !is_due(ca.certificate.as_bytes(), Renew::InTime, now) => return Ok(ca),

@@ -29,7 +29,7 @@ impl Actor<'_> {
         self.delete_claim(*ordinal, claim_uid).await?;
         let Some(pod) = self.look.pods.get(ordinal).filter(|_| pod_uid.is_some()) else { return Ok(()) };
         let name = self.ensemble.names.pod(*ordinal);
-        // Only a finalizer keeps this pod. The error makes the next attempt wait.
+        // Only a finalizer keeps this pod from being deleted. The error delays the next attempt.
         if pod.metadata.deletion_grace_period_seconds == Some(0) {
             return Err(Error::Predecessor { object: format!("Pod {name}") });
         }

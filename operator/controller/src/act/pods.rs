@@ -1,7 +1,7 @@
 //! Removes pods, so that new ones are created from the present template, or resizes them.
 //!
 //! Each removal has the uid of the observed pod as its precondition. The Eviction API also respects the budgets. A
-//! deletion does not, so it has the observed version as a second precondition.
+//! deletion ignores them, so it has the observed version as a second precondition.
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::Eviction;

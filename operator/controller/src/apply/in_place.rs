@@ -1,6 +1,6 @@
-//! Checks whether an object is as the operator would apply it. If so, it is not applied again, because an apply that
-//! changes nothing still passes all webhooks. A new webhook could add something to the pod template, and all members
-//! would be restarted although no user asked for it. Pure.
+//! Checks whether an object already matches what the operator would apply. If so, it is not applied again, because an
+//! apply that changes nothing still runs all webhooks. A new webhook could add something to the pod template, and all
+//! members would be restarted although no user asked for it. Pure.
 
 use kube::Resource;
 use serde::Serialize;

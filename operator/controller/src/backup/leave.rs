@@ -68,7 +68,8 @@ pub async fn leave(context: &Context, object: &ZkBackup) -> Result<Action, Error
             say_goodbye(context, object, archive.as_deref(), farewell, complaint).await;
             drop_finalizer(client, object).await?;
             tracing::info!(backup = request.name, ?farewell, "a backup was deleted");
-            // The Job's pod would prevent the deletion of the claim. A failed Job is kept for a while, for its log.
+            // The Job's pod would prevent the deletion of the claim. A failed Job is kept for a while, so that its log
+            // can be read.
             if let Some(job) = remover.filter(|job| outcome::state(job) != JobState::Failed) {
                 delete_job(client, &job, PropagationPolicy::Background).await?;
             }
@@ -129,7 +130,7 @@ pub async fn delete_job(client: &Client, job: &Job, propagation: PropagationPoli
     }
 }
 
-/// Returns the path of the archive, or the path that it has if the Job has written it.
+/// Returns the path of the archive, or its expected path if the Job may have written it.
 fn archive(request: &Request, job: Option<&Job>) -> Option<String> {
     let made = request.status.artifact.as_ref().map(|artifact| artifact.path.clone());
     let begun = || {
@@ -190,7 +191,7 @@ async fn say_goodbye(
             let detail = complaint.map(|it| format!(" ({}: {})", it.reason, it.message)).unwrap_or_default();
             let why = format!("{}{detail}", why.explain());
             let note = format!("{file}{doubt} stays on claim {claim}: {why}; remove it by hand");
-            // The same is logged, because a namespace that is being deleted accepts no events.
+            // The event is also logged, because a namespace that is being deleted accepts no events.
             tracing::warn!(backup = request.name, file, claim, why, "a file is left behind");
             event(EventType::Warning, "ArchiveLeftBehind", note)
         }

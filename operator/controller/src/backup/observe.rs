@@ -20,7 +20,7 @@ pub struct Look {
     pub job: Option<Job>,
     /// The pods of the Job.
     pub pods: Vec<Pod>,
-    /// The reason why the Job does not work, if only events contain it.
+    /// The reason why the Job does not work, if it is reported only in events.
     pub obstacle: Option<String>,
     pub ensemble: Option<Ensemble>,
     rivals: Vec<ZkBackup>,

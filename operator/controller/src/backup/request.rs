@@ -1,4 +1,4 @@
-//! A ZkBackup and everything that follows from its name. The other files of this folder use it.
+//! A ZkBackup and the names and paths derived from it. The other files of this folder use it.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -44,8 +44,8 @@ impl Request {
         format!("zkb-remove-{}", self.uid)
     }
 
-    /// Returns the name of the archive. All attempts of this backup use the same one. An earlier ZkBackup of the same
-    /// name has another one, because its file may still exist.
+    /// Returns the name of the archive. All attempts of this backup use the same name. It differs from that of an
+    /// earlier ZkBackup of the same name, because its file may still exist.
     pub fn archive(&self) -> String {
         let uid = self.uid.get(..8).unwrap_or(&self.uid);
         format!("{}-{uid}", self.name)

@@ -63,8 +63,7 @@ pub fn news(before: &ZkBackupStatus, after: &ZkBackupStatus) -> Option<Event> {
     Some(event(type_, &new.reason, new.message))
 }
 
-/// Restores the status fields about the start from the Job itself, because the Job is created before the status is
-/// written.
+/// Fills in the status fields about the start from the Job, because the Job is created before the status is written.
 fn recall_job(status: &mut ZkBackupStatus, request: &Request, look: &Look) {
     let Some(job) = look.own_job(request) else { return };
     let annotation = |key: &str| job.annotations().get(key).cloned();

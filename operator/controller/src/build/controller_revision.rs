@@ -8,8 +8,8 @@ use crate::template::Template;
 
 pub fn controller_revision(ensemble: &Ensemble, name: &str, template: &Template) -> ControllerRevision {
     let mut metadata = ensemble.metadata(name.to_owned());
-    // Without this label, the StatefulSet's selector does not match. Otherwise its controller would adopt the revision
-    // after `kubectl delete zke --cascade=orphan` has left it without an owner.
+    // The label is removed so that the StatefulSet's selector does not match. Otherwise its controller would adopt the
+    // revision after `kubectl delete zke --cascade=orphan` has left it without an owner.
     if let Some(labels) = &mut metadata.labels {
         labels.remove("app.kubernetes.io/name");
     }

@@ -15,7 +15,7 @@ use crate::names::{
     SECURE_CLIENT_PORT,
 };
 
-/// Annotation on the policy: the other policies that make it omit its rules for clients and metrics.
+/// Annotation on the policy: the other policies that cause it to omit its rules for clients and metrics.
 pub const OTHERS_ANNOTATION: &str = "zkensemble.dev/other-policies";
 /// Annotation on the policy: the [`OperatorPods::id`] of the operator that it admits.
 pub const OPERATOR_ANNOTATION: &str = "zkensemble.dev/operator";
@@ -70,7 +70,7 @@ pub fn network_policy(ensemble: &Ensemble, operator: &OperatorPods, others: &[St
     NetworkPolicy { metadata, spec: Some(spec) }
 }
 
-/// Builds a rule. Without sources, it admits everybody.
+/// Builds a rule. Without sources, it admits all connections.
 fn rule(ports: &[(&str, i32)], from: &[NetworkPolicyPeer]) -> NetworkPolicyIngressRule {
     // Ports are given as numbers, because not every network plugin supports port names.
     let ports = ports.iter().map(|(_, number)| NetworkPolicyPort {

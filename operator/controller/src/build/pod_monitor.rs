@@ -11,7 +11,7 @@ use crate::build::pod_template::CONTAINER;
 use crate::ensemble::Ensemble;
 use crate::names::HTTP_PORT;
 
-/// Prometheus' own interval is not used, because it may be too long for the alerts.
+/// The scrape interval. Prometheus' default is not used, because it may be too long for the alerts.
 const INTERVAL: Duration = Duration::from_ms(30_000);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -25,10 +25,10 @@ pub const DATA_PATH: &str = "/var/lib/zkd";
 pub const TLS_PATH: &str = "/etc/zkd-tls";
 const CONFIG_PATH: &str = "/etc/zkd";
 pub const CONFIG_HASH_ANNOTATION: &str = "zkensemble.dev/config-hash";
-/// Draining ends after 2 s; the rest of the time is for a slow last flush.
+/// The grace period of a member's pod. Draining ends after 2 s; the rest of the time is for a slow last flush.
 pub const TERMINATION_GRACE_PERIOD_S: i64 = 30;
-/// The servers of docs/benchmarks.md use 110 MiB with a small tree. A higher request would exceed the maximum of a
-/// small LimitRange.
+/// The default resource requests. The servers of docs/benchmarks.md use 110 MiB with a small tree. A higher request
+/// would exceed the maximum of a small LimitRange.
 const DEFAULT_REQUESTS: [(&str, &str); 2] = [("cpu", "50m"), ("memory", "128Mi")];
 
 pub fn template(ensemble: &Ensemble, config: &ZooCfg) -> PodTemplateSpec {
@@ -156,7 +156,8 @@ fn volumes(ensemble: &Ensemble, config: &ZooCfg) -> Vec<Volume> {
     volumes
 }
 
-/// The whole volume is mounted, not a subPath, because a subPath would not receive renewed certificates.
+/// Builds a volume for a Secret. The whole volume is mounted, not a subPath, because a subPath would not receive
+/// renewed certificates.
 fn secret_volume(name: &str, secret: String) -> Volume {
     Volume {
         name: name.to_owned(),
@@ -242,7 +243,7 @@ fn mount(name: &str, path: &str, read_only: bool) -> VolumeMount {
     }
 }
 
-/// Returns the log filter: the chosen level for our own crates, and errors only for the libraries below.
+/// Returns the log filter: the chosen level for our own crates, and errors only for dependencies.
 pub fn log_filter(ensemble: &Ensemble) -> String {
     let level = format!("{:?}", ensemble.spec.server.logging.level).to_lowercase();
     format!("{level},openraft=error,h2=error,hyper=error,tonic=error,rustls=error")

@@ -23,7 +23,7 @@ use crate::template::WantedTemplate;
 /// because a webhook may have changed them.
 const CLAIMS_ANNOTATION: &str = "zkensemble.dev/claims";
 
-/// `live` is the set in the cluster. Its claim templates are kept, because they cannot change.
+/// Builds the StatefulSet. `live` is the set in the cluster. Its claim templates are kept, because they cannot change.
 pub fn stateful_set(
     ensemble: &Ensemble,
     template: &WantedTemplate,
@@ -87,7 +87,7 @@ fn asked_of_claims(ensemble: &Ensemble) -> String {
     let storage = &ensemble.spec.storage;
     let metadata = &storage.claim_metadata;
     let asked = (&storage.size, &storage.storage_class_name, &metadata.labels, &metadata.annotations);
-    // Without attributes, the text is that of earlier releases.
+    // Without attributes, the text is the same as in earlier releases.
     let attributes = storage.volume_attributes_class_name.as_deref().unwrap_or_default();
     serde_json::to_string(&asked).expect("a spec is plain data") + attributes
 }

@@ -63,7 +63,7 @@ fn a_new_operator_asks_for_no_other_pods() {
     let manifest = MANIFEST.replace("  version: 9.8.7\n", "");
     let before = ensemble(&format!("{manifest}status: {{targetVersion: 0.0.1}}\n"));
     assert_eq!(before.image(), "ghcr.io/zkensemble/zkd:0.0.1");
-    // The version that failed is not the one that the ensemble has.
+    // The ensemble keeps its settled version, not the version that failed.
     let failed = ensemble(&format!("{manifest}status: {{targetVersion: 0.0.2, settledVersion: 0.0.1}}\n"));
     assert_eq!(failed.image(), before.image());
     // A new ensemble gets the operator's own version.

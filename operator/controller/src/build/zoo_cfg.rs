@@ -11,7 +11,7 @@ use crate::build::pod_template::{DATA_PATH, TLS_PATH};
 use crate::ensemble::Ensemble;
 use crate::names::{ADMIN_PORT, CLIENT_PORT, HTTP_PORT, PEER_PORT};
 
-/// A configuration and its digest, with which a running member reports which one it uses.
+/// A configuration and its digest. A running member reports the digest to show which configuration it uses.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ZooCfg {
     pub text: String,

@@ -1,5 +1,4 @@
-//! Reads the result of a Job and its pods: whether it has ended, what it has made, why it failed, what it waits for.
-//! Pure.
+//! Reads the result of a Job and its pods: its state, its output, and the cause of a failure or delay. Pure.
 
 use k8s_openapi::api::batch::v1::{Job, JobCondition};
 use k8s_openapi::api::core::v1::{ContainerState, ContainerStateTerminated, Pod};
@@ -99,7 +98,7 @@ pub fn position(pods: &[Pod]) -> Option<Position> {
     Some(Position { epoch, zxid, accepted_epoch })
 }
 
-/// Returns why a Job has failed: according to its own report, or else to the end of its last pod.
+/// Returns why a Job has failed: according to its own report, or else to the way its last pod ended.
 pub fn complaint_of(job: &Job, pods: &[Pod]) -> Complaint {
     let failed = finished(job, "Failed");
     let reason = failed.and_then(|condition| condition.reason.as_deref()).unwrap_or("JobFailed");
@@ -112,8 +111,8 @@ pub fn complaint_of(job: &Job, pods: &[Pod]) -> Complaint {
     complaint(reason, message)
 }
 
-/// Returns what keeps the Job from working, if anything: a claim that does not exist, an image that cannot be pulled,
-/// or a failed attempt. `told` is a problem that only events reported.
+/// Returns the problem that blocks the Job, if any: a claim that does not exist, an image that cannot be pulled, or a
+/// failed attempt. `told` is a problem that only events reported.
 pub fn hindrance(pods: &[Pod], told: Option<&str>) -> Option<String> {
     let pods = newest_first(pods);
     let Some(newest) = pods.first() else { return told.map(str::to_owned) };

@@ -1,5 +1,5 @@
 //! Gauges that are computed from watched objects at each scrape. They are therefore correct after a restart of the
-//! operator, and end with their object.
+//! operator, and disappear when their object is deleted.
 
 use jiff::Timestamp;
 use kube::Resource;
@@ -19,7 +19,7 @@ pub struct Gauge<K> {
     pub help: &'static str,
     /// The labels besides `namespace`.
     pub labels: &'static [&'static str],
-    /// The samples of one object at a time.
+    /// Computes the samples of one object at the given time.
     pub samples: fn(&K, Timestamp) -> Vec<Sample>,
 }
 
@@ -31,7 +31,7 @@ struct Watched<K: Resource<DynamicType = ()> + 'static> {
 }
 
 impl Metrics {
-    /// Shows `gauges` for the objects of all watched namespaces, until the result is dropped.
+    /// Exports `gauges` for the objects of all watched namespaces, until the returned value is dropped.
     pub fn watch<K: Resource<DynamicType = ()> + Clone + Send + Sync>(
         &self,
         gauges: &'static [Gauge<K>],

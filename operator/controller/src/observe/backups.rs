@@ -1,5 +1,5 @@
 //! The ZkBackups of all watched namespaces, from watches. A namespace may have thousands of them, and the
-//! reconciliation of an ensemble needs only its own newest ones.
+//! reconciliation of an ensemble needs only the newest backups of that ensemble.
 
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt};
@@ -28,7 +28,7 @@ impl Backups {
         self.0.push((namespace.map(str::to_owned), store));
         let events = watcher(api::<Guarded>(client, namespace), watcher::Config::default());
         let events = events.default_backoff().modify(|backup| backup.meta_mut().managed_fields = None);
-        // The store is updated before the change is reported. The exception is a new list of all backups: there, the
+        // The store is updated before the change is reported. The exception is a relist of all backups: then only the
         // next round sees the change.
         let changes = events.reflect(writer).touched_objects().inspect_err(|error| {
             tracing::warn!(%error, "the watch of ZkBackups failed and is restarted");

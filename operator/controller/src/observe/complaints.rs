@@ -14,7 +14,8 @@ use crate::names::FIELD_MANAGER;
 pub const OF_PODS: &[&str] = &["FailedCreate"];
 const OF_CLAIMS: &[&str] = &["ProvisioningFailed", "FailedBinding"];
 pub const OF_CONTAINERS: &[&str] = &["FailedAttachVolume", "FailedMount", "FailedCreatePodSandBox"];
-/// The maximum number of events about one object. Kubernetes combines equal events, and deletes them after an hour.
+/// The maximum number of events read about one object. Kubernetes combines equal events, and deletes them after an
+/// hour.
 const EVENTS_MAX: u32 = 200;
 
 #[derive(Clone, Debug, Default)]

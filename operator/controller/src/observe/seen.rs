@@ -38,7 +38,8 @@ impl Look {
         let update_revision = self.update_revision(template);
         let seen_pod = |ordinal: u32, pod: &Pod| zke_plan::Pod {
             uid: pod.uid().unwrap_or_default(),
-            // After a revert in the middle of a resize, the pod has the right template but not its amounts.
+            // After a revert in the middle of a resize, the pod has the right template but not that template's CPU and
+            // memory.
             revision: pod_state::revision(pod)
                 .filter(|own| !resize::has_begun(pod) || Some(own) != update_revision.as_ref()),
             state: clocks.seen(ordinal, pod, min_ready, now),
@@ -134,7 +135,7 @@ impl Look {
         Budget {
             min_available: match wanted {
                 Some(IntOrString::Int(value)) => u32::try_from(*value).ok(),
-                // A user has changed it. The plan gets a value that is never right, and sets its own.
+                // A user has changed the budget. The plan gets an impossible value, so it sets the budget again.
                 _ => Some(u32::MAX),
             },
             in_force: budget.status.as_ref().and_then(|status| status.observed_generation)
@@ -191,7 +192,7 @@ fn seen_leader(ensemble: &Ensemble, answer: &LeaderStatusResponse) -> Option<Lea
     })
 }
 
-/// `None` for a release that cannot be recovered.
+/// Returns the end of the member's log. `None` for a release that cannot be recovered.
 fn seen_log(answer: &StatusResponse) -> Option<Log> {
     let (term, index) = (answer.last_log_term, answer.last_log_index);
     (term > 0).then(|| Log { term, index, voter_sets: voter_sets(answer) })

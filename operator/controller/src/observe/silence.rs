@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The longest pause if the kubelet reports the pod as Ready. The machine is then only slow, or the network is blocked.
 const PAUSE_MAX_IF_READY: Duration = Duration::from_secs(10);
-/// A call that fails faster than this has reached a closed port. It costs hardly any time, so there is no pause after
-/// it.
+/// The limit for a quick failure. A call that fails faster has reached a closed port. It costs hardly any time, so
+/// there is no pause after it.
 const QUICK: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug)]
@@ -41,12 +41,12 @@ impl Silence {
         Self { pod, since, attempts, next: now + pause, cause }
     }
 
-    /// Whether only one call has failed, which may be chance.
+    /// Whether only one call has failed, which may be a single glitch.
     pub fn is_new(&self) -> bool {
         self.attempts == 1
     }
 
-    /// Whether this pod need not be asked yet.
+    /// Whether the pause before the next call to this pod is still running.
     pub fn lasts(&self, pod: Option<&str>, now: Instant) -> bool {
         self.pod.as_deref() == pod && now < self.next
     }

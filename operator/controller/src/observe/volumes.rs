@@ -124,7 +124,7 @@ fn bound_node<'a>(volume: &'a PersistentVolume, claim: &PersistentVolumeClaim) -
     })
 }
 
-/// `None` if the node is Ready.
+/// Returns the state of a node. `None` if the node is Ready.
 fn state(node: Option<&Node>) -> Option<NodeState> {
     let Some(Node { spec, status, .. }) = node else { return Some(NodeState::Gone) };
     let spec = spec.as_ref()?;

@@ -1,6 +1,7 @@
 //! Computes the status of a ZkRecovery from its spec and from the status of its ensemble. Pure.
 //!
-//! A ZkRecovery for an ensemble that serves is rejected permanently, so one that stays in Git never acts later.
+//! A ZkRecovery for an ensemble that serves is rejected permanently, so a manifest left in Git cannot start a recovery
+//! later.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -66,7 +67,7 @@ const FINAL: &str = "This ZkRecovery will never act: delete it";
 fn follow(status: &mut ZkRecoveryStatus, spec: &ZkRecoverySpec, ensemble: &ZkEnsembleStatus) {
     let is_ours = |done: &Recovered| Some(&done.previous_ensemble_id) == spec.confirm_ensemble_id.as_ref();
     if status.phase == Running && ensemble.recoveries.iter().any(is_ours) {
-        // A survivor that was lost too has a successor.
+        // If the survivor was lost too, another one was chosen. Report the last one.
         status.result = ensemble.recoveries.last().cloned();
         return;
     }

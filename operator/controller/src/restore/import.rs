@@ -1,5 +1,4 @@
-//! Finds out whether anything may still write to the claims that Apache ZooKeeper left, and which server has the newest
-//! data.
+//! Finds out whether any pod may still write to the claims of Apache ZooKeeper, and which server has the newest data.
 //!
 //! Each claim gets its own Job, because the volumes may be on different nodes.
 
@@ -43,7 +42,7 @@ pub async fn find(client: &Client, namespace: &str, import: &Import) -> Result<F
     Ok(Found::Data(servers.iter().map(data).collect()))
 }
 
-/// Returns what may still write to one of the claims, and what to do about it.
+/// Returns a message that names a StatefulSet or pod that may still write to one of the claims, and says what to do.
 fn user_of(claims: &[&str], sets: &[StatefulSet], pods: &[Pod]) -> Option<String> {
     if let Some((set, claim)) = sets.iter().find_map(|set| Some((set, claim_of_set(claims, set)?))) {
         let first = if deletes_claims(set) {

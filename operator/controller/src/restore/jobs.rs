@@ -16,7 +16,8 @@ use crate::restore::{Data, Files};
 
 /// The value of the label `app.kubernetes.io/name` on these Jobs.
 pub const NAME: &str = "zkd-restore";
-/// Reading an archive takes seconds per gigabyte. The limit also ends a Job whose volume cannot be mounted.
+/// The time limit of a Job. Reading an archive takes seconds per gigabyte. The limit also ends a Job whose volume
+/// cannot be mounted.
 const DEADLINE_S: i64 = 3_600;
 /// The paths where the claims with a ZooKeeper server's `dataDir` and `dataLogDir` are mounted.
 const ZOOKEEPER_PATH: &str = "/zookeeper";

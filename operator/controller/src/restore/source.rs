@@ -1,5 +1,5 @@
-//! The data that a spec asks for, in a form that is marked on the claims of the ensemble that began with it. It shows
-//! whether a manifest that is applied to kept claims asks for the same data or for other data. Pure.
+//! Identifies the initial data that a spec names. The identifier is marked on the claims of the restored ensemble. When
+//! a manifest is applied to kept claims, the mark shows whether the manifest names the same data. Pure.
 
 use kube::Resource;
 use sha2::{Digest, Sha256};

@@ -14,7 +14,7 @@ use crate::schedule::tie::is_own;
 
 /// The result of the observation.
 pub struct Look {
-    /// The backups that exactly this schedule has created, except those that are being deleted.
+    /// The backups that this schedule (by uid) has created, except those that are being deleted.
     pub backups: Vec<ZkBackup>,
     /// Names of backups that an ensemble's spec refers to.
     pub referenced: BTreeSet<String>,

@@ -8,7 +8,7 @@ use kube::{Resource, ResourceExt};
 use serde_json::json;
 use zke_api::{RetentionPolicy, SCHEDULE_LABEL, SCHEDULE_UID_LABEL, ZkBackup, ZkBackupSchedule};
 
-/// Whether exactly this schedule created the backup. Release 0.1 only set the owner.
+/// Whether this schedule (by uid) created the backup. Release 0.1 only set the owner.
 pub fn is_own(backup: &ZkBackup, schedule: &ZkBackupSchedule) -> bool {
     let uid = schedule.metadata.uid.as_ref();
     uid.is_some() && (backup.labels().get(SCHEDULE_UID_LABEL) == uid || owned_by(backup, schedule))

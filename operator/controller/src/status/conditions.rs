@@ -90,7 +90,7 @@ impl Report<'_> {
         let out = self.members.iter().filter(|member| !accepts_clients(member, self.cut_off));
         let out: Vec<_> = out.filter(|member| Some(member.name.as_str()) != renewed).collect();
         let well = self.members.len() - out.len();
-        // New members that have not joined yet are not counted as a loss.
+        // New members that have not joined yet are not counted as unavailable.
         if well >= status.replicas.unwrap_or(0) as usize { Vec::new() } else { out }
     }
 
@@ -128,7 +128,7 @@ impl Report<'_> {
     fn available(&self, status: &mut ZkEnsembleStatus, initialized: bool) -> Holds {
         let voters = self.members.iter().filter(|member| member.role == MemberRole::Voter).count();
         let well = self.members.iter().filter(|member| accepts_clients(member, self.cut_off)).count();
-        // Only the members that have answered the operator.
+        // Count only the members that have answered the operator.
         let sure = self.members.iter().filter(|member| accepts_clients(member, &[])).count();
         let answers = self.look.answers.len();
         let all = status.replicas.unwrap_or(0) as usize;
@@ -269,8 +269,8 @@ impl Report<'_> {
         format!("kubectl annotate pvc {claim} --namespace {namespace} {}=true", zke_api::REPLACE_ANNOTATION)
     }
 
-    /// Returns the CamelCase reason for which the plan waits, and its message with details from the status and the
-    /// observation.
+    /// Returns the CamelCase name of the reason why the plan waits, and its message with details from the status and
+    /// the observation.
     fn explain(&self, reason: &Reason, status: &ZkEnsembleStatus) -> (&'static str, String) {
         let more = match reason {
             Reason::CanaryFailed => status.rejected.as_ref().map(|rejected| rejected.message.clone()),

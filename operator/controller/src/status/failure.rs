@@ -1,8 +1,7 @@
-//! The last failure of an ensemble: since when it lasts, whether it is reported, and when the next attempt is made.
-//! Pure.
+//! The last failure of an ensemble: when it began, whether it is reported, and when the next attempt is made. Pure.
 //!
-//! A failure that may pass by itself is reported only after it has lasted. One broken connection therefore never makes
-//! a healthy ensemble look unhealthy.
+//! A failure that may be temporary is reported only if it persists. One broken connection therefore never makes a
+//! healthy ensemble look unhealthy.
 
 use std::time::Duration;
 
@@ -63,8 +62,8 @@ impl Failure {
         }
     }
 
-    /// Changes the failure for an ensemble that may be Ready. The spec of a Ready ensemble was accepted before, so even
-    /// a refusal may pass by itself.
+    /// Delays the report of a refusal if the ensemble is Ready. Its spec was accepted before, so even a refusal may be
+    /// temporary.
     pub fn of_ready(mut self, is_ready: bool) -> Self {
         if is_ready && self.kind == Kind::Refused {
             self.patience = PATIENCE;
@@ -88,7 +87,8 @@ impl Failure {
         lasted(self.since, now) >= self.patience
     }
 
-    /// Adds the failure to the status: that of the present observation, or the newest one if nothing could be observed.
+    /// Adds the failure to `status`. This is the status from the present observation, or the newest status if nothing
+    /// could be observed.
     pub fn report(&self, status: &mut ZkEnsembleStatus, now: Timestamp) {
         let is_known = status.observed_generation == Some(self.generation);
         let passes = self.kind == Kind::Passing;

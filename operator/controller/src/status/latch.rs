@@ -48,7 +48,7 @@ fn read_removal(names: &Names, removal: &RemovalStatus) -> Option<Removal> {
     })
 }
 
-/// Gives the operation its full time again when the spec has changed. A corrected spec is therefore not reported as
+/// Resets the deadline of the operation when the spec has changed. A corrected spec is therefore not reported as
 /// stalled from the beginning, and the time of a suspension does not count.
 pub(super) fn follow_spec(status: &mut ZkEnsembleStatus, ensemble: &Ensemble, now: Timestamp) {
     let operation = status.operation.as_mut();
@@ -125,7 +125,7 @@ pub(super) fn latch(
                     let asked =
                         operation.removal.as_ref().is_some_and(|known| known.pod_uid == removal.pod_uid);
                     operation.removal = Some(write_removal(&ensemble.names, removal));
-                    // Each member has its own time to stop and to come back. Repeated attempts do not extend it.
+                    // Each member has its own deadline to stop and come back. Repeated attempts do not extend it.
                     if !asked {
                         operation.deadline = renewal_deadline(ensemble, now);
                     }

@@ -73,7 +73,7 @@ pub(super) fn members(ensemble: &Ensemble, look: &Look, now: Timestamp) -> Vec<M
                 version: answer.map(|answer| answer.version.clone()),
                 config_hash: answer.map(|answer| answer.config_hash.clone()),
                 lag_entries,
-                // Without a majority the log stands still, so this value triggers no further reconciliation.
+                // Without a majority the log does not grow, so this value triggers no further reconciliation.
                 log: answer.filter(|answer| view.is_none() && !answer.ready).and_then(log_end),
                 message: trouble::of_member(look, ordinal, now),
             }
@@ -130,8 +130,8 @@ pub(super) fn orphaned_claims(
     claims.range(highest..).map(|(_, claim)| claim).filter(ours).map(ResourceExt::name_any).collect()
 }
 
-/// Whether a voter accepts clients. The member's own answer counts; if it cannot be reached, the kubelet's report
-/// counts.
+/// Whether a voter accepts clients. Uses the member's own answer, or the kubelet's report if the member cannot be
+/// reached.
 pub(super) fn accepts_clients(member: &MemberStatus, cut_off: &[String]) -> bool {
     let answers = matches!(member.state, MemberState::InSync | MemberState::CatchingUp);
     let may_vote = matches!(member.role, MemberRole::Voter | MemberRole::Unknown);

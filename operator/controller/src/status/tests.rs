@@ -231,7 +231,7 @@ fn a_template_that_failed_is_said_with_its_reason_until_the_spec_changes() {
     assert_eq!(stalled.reason, "CanaryFailed");
     assert!(stalled.message.ends_with("shop-2: ImagePullBackOff: not found"), "{}", stalled.message);
     assert_eq!(status.rejected.as_ref().map(|rejected| rejected.good_revision.as_str()), Some("shop-1"));
-    // Another spec is tried again.
+    // A different spec gets a new attempt.
     ensemble.spec.version = Some("9.9.9".to_owned());
     ensemble.version = "9.9.9".to_owned();
     assert_eq!(next(&ensemble, &look(&[0, 1, 2]), &Decision::Done, now()).rejected, None);

@@ -26,7 +26,7 @@ const STARTING_S: i64 = 30;
 /// even if its clock is a little wrong.
 const ENDING_S: i64 = 60;
 
-/// Returns what keeps a pod from being ready. `None` if the pod does not show it.
+/// Returns why a pod is not ready. `None` if the pod's status shows no cause.
 pub fn of_pod(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?;
     let unfinished = status.init_container_statuses.iter().flatten().filter(|container| !container.ready);
@@ -45,7 +45,7 @@ pub fn of_pod(pod: &Pod) -> Option<String> {
     Some(with_message(told.reason.as_deref().unwrap_or(&told.type_), told.message.as_deref()))
 }
 
-/// Returns what is wrong with another container than the server.
+/// Returns what is wrong with a sidecar container.
 fn of_sidecar(pod: &Pod) -> Option<String> {
     let mut all = pod.status.as_ref()?.init_container_statuses.iter().flatten().chain(containers(pod));
     let sidecar = all.find(|container| container.name != CONTAINER && !container.ready)?;
@@ -155,8 +155,8 @@ pub fn shortened(text: &str) -> String {
     }
 }
 
-/// Returns why a container does not work. The reason for the end of its process is more useful than the message that it
-/// will be restarted.
+/// Returns why a container does not work. The reason why its process ended is more useful than the message that it will
+/// be restarted.
 fn of_container(container: &ContainerStatus) -> Option<String> {
     let state = container.state.as_ref()?;
     let last = container.last_state.as_ref().and_then(|last| last.terminated.as_ref());

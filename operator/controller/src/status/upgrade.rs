@@ -24,7 +24,7 @@ pub(super) fn report_upgrade(
     now: Timestamp,
 ) {
     status.apply_level = look.answers.values().map(|answer| answer.apply_level).max().max(status.apply_level);
-    // The time begins when every member is updated and healthy.
+    // The waiting time begins when every member is updated and healthy.
     let common = look.answers.values().map(|answer| answer.newest_apply_level).min();
     let new = common
         .filter(|_| *decision == Decision::Done && common > status.apply_level)
@@ -37,7 +37,7 @@ pub(super) fn report_upgrade(
         revertible_until: Time(end(ensemble, since)),
     });
     // A new ensemble begins at the newest level of its version. That version is certain only when every member runs it,
-    // and a digest may name any other one.
+    // and an image digest may refer to any version.
     let has_begun = *decision == Decision::Done && ensemble.status.settled_version.is_none();
     if has_begun && status.upgrade.is_none() && ensemble.spec.image.digest.is_none() {
         finalize(status, ensemble);

@@ -1,4 +1,4 @@
-//! Computes a digest of everything that a spec asks of its pods. Only the user can change it.
+//! Computes a digest of all spec fields that affect the pods. Only the user can change the digest.
 //!
 //! A field with its default value counts as absent, so the digest stays the same when a later release adds a field.
 //! Defaults in the schema never change, and a test makes sure of that.
@@ -35,7 +35,7 @@ pub fn digest_with_live_settings(ensemble: &Ensemble) -> String {
         suspend: _,
         hibernate: _,
         storage: _,
-        // Pods depend on a part of these two: see `switches`.
+        // Pods depend on only some fields of `tls` and `auth`: see `switches`.
         tls: _,
         auth: _,
         services: _,

@@ -25,7 +25,8 @@ use crate::{live, overlay};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Template {
-    /// Digest of what the spec asked of pods. For a template of release 0.1, it is the mark of that release.
+    /// The digest of the spec fields that affect the pods. For a template of release 0.1, it is the mark of that
+    /// release.
     pub spec_digest: String,
     pub pods: PodTemplateSpec,
     pub zoo_cfg: ZooCfg,
@@ -61,7 +62,7 @@ pub struct Revisions {
 }
 
 impl Revisions {
-    /// Reads them from the API server.
+    /// Reads the ControllerRevisions and ConfigMaps from the API server.
     ///
     /// # Errors
     /// If they cannot be listed.
@@ -112,9 +113,9 @@ impl Revisions {
         serde_json::from_value(data.0).ok()
     }
 
-    /// Returns the template in this ControllerRevision. It may be ours or one of the StatefulSet's controller. Pods
-    /// have the name of the latter in a label. The controller's revision has the annotations that the StatefulSet had
-    /// when the template was new.
+    /// Returns the template in this ControllerRevision. The revision may be ours or the StatefulSet controller's. Pods
+    /// have the name of the controller's revision in a label. The controller's revision has the annotations that the
+    /// StatefulSet had when the template was new.
     pub fn find(&self, names: &Names, name: &str) -> Option<Kept> {
         let kept = |revision: &str, pod_revision: Option<&str>| {
             let template = self.kept(revision)?;

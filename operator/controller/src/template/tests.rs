@@ -172,7 +172,7 @@ fn running(spec: &str, release: Release) -> (Cluster, String) {
     (cluster, revision)
 }
 
-/// Does the same for release 0.1.
+/// Returns a cluster whose pods have the template of release 0.1, and their revision.
 fn running_0_1(spec: &str) -> (Cluster, String) {
     let mut cluster = Cluster::default();
     let revision = cluster.apply_0_1(spec);
@@ -405,7 +405,7 @@ fn a_spec_that_changes_during_the_upgrade_from_0_1_is_an_update() {
     );
 }
 
-/// The template behind this mark can no longer be rendered, but release 0.1 had applied the present spec.
+/// The template with this mark can no longer be rendered, but release 0.1 had applied the present spec.
 #[test]
 fn an_ensemble_of_0_1_keeps_its_template_whatever_its_mark_is() {
     for (seen, kept) in [(4, true), (3, false)] {
@@ -453,7 +453,7 @@ fn what_is_not_in_use_is_deleted_however_often_the_spec_changes() {
         let ours = cluster.revisions.iter().filter(|revision| revision.name_any().starts_with(&prefix));
         ours.count()
     };
-    // The template of the pods, the one before the last, and the last one.
+    // Three templates remain: the one that the pods have, and the last two.
     assert_eq!((templates(&cluster), cluster.config_maps.len()), (3, 4));
     cluster.renew().reconcile("server: {tickTime: 19s}", this_release);
     assert_eq!((templates(&cluster), cluster.config_maps.len()), (1, 2));

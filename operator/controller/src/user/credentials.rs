@@ -22,7 +22,7 @@ pub enum Credential {
         user: String,
         password: String,
     },
-    /// The previous password stays valid.
+    /// The password in the Secret is invalid. The previous password stays valid.
     Mistyped {
         user: String,
     },
@@ -32,7 +32,7 @@ pub enum Credential {
 }
 
 impl Credential {
-    /// `None` if the Secret has none.
+    /// Reads the credential from a ZkUser's Secret. `None` if the Secret has none.
     pub fn read(user: &ZkUser, data: &Data) -> Option<Self> {
         match user.spec.authentication {
             Authentication::Certificate => {
@@ -63,13 +63,14 @@ pub fn admit(credentials: Vec<Credential>, file: &mut UsersFile) {
 
 pub fn with_certificate(user: &ZkUser, known: &Data, ca: &Pair, now: Timestamp) -> Result<Data, Error> {
     let pair = users_ca::for_user(ca, pair(known, "tls").as_ref(), &user.name_any(), now)?;
-    // Java's client reads both from one file.
+    // Java's client reads the key and the certificate from one file.
     let mut data = Data::from([("keystore.pem".to_owned(), bytes(&(pair.key.clone() + &pair.certificate)))]);
     insert(&mut data, "tls", pair);
     Ok(data)
 }
 
-/// Keeps the known password, also one that a person has written.
+/// Returns the content of the Secret for a user with a password. An existing password is kept, even one that a person
+/// has written.
 pub fn with_password(user: &ZkUser, known: &Data, random: u128) -> Result<Data, Error> {
     let unusable = |problem| Error::Source { secret: secret_name(user), field: "secretName", problem };
     let password = match known.get("password") {
@@ -85,7 +86,7 @@ pub fn with_password(user: &ZkUser, known: &Data, random: u128) -> Result<Data, 
     Ok(entries.map(|(key, value)| (key.to_owned(), bytes(&value))).into())
 }
 
-/// Adds what a client needs to find the members and to trust them.
+/// Adds the addresses and the CA with which a client finds and trusts the members.
 pub fn add_address(data: &mut Data, ensemble: &Ensemble, files: &Files) {
     let tls = ensemble.client_tls();
     // An application with a password may still use plain text while TLS is optional.

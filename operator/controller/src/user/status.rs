@@ -59,7 +59,7 @@ impl State {
         }
         let is_read = condition::is_true(&ensemble.conditions, AVAILABLE)
             && ensemble.access.iter().any(|it| it.revision == file.revision && it.waiting_for.is_empty());
-        // The revision also changes for other users.
+        // The revision also changes when other users change.
         let was_read = user.status.iter().any(|status| condition::is_true(&status.conditions, READY));
         if is_read || was_read { Self::Accepted } else { Self::NotRead }
     }

@@ -32,7 +32,7 @@ fn the_working_template_is_remembered_before_the_pods_go() {
     asleep().with(|s| s.observed.budget = Budget::default()).waits(Reason::Hibernated);
 }
 
-/// One member tried the new template when the ensemble was told to hibernate.
+/// One member had the new template when hibernation was requested.
 #[test]
 fn a_template_that_most_members_do_not_have_yet_is_not_the_good_one() {
     let update = Operation { good: Some(revision(OLD)), ..operation(OperationKind::Update, 3) };
@@ -40,7 +40,7 @@ fn a_template_that_most_members_do_not_have_yet_is_not_the_good_one() {
     tired(Some(update))
         .with(|s| s.observed.pods.extend((0..2).map(|ordinal| (ordinal, pod(ordinal, OLD)))))
         .acts(Step::Begin(good));
-    // It wakes with a template that was never tried, and is told to hibernate again.
+    // The ensemble wakes with an untested template, and hibernation is requested again.
     let wakes = Operation { good: Some(revision(OLD)), ..operation(OperationKind::Wake, 3) };
     let good = Operation { kind: OperationKind::Hibernate, ..wakes.clone() };
     tired(Some(wakes)).with(|s| s.observed.leader = None).acts(Step::Begin(good));
@@ -51,7 +51,7 @@ fn pods_stay_while_a_volume_would_be_deleted_with_them() {
     tired(None)
         .with(|s| s.observed.claims.get_mut(&1).expect("a claim").leaving = true)
         .waits(Reason::ClaimsBeingDeleted { ordinals: vec![1] });
-    // A claim that an earlier scaling has left. A pod of a user may still read it.
+    // A claim left over from an earlier scaling. A user's pod may still read it.
     let left_over = Claim { leaving: true, ..claim(3, Some(OURS), true) };
     tired(Some(remembered(OperationKind::Hibernate)))
         .with(|s| drop(s.observed.claims.insert(3, left_over)))
@@ -86,7 +86,7 @@ fn all_members_start_together_and_the_number_of_members_changes_after_that() {
     woken(OperationKind::Wake).with(up).acts(Step::Finish { replicas: 3, config_index: 40 });
 }
 
-/// The spec changed while no pod was there, so all members got a template that does not work.
+/// The spec changed while there were no pods, so all members got a template that does not work.
 #[test]
 fn the_remembered_template_is_restored_if_no_member_wakes() {
     let bad = |s: &mut Situation| {
@@ -117,7 +117,7 @@ fn the_remembered_template_is_restored_if_no_member_wakes() {
     keeps_template(apart().with(|s| s.observed.disks.extend(blank)));
 }
 
-/// The members elect a leader, but no pod becomes ready with the template that was new when they woke.
+/// The members elect a leader, but no pod becomes ready with the new template used at wake-up.
 #[test]
 fn the_remembered_template_stays_latched_until_a_pod_was_ready_with_another_one() {
     let woken = |state, late: &[u32]| {

@@ -23,8 +23,7 @@ fn a_suspended_ensemble_is_left_alone_whatever_it_needs() {
 fn new_volumes_are_a_new_ensemble_and_kept_ones_the_old() {
     Situation::new(3)
         .acts(Step::Begin(Operation { ensemble_id: FRESH, ..operation(OperationKind::Bootstrap, 3) }));
-    // The highest kept volume determines the number of members, whatever the spec asks for and whatever is missing
-    // below it.
+    // The highest kept volume determines the number of members, regardless of the spec and of missing lower ordinals.
     Situation::new(3)
         .with(|s| s.observed.claims = [(4, claim(4, Some(OURS), true))].into())
         .acts(Step::Begin(operation(OperationKind::Adopt, 5)));
@@ -82,7 +81,7 @@ fn another_disk_is_never_founded_under_the_same_id() {
     let anew =
         Operation { ensemble_id: FRESH, abandoned: Some(OURS), ..operation(OperationKind::Bootstrap, 3) };
     Situation::bootstrapping(Some(MemberId(7))).acts(Step::Begin(anew));
-    // Another disk has already joined the lost one.
+    // Another disk has already joined the lost member.
     Situation::bootstrapping(Some(MemberId(7)))
         .with(|s| {
             s.observed.disks.insert(1, disk(1, DiskState::Joining));
@@ -164,7 +163,7 @@ fn a_newcomer_is_marked_joined_and_added_in_this_order() {
 #[test]
 fn a_retired_disk_is_used_again_only_on_the_word_of_a_leader_that_does_not_name_it() {
     let retired = disk(3, DiskState::Retired);
-    // Learner 3 was retired, and the leader stopped before it removed it.
+    // Learner 3 was retired, and the leader stopped before removing it.
     let half_gone = Situation::growing().with(|s| {
         s.observed.disks.insert(3, retired);
     });
@@ -203,7 +202,7 @@ fn voters_change_when_all_are_in_sync_and_the_budget_is_in_force() {
 
 #[test]
 fn a_dead_follower_of_an_idle_ensemble_is_not_in_sync() {
-    // The leader's value stays good while nothing is written. What counts is that the member does not answer.
+    // While nothing is written, the leader still reports the member as in sync. But the member does not answer.
     Situation::running(3)
         .with(|s| {
             s.observed.disks.remove(&2);
@@ -245,14 +244,14 @@ fn on_the_way_down_the_leader_moves_first_and_pods_go_last() {
     };
     gone(ClaimRetention::Delete).acts(Step::DeleteClaim { ordinal: 3, uid: "uid-3".to_owned() });
     gone(ClaimRetention::Retain).acts(Step::Finish { replicas: 3, config_index: 40 });
-    // A pod on a lost node keeps its deleted claim for any time.
+    // A pod on a lost node blocks the deletion of its claim indefinitely.
     let kept_by_pods = |claims: std::ops::Range<u32>| {
         gone(ClaimRetention::Delete)
             .with(|s| s.observed.claims.range_mut(claims).for_each(|(_, claim)| claim.leaving = true))
     };
     kept_by_pods(3..4).acts(Step::DeleteClaim { ordinal: 4, uid: "uid-4".to_owned() });
     kept_by_pods(3..5).acts(Step::Finish { replicas: 3, config_index: 40 });
-    // Such a claim holds no data of a member, so nobody has to act if the ensemble grows again.
+    // Such a claim holds no data of a member, so no manual action is needed if the ensemble grows again.
     let grows_again = kept_by_pods(3..5).with(|s| {
         (s.desired.replicas, s.observed.stateful_set) = (5, Some(5));
         s.operation = Some(operation(OperationKind::ScaleUp, 5));
@@ -345,7 +344,7 @@ fn claims_of_a_misspelt_storage_class_are_replaced_when_it_is_corrected() {
     corrected(3).with(|s| s.operation.as_mut().expect("begun").seed = Some(member_id(0))).waits(silent());
 }
 
-/// The ensemble was to grow to five members. There was no room, so it hibernated, and woke with three.
+/// The ensemble was being scaled to five members. There was no room, so it hibernated, and woke with three.
 #[test]
 fn a_scaling_up_that_was_cancelled_during_a_hibernation_leaves_no_claims() {
     let left = |s: &mut Situation| {

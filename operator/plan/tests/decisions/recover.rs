@@ -1,4 +1,4 @@
-//! What a recovery needs before it chooses a survivor.
+//! Tests for the conditions that must hold before a recovery chooses a survivor.
 
 use zke_plan::{
     ClaimRetention, Consent, Discard, Disk, DiskState, Log, MemberId, NodeState, Operation, OperationKind,

@@ -1,4 +1,4 @@
-//! When a member is replaced, and when it is not.
+//! Tests for when a member is replaced, and when it is not.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::situation::{Situation, ids, member_id, operation};
 
 const HALF_AN_HOUR: Duration = Duration::from_secs(1_800);
 
-/// Five members. The nodes of some have been in this state for `age`.
+/// Five members. The nodes of those in `ordinals` have been in the state `node` for `age`.
 fn away(ordinals: &[u32], node: NodeState, age: Duration) -> Situation {
     Situation::running(5).with(|s| {
         s.desired.replace = ReplacePolicy::Automatic { node_lost_after: HALF_AN_HOUR };
@@ -128,7 +128,8 @@ fn only_repairs_continue_while_other_objects_are_refused() {
     assert!(!Step::SetReplicas { from: None, to: 3 }.is_repair(Some(&replace)));
 }
 
-/// Five members were scaled to three, while the new pod of member 1 finds no node. These voters are left.
+/// An ensemble that is scaled from five members to three while the new pod of member 1 cannot be scheduled. `voters`
+/// are the remaining voters.
 fn crowded(voters: &[u32]) -> Situation {
     Situation::running(5).with(|s| {
         (s.desired.replicas, s.operation) = (3, Some(operation(OperationKind::Replace, 5)));

@@ -1,4 +1,4 @@
-//! Builds situations for decisions: a running ensemble, and what is different in the test.
+//! Builds situations for decisions: a running ensemble, modified by each test.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -324,7 +324,7 @@ fn a_member_that_comes_back_with_an_outdated_template_is_not_waited_for() {
     corrected.acts(Step::RemovePod { removal, by: RemovalBy::Eviction });
 }
 
-/// The process runs but makes no progress, for example with a hundredth of a core.
+/// The process runs but makes no progress, for example with a limit of 0.01 CPU.
 #[test]
 fn a_single_member_that_was_renewed_and_hangs_gets_the_corrected_template_at_once() {
     let hangs = |s: &mut Situation| {
@@ -380,7 +380,7 @@ fn a_resized_member_must_stay_ready_before_the_next_one_is_resized() {
     resized.waits(Reason::Resizing { ordinal: 0 });
 }
 
-/// Its server works, but a sidecar keeps its pod from becoming ready.
+/// The leader's server works, but a sidecar keeps its pod from becoming ready.
 #[test]
 fn a_leader_with_the_failed_template_is_replaced_without_becoming_ready() {
     let failed = |members| {

@@ -8,7 +8,7 @@ use crate::template::Template;
 use crate::volumes::Storage;
 use crate::world::{Seen, Status, World};
 
-/// A request that is on its way, with the state that its sender had seen.
+/// A request in flight, with the state that its sender had observed.
 #[derive(Clone, Debug)]
 pub struct Request {
     pub step: Step,
@@ -20,7 +20,7 @@ pub(crate) struct StatefulSet {
     pub replicas: u32,
     pub version: u64,
     pub template: Template,
-    /// Its controller has observed the template.
+    /// The StatefulSet's controller has observed the template.
     pub noticed: bool,
     /// The storage settings of the claims that it creates.
     pub storage: Storage,
@@ -28,7 +28,7 @@ pub(crate) struct StatefulSet {
 }
 
 impl World {
-    /// Runs the Jobs. The one that restores calls the disk itself, which checks the ids in the call.
+    /// Runs the Jobs. The restore Job calls the member directly, which checks the ids in the call.
     pub(crate) fn run_jobs(&mut self) {
         if self.faults && !self.random.one_in(3) {
             return;
@@ -55,7 +55,7 @@ impl World {
 
     pub fn operator_crashes(&mut self) -> bool {
         let crashes = self.faults && self.random.one_in(10);
-        // Most rounds end early because of a failed call, after which the process keeps its memory.
+        // Most rounds end early because of a failed call, which does not clear the process's memory.
         if crashes && self.random.one_in(10) {
             self.fault_clocks = zke_plan::FaultClocks::default();
         }
@@ -66,8 +66,8 @@ impl World {
         self.faults && self.random.one_in(10)
     }
 
-    /// Keeps a request that may arrive late. Only calls that Raft or the disk itself checks can arrive after the sender
-    /// has lost its lease. A request to the API server times out before that, so it is lost.
+    /// Keeps a request that may arrive late. Only calls to members, which Raft or the disk checks, can arrive after the
+    /// sender has lost its lease. A request to the API server times out before that, so it is lost.
     pub fn delay(&mut self, request: Request) {
         let to_kubernetes = matches!(
             request.step,
@@ -273,7 +273,7 @@ impl World {
                         continue;
                     }
                     for ensemble in self.ensembles.values() {
-                        // This does not hold for a learner that a late call of an earlier operator added.
+                        // A learner is allowed here: a late call of an earlier operator may have added it.
                         let votes = ensemble.is_voter(volume.disk.member_id);
                         assert!(!votes, "I3: pod {ordinal} taken away while its disk is a voter's");
                     }

@@ -18,7 +18,7 @@ pub(crate) struct Outage {
 }
 
 impl World {
-    /// Makes a disk corrupt, or takes its node away.
+    /// Makes a disk corrupt, or its node unavailable.
     pub(crate) fn damage(&mut self) {
         let ordinal = self.random.below(self.volumes.len().max(1)) as u32;
         let has_served = self.status.initialized;
@@ -68,7 +68,7 @@ impl World {
         disks.iter().filter_map(|(ordinal, disk)| Some((*ordinal, log(disk)?))).collect()
     }
 
-    /// Checks a replacement before it takes the vote from members: each has a cause, and a majority stays.
+    /// Checks a replacement before it retires voters: each retirement has a cause, and a majority remains.
     pub(crate) fn assert_may_retire(&self, config_index: u64, retire: &BTreeSet<MemberId>) {
         let Some((_, ensemble)) = self.live().filter(|(_, ensemble)| ensemble.config_index == config_index)
         else {
@@ -154,7 +154,7 @@ impl World {
         let Some(volume) = volume else { return };
         let old =
             volume.disk.ensemble_id.and_then(|id| self.ensembles.get_mut(&id)).expect("it was a member");
-        // The remaining disks of the old ensemble have no duty any longer.
+        // The remaining disks of the old ensemble are no longer members.
         old.retired.extend(std::mem::take(&mut old.members).into_keys());
         (old.serving, old.voter_sets) = (false, vec![[member_id].into()]);
         let archive = old.archive;

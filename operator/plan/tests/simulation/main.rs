@@ -85,7 +85,7 @@ fn run_with(seed: u64, mutant: Option<Mutant>) -> World {
     if std::mem::take(&mut world.desired.hibernate) || nights.one_in(20) {
         hibernate(&mut world, seed);
     }
-    // The user corrects an impossible spec at once, or after everything has come to rest.
+    // The user corrects an impossible spec at once, or after the ensemble has become idle.
     if people.one_in(2) {
         recover(&mut world, seed);
     }
@@ -154,8 +154,8 @@ fn every_world_ends_ready_and_breaks_no_invariant() {
     assert!(ready * 10 >= seeds * 8, "only {ready} of {seeds} runs ended ready");
 }
 
-/// Nearly ten times the number of seeds that the rarest mutant needs today. That one needs a volume to be lost at one
-/// short moment.
+/// Nearly ten times the number of seeds that the rarest mutant needs today. That mutant needs a volume to be lost at
+/// one short moment.
 const SEEDS_FOR_A_MUTANT: u64 = 3000;
 
 #[test]

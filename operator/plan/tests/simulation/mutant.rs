@@ -23,7 +23,7 @@ pub enum Mutant {
     DeletesClaimsAnyway,
     /// Voters change before the budget for the new voters is in force.
     TrustsTheBudget,
-    /// Volumes with the data of an ensemble are used as new ones.
+    /// Volumes with the data of an ensemble are treated as new volumes.
     ForgetsWhoseVolumes,
     /// Members lose their vote but stay in the membership.
     RetiresNobody,
@@ -67,7 +67,7 @@ pub enum Mutant {
     ReplacesClaimFirst,
     /// An ensemble without a leader is recovered without a ZkRecovery.
     RecoversWithoutConsent,
-    /// A recovery takes members that do not answer for lost.
+    /// A recovery treats members that do not answer as lost.
     RecoversWithoutFence,
     /// A recovery begins with the oldest log.
     RecoversOldestLog,
@@ -116,8 +116,8 @@ impl Mutant {
         Self::RaisesLevelEarly,
     ];
 
-    /// Whether the mutant only prevents progress. All others must be noticed by the harm that they do, so they stop
-    /// together with the faults.
+    /// Whether the mutant only prevents progress. All other mutants must be detected by the damage that they cause, so
+    /// they are disabled when the faults stop.
     pub fn is_about_progress(self) -> bool {
         matches!(
             self,

@@ -57,7 +57,7 @@ struct Situation {
 }
 
 impl World {
-    /// Whether it is right to wait for this reason once the faults are over.
+    /// Whether waiting for this reason is acceptable after the faults have ended.
     pub fn excuses(&self, reason: &Reason) -> bool {
         let said = reason.to_string();
         let says = |situation: &Situation| situation.says.iter().any(|text| said.contains(text));
@@ -158,7 +158,7 @@ impl World {
             })
     }
 
-    /// Checks that no pod is left, and that these volumes are.
+    /// Checks that no pod is left, and that these volumes still exist.
     pub fn assert_asleep(&self, volumes: &[String]) {
         let pods = self.volumes.values().filter(|volume| volume.pod.is_some()).count();
         assert!(pods == 0 && self.budget.min_available.is_none(), "the plan says hibernated, but: {self:#?}");

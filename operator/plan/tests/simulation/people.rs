@@ -1,5 +1,5 @@
-//! The simulated users: they delete the ensemble and create it again, ask for another archive, and do what the plan
-//! asks them to do.
+//! The simulated users: they delete the ensemble and create it again, change the archive, and take the manual actions
+//! that the plan reports.
 
 use zke_plan::{Budget, DiskState, EnsembleId, Hold, JobState, NodeState, Reason};
 
@@ -61,20 +61,20 @@ impl World {
         }
     }
 
-    /// Annotates a claim. Returns whether this is new.
+    /// Annotates a claim. Returns whether the annotation is new.
     pub fn ask_to_replace(&mut self, ordinal: u32) -> bool {
         self.note(&format!("claim {ordinal} is annotated"));
         let claim = self.volumes.get_mut(&ordinal).map(|volume| &mut volume.claim);
         claim.is_some_and(|claim| !std::mem::replace(&mut claim.replace_asked, true))
     }
 
-    /// Creates a ZkRecovery, also if none is needed. Returns whether this is new.
+    /// Creates a ZkRecovery, even if none is needed. Returns whether the consent is new.
     pub fn agree_to_recovery(&mut self) -> bool {
         self.note("a recovery is agreed to");
         std::mem::replace(&mut self.consent, self.status.ensemble_id) != self.consent
     }
 
-    /// Corrects the spec, so that it can be followed.
+    /// Corrects the spec, so that it can be fulfilled.
     pub fn correct_template(&mut self) {
         if !self.storage.exists() {
             self.change_storage();
@@ -123,7 +123,7 @@ impl World {
         self.endings += 1;
     }
 
-    /// Does what the plan asks a person to do. Returns whether there was anything to do.
+    /// Takes the manual action that `reason` requires. Returns whether there was anything to do.
     pub fn help(&mut self, reason: &Reason) -> bool {
         match reason {
             Reason::ArchiveRefused => {

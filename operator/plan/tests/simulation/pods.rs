@@ -21,11 +21,11 @@ pub struct Pod {
     /// The tick at which its process started. `None` when it does not run.
     started: Option<u64>,
     ran: bool,
-    /// It ends when its node confirms that.
+    /// The pod is being deleted. It ends when its node confirms the deletion.
     pub is_deleted: bool,
     /// The number of ticks for which it has been ready.
     ready: u32,
-    /// The template whose CPU and memory it was given last, and the tick, until it is marked as resized.
+    /// The template of the last resize, and the tick of that resize. Kept until the pod is marked as resized.
     resizing: Option<(Template, u64)>,
 }
 
@@ -52,7 +52,7 @@ impl Pod {
     fn state(&self) -> PodState {
         match self.started {
             _ if self.is_deleted => PodState::Leaving,
-            // The kubelet restarts a process that has run before at once.
+            // If the process has run before, the kubelet restarts it at once.
             None if self.ran => PodState::Running,
             None => PodState::Down,
             Some(_) if self.is_settled() => PodState::Settled,
@@ -143,7 +143,7 @@ impl World {
         }
     }
 
-    /// Notices when a member that the operator took down has all data again.
+    /// Detects when a member that the operator took down has caught up.
     pub(crate) fn notice_return(&mut self) {
         let Some(ordinal) = self.out_by_us else { return };
         let back = self.volumes.get(&ordinal).is_none_or(|volume| {
@@ -181,7 +181,7 @@ impl World {
         self.stands_in().unwrap_or(self.template)
     }
 
-    /// Returns the good template that replaces the one in the spec, as long as the spec has the one that failed.
+    /// Returns the good template that replaces the one in the spec, while the spec has the failed template.
     pub(crate) fn stands_in(&self) -> Option<Template> {
         self.status.put_back.filter(|(failed, _)| *failed == self.template).map(|(_, good)| good)
     }
@@ -280,7 +280,7 @@ impl World {
 
     pub(crate) fn renew_pod(&mut self, ordinal: u32, uid: &str, seen: Seen) {
         self.assert_keeps_its_volume(ordinal, seen);
-        // A quorum that has just come back has made no pod ready yet, so the operator could not notice it.
+        // A quorum that has just returned has not made any pod ready yet, so the operator could not have observed it.
         let had_quorum = self.has_quorum() && seen.settled;
         let pod = self.volumes.get_mut(&ordinal).map(|volume| &mut volume.pod);
         // The request has the version of the observed pod as its precondition, so a pod whose process has started since

@@ -9,7 +9,7 @@ use crate::world::World;
 
 #[derive(Debug)]
 pub(crate) struct Ensemble {
-    /// The archive that it began with.
+    /// The archive from which the ensemble was restored.
     pub(crate) archive: Option<Archive>,
     pub(crate) config_index: u64,
     pub(crate) term: u64,
@@ -61,7 +61,7 @@ impl World {
                     continue;
                 }
                 if ensemble.retired.contains(member) && !ensemble.is_voter(*member) {
-                    // The disk may receive the news of its retirement a little later.
+                    // The disk may be notified of its retirement a little later.
                     if !self.faults || self.random.one_in(2) {
                         volume.disk.state = DiskState::Retired;
                     }
@@ -172,7 +172,7 @@ impl World {
         let Some(ensemble) = self.led().filter(|ensemble| ensemble.config_index == config_index) else {
             return;
         };
-        // I5: the disk may not have received the news of its retirement. The leader refuses it.
+        // I5: the disk may not have been notified of its retirement. The leader refuses it.
         if ensemble.retired.contains(&member_id) {
             return;
         }
@@ -202,7 +202,7 @@ impl World {
             return;
         };
         assert!(!voters.is_empty(), "I4: no voter would be left");
-        // A disk may not have received the news of its retirement. The leader refuses it.
+        // A disk may not have been notified of its retirement. The leader refuses it.
         if !voters.is_disjoint(&ensemble.retired) {
             return;
         }

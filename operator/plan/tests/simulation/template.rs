@@ -12,13 +12,13 @@ impl Template {
     /// A template whose pods share their node with no other pod, like those of `antiAffinity: Required`.
     pub const ALONE: Self = Self(8 << 32);
 
-    /// Whether there is a node for another pod, besides the pods with the templates `running`.
+    /// Whether there is a node for another pod, while pods with the templates `running` occupy nodes.
     pub fn finds_a_node(self, running: &[Self]) -> bool {
         let taken = running.iter().filter(|template| self == Self::ALONE || **template == Self::ALONE);
         taken.count() < NODES
     }
 
-    /// Whether the template works on every node, for every member. Half of them do.
+    /// Whether the template works on every node, for every member. Half of all templates do.
     pub fn works(self) -> bool {
         self.0 % 8 < 4
     }
@@ -42,7 +42,7 @@ impl Template {
         self.0 % 8 != 7 && self.starts_at(ordinal)
     }
 
-    /// Whether the two differ only in CPU and memory.
+    /// Whether the two templates differ only in CPU and memory.
     pub fn resizes_to(self, other: Self) -> bool {
         self.0 / 2 == other.0 / 2 && self.works()
     }

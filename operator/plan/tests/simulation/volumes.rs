@@ -27,15 +27,15 @@ pub(crate) struct Volume {
     /// The archive that its ensemble began with, as marked on the claim.
     pub restored_from: Option<Archive>,
     pub disk: Disk,
-    /// It belongs to another ensemble, and only has the name that a member's claim would get.
+    /// The claim belongs to another ensemble, but has the name that a member's claim would get.
     pub is_foreign: bool,
-    /// It becomes blank at the next start of its process.
+    /// The disk becomes blank at the next start of its process.
     pub renewing: bool,
-    /// The uid of the pod and whether clients were accepted, at the last tick; and for how many ticks this has been
-    /// unchanged without a ready pod.
+    /// The pod's uid and whether clients were accepted, as of the last tick; and the number of ticks for which both
+    /// have been unchanged without a ready pod.
     pub unready: ((Option<u64>, bool), u32),
     pub pod: Option<Pod>,
-    /// The trouble of the node that the volume is bound to.
+    /// The outage of the node that the volume is bound to.
     pub outage: Option<Outage>,
 }
 
@@ -126,7 +126,8 @@ impl World {
         }
     }
 
-    /// Returns the claims, except those that are marked for deletion. The step that ends the pods is checked for those.
+    /// Returns the uids of the claims, except those marked for deletion. Those are checked in the step that removes the
+    /// pods.
     pub fn uids_of_volumes(&self) -> Vec<String> {
         self.volumes
             .values()

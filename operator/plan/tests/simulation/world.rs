@@ -44,7 +44,7 @@ pub struct World {
     /// The archive that the spec asks for, if any.
     pub(crate) archive: Option<Archive>,
     pub(crate) archive_check: JobState,
-    /// Whether the servers run that own the data for the new ensemble, so that the data changes.
+    /// Whether the servers that own the initial data are running, and therefore changing it.
     pub source_runs: bool,
     /// The disk that a Job restores to, and the state of that Job.
     pub(crate) restore: Option<(MemberId, EnsembleId, JobState)>,
@@ -54,14 +54,14 @@ pub struct World {
     /// Members whose address has this domain.
     pub(crate) misplaced: BTreeSet<MemberId>,
     pub(crate) faults: bool,
-    /// Volumes are lost in some runs only, because a loss excuses some of the checks.
+    /// Whether volumes are lost in this run. Only some runs lose them, because a loss disables some checks.
     pub(crate) volumes_vanish: bool,
     pub(crate) volume_lost: bool,
     /// The memory of the operator's process.
     pub(crate) fault_clocks: FaultClocks,
     /// The ensemble whose recovery a person has agreed to.
     pub(crate) consent: Option<EnsembleId>,
-    /// The last pod that existed when a person asked for a restart.
+    /// The uid of the last pod that existed when a person asked for a restart.
     pub(crate) restart_asked_after: u64,
     /// The next leader that retires members stops before it removes them.
     pub leader_stops_half_way: bool,
@@ -70,7 +70,7 @@ pub struct World {
     /// Changes whenever a pod or process ends for a reason other than the operator. Earlier observations may then be
     /// outdated.
     pub(crate) endings: u64,
-    /// The healthy member that the operator took down last, until it is back.
+    /// The healthy member that the operator took down last. Cleared when it is back.
     pub(crate) out_by_us: Option<u32>,
     /// The number of rounds of the operator.
     pub looks: u64,
@@ -237,7 +237,8 @@ impl World {
             logs: self.seen_logs(&disks),
             fault_ages: BTreeMap::new(),
             class_missing: !self.storage.exists(),
-            // The time for a revert may end at any moment, so only the plan keeps a raise from coming too early.
+            // The period for a revert may end at any moment, so only the plan prevents raising the apply level too
+            // early.
             due_apply_level: Some(self.template.apply_level())
                 .filter(|level| *level > self.apply_level && (!faults || self.ticks.is_multiple_of(2))),
             former_ids: self.status.former_ids.clone(),

@@ -11,7 +11,7 @@ use super::*;
 use crate::tls::connect;
 use crate::tls::tests::{Ca, OPERATOR, POD_0, ask, serve_as};
 
-/// More than both limits.
+/// The number of connections in a flood: more than both limits.
 const FLOOD: usize = 300;
 
 /// How much a connection of the flood sends.
@@ -28,7 +28,7 @@ enum Says {
 
 async fn open(server: SocketAddr, ca: &Ca, says: Says) -> Box<dyn Send> {
     let socket = TcpSocket::new_v4().unwrap();
-    // Use another network than the valid caller.
+    // Use a different network from that of the valid caller.
     socket.bind("127.0.0.2:0".parse().unwrap()).unwrap();
     let mut tcp = socket.connect(server).await.unwrap();
     if let Says::Nothing | Says::Half = says {
@@ -69,7 +69,7 @@ fn a_flood_of_connections_reads_the_certificates_once_a_second() {
     let reads = std::cell::Cell::new(0);
     let mut config = kept(|| {
         reads.set(reads.get() + 1);
-        // The first one fails.
+        // The first read fails.
         if reads.get() == 1 { Err(()) } else { Ok(reads.get()) }
     });
     let begun = Instant::now();

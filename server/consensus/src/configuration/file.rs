@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use zke_tree::Configuration;
 use zke_wire::{Role, Server, ServerId};
 
-/// The differences, for the log. An unusable address is ignored.
+/// Describes how the file differs from the configuration, for the log. An unusable address is ignored.
 pub(super) fn differences(file: &[Server], configuration: &Configuration) -> Option<String> {
     let find = |id: ServerId| configuration.servers().find(|server| server.id == id);
     let mut found = Vec::new();
@@ -65,7 +65,7 @@ pub(super) fn moved_lines(
         Server { role: known.role, clients, ..server.without_zones() }
     };
     let servers: Vec<Server> = configuration.servers().map(follow).collect();
-    // Two servers may have exchanged their addresses, and only one of them was found yet.
+    // Two servers may have exchanged their addresses, and only one of them has been found so far.
     let addresses: BTreeSet<_> = servers.iter().map(|server| &server.peer).collect();
     let is_new = servers.iter().ne(configuration.servers());
     (is_new && addresses.len() == servers.len()).then(|| lines(&servers))

@@ -55,7 +55,7 @@ pub(super) fn next(
     }
 }
 
-/// Whether the members are those of the configuration. Each one comes with whether it votes.
+/// Whether the members match the configuration. Each member is given with a flag that says whether it votes.
 pub(super) fn is_settled<'a>(
     configuration: &Configuration,
     members: impl Iterator<Item = (&'a str, bool)>,
@@ -73,7 +73,7 @@ pub(super) fn is_settled<'a>(
 
 /// Finds a member whose address in the configuration is different.
 fn moved(configuration: &Configuration, members: &BTreeMap<u64, Known>) -> Option<Change> {
-    // A server has this address in its own line if it listens at all addresses. Others need another one.
+    // A server that listens at all addresses has a wildcard address in its own line. Others cannot connect to it.
     let placed = configuration.servers().filter(|server| !server.peer.host.is_unspecified());
     let nodes: BTreeMap<String, PeerNode> =
         placed.map(PeerNode::of).map(|node| (node.name.clone(), node)).collect();
@@ -102,7 +102,7 @@ fn voters(configuration: &Configuration, members: &BTreeMap<u64, Known>, me: u64
     }
     let leaving = current.difference(&wanted).next().is_some();
     if leaving && alive <= participants.len() / 2 {
-        // New voters can be added already, because nobody loses a vote by this.
+        // New voters can be added now, because no member loses its vote in this step.
         let all = &current | &wanted;
         return (all != current).then_some(Change::Voters { voters: all, retire: BTreeSet::new() });
     }
@@ -225,9 +225,8 @@ mod tests {
     }
 
     proptest! {
-        /// If the steps are repeated, every contacted server answers, and every learner gets in sync, then
-        /// the membership matches the configuration in the end, and all sets of voters on the way have a
-        /// majority that keeps up.
+        /// Repeating the steps makes the membership match the configuration, if every contacted server answers and
+        /// every learner gets in sync. Every intermediate set of voters has a majority that keeps up.
         #[test]
         fn the_steps_lead_there(
             wanted in prop::collection::btree_map(1..8u64, any::<bool>(), 1..7),

@@ -1,7 +1,7 @@
 //! The messages between servers that create an ensemble, and the encoding of a disk's record.
 //!
-//! A question is the request of a probe. In an earlier version, the request is empty, and so is the second
-//! part of the answer.
+//! A question is the request of a probe. An earlier release sends an empty request, and leaves the second part of the
+//! answer empty.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use zke_tree::MemberId;
@@ -14,7 +14,7 @@ const LOOK: u8 = 1;
 const PROMISE: u8 = 2;
 const AGREE: u8 = 3;
 
-/// The answer to a [`Question`]: the state of the server after it did what was asked, or refused to.
+/// The answer to a [`Question`]: the state of the server after it has applied or refused the request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Answer {
     pub disk: ProbeAnswer,

@@ -26,7 +26,7 @@ fn a_disk_keeps_its_promises_and_says_so() {
     record.hear(&Question::Promise(third));
     assert_eq!((record.promised, &record.agreed), (third, &Some((second, charter))));
     assert_eq!(Record::decode(record.encode()).expect("own encoding"), record);
-    // A new disk in its place knows only that there was an ensemble.
+    // A replacement disk records only that there was an ensemble.
     let renewed = record.of(member(7));
     assert_eq!((renewed.met, renewed.promised, renewed.agreed), (Some(RANDOM), third, None));
 }
@@ -117,8 +117,8 @@ impl Network {
         self.ask(by, &Question::Promise(ballot));
     }
 
-    /// The disk of the asking server answers first. Nothing can be lost on the way to it, and the promise on it makes the
-    /// numbers of its attempts unique.
+    /// Sends a question. The disk of the asking server answers first: that message cannot be lost, and the promise on
+    /// that disk makes the server's attempt numbers unique.
     fn ask(&mut self, by: usize, question: &Question) {
         let others = (0..self.records.len()).filter(|to| *to != by);
         self.flying.extend(others.map(|to| Message::Asks { from: by, to, question: question.clone() }));
@@ -199,8 +199,8 @@ proptest! {
         }
         network.flying.clear();
         for server in 0..servers {
-            // Later than all others, because a server starts an attempt after it has received the answers to a
-            // check.
+            // This attempt is later than all others, because a server starts an attempt after it has received the
+            // answers to a check.
             let newest = network.records.iter().map(|record| record.promised.round).max().unwrap_or_default();
             network.records[server].promised.round = newest;
             network.begin(server);

@@ -19,8 +19,8 @@ use crate::sequencer::Verdict;
 use crate::space;
 use crate::types::{CommittedLeaderId, Completion, Payload, TypeConfig};
 
-/// The number of appends whose result is not known yet. A member sends at most four batches at a time, and there are at
-/// most nine members, so this only limits what a faulty member could do.
+/// Maximum number of appends whose result is not known yet. A member sends at most four batches at a time, and there
+/// are at most nine members, so this only limits what a faulty member could do.
 pub(super) const APPENDS_UNRESOLVED_MAX: usize = 1_024;
 /// The pause before an origin is asked to resend what Raft refused. A leader that lost its quorum refuses everything at
 /// once, and would otherwise receive the same batches repeatedly until it detects that it was replaced.
@@ -110,7 +110,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         }
     }
 
-    /// If this member leads, asks every origin to send the proposals again that were dropped.
+    /// If this member leads, asks every origin to resend its dropped proposals.
     pub(crate) fn resume_proposals(&self) {
         let links = self.state.lock().as_ref().map(TermState::resume).unwrap_or_default();
         for (link, frame) in links {

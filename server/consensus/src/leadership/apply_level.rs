@@ -24,8 +24,8 @@ fn common_level(members: impl Iterator<Item = MemberId>, said: &BTreeMap<MemberI
 }
 
 impl<R: AsyncRuntime> Leadership<R> {
-    /// Called when a member connects to the leader of `term`, and regularly, so it does not matter if a proposal is
-    /// lost.
+    /// Raises the apply level if possible. Called when a member connects to the leader of `term`, and also regularly,
+    /// so a lost proposal does no harm.
     pub(super) fn raise_apply_level(&self, term: u64) {
         if !matches!(self.core.options.configured, Configured::ByOperator { .. })
             || !self.core.replica.glance().serving
@@ -50,7 +50,8 @@ impl<R: AsyncRuntime> Leadership<R> {
                 return;
             }
             let common = common_level(members, &state.apply_levels).unwrap_or(current);
-            // One by one, because each changes what the next entry does. Others may report any number.
+            // Levels are raised one by one, because each changes what the next entry does. Other members may report any
+            // number.
             for to in current + 1..=common.min(highest) {
                 let Ok(sequence) = self.core.proposals.propose(Command::RaiseApplyLevel { to }) else {
                     return;

@@ -1,5 +1,5 @@
-//! The leader's end of the link from each member: receives proposals and reports, and answers requests for read barriers
-//! and serving leases.
+//! The leader's end of each member's link: receives proposals and reports, and answers requests for read barriers and
+//! serving leases.
 
 use std::io;
 use std::sync::Arc;
@@ -24,8 +24,8 @@ use crate::peer::FrameStream;
 
 /// The pause between two attempts to grant a serving lease while no quorum has acknowledged this leader recently.
 const QUORUM_PAUSE: Duration = Duration::from_millis(50);
-/// The number of barriers in progress for one link. A member asks again only after it was answered, so there is usually
-/// one.
+/// Maximum number of barriers in progress for one link. A member asks again only after it was answered, so there is
+/// usually one.
 const BARRIERS_OPEN_MAX: usize = 16;
 
 impl<R: AsyncRuntime> Leadership<R> {
@@ -39,7 +39,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         let outgoing = stream.outgoing.clone();
         let ended = self.clone().answer_link(origin, newest_apply_level, stream).await;
         if let Some(state) = self.state.lock().as_mut() {
-            // The member notices the end of the link only when there is no sender for it any more.
+            // The member detects the end of the link only after all its senders are dropped.
             state.links.retain(|_, link| !link.same_channel(&outgoing));
         }
         ended
@@ -139,9 +139,9 @@ impl<R: AsyncRuntime> Leadership<R> {
         self.core.raft.server_metrics().borrow_watched().membership_config.get_node(&member.0).is_some()
     }
 
-    /// Returns the index of a read barrier for a member. If the quorum was silent for a moment, it is asked again, because
-    /// the member waits for an answer as long as its link exists. Returns `None` when the term has ended or the link is
-    /// closed. The member then asks again over a new link.
+    /// Returns the index of a read barrier for a member. If the quorum was silent for a moment, the request is
+    /// repeated, because the member waits for an answer as long as its link exists. Returns `None` when the term has
+    /// ended or the link is closed. The member then asks again over a new link.
     async fn barrier_of(&self, term: u64, link: &mpsc::Sender<Bytes>) -> Option<u64> {
         while self.core.leads(term) && !link.is_closed() {
             if let Some(index) = self.core.barrier_index().await {

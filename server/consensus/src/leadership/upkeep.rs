@@ -12,12 +12,12 @@ use crate::reaper::Reaper;
 use crate::session_clock::Timed;
 use crate::sync_tracker::SAMPLE_INTERVAL_MS;
 
-/// The largest part of the ensemble's age, in milliseconds, that may be missing in the log while there are TTL nodes.
-/// These nodes live longer by this time if all members restart at once. One entry of 100 bytes in this time is a
-/// negligible load for any disk.
+/// The maximum time, in milliseconds, by which the age in the log may lag while there are TTL nodes. If all members
+/// restart at once, these nodes live up to this much longer. One entry of 100 bytes per interval is a negligible load
+/// for any disk.
 const AGE_UNWRITTEN_MS_MAX: u64 = 2_000;
-/// The number of sessions that are named in the log when many expire at once. While a line is written, no heartbeat is
-/// sent.
+/// Maximum number of sessions that are named in the log when many expire at once. While a line is written, no heartbeat
+/// is sent.
 const EXPIRED_NAMED_MAX: usize = 100;
 
 impl<R: AsyncRuntime> Leadership<R> {
@@ -33,8 +33,8 @@ impl<R: AsyncRuntime> Leadership<R> {
             self.solitude.set(self.is_alone());
             self.core.looks.next(interval_ms).await;
             let now_ms = self.core.clock.boot_ms();
-            // Another member may lead since then, but no session expires too early: a serving lease lasts four
-            // intervals.
+            // Another member may have become leader since `before`, but no session expires too early: a serving lease
+            // lasts four intervals.
             let knows_that_it_led = self.alone_until(term).is_some_and(|until| before < until);
             #[cfg(feature = "fault")]
             let knows_that_it_led = knows_that_it_led || zke_tree::fault::is_on("hasty-expiry");
@@ -54,8 +54,8 @@ impl<R: AsyncRuntime> Leadership<R> {
         }
     }
 
-    /// Expires silent sessions. At most `step_ms_max` counts: that includes a late wake-up, but not the time in which
-    /// the process was suspended.
+    /// Expires silent sessions. At most `step_ms_max` of the elapsed time counts: enough for a late wake-up, but not
+    /// for a suspension of the process.
     fn expire_sessions(&self, term: u64, elapsed_ms: u64, step_ms_max: u64) {
         // Clients cannot connect again before they are admitted. From then on, their sessions have the full timeout.
         if !self.core.replica.glance().serving {
@@ -91,7 +91,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         let search = |from| {
             self.core.replica.look_now(|state| {
                 let now = self.now();
-                // Before apply level 2, apply compares with a wall clock that never falls.
+                // Before apply level 2, apply compares with a wall clock that never runs backwards.
                 let wall_ms = now.wall_ms.max(state.now().wall_ms);
                 state.outlived(Now { wall_ms, ..now }, from)
             })

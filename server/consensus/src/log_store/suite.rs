@@ -1,5 +1,5 @@
-//! Runs openraft's own test suite for stores: against the log, the replica and the snapshots of production,
-//! with real files, fdatasync and threads, and against those of the simulation.
+//! Runs openraft's own test suite for stores against the log, the replica and the snapshots. It runs both with real
+//! files, fdatasync and threads, as in production, and with the simulated ones.
 //!
 //! The suite starts some logs at entry 1 or later. Our log accepts only entry 0, or the entry after a
 //! snapshot, so [`Begun`] writes the missing entries and hides them. The suite also truncates after the end
@@ -38,7 +38,6 @@ type Config = TypeConfig<TokioRuntime>;
 const SEGMENT_BYTES: u64 = 64 << 10;
 const MEMBER: MemberId = MemberId(1);
 
-/// An observer that does nothing.
 struct Nobody;
 
 impl Observer for Nobody {

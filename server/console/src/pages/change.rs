@@ -1,7 +1,7 @@
 //! The changes of a node: each has a form, which becomes one request of a client.
 //!
-//! A form contains the version that its user has seen, so it never overwrites a change of somebody else. After an
-//! error, the form is shown again with what was typed.
+//! A form contains the version that its user has seen, so it never overwrites somebody else's change. After an error,
+//! the form is shown again with the user's input.
 
 mod form;
 mod subtree;

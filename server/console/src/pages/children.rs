@@ -9,7 +9,7 @@ use crate::problem::Problem;
 use crate::text::{self, url};
 use crate::visit::Reader;
 
-/// A list that is shorter needs no filter.
+/// Shorter lists are shown without a filter.
 const FILTER_FROM: usize = 10;
 
 pub fn list(reader: Reader<'_>, parent: &str, filter: &str, page: usize) -> Result<Markup, Problem> {

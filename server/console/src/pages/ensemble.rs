@@ -80,7 +80,7 @@ fn row(member: &Member) -> Markup {
     }
 }
 
-/// Draws the members on an ellipse, where each keeps its place, with lines from the leader.
+/// Draws the members at fixed positions on an ellipse, with lines from the leader.
 fn picture(members: &[Member]) -> Markup {
     let count = members.len() as f64;
     let radius = if members.len() == 1 { 0.0 } else { (count * 18.0).max(76.0) };

@@ -15,7 +15,7 @@ use crate::layout::{Page, respond};
 use crate::problem::Problem;
 use crate::visit::{Visit, decode};
 
-/// User and password together. They stay in memory, and are hashed for each page.
+/// The size limit for user and password together. They stay in memory, and are hashed for each page.
 const CREDENTIALS_MAX_BYTES: usize = 2 << 10;
 const COOKIE_RULES: &str = "Path=/console; HttpOnly; SameSite=Strict";
 

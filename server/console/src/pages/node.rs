@@ -22,7 +22,7 @@ struct Query {
     filter: String,
     page: usize,
     format: Option<Format>,
-    /// The change that has led here.
+    /// The change that redirected to this page.
     done: Option<Change>,
 }
 

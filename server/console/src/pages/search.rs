@@ -14,7 +14,7 @@ use crate::walk::Walk;
 
 /// The work for one page: this many nodes, or 12 MiB of data.
 const WORK: usize = 50_000;
-/// The work for each node also grows with the text.
+/// The longest search text. The work for each node grows with its length.
 const TEXT_MAX_BYTES: usize = 256;
 /// The data that is shown on each side of a match.
 const CONTEXT_BYTES: usize = 40;
@@ -30,7 +30,7 @@ struct Query {
     after: String,
 }
 
-/// Answers the field in the header of every page.
+/// Handles the search field in the page header: opens a path, or searches for any other text.
 pub async fn go(visit: Visit) -> Redirect {
     let Query { q, .. } = visit.query().unwrap_or_default();
     let typed = q.trim();

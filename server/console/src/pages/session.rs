@@ -16,7 +16,7 @@ use crate::problem::Problem;
 use crate::text::{self, url};
 use crate::visit::Visit;
 
-/// Writes wait while watches are copied, which takes less than a millisecond for this many.
+/// The maximum number of watches to copy. Writes wait during the copy, which takes less than a millisecond.
 const WATCHES_MAX: usize = 20_000;
 
 #[derive(Default, Deserialize)]
@@ -34,7 +34,7 @@ pub fn show(visit: &Visit) -> Result<Page, Problem> {
     let id = SessionId(id.cast_signed());
     let state = reader.state.read();
     let timeout_ms = state.session(id).ok_or(Problem::NoSession)?.timeout_ms;
-    // The state limits their number and their bytes.
+    // The state limits the number and total size of a session's ephemeral nodes.
     let ephemerals: Vec<String> = state.ephemerals_of(id).collect();
     drop(state);
     let hub = &visit.console.clients.hub;

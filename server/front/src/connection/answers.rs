@@ -1,5 +1,5 @@
-//! Answers that are queued when writes are applied and read barriers are reached, each with the cheap reads after it,
-//! and watch events.
+//! Queues watch events, and the answers to applied writes and reached read barriers. Each answer is followed by the
+//! answers to the cheap reads after it.
 
 use std::time::Duration;
 
@@ -17,11 +17,11 @@ use crate::replies;
 /// An upper bound on the size of every answer of a fixed length.
 const SMALL_ANSWER_BYTES: usize = 1 << 10;
 
-/// Methods for the apply thread, which holds the state's write lock, and for the code that reaches a read barrier.
+/// Methods for the apply thread, which holds the state's write lock, and for the code that completes read barriers.
 /// `complete` and `deliver` return whether the writer has to be woken, so that it is woken once for many answers.
 impl Connection {
-    /// Handles the result of the attach that this connection proposed. Returns the session if it is this connection's
-    /// now.
+    /// Handles the result of the attach that this connection proposed. Returns the session if it now belongs to this
+    /// connection.
     pub fn complete_attach(
         &self,
         result: &Result<Reply, ErrorCode>,
@@ -48,7 +48,8 @@ impl Connection {
                 inner.end(Ending::Flushing, &self.signals, &self.stats);
                 None
             }
-            // The client would take any answer for the end of its session. Without an answer it tries another server.
+            // The client would interpret any answer as the end of its session. Without an answer it tries another
+            // server.
             _ => {
                 inner.end(Ending::Cut, &self.signals, &self.stats);
                 None
@@ -107,8 +108,8 @@ impl Connection {
         inner.wake(&self.signals)
     }
 
-    /// Answers what waited for the read barrier `number` of this connection. `state` must not be older than the
-    /// barrier.
+    /// Answers the requests that waited for the read barrier `number` of this connection. `state` must not be older
+    /// than the barrier.
     pub fn barrier_reached(&self, number: u64, state: &State, watches: &Watches) {
         let mut inner = self.inner.lock();
         inner.fifo.barrier_reached(number);

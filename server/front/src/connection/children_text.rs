@@ -12,7 +12,7 @@ pub struct ChildrenText {
 }
 
 impl ChildrenText {
-    /// `reply` must have the number of `names` and their length.
+    /// Creates the answer. `reply` must contain the number of `names` and their total length.
     pub fn new(reply: ChildrenReply, names: ChildNames) -> Self {
         Self { reply, names, begun: false }
     }
@@ -22,8 +22,8 @@ impl ChildrenText {
         self.reply.bytes()
     }
 
-    /// Appends about `bytes`. Returns 0 messages, because the answer was counted when it was queued, and whether there
-    /// is more.
+    /// Appends about `bytes` bytes. Returns the number of messages and whether there is more. The number is always 0,
+    /// because the answer was counted when it was queued.
     pub fn write_some(&mut self, bytes: usize, out: &mut BytesMut) -> (u64, bool) {
         let enough = out.len().saturating_add(bytes);
         if !std::mem::replace(&mut self.begun, true) {

@@ -14,8 +14,8 @@ use crate::options::SaslOptions;
 use crate::sasl::{Passwords, SaslError, Step};
 use crate::token::{TokenError, Tokens};
 
-/// The most wrong passwords that one connection may repeat after a reconnect. It cannot have more identities either.
-/// Without a limit, a client could guess passwords as fast as it can send them.
+/// Maximum number of wrong passwords that one connection may repeat after a reconnect. It cannot have more identities
+/// either. Without a limit, a client could guess passwords as fast as it can send them.
 const IGNORED_PASSWORDS_MAX: u8 = 64;
 
 /// Methods for the reader task.
@@ -54,7 +54,7 @@ impl Connection {
         let is_reconnect = inner.session.is_some_and(|session| session.epoch > 0);
         let added = match add(&mut inner.identities) {
             // After a reconnect, clients repeat all credentials that they were ever given, and give up at the first
-            // refusal. Outdated ones prove nothing, and must not keep the client from sending the current ones.
+            // refusal. Outdated credentials prove nothing, and must not keep the client from sending the current ones.
             Err(AuthError::Token(TokenError::Expired)) if is_reconnect => Ok(()),
             Err(AuthError::WrongPassword)
                 if is_reconnect && inner.ignored_passwords < IGNORED_PASSWORDS_MAX =>
@@ -163,7 +163,7 @@ impl Connection {
         let in_log = &inner.identities.as_slice()[..inner.identities_in_log.unwrap_or(0).into()];
         if in_log.iter().map(|identity| identity.scheme.len() + identity.id.len()).sum::<usize>() > FEW_BYTES
         {
-            // If there is no room for another proposal, they stay.
+            // If there is no room for another proposal, the identities stay.
             let _ = ensemble.propose(Command::Identify { session, attach_epoch, identities: Vec::new() });
         }
     }

@@ -78,12 +78,12 @@ impl EventText {
         Self { events, lists, merged: None, next: 0 }
     }
 
-    /// Returns roughly how long it takes to write all of them, which is also roughly their length in bytes.
+    /// Returns the approximate cost of writing all events, which is also roughly their length in bytes.
     pub fn cost(&self) -> usize {
         self.lists.iter().map(|list| list.cost).sum()
     }
 
-    /// Appends the next messages, until that has cost `cost_max`; returns how many, and whether there are more.
+    /// Appends the next messages, up to a cost of `cost_max`. Returns their number, and whether there are more.
     pub fn write_some(&mut self, identities: &[Id], cost_max: usize, out: &mut BytesMut) -> (u64, bool) {
         let Self { events, lists, merged, next } = self;
         let numbers = match &**lists {

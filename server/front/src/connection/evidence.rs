@@ -1,4 +1,4 @@
-//! The measurements of a connection that explain its end. Times are those of [`Clients::uptime`](crate::clients::Clients).
+//! Measurements of a connection that explain its end. Times are those of [`Clients::uptime`](crate::clients::Clients).
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub(super) struct Trace {
 }
 
 impl Trace {
-    /// Records why the connection ends. The first cause stays: later ones are its effects.
+    /// Records why the connection ends. The first cause is kept: later ones are its effects.
     pub fn blame(&mut self, cause: Cause) {
         self.cause.get_or_insert(cause);
     }
@@ -38,8 +38,8 @@ impl Connection {
         self.inner.lock().trace.blame(cause);
     }
 
-    /// Waits for something before a request is queued. The socket is not read meanwhile, so the client only seems
-    /// silent.
+    /// Runs `wait` before a request is queued, and records the request as unanswered. The socket is not read meanwhile,
+    /// so the client seems silent even if it is not.
     pub(crate) async fn hold_back<T>(&self, wait: impl Future<Output = T>) -> T {
         self.inner.lock().trace.has_unanswered = true;
         let result = wait.await;

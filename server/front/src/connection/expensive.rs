@@ -1,8 +1,8 @@
-//! Expensive reads. They are answered one at a time on the connection's thread, after the client has taken earlier
+//! Expensive reads. They are answered one at a time on the connection's thread, after the client has read earlier
 //! answers.
 //!
-//! So neither the apply thread nor a thread that completes read barriers ever works for long for one client. A write
-//! can take the state's lock between two of them. And a client that does not read holds one answer in memory and not a
+//! So neither the apply thread nor a thread that completes read barriers ever works long for one client. A write can
+//! take the state's lock between two expensive reads. A client that does not read holds one answer in memory, not a
 //! thousand.
 
 use zke_tree::State;
@@ -19,12 +19,12 @@ const LONG_ANSWERS_MAX_BYTES: u64 = 24 << 20;
 /// `LONG_ANSWERS_MAX_BYTES`, so that a few clients that request the longest answers and do not read them delay nobody
 /// else.
 const ANSWERS_MAX_BYTES: u64 = 48 << 20;
-/// The most data of one node at the default of jute.maxbuffer.
+/// The maximum data size of one node at the default of jute.maxbuffer.
 const ANSWER_BYTES: u64 = 1 << 20;
-/// An answer up to this length never waits for room: most are shorter, and a socket takes as much at once.
+/// An answer up to this length never waits for room: most are shorter, and a socket accepts this much at once.
 const SHORT_ANSWER_BYTES: u64 = 64 << 10;
 
-/// Means that an answer has to wait until clients have taken others.
+/// The answer has to wait until clients have read other answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NoRoom;
 
@@ -39,7 +39,7 @@ impl Connection {
         }
     }
 
-    /// Returns when an expensive read is next in line and the client has taken the answers before it.
+    /// Returns when an expensive read is next in line and the client has read the answers before it.
     pub async fn expensive_read_due(&self) {
         loop {
             {
@@ -74,8 +74,8 @@ impl Connection {
     }
 }
 
-/// Returns how long an answer may be while this many bytes are unwritten. If there are hardly any, it may have any
-/// length, since only the size of the tree bounds the longest answers.
+/// Returns the maximum length of an answer while this many bytes are unwritten. If there are very few, the length is
+/// unlimited, since only the size of the tree bounds the longest answers.
 fn room(unwritten_bytes: u64) -> usize {
     if unwritten_bytes < SHORT_ANSWER_BYTES {
         return usize::MAX;

@@ -14,13 +14,14 @@ use super::{Connection, Ending, Inner};
 use crate::endings::Cause;
 use crate::identity::Identities;
 
-/// Watch events and answers to writes are queued whether or not the client reads. If a connection has more bytes than
-/// this in its outbox when another message is queued, it is closed. The limit is enough for the events of 300,000
-/// watches at once. Bytes that the writer has already taken do not count, so a long answer may be sent slowly.
+/// Limit on the outbox of one connection. Watch events and answers to writes are queued whether or not the client
+/// reads. If the outbox is above this limit when another message is queued, the connection is closed. The limit is
+/// enough for the events of 300,000 watches at once. Bytes that the writer has already taken do not count, so a long
+/// answer may be sent slowly.
 const OUTBOX_MAX_BYTES: usize = 32 << 20;
-/// Lower limits for each connection, by the bytes that wait on all connections together. Otherwise many clients that
-/// stop reading could fill the memory. The answers to a client that reads are in the buffers of its socket, and hardly
-/// any here.
+/// Stricter limits for each connection, as (unwritten bytes of all connections, limit). Without them, many clients that
+/// stop reading could fill the memory. A client that reads is hardly affected, because its answers are in the buffers
+/// of its socket.
 const OUTBOX_SHARES: [(u64, usize); 2] = [(64 << 20, 16 << 10), (32 << 20, 256 << 10)];
 
 /// Events of one request up to this length are copied for each connection; longer ones are shared until they are
@@ -44,7 +45,7 @@ pub enum Outbox {
 
 /// Methods that queue messages.
 impl Connection {
-    /// Appends to the outbox what `encode` writes, unless the connection sends nothing new any more.
+    /// Appends the output of `encode` to the outbox, unless the connection no longer accepts new messages.
     pub(super) fn push(
         &self,
         inner: &mut Inner,
@@ -153,7 +154,8 @@ impl Connection {
             self.signals.raise(Signal::ExpensiveDue);
         }
         if !out.is_empty() {
-            // Only if there are bytes: a reader that finds nothing new wakes the writer, and the two would never rest.
+            // Wake the reader only if there are bytes. A reader that finds nothing new wakes the writer, so the two
+            // would wake each other forever.
             if inner.reader_waits {
                 self.signals.raise(Signal::Progress);
             }
@@ -169,17 +171,17 @@ impl Connection {
         }
     }
 
-    /// Notes that the socket has taken some of the bytes, and not yet all.
+    /// Records that the socket has accepted some of the bytes, but not all.
     pub fn has_taken_some(&self, now: Duration) {
         self.inner.lock().writing_since = Some(now);
     }
 
-    /// When the client last took some of the bytes that wait for it; `None` if none wait.
+    /// Returns when the socket last accepted pending bytes. `None` if no bytes are pending.
     pub fn takes_nothing_since(&self) -> Option<Duration> {
         self.inner.lock().writing_since
     }
 
-    /// Returns when there is something to take.
+    /// Waits until there is output for the writer.
     pub fn output(&self) -> impl Future<Output = ()> {
         self.signals.take(Signal::Output)
     }

@@ -45,7 +45,7 @@ impl Signals {
         self.raised.fetch_or(signal as u8, AcqRel) & signal as u8 == 0
     }
 
-    /// Waits until a signal is raised, and takes it back.
+    /// Waits until a signal is raised, and clears it.
     pub fn take(&self, signal: Signal) -> impl Future<Output = ()> {
         poll_fn(move |context| {
             ready!(self.poll(signal, context));
@@ -54,7 +54,7 @@ impl Signals {
         })
     }
 
-    /// Waits until a signal is raised, and leaves it so.
+    /// Waits until a signal is raised, without clearing it.
     pub fn wait(&self, signal: Signal) -> impl Future<Output = ()> {
         poll_fn(move |context| self.poll(signal, context))
     }
@@ -65,7 +65,7 @@ impl Signals {
             return Poll::Ready(());
         }
         self.task.register(context.waker());
-        // It may have been raised before the task was registered.
+        // The signal may have been raised before the task was registered.
         if is_raised() { Poll::Ready(()) } else { Poll::Pending }
     }
 }

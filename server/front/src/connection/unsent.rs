@@ -9,8 +9,8 @@ use zke_wire::Id;
 use super::children_text::ChildrenText;
 use super::event_text::EventText;
 
-/// The part of a long text that is encoded at a time: enough for a socket, and quickly done, since the connection's
-/// lock is held.
+/// The number of bytes of a long text that are encoded at a time. This is enough to keep a socket busy, and is quick to
+/// encode while the connection's lock is held.
 const PIECE_BYTES: usize = 32 << 10;
 
 /// A text that shares its memory with others until it is written out.
@@ -58,8 +58,8 @@ impl Unsent {
         self.earlier.push_back((mem::take(&mut self.bytes), text));
     }
 
-    /// Moves the bytes that are to be sent next into `out`, which must be empty. It stays empty only if nothing waits.
-    /// Returns how many messages of long texts were written.
+    /// Moves the bytes that are to be sent next into `out`, which must be empty. It stays empty only if the queue is
+    /// empty. Returns how many messages of long texts were written.
     pub fn take(&mut self, identities: &[Id], out: &mut BytesMut) -> u64 {
         while let Some((before, text)) = self.earlier.front_mut() {
             if !before.is_empty() {
@@ -78,7 +78,7 @@ impl Unsent {
                 return messages;
             }
         }
-        // Frees the memory of `out`, so that a client for which nothing waits needs no buffer.
+        // Frees the memory of `out`, so that a client without pending output needs no buffer.
         *out = mem::take(&mut self.bytes);
         0
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::keep;
 use super::verdict::{self, Facts, Reason, Trouble, TroubleKind};
 
-/// A busy machine delays timers and flushes by less than this.
+/// The shortest delay that counts as a stall. A busy machine delays timers and flushes by less than this.
 const STALL_MIN: Duration = Duration::from_millis(500);
 /// Two minutes of samples, which is three times the longest session timeout of the default settings.
 const KEPT_MAX: usize = 128;
@@ -19,7 +19,7 @@ pub struct Sample {
     pub late: Duration,
     /// The time for which the disk has had pending writes without finishing any.
     pub disk: Duration,
-    /// This and the following are totals since the start.
+    /// The number of elections. This field and the following ones are totals since the start.
     pub elections: u64,
     pub answers: u64,
     pub latency_us: u64,

@@ -6,7 +6,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
-/// A stall is measured once a second, and a busy machine may need another second to show its effects.
+/// The time after a stall in which it can still explain an ending. A stall is measured once a second, and a busy
+/// machine may need another second to show its effects.
 const AFTERMATH: Duration = Duration::from_secs(2);
 
 /// Why a session or a connection ended. Dashboards depend on these names: never rename one.
@@ -83,7 +84,7 @@ pub struct Facts {
     pub timeout: Duration,
     /// The time since the last byte from the client.
     pub silent: Duration,
-    /// The time for which the socket has taken none of the waiting bytes.
+    /// The time for which the socket has accepted none of the pending bytes.
     pub unread: Duration,
     /// The time since the last byte to the client, if a request is waiting.
     pub unanswered: Duration,
@@ -105,12 +106,12 @@ pub enum TroubleKind {
     Election,
 }
 
-/// Returns the reason with a sentence for people. `others` is the mean latency of the other clients meanwhile.
+/// Returns the reason with a human-readable explanation. `others` is the mean latency of the other clients meanwhile.
 pub fn judge(facts: &Facts, troubles: &[Trouble], others: Option<Duration>) -> (Reason, String) {
     let Facts { at, cause, timeout, silent, unread, unanswered, latency } = *facts;
     // A little less than two thirds, because the client's clock started earlier than ours.
     let patience = timeout * 3 / 5;
-    // The total length of the troubles that reach into the last `period` of the connection.
+    // The total length of the troubles that overlap the last `period` of the connection.
     let lasted = |kind, period| -> Duration {
         let near = |one: &&Trouble| one.during.start <= at && at <= one.during.end + period;
         let near = troubles.iter().filter(|one| one.kind == kind).filter(near);
@@ -118,7 +119,7 @@ pub fn judge(facts: &Facts, troubles: &[Trouble], others: Option<Duration>) -> (
     };
     let (processor, disk) = (lasted(TroubleKind::Processor, patience), lasted(TroubleKind::Disk, patience));
     let is_cut = cause == Some(Cause::NotServing);
-    // The lease is shorter than most timeouts, so a short stall is enough to end it, but only at once.
+    // The lease is shorter than most timeouts, so even a short stall can end it, but only if the stall was recent.
     let ended_lease = |kind| is_cut && !lasted(kind, AFTERMATH.min(patience)).is_zero();
     let is_long = |stall: Duration| !is_cut && stall >= timeout / 4;
     // A slow answer explains nothing if the client has missed a ping since it.
@@ -165,7 +166,7 @@ pub fn judge(facts: &Facts, troubles: &[Trouble], others: Option<Duration>) -> (
     (reason, text)
 }
 
-/// Returns a duration with the precision that a person needs.
+/// Formats a duration with a precision that suits human readers.
 pub fn span(duration: Duration) -> String {
     match duration.as_millis() {
         0 => "less than 1 ms".to_owned(),

@@ -1,11 +1,11 @@
-//! Figures for each top node, which ZooKeeper calls a namespace: `app` for `/app` and all nodes below it.
+//! Statistics for each top node, which ZooKeeper calls a namespace: `app` for `/app` and all nodes below it.
 
 use std::collections::BTreeMap;
 
 use parking_lot::RwLock;
 
-/// The number of top nodes with figures of their own. All are kept until the process ends, even if the node is deleted.
-/// Further ones are not counted.
+/// Maximum number of top nodes with their own statistics. All are kept until the process ends, even if the node is
+/// deleted. Further ones are not counted.
 const NAMESPACES_MAX: usize = 1_000;
 /// Top nodes with a longer name are not counted: a name can have a megabyte.
 const NAME_BYTES_MAX: usize = 256;
@@ -14,7 +14,7 @@ const NAME_BYTES_MAX: usize = 256;
 pub struct Namespaces<T>(RwLock<BTreeMap<Box<str>, T>>);
 
 impl<T: Default> Namespaces<T> {
-    /// Calls `count` with the figures of the top node at or above `path`. The root belongs to none.
+    /// Calls `count` with the statistics of the top node at or above `path`. The root belongs to none.
     pub fn count(&self, path: &str, count: impl FnOnce(&T)) {
         let Some(name) = path.split('/').nth(1).filter(|name| !name.is_empty()) else { return };
         {
@@ -29,7 +29,7 @@ impl<T: Default> Namespaces<T> {
         count(self.0.write().entry(name.into()).or_default());
     }
 
-    /// Reads the figures of every top node, in the order of their names.
+    /// Reads the statistics of every top node, in the order of their names.
     pub fn read<R>(&self, read: impl Fn(&T) -> R) -> Vec<(Box<str>, R)> {
         self.0.read().iter().map(|(name, figures)| (name.clone(), read(figures))).collect()
     }

@@ -19,7 +19,7 @@ struct Asked {
     hits: u64,
 }
 
-/// Every change of a real disk must call this function with its point.
+/// Ends the process if `point` is the chosen one. Must be called before every change to a real disk.
 pub(super) fn reached(point: Point) {
     static ASKED: OnceLock<Option<Asked>> = OnceLock::new();
     static HITS: AtomicU64 = AtomicU64::new(0);

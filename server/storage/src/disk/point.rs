@@ -7,7 +7,7 @@
 use std::fmt;
 use std::panic::Location;
 
-/// Shown as `server/storage/src/log/writer.rs:161`.
+/// A source location, shown as `server/storage/src/log/writer.rs:161`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Point {
     /// Path from the root of the repository.

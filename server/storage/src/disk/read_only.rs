@@ -12,12 +12,12 @@ use super::real::LOCK;
 use super::{Disk, DiskFile};
 use crate::StorageError;
 
-/// Every method that would change something fails.
+/// A read-only directory. Every method that would change it fails.
 #[derive(Debug, Clone)]
 pub struct ReadOnlyDisk {
     path: PathBuf,
-    /// Prevents a server from starting on this directory. `None` if there is no lock file, so no
-    /// server has ever used it.
+    /// Prevents a server from starting on this directory. `None` if there is no lock file, which means that no server
+    /// has ever used the directory.
     _lock: Option<Arc<File>>,
 }
 

@@ -27,19 +27,17 @@ pub struct SimDisk {
     boot: u64,
 }
 
-/// The failure of one changing operation.
+/// A failure that can be injected into one operation that changes the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     /// The power fails during the operation. All later operations fail until [`SimDisk::crash`].
     PowerLoss,
     /// The power fails just before the operation, so it has no effect.
     PowerLossBefore,
-    /// The power fails after the operation is complete, including everything that a sync saves, but
-    /// before it returns.
+    /// The power fails after the operation has taken full effect (a sync has saved its data), but before it returns.
     PowerLossAfter,
-    /// The power fails during a write. Everything before it in this file is saved, and of the write
-    /// itself the part in its first `sectors` sectors. For other operations, the same as
-    /// [`Fault::PowerLoss`].
+    /// The power fails during a write. All earlier writes to this file are saved, and the first `sectors` sectors of
+    /// this write. For other operations, the same as [`Fault::PowerLoss`].
     TornWrite { sectors: usize },
     /// The operation returns EIO. A write may be partly done. A sync has saved nothing, and later
     /// syncs do not save that data either.
@@ -86,7 +84,7 @@ impl SimDisk {
         self.reboot(&mut state)
     }
 
-    /// The number of changing operations since [`SimDisk::new`].
+    /// The number of operations that changed the disk, or tried to, since [`SimDisk::new`].
     pub fn operations(&self) -> u64 {
         self.state.lock().points.len() as u64
     }
@@ -101,19 +99,17 @@ impl SimDisk {
         self.state.lock().powered
     }
 
-    /// Makes the operation with this number fail (the first one is 0), unless the disk is restarted
-    /// before.
+    /// Makes the operation with this number fail, counting from 0. A restart of the disk cancels the fault.
     pub fn inject(&self, operation: u64, fault: Fault) {
         self.state.lock().faults.insert(operation, fault);
     }
 
-    /// Makes an operation at `point` fail after `hits` successful ones, unless the disk is
-    /// restarted before.
+    /// Makes an operation at `point` fail after `hits` successful ones. A restart of the disk cancels the fault.
     pub fn inject_at(&self, point: Point, hits: u64, fault: Fault) {
         self.state.lock().awaited.push(Awaited { point, hits, fault });
     }
 
-    /// Writes fail with ENOSPC if the total size of all files would exceed this limit.
+    /// Limits the total size of all files. Writes that would exceed the limit fail with ENOSPC.
     pub fn set_capacity_bytes(&self, capacity_bytes: u64) {
         self.state.lock().capacity_bytes = capacity_bytes;
     }

@@ -1,10 +1,10 @@
-//! The ways in which a member runs its log: [`super::LogThread`] in a process, and
-//! [`super::LogInline`] in a simulation, where no thread may wait for another.
+//! The interface for running a log. Production uses [`super::LogThread`]. A simulation, where no thread may wait for
+//! another, uses [`super::LogInline`].
 
 use super::{Entry, LogId, LogReader, Vote};
 use crate::{Disk, StorageError};
 
-/// Called once, when the operation is durable or has failed.
+/// A callback that is called once, when the operation is durable or has failed.
 pub type Done = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
 
 /// Accepts operations in order, makes them durable in that order, and calls their callbacks in that

@@ -8,7 +8,7 @@ pub struct Vote {
     pub term: u64,
     /// The member id voted for.
     pub member: Option<u64>,
-    /// Whether a quorum granted this vote, so that `member` leads `term`.
+    /// Whether a quorum granted this vote, which makes `member` the leader of `term`.
     pub committed: bool,
 }
 

@@ -8,11 +8,11 @@ use zke_tree::MemberId;
 const MEMBER: MemberId = MemberId(7);
 const SEGMENT_BYTES: usize = 1 << 14;
 
-/// The input is the records of one segment: kind, place in the flush, length and payload. Such a
-/// log must either be refused, or be the same after it is opened again.
+/// Opens a log made from the input, which holds the records of one segment: kind, place in the flush, length and
+/// payload.
 ///
 /// # Panics
-/// If this is not the case.
+/// Unless the log is refused, or is unchanged after it is opened again.
 pub fn records(bytes: &[u8]) {
     let disk = disk(bytes);
     let Ok(first) = open(&disk) else { return };

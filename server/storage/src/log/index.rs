@@ -14,8 +14,7 @@ pub(super) enum Slot {
     At(Position),
 }
 
-/// The position of an entry on disk. It takes twelve bytes, because there is one for every entry
-/// that is not purged.
+/// The position of an entry on disk. It is kept small (twelve bytes), because every unpurged entry has one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Position {
     /// Number of the segment, counted since the start of the process.
@@ -35,7 +34,7 @@ pub(super) struct Index {
     slots: VecDeque<Slot>,
 }
 
-/// The reason why an operation does not fit the log.
+/// The reason why an operation is invalid in the current state of the log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Misfit {
     #[error("entry {found:?} does not follow {last:?}")]
@@ -49,8 +48,8 @@ pub(super) enum Misfit {
 }
 
 impl Index {
-    /// The log as the head record of the oldest remaining segment describes it. Its entries may be
-    /// in segments that were removed.
+    /// Creates an index from the head record of the oldest remaining segment. The entries that the head refers to may
+    /// be in removed segments.
     pub fn from_head(head: Head) -> Index {
         Index { head, first: head.next_index(), slots: VecDeque::new() }
     }
@@ -75,8 +74,8 @@ impl Index {
         self.slots.get_mut(usize::try_from(index.checked_sub(self.first)?).ok()?)
     }
 
-    /// The segment of an entry. For a purged entry, the segment of the first remaining one. For an
-    /// entry that is not written yet, the number after the last segment.
+    /// The segment of an entry. For a purged entry, the segment of the first remaining entry. For an entry that is not
+    /// written yet, `u32::MAX`.
     pub fn segment_of(&self, index: u64) -> Option<u32> {
         match self.slot(index.max(self.first))? {
             Slot::At(position) => Some(position.segment),
@@ -84,7 +83,7 @@ impl Index {
         }
     }
 
-    /// The last entry in the segments before this one.
+    /// The last entry in the segments before `segment`.
     pub fn last_before(&self, segment: u32) -> Option<u64> {
         // Later entries are written later, so their segment numbers never decrease.
         let is_before = |slot: &Slot| matches!(slot, Slot::At(at) if at.segment < segment);
@@ -142,8 +141,7 @@ impl Index {
         Ok(())
     }
 
-    /// Removes all entries up to and including `upto`, which may be after the last one if a
-    /// snapshot was installed.
+    /// Removes all entries up to and including `upto`. If a snapshot was installed, `upto` may be after the last entry.
     pub fn purge(&mut self, upto: LogId) -> Result<(), Misfit> {
         if let Some(from) = self.head.purged
             && upto.index < from.index

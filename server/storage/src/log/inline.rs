@@ -15,8 +15,8 @@ use crate::Disk;
 /// A write and its fdatasync. Dropping it without calling it discards the batch, as a crash would.
 pub type Flush = Box<dyn FnOnce() + Send>;
 
-/// Calls each flush once, either at once or after a simulated delay. It gets the next flush only
-/// after that.
+/// A function that runs each flush once, immediately or after a simulated delay. It receives the next flush only after
+/// the previous one has run.
 pub type Pace = Arc<dyn Fn(Flush) + Send + Sync>;
 
 /// Writes with the timing of a simulated disk. Callbacks run during the flush.
@@ -63,8 +63,7 @@ impl<D: Disk> LogInline<D> {
 }
 
 impl<D: Disk> Shared<D> {
-    /// Starts a flush of the pending operations. If one is in progress, its end starts the next
-    /// one.
+    /// Starts a flush of the pending operations. If a flush is in progress, the next one starts when it ends.
     fn flush_pending(self: &Arc<Self>) {
         let Some(batch) = self.state.lock().take() else { return };
         let shared = self.clone();

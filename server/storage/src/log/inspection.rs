@@ -1,7 +1,7 @@
 //! Inspects a log without changing it.
 //!
-//! This uses the same code as a start, except for the repairs. If damage is reported here, a server
-//! cannot start. If a torn end is reported, a start would remove it.
+//! This uses the same code as a server start, but makes no repairs. If damage is reported here, a server cannot start.
+//! If a torn end is reported, the server would remove it at startup.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::{Disk, StorageError};
 pub struct LogInspection<D: Disk> {
     /// The segments, oldest first.
     pub segments: Vec<SegmentFacts>,
-    /// The state that a start would find.
+    /// The state that a server would find at startup.
     pub recovered: Recovered,
     /// The number of the last record.
     pub last_record: u64,

@@ -64,7 +64,7 @@ pub(super) struct Head {
 }
 
 impl Head {
-    /// The state after `record`.
+    /// Updates the state with `record`.
     pub fn follow(&mut self, record: &Record) {
         match record {
             Record::Mark | Record::Head(_) | Record::Closed => {}
@@ -202,8 +202,8 @@ impl<'a> Frame<'a> {
         self.seq.saturating_sub(u64::from(self.place))
     }
 
-    /// Returns `None` if the checksum is correct but the content is unknown: it is from a newer
-    /// build, or there is a bug.
+    /// Decodes the record. Returns `None` if the content is unknown despite a correct checksum, which means a newer
+    /// build or a bug.
     pub fn record(&self) -> Option<Record> {
         let mut fields = Fields(self.payload);
         let record = match self.kind {
@@ -232,8 +232,7 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// Reads an entry. Its payload shares the memory of `bytes`. Returns `None` if they do not contain
-/// an entry.
+/// Reads an entry whose payload shares the memory of `bytes`. Returns `None` if `bytes` contains no entry.
 pub(super) fn read_entry(bytes: &Bytes, salt: u32) -> Option<Entry> {
     let frame = Frame::parse(bytes, salt)?;
     let mut fields = Fields(frame.payload);

@@ -1,4 +1,4 @@
-//! Reads the log at the start, and distinguishes an incomplete last flush from damage.
+//! Reads the log at startup, and distinguishes an incomplete last flush from damage.
 //!
 //! Records are read in order up to the first missing number. Every valid record after that place
 //! shows which records were durable when it was written. If one of them proves that the missing
@@ -7,9 +7,9 @@
 //! durable. Otherwise the last flush never finished and was never reported as complete, and its
 //! remains are erased.
 //!
-//! The records that are kept of that last flush may not be durable: the process may have ended
-//! before its fsync, or the fsync failed and the kernel marked the pages as clean. They are
-//! therefore written again and synced before the member uses them.
+//! The records kept from that last flush may not be durable: the process may have ended before its fsync, or the fsync
+//! failed and the kernel marked the pages as clean. They are therefore written again and synced before the member uses
+//! them.
 
 use zke_tree::MemberId;
 
@@ -65,7 +65,7 @@ pub(super) fn recover<D: Disk>(
     Ok(Some(Found { index, next_seq, end: tail.offset, torn, segments }))
 }
 
-/// The part that a start removes.
+/// The place of the unfinished flush that recovery removes, if any.
 pub(super) fn torn<F>(segments: &[Segment<F>], tail: &Tail, leftovers: &[u64]) -> Option<Torn> {
     (!leftovers.is_empty() || tail.started)
         .then(|| Torn { file: segment::name(last(segments).first_seq), offset: tail.offset })
@@ -220,8 +220,8 @@ impl<F: DiskFile> Window<'_, F> {
     }
 }
 
-/// Finds the valid records of the unfinished flush after `offset`, where record `missing` is
-/// expected. They would become valid again when the log reaches them.
+/// Finds the valid records of the unfinished flush after `offset`, where record `missing` is expected. Unless they are
+/// erased, they would be read as part of the log once it grows to their offset.
 fn leftovers<F: DiskFile>(
     segment: &Segment<F>,
     offset: u64,

@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 use crate::disk::UNFINISHED;
 use crate::{Disk, DiskFile, StorageError};
 
-/// The number of reserve files. One is enough for the purge that frees other segments. The second
-/// one is for entries that arrive while the required snapshot is written.
+/// The number of reserve files. One is enough for the purge that frees other segments. The second is for entries that
+/// arrive while the snapshot for that purge is written.
 pub const SEGMENTS: usize = 2;
 
 const PREFIX: &str = "log.reserve";
@@ -160,7 +160,7 @@ impl<D: Disk> Reserve<D> {
 }
 
 impl<D: Disk> Shared<D> {
-    /// Returns `false` if no file is missing.
+    /// Records that a reserve file is being created. Returns `false` if no file is missing.
     fn begins_to_make(&self) -> bool {
         let mut held = self.held.lock();
         held.making = held.count < SEGMENTS;

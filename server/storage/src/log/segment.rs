@@ -1,9 +1,8 @@
 //! A segment file: a 64-byte header, followed by records. Its name contains the number of its first
 //! record.
 //!
-//! A file is named `log-…` only after it is complete: it has its full length, and the header and
-//! the first record are synced. If one of these is wrong, the file is damaged; a crash cannot cause
-//! this.
+//! A file is named `log-…` only after it is complete: it has its full length, and the header and the first record are
+//! synced. A wrong length, header or first record therefore means damage; a crash cannot cause it.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Prepares the next segment in advance, so that the log does not wait while it is created.
 //!
-//! A purged segment is reused. Its old records do no harm, because their numbers are too low. If
-//! there is none, a new file is filled with zeros, in a separate thread where threads are allowed.
-//! There is at most one spare segment.
+//! A purged segment is reused. Its old records are harmless, because their numbers are too low. If no segment was
+//! purged, a new file is filled with zeros, in a separate thread if threads are allowed. There is at most one spare
+//! segment.
 
 use std::io;
 use std::thread::JoinHandle;
@@ -15,8 +15,8 @@ use crate::{Disk, DiskFile, StorageError};
 /// ignored.
 pub(super) const SPARE: &str = "log.spare";
 
-/// The number of bytes that are written before each sync. It is small, because an fdatasync of the
-/// log may have to wait for this one.
+/// The number of bytes between two syncs. It is small, because an fdatasync of the log may have to wait for such a
+/// sync.
 const SYNC_EVERY_BYTES: u64 = 4 << 20;
 
 pub(super) struct Spare<D: Disk> {
@@ -35,14 +35,13 @@ enum State {
 }
 
 impl<D: Disk> Spare<D> {
-    /// Finds the spare segment of an earlier process. `bytes` is the length of a segment. If there
-    /// is no space for a new one, it is taken from `reserve`.
+    /// Finds the spare segment of an earlier process. `bytes` is the length of a segment. When there is no space for a
+    /// new segment, a file from `reserve` is used.
     pub fn find(disk: D, bytes: u64, reserve: Reserve<D>) -> Result<Spare<D>, StorageError> {
         remove_if_there(&disk, &unfinished())?;
         let state = match disk.open(SPARE) {
             Ok(file) if len(&file)? == bytes => State::Waiting(bytes),
-            // The file is incomplete because of a crash, or has the length of another
-            // configuration.
+            // The file is incomplete because of a crash, or the segment length was reconfigured.
             Ok(_) => {
                 remove_if_there(&disk, SPARE)?;
                 State::Missing
@@ -75,7 +74,7 @@ impl<D: Disk> Spare<D> {
         }
     }
 
-    /// Ensures that [`Spare::take`] finds a segment with `bytes`. Changes nothing if this fails.
+    /// Ensures that [`Spare::take`] finds a segment of length `bytes`. Changes nothing if this fails.
     pub fn ensure(&mut self, bytes: u64) -> Result<(), StorageError> {
         let made = match std::mem::replace(&mut self.state, State::Missing) {
             State::Waiting(there) if there == bytes => Ok(()),
@@ -96,7 +95,7 @@ impl<D: Disk> Spare<D> {
         Ok(())
     }
 
-    /// Returns a file with `bytes` and the name [`SPARE`]. The caller renames it.
+    /// Returns a file of length `bytes` with the name [`SPARE`]. The caller renames it.
     pub fn take(&mut self, bytes: u64) -> Result<D::File, StorageError> {
         self.ensure(bytes)?;
         self.state = State::Missing;
@@ -108,8 +107,7 @@ impl<D: Disk> Spare<D> {
         self.name_made()
     }
 
-    /// Takes a file from the reserve, whose files have the length of a normal segment. Fails with
-    /// `full` if that is too short.
+    /// Makes the spare segment from the space of the reserve. Fails with `full` if the reserve is too small.
     fn take_reserve(&self, bytes: u64, full: StorageError) -> Result<(), StorageError> {
         if bytes == self.bytes {
             return if self.reserve.take(SPARE)? { Ok(()) } else { Err(full) };
@@ -117,8 +115,8 @@ impl<D: Disk> Spare<D> {
         if self.reserve.give_back(bytes)? { self.make(bytes) } else { Err(full) }
     }
 
-    /// Keeps the segment `name` as the spare one or in the reserve, or removes it. There must be no
-    /// open handles to it. The caller syncs the directory.
+    /// Reuses the segment `name` as the spare segment or a reserve file, or else removes it. There must be no open
+    /// handles to it. The caller syncs the directory.
     pub fn recycle(&mut self, name: &str, bytes: u64) -> Result<(), StorageError> {
         if bytes == self.bytes && matches!(self.state, State::Missing) {
             self.disk.rename(name, SPARE).map_err(|e| StorageError::io("recycle", name, e))?;
@@ -149,7 +147,7 @@ fn unfinished() -> String {
     format!("{SPARE}{UNFINISHED}")
 }
 
-/// Creates a file of zeros with an unfinished name. If this fails, the used space is freed again.
+/// Creates a file of zeros with a temporary name. If this fails, the used space is freed again.
 fn make(disk: &impl Disk, bytes: u64) -> Result<(), StorageError> {
     let name = unfinished();
     let file = disk.create(&name).map_err(|e| StorageError::io("create", &name, e))?;

@@ -39,8 +39,8 @@ const JOB_BYTES: usize = 128;
 /// itself.
 pub struct LogThread<D: Disk> {
     queue: Arc<Queue>,
-    /// Locked only by the thread that has set [`Waiting::writing`], or that holds the queue's lock
-    /// while it is not set. No thread ever waits for this lock.
+    /// Locked only by the thread that has set [`Waiting::writing`] or, while that flag is not set, by the holder of the
+    /// queue's lock. No thread ever waits for this lock.
     writer: Arc<Mutex<Writer<D>>>,
     view: Arc<View<D::File>>,
     thread: Option<JoinHandle<()>>,
@@ -64,7 +64,7 @@ struct Waiting {
     /// Whether a batch is being written, by the log's thread or by a caller. New operations are
     /// written after it.
     writing: bool,
-    /// An operation did not fit the log, so the callers' view of the log is wrong.
+    /// Whether an operation was refused as out of order, which means that the callers' view of the log is wrong.
     refused: bool,
     closed: bool,
 }
@@ -137,9 +137,8 @@ impl<D: Disk> LogThread<D> {
         }
     }
 
-    /// Writes the pending records in the calling thread. Does nothing if a write is in progress,
-    /// because the writer will include them. If a new segment is needed, leaves the work to the
-    /// log's thread.
+    /// Writes the pending records in the calling thread. Does nothing if a write is in progress, because the writing
+    /// thread picks them up. If a new segment is needed, leaves the work to the log's thread.
     fn write_here(&self) {
         let mut waiting = self.queue.state.lock();
         if waiting.writing {
@@ -213,9 +212,8 @@ fn run<D: Disk>(writer: &Mutex<Writer<D>>, view: &View<D::File>, queue: &Queue) 
     }
 }
 
-/// Writes segment by segment, and ensures before each new one that there is space for it. Reports
-/// durable records before it waits for space. Otherwise they could not be applied, and no snapshot
-/// could free space.
+/// Writes segment by segment, and ensures that there is space before each new segment. Reports durable records before
+/// waiting for space. Otherwise they could not be applied, and no snapshot could free space.
 fn write<D: Disk>(
     writer: &mut Writer<D>,
     batch: &mut Waiting,
@@ -239,8 +237,8 @@ fn write<D: Disk>(
     Ok(())
 }
 
-/// Waits until there is a segment for the first of `rest`, or the log is closed. In the second
-/// case, `rest` is not written.
+/// Waits until there is a segment for the first record of `rest`. If the log is closed meanwhile, `rest` is not
+/// written.
 fn wait_for_space<D: Disk>(
     writer: &mut Writer<D>,
     rest: &[Ticketed],
@@ -273,9 +271,8 @@ fn wait_for_space<D: Disk>(
     }
 }
 
-/// The newest purge that can be done before the other operations in `records`. Purges after a
-/// truncation do not count, because their indexes belong to other entries than the ones that were
-/// written.
+/// The newest purge that can be done before the other operations in `records`. Purges after a truncation are ignored,
+/// because their indexes refer to new entries, not to those on disk.
 fn first_purge<'a>(records: impl Iterator<Item = &'a Ticketed>) -> Option<LogId> {
     let same_log = records.take_while(|given| !matches!(given.record, Record::TruncateAfter(_)));
     let purges = same_log.filter_map(|given| match given.record {
@@ -285,8 +282,7 @@ fn first_purge<'a>(records: impl Iterator<Item = &'a Ticketed>) -> Option<LogId>
     purges.last()
 }
 
-/// When the thread ends, even with a panic, answers all pending operations, so that no caller waits
-/// forever.
+/// A guard that answers all pending operations when the thread ends or panics, so that no caller waits forever.
 struct AnswersTheRest<'a>(&'a Queue);
 
 impl Drop for AnswersTheRest<'_> {

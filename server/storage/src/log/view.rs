@@ -1,7 +1,7 @@
 //! The log as consensus sees it, including entries that are not on disk yet.
 //!
-//! There is one lock, which is held only for operations in memory. Entries that are not on disk are
-//! always in the tail. Others stay there as long as there is space.
+//! There is one lock, which is held only for operations in memory. Entries that are not on disk yet are always in the
+//! tail, an in-memory cache. Written entries stay in the tail as long as it has space.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -124,8 +124,8 @@ impl<F: DiskFile> View<F> {
         Ok(vec![Ticketed { ticket: 0, record: Record::Purge(upto) }])
     }
 
-    /// Records the positions of written entries: (ticket, index, position). Skips entries that were
-    /// truncated in the meantime, also if their index belongs to another entry now.
+    /// Records the positions of written entries: (ticket, index, position). Skips entries that were truncated in the
+    /// meantime, even if another entry has their index now.
     pub fn publish<'a>(&self, placed: &[(u64, u64, Position)], segments: impl Iterator<Item = &'a Segment<F>>)
     where
         F: 'a,
@@ -231,7 +231,7 @@ impl<F: DiskFile> Inner<F> {
         self.index.next_index() - self.tail.len() as u64
     }
 
-    /// Removes the oldest entries that are on disk from memory, until the rest fits.
+    /// Evicts the oldest written entries from the tail until it fits into `tail_cache_bytes`.
     fn evict(&mut self, tail_cache_bytes: usize) {
         while self.tail_bytes > tail_cache_bytes
             && matches!(self.index.slot(self.tail_first()), Some(Slot::At(_)))
@@ -241,7 +241,7 @@ impl<F: DiskFile> Inner<F> {
         }
     }
 
-    /// Removes entries at both ends that the index no longer contains.
+    /// Removes entries that are no longer in the index from both ends of the tail.
     fn trim_tail(&mut self) {
         let (first, next) = (self.index.first_index(), self.index.next_index());
         while let Some(entry) = self.tail.pop_back_if(|entry| entry.id.index >= next) {
@@ -252,7 +252,7 @@ impl<F: DiskFile> Inner<F> {
         }
     }
 
-    /// Determines the entries to read from files, and the ones after them that are in memory.
+    /// Splits `range` into runs to read from files, and the following entries that are in memory.
     fn plan(&self, range: Range<u64>, max_bytes: usize) -> (Vec<Run<F>>, Vec<Entry>) {
         let (mut runs, mut tail) = (Vec::new(), Vec::new());
         let from = range.start.max(self.index.first_index());
@@ -272,8 +272,8 @@ impl<F: DiskFile> Inner<F> {
         (runs, tail)
     }
 
-    /// Returns `false` if the segment does not exist any more. This ends the plan, so that no entry
-    /// is skipped in the middle.
+    /// Adds an entry to the runs. Returns `false` if its segment no longer exists. The caller must then stop, so that
+    /// the result has no gap.
     fn add_to_runs(&self, runs: &mut Vec<Run<F>>, index: u64, position: Position) -> bool {
         if let Some(run) = runs.last_mut()
             && run.takes(position)
@@ -322,7 +322,7 @@ impl<F: DiskFile> Run<F> {
     }
 }
 
-/// The remaining size of a result. The first entry always fits.
+/// The remaining size budget of a result. The first entry always fits.
 struct Room {
     bytes: usize,
     empty: bool,

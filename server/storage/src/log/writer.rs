@@ -1,8 +1,8 @@
 //! Writes the segment files. There is one writer per log.
 //!
-//! Invariant: `durable_seq <= next_seq`. All records below `durable_seq` are durable. The records
-//! from there on were written but not synced yet; while no flush is running, this is only a mark.
-//! The `place` of a record is its distance from `durable_seq`.
+//! Invariant: `durable_seq <= next_seq`. All records below `durable_seq` are durable. Later records were written but
+//! not synced yet; between flushes, the only such record is a mark. The `place` of a record is its distance from
+//! `durable_seq`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -41,11 +41,11 @@ pub(super) struct Writer<D: Disk> {
 /// fdatasync, after the last part.
 const BUFFER_BYTES: usize = 4 << 20;
 
-/// The space in every segment for its last record.
+/// The space reserved in every segment for its closing record.
 const CLOSED_BYTES: u64 = record::HEADER_BYTES as u64;
 
-/// The space in every segment for purges while there is no next segment: four purges, each with its
-/// mark. Each purge frees a segment, and one free segment is enough to continue.
+/// The space reserved in every segment for purges while there is no next segment: four purges, each with its mark. Each
+/// purge frees a segment, and one free segment is enough to continue.
 const PURGES_BYTES: u64 = 4 * 64;
 
 impl<D: Disk> Writer<D> {
@@ -149,8 +149,8 @@ impl<D: Disk> Writer<D> {
         self.spare.ensure(self.next_segment_bytes(record.encoded_bytes() as u64))
     }
 
-    /// Purges written entries up to `upto` before earlier operations that are waiting for space, if
-    /// this frees a segment. Returns `false` if it frees none.
+    /// Purges written entries up to `upto` if this frees a segment, overtaking earlier operations that are waiting for
+    /// space. Returns `false` if no segment would be freed.
     ///
     /// Entries up to `upto` that are not written yet are not affected. They are written and purged
     /// later, in order.
@@ -168,7 +168,7 @@ impl<D: Disk> Writer<D> {
         purged.map(|()| true)
     }
 
-    /// Creates each next segment in a thread, before it is needed.
+    /// Makes the writer prepare each next segment in a background thread.
     pub fn use_background(&mut self) {
         self.spare.use_background();
     }
@@ -243,8 +243,7 @@ impl<D: Disk> Writer<D> {
         Ok(())
     }
 
-    /// Starts a new segment with space for a record of `bytes`. All records before it are durable
-    /// at this point.
+    /// Starts a new segment with space for a record of `bytes`. All earlier records are durable at this point.
     fn open_segment(&mut self, bytes: u64) -> Result<(), StorageError> {
         let first_seq = self.next_seq;
         let mut start = Vec::with_capacity(256);
@@ -259,8 +258,8 @@ impl<D: Disk> Writer<D> {
             move |source| StorageError::io(attempt, name, source)
         };
         let file = self.spare.take(len)?;
-        // Header and state must be durable before the file gets its name, and the name before
-        // anything relies on it.
+        // Header and state must be durable before the file is renamed. The name must be durable before anything relies
+        // on it.
         file.write_at(0, &start).map_err(failed("begin"))?;
         file.sync_data().map_err(failed("sync"))?;
         self.disk.rename(SPARE, &name).map_err(failed("name"))?;
@@ -287,8 +286,8 @@ impl<D: Disk> Writer<D> {
         (start + bytes + self.kept_bytes).max(self.options.segment_bytes)
     }
 
-    /// Writes a record at the end of the full segment that shows that another one follows, so that
-    /// its loss is noticed.
+    /// Writes the closing record of the full segment. It shows that another segment follows, so that the loss of that
+    /// segment is detected.
     fn close_segment(&mut self) -> Result<(), StorageError> {
         let Some(full) = self.segments.back() else { return Ok(()) };
         let mut closed = Vec::new();

@@ -1,9 +1,8 @@
 //! Identifies one snapshot file, and names the file that holds a received part of it.
 //!
-//! The last entry alone is not enough, because two members write the nodes of the same state in
-//! different orders. The fingerprint therefore includes the length and the checksum in the trailer,
-//! which depends on all blocks. If two files still had the same fingerprint, a mixture of both
-//! would be found by the verification, and the transfer would start again.
+//! The last entry alone is not enough, because two members write the nodes of the same state in different orders. The
+//! fingerprint therefore includes the length and the checksum in the trailer, which depends on all blocks. If two files
+//! still had the same fingerprint, verification would detect a mixture of both, and the transfer would start again.
 
 use super::{name, parse_name};
 use crate::log::LogId;

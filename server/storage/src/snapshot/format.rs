@@ -1,4 +1,4 @@
-//! The header of a snapshot file; what follows it is [`crate::blocks`].
+//! The header of a snapshot file. For the rest of the file, see [`crate::blocks`].
 //!
 //! ```text
 //! last entry (term u64, index u64), the membership's entry (u8 0/1, then term, index), membership

@@ -19,7 +19,7 @@ pub struct SnapshotReader<F> {
 }
 
 impl<F: DiskFile> SnapshotReader<F> {
-    /// `expected` is the entry in the file's name.
+    /// Reads the header. `expected` is the last entry according to the file's name.
     pub(super) fn open(file: F, name: String, expected: Option<LogId>) -> Result<Self, StorageError> {
         let opened = BlockReader::open(FromStart::new(file), &FORMAT);
         let (blocks, content) = opened.map_err(|error| into_storage(&name, error))?;

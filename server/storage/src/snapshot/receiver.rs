@@ -15,13 +15,12 @@ use crate::blocks::{BlockError, BlockReader, Flaw};
 use crate::disk::read_exact_at;
 use crate::{Disk, DiskFile, StorageError};
 
-/// The number of bytes between two syncs, and so the maximum that a power loss costs. It is small
-/// compared to a snapshot whose transfer takes long, and large enough to keep syncs rare.
+/// The number of bytes between two syncs, which is the most that a power loss can lose. It is small compared to a large
+/// snapshot, and large enough to keep syncs rare.
 const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
 
-/// Writes the bytes of another member's file in order, starting at [`SnapshotReceiver::offset`]. If
-/// it is dropped before they are verified, they stay for the next transfer. If the disk fails, they
-/// are removed.
+/// Writes the bytes of another member's file in order, starting at [`SnapshotReceiver::offset`]. If the receiver is
+/// dropped before verification, the bytes are kept for the next transfer. If the disk fails, they are removed.
 pub struct SnapshotReceiver<D: Disk> {
     store: SnapshotStore<D>,
     of: SnapshotFingerprint,
@@ -42,8 +41,8 @@ enum Place<F> {
 }
 
 impl<D: Disk> SnapshotReceiver<D> {
-    /// Starts a transfer, and refuses further bytes of earlier ones. If the rest does not fit,
-    /// fails like a write to a full volume.
+    /// Starts a transfer. Earlier transfers can no longer write. If there is no space for the remaining bytes, fails
+    /// like a write to a full volume.
     pub(super) fn begin(store: SnapshotStore<D>, of: SnapshotFingerprint) -> Result<Self, StorageError> {
         let receiving = store.receiving.clone();
         let mut turn = receiving.lock();
@@ -124,7 +123,7 @@ impl<D: Disk> SnapshotReceiver<D> {
         }
     }
 
-    /// The snapshot itself, if an earlier transfer was completed.
+    /// Finds the published snapshot, if an earlier transfer was completed.
     fn find_snapshot(&self) -> Option<SnapshotMeta> {
         let there = self.store.source(self.of.last).and_then(|source| source.fingerprint());
         if there.is_ok_and(|there| there == self.of) { self.store.verify(self.of.last).ok() } else { None }
@@ -205,8 +204,8 @@ impl<D: Disk> SnapshotReceiver<D> {
     }
 }
 
-/// A complete and valid snapshot that is not yet a snapshot of this disk. If it is dropped, it
-/// stays for the next transfer.
+/// A complete and valid snapshot that is not published yet. If this value is dropped, the file is kept for the next
+/// transfer.
 pub struct VerifiedSnapshot<D: Disk> {
     receiver: SnapshotReceiver<D>,
     meta: SnapshotMeta,
@@ -230,7 +229,7 @@ impl<D: Disk> VerifiedSnapshot<D> {
         Ok(self.meta)
     }
 
-    /// Removes the snapshot, because it is not the requested one.
+    /// Removes the snapshot. Use this if it is not the requested one.
     pub fn discard(mut self) {
         self.receiver.remove_received();
     }

@@ -47,8 +47,8 @@ impl<D: Disk> SnapshotWriter<D> {
         file.finish_staged(last)
     }
 
-    /// Returns a reader for the written data, and its size. The file has no name any more and is
-    /// removed with the reader.
+    /// Returns a reader for the written data, and its size. The file is unlinked, so its space is freed when the reader
+    /// is dropped.
     pub fn finish_nameless(self) -> Result<(SnapshotReader<D::File>, u64), StorageError> {
         let SnapshotWriter { mut file, last, blocks } = self;
         let content_bytes = blocks.finish(|bytes| file.append(bytes))?;
@@ -85,7 +85,7 @@ impl<D: Disk> UnfinishedFile<D> {
         Ok(UnfinishedFile { store, name, file: Some(file), len: 0, synced: 0, failed: false })
     }
 
-    /// After an error, every later call fails, so that a snapshot with a gap is never completed.
+    /// Appends bytes. After an error, every later call fails, so that a snapshot with a gap is never completed.
     pub fn append(&mut self, bytes: &[u8]) -> Result<(), StorageError> {
         let (at, len) = (self.len, self.len + bytes.len() as u64);
         let sync = len - self.synced >= SYNC_EVERY_BYTES;

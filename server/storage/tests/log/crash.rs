@@ -1,4 +1,4 @@
-//! After a crash, all flushed data is there in order. Of the rest, only a prefix can be there.
+//! After a crash, all flushed data is present, in order. Of the unflushed data, at most a prefix survives.
 
 use bytes::Bytes;
 use zke_storage::disk::Fault;
@@ -89,7 +89,7 @@ fn random_run(seed: u64) {
                 let disk = run.disk.kill();
                 run = run.reopen(disk);
             }
-            // The flush fails, and the process ends. In some cases the machine ends too.
+            // The flush fails, and the process ends. In some cases the machine also loses power.
             _ => {
                 let fault = [Fault::Eio, Fault::NoSpace, Fault::PowerLoss][random.below(3) as usize];
                 run.disk.inject(run.disk.operations() + random.below(3), fault);

@@ -7,7 +7,7 @@ use zke_tree::MemberId;
 
 use crate::model::{MEMBER, Op, Random, State, give, small};
 
-/// A log with several segments over old ones, with every operation flushed.
+/// A log with several segments that reuse old files. Every operation is flushed.
 fn log() -> (SimDisk, State) {
     static LOG: OnceLock<(SimDisk, State)> = OnceLock::new();
     let (disk, state) = LOG.get_or_init(|| {
@@ -75,8 +75,7 @@ fn a_flipped_bit_at_any_offset_is_noticed_or_harmless() {
     assert!(noticed > 3000 && harmless > 0, "{noticed} noticed, {harmless} harmless");
 }
 
-/// Only the last sector of the log can be lost without notice, because no later record refers to
-/// it.
+/// Only the loss of the log's last sector can be undetected, because no later record refers to that sector.
 #[test]
 fn a_sector_that_reads_as_zeros_is_noticed_or_harmless() {
     let (disk, whole) = log();

@@ -1,5 +1,4 @@
-//! Tests that the drivers keep the order and answer every operation, with the real disk for the
-//! threaded driver.
+//! Tests that the drivers keep the order and answer every operation. The threaded driver uses the real disk.
 
 use std::sync::mpsc;
 
@@ -12,7 +11,7 @@ use zke_storage::{
 
 use crate::model::{MEMBER, small};
 
-/// A limit for operations that take milliseconds on an idle machine.
+/// The timeout for operations that take milliseconds on an idle machine.
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(20);
 
 fn entry(index: u64) -> Entry {

@@ -24,7 +24,7 @@ pub enum Op {
 }
 
 impl Op {
-    /// The records that create this state. A crash can keep any number of them from the start.
+    /// The records that create this state. A crash can keep any prefix of them.
     pub fn records(&self) -> Vec<Op> {
         match self {
             Op::Append(entries) => entries.iter().map(|entry| Op::Append(vec![entry.clone()])).collect(),

@@ -21,8 +21,8 @@ impl Tree {
         }
     }
 
-    /// Adds a node to the counters and the digest. `quota_text` is the result of
-    /// [`count_out`](Self::count_out) if this undoes a change, because the text may be long.
+    /// Adds a node to the counters and the digest. When undoing a change, pass the result of
+    /// [`count_out`](Self::count_out) as `quota_text`, to avoid parsing a long text again.
     pub(super) fn count_in(&mut self, place: Place, quota_text: Option<Box<QuotaText>>) {
         let node = self.node(place);
         self.size_bytes += (place.path_len + node.data_len()) as u64;
@@ -32,7 +32,7 @@ impl Tree {
         self.digest = self.digest.wrapping_add(content).wrapping_add(self.stat_digest(place));
     }
 
-    /// Adds a node to the tables of its kind: those of owners and quotas.
+    /// Adds a node to the tables of owners and quotas that apply to it.
     pub(super) fn register(&mut self, slot: Slot, quota_text: Option<Box<QuotaText>>) {
         let node = &self.nodes[slot];
         match self.owner_of(node) {
@@ -65,8 +65,8 @@ impl Tree {
         self.quota_texts.remove(&place.slot).map(Box::new)
     }
 
-    /// Separate from the digest of the other fields, so that a new child does not require hashing
-    /// its parent's data.
+    /// The digest of a node's path and data. It is separate from the digest of the other fields, so that a new child
+    /// does not require hashing its parent's data.
     pub(super) fn content_digest(&self, place: Place) -> u64 {
         if let Some(digest) = self.node(place).kept_digest() {
             return digest;

@@ -1,6 +1,6 @@
 //! Makes a tree from the nodes of a snapshot, which contain only the slots of their parents.
 //!
-//! Nodes that do not form a tree are refused, whatever their links are.
+//! Any set of links that does not form a tree is refused.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -61,7 +61,7 @@ impl Tree {
         Ok(())
     }
 
-    /// Returns `None` if a node cannot be reached from the root.
+    /// Computes the sums over all nodes. Returns `None` if a node cannot be reached from the root.
     fn count(&self, slots: impl Iterator<Item = Slot>) -> Option<Counted> {
         let mut counted = Counted { parents: Parents::new(), size_bytes: 0, digest: 0, large: Vec::new() };
         for slot in slots {
@@ -93,7 +93,7 @@ struct Counted {
 
 /// The nodes that have children.
 struct Parents {
-    /// Each after its own parent.
+    /// Sorted so that each node comes after its parent.
     places: Vec<Place>,
     // Used for lookups only, never iterated.
     by_slot: HashMap<Slot, Place, FixedState>,

@@ -28,18 +28,17 @@ use crate::scene::{Cost, Scene};
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-/// Allocated bytes per byte of the request, whether or not they are freed again. Small nodes and
-/// their events need the most.
+/// Allowed allocation per byte of the request, including memory that is freed again. Small nodes and their events need
+/// the most.
 const MEMORY_FACTOR: usize = 100;
-/// Allocation that every request may cause, because memory for znodes is allocated for thousands at
-/// a time.
+/// Allocation that every request may cause, because znodes are allocated thousands at a time.
 const MEMORY_FREE: usize = 1 << 20;
 /// Bytes in the log per byte of the request and of the client's identities.
 const LOG_FACTOR: usize = 2;
 /// Time per byte, as a multiple of the time for a multi that creates small nodes.
 const TIME_FACTOR: f64 = 15.0;
-/// Time that every request may take, in bytes of such a multi: for checking the longest list, and
-/// for interruptions.
+/// Extra time that every request may take, expressed as bytes of a multi that creates small nodes. It allows for
+/// checking the longest list, and for interruptions.
 const TIME_FREE_BYTES: f64 = 20_000.0;
 
 /// Explains why a request costs too much. `None` if it does not.

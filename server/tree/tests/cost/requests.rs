@@ -71,11 +71,11 @@ pub const KINDS: [&str; 23] = [
     "addWatch",
 ];
 
-/// Has more children than can be copied in a short time.
+/// A node with more children than can be copied in a short time.
 pub const VERY_WIDE: &str = "/very-wide";
 /// Nodes with the largest data that a request can write: `/large-N`.
 pub const LARGE_NODES: usize = 10;
-/// The limits of a quota, which are a long text.
+/// The limits node of a quota, with a long text.
 pub const LIMITS: &str = "/zookeeper/quota/quoted/zookeeper_limits";
 /// All clients watch this node and the nodes below it.
 pub const WATCHED: &str = "/watched";

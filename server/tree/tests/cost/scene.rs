@@ -25,7 +25,7 @@ pub struct Cost {
     pub ns: u64,
 }
 
-/// Its client has one address, which all lists allow in their last entry.
+/// The session of the requests. Its client has one address, which the last entry of every list allows.
 const SESSION: SessionId = SessionId(1);
 const ORIGIN: Origin = Origin { member: MemberId(1), incarnation: 1 };
 /// The allowed cost for each watch that an event triggers, and for each ephemeral node of a
@@ -123,8 +123,8 @@ impl Scene {
         }
     }
 
-    /// The memory that each of `many` small nodes keeps whose client has the maximum number of
-    /// identities.
+    /// Creates `many` small nodes as a client with the maximum number of identities. Returns the memory that stays
+    /// allocated per node.
     pub fn kept_by_creates(&mut self, many: usize) -> usize {
         let region = Region::new(ALLOCATOR);
         for number in 0..many {
@@ -161,7 +161,7 @@ impl Scene {
         self.apply(Command::Client { session: SESSION, attach_epoch: 0, identities: self.plain.clone(), op });
     }
 
-    /// Applies a write of the scene itself, which must succeed.
+    /// Applies a write that sets up the scene. It must succeed.
     fn apply(&mut self, command: Command) {
         let encoded = self.proposal(command).encode();
         let proposal = Proposal::decode(encoded).expect("what was encoded is decoded");

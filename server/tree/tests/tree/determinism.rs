@@ -1,4 +1,4 @@
-//! The same entries lead to the same state, however a member received them.
+//! The same entries lead to the same state, regardless of how a member received them.
 
 use proptest::collection::vec;
 use proptest::prelude::*;

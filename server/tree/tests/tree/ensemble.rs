@@ -1,4 +1,4 @@
-//! A log with a single member that is applied at once, for tests of [`State`].
+//! A single-member ensemble that applies each entry immediately, for tests of [`State`].
 
 use zke_tree::{
     Command, Event, LogIndex, MemberId, Now, Origin, OverQuota, Proposal, Reply, Settings, State, Term,

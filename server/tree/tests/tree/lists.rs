@@ -1,5 +1,4 @@
-//! Access control lists in logs of earlier versions have the same result, but need much less
-//! memory.
+//! Access control lists in logs of earlier versions give the same results as before, but need much less memory.
 
 use zke_tree::{ACL_MAX_ENTRIES, Command, State, WriteOp};
 use zke_wire::{Acl, ErrorCode, Id, SessionId, perms};

@@ -101,7 +101,7 @@ pub fn client_command(op: impl Strategy<Value = WriteOp>) -> impl Strategy<Value
     )
 }
 
-/// Replaces a write by one without identities, or by its identities alone.
+/// Turns a `Client` command into a `Write` or an `Identify`.
 fn naming(command: Command) -> Command {
     let Command::Client { session, attach_epoch, identities, op } = command else { return command };
     match identities.len() {
@@ -110,7 +110,7 @@ fn naming(command: Command) -> Command {
     }
 }
 
-/// The node may not have expired, or may not exist.
+/// A command to delete a container, which may not have expired or may not exist.
 pub fn delete_container() -> impl Strategy<Value = Command> {
     path().prop_map(|path| Command::DeleteContainer { path })
 }
@@ -145,7 +145,7 @@ fn settings() -> impl Strategy<Value = Settings> {
     })
 }
 
-/// With or without an age, as members write it from apply level 2 on and before.
+/// The leader's clocks: with an age as from apply level 2 on, or without one as before.
 fn now() -> impl Strategy<Value = Now> {
     (0..1000i64, prop::option::of(0..1000u64))
         .prop_map(|(wall_ms, age_ms)| Now { wall_ms, age: age_ms.map(Age::from_ms) })
@@ -174,7 +174,7 @@ proptest! {
         prop_assert_eq!(Proposal::decode(stamped), Ok(Proposal { now, settings, ..proposal }));
     }
 
-    /// There is no panic if a byte is changed either. The result may be another valid proposal.
+    /// Also checks that a changed byte causes no panic. The result may be another valid proposal.
     #[test]
     fn a_truncated_proposal_is_refused(proposal in proposal(), cut: prop::sample::Index, flip: prop::sample::Index) {
         let encoded = proposal.encode();

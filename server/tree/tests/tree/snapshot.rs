@@ -97,8 +97,7 @@ proptest! {
         prop_assert_eq!(dump(&State::restore([bytes]).expect("a whole snapshot")), expected);
     }
 
-    /// A damaged snapshot may be accepted only if the damaged number is used nowhere outside of the
-    /// snapshot.
+    /// A damaged snapshot may be accepted only if the damaged number has no meaning outside the snapshot.
     #[test]
     fn a_damaged_snapshot_is_refused(
         commands in vec(random::command(), 0..60),

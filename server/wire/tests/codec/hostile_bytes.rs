@@ -29,7 +29,7 @@ proptest! {
         decode_as_everything(&words.iter().flat_map(|word| word.to_be_bytes()).collect::<Bytes>());
     }
 
-    /// Valid requests with some changed bytes, which reach the last fields of every record.
+    /// Changes a few bytes of valid requests, so that decoding reaches the last fields of every record.
     #[test]
     fn damaged_requests(request in arbitrary::request(), damage in vec((any::<prop::sample::Index>(), any::<u8>()), 1..4)) {
         let mut frame = BytesMut::new();

@@ -57,7 +57,7 @@ proptest! {
         prop_assert_eq!(WatcherEvent::decode(from.into_rest())?, event);
     }
 
-    /// A stream gives the same messages, however it is split in transit.
+    /// A stream gives the same messages, regardless of how it is split in transit.
     #[test]
     fn streams(messages: Vec<Vec<u8>>, pieces in prop::collection::vec(1..20usize, 1..50)) {
         let mut stream = BytesMut::new();

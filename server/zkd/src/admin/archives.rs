@@ -1,7 +1,7 @@
 //! The two streams of the admin API: one sends the state of this ensemble, one receives an archive for a blank disk.
 //!
 //! Each is a bounded queue between the connection and a thread that reads or writes. A caller that stops reading or
-//! sending is disconnected after a while, so that others get their turn.
+//! sending is disconnected after a while, so that it does not block other callers.
 
 use std::io::{self, Read};
 use std::path::Path;
@@ -24,12 +24,12 @@ use crate::checksum::Expecting;
 
 /// Bytes of one message; far below the default limit of gRPC.
 const CHUNK_BYTES: usize = 256 << 10;
-/// Messages between thread and connection: enough to keep both busy.
+/// Queued messages between the thread and the connection: enough to keep both busy.
 const CHUNKS_WAITING_MAX: usize = 4;
 /// Time limit for one message of a caller, in either direction. A caller whose volume hangs for longer is disconnected.
 const CHUNK_DEADLINE: Duration = Duration::from_secs(60);
-/// Space that a capture leaves for the log that is written meanwhile. On a small volume, an eighth of it: as much log
-/// as there can be between two snapshots.
+/// Free space that a capture leaves for the log that is written meanwhile. On a small volume, an eighth of the volume:
+/// the largest possible log between two snapshots.
 const SPARE_BYTES_MAX: u64 = 256 << 20;
 
 pub(super) type Snapshot = ReceiverStream<Result<api::SnapshotChunk, Status>>;
@@ -46,7 +46,7 @@ pub(super) async fn snapshot(ensemble: &MemberHandle, data_dir: &Path) -> Result
             |chunk| matches!(runtime.block_on(timeout(CHUNK_DEADLINE, chunks.send(chunk))), Ok(Ok(())));
         if let Err(error) = send_all(capture, &send) {
             tracing::error!(%error, "cannot read the saved state back to send it");
-            // The caller may be gone.
+            // The caller may have disconnected.
             let _ = send(Err(Status::data_loss(format!("cannot read back the state: {error}"))));
         }
     });
@@ -138,7 +138,7 @@ pub(super) async fn restore(
     restored.map_err(refused)
 }
 
-/// Passes on the data of a stream. Ends with the stream, or when the receiver is gone.
+/// Forwards the data of a stream until the stream ends or the receiver is dropped.
 async fn feed(mut stream: Streaming<api::RestoreChunk>, chunks: mpsc::Sender<io::Result<Bytes>>) {
     loop {
         let chunk = match timeout(CHUNK_DEADLINE, stream.message()).await {

@@ -16,7 +16,7 @@ pub(crate) enum Reset {
 }
 
 impl Reset {
-    /// Passes the request on to the main task, if the disk is the expected one and serves no clients.
+    /// Forwards the request to the main task, if the disk is the expected one and serves no clients.
     pub(super) fn request(
         self,
         disk: &Disk,

@@ -27,7 +27,7 @@ use super::report::{Failure, Outcome, Reason, Report};
 /// The member writes its state to its disk before it sends the first byte.
 const FIRST_CHUNK_DEADLINE: Duration = Duration::from_secs(600);
 const CHUNK_DEADLINE: Duration = Duration::from_secs(60);
-/// No Job runs for so long, so older unfinished files belong to no running Job.
+/// Age at which unfinished files are deleted. No Job runs that long.
 const SWEEP_AGE: Duration = Duration::from_secs(24 * 3_600);
 /// Leaves room for the extensions of a file name.
 const NAME_BYTES_MAX: usize = 200;

@@ -21,7 +21,7 @@ use super::report::{Failure, Outcome, Reason};
 
 /// Bytes of one message; far below the default limit of gRPC.
 const CHUNK_BYTES: usize = 256 << 10;
-/// Messages between the writer of the archive and the connection.
+/// Queued messages between the writer of the archive and the connection.
 const CHUNKS_WAITING_MAX: usize = 4;
 /// The member reads the whole archive, builds the state, and writes it to its disk.
 const RESTORE_DEADLINE: Duration = Duration::from_secs(3_600);
@@ -141,7 +141,7 @@ async fn wait_restored(
     }
 }
 
-/// The state of the member's disk, as far as it matters here.
+/// The state of the member's disk.
 #[derive(Debug, PartialEq, Eq)]
 enum Found {
     Blank,
@@ -181,7 +181,7 @@ impl Found {
     }
 }
 
-/// Sends the archive. Ends with the archive, or when the connection is closed.
+/// Sends the archive until it ends or the connection is closed.
 fn feed(
     request: RestoreRequest,
     chunks: mpsc::Sender<RestoreChunk>,

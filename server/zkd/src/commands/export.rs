@@ -45,8 +45,8 @@ impl Export {
     pub(super) fn run(&self) -> Outcome<Report> {
         expect_empty(&self.to)?;
         let state = self.state()?;
-        // One more than clients have seen: after a reconnect, ZooKeeper notifies them only of later changes. So they
-        // learn that the ephemeral nodes of other sessions were deleted.
+        // One above the last zxid that clients have seen. After a reconnect, ZooKeeper notifies clients only of later
+        // changes, and they must learn that the ephemeral nodes of other sessions were deleted.
         let zxid = Zxid(state.last_zxid().0 + 1);
         let (tree, losses) = into_tree(&state, zxid)?;
         drop(state);
@@ -169,7 +169,7 @@ fn into_tree(state: &State, zxid: Zxid) -> Outcome<(DataTree, Losses)> {
     Ok((tree, losses))
 }
 
-/// Converts a node. Equal access control lists are kept once.
+/// Converts a node. Equal access control lists are stored only once.
 fn into_node(stored: &StoredNode<'_>, lists: &mut BTreeSet<Arc<[Acl]>>) -> Node {
     let acl = lists.get(stored.acl).cloned().unwrap_or_else(|| Arc::from(stored.acl));
     lists.insert(Arc::clone(&acl));

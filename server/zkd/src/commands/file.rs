@@ -9,13 +9,13 @@ use zke_storage::{ArchiveError, ArchiveHeader, ArchiveReader};
 use super::report::{Artifact, Failure, Outcome, Reason, Report};
 use crate::checksum::Hashing;
 
-/// Large, so that a volume on a network is read at its speed.
+/// Large enough to read a network volume at full speed.
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// An archive of which every byte was read and is correct.
+/// An archive that was read completely and verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verified {
-    /// The path as it was named.
+    /// The path as the caller gave it.
     pub path: String,
     pub size_bytes: u64,
     pub sha256: String,

@@ -1,7 +1,7 @@
 //! A folder of archives, as `zkd backup` fills it.
 //!
 //! An archive is a file `NAME.zks` with a manifest `NAME.json`. The manifest is written last: an archive without one is
-//! unfinished and does not count. A file that is being written ends with `.tmp`, and is deleted if the backup fails.
+//! unfinished and is ignored. A file that is being written ends with `.tmp`, and is deleted if the backup fails.
 
 use std::io::{self, Read, Write};
 
@@ -28,7 +28,7 @@ impl<D: Disk> Folder<D> {
         Folder { disk }
     }
 
-    /// Returns the archive of this name, if it is finished and every byte of it is correct.
+    /// Returns the archive with this name, if it is finished and passes verification.
     pub fn kept(&self, name: &str) -> Outcome<Option<Verified>> {
         let Some(manifest) = self.read_manifest(name)? else { return Ok(None) };
         let sha256 = manifest.get("sha256").and_then(Value::as_str).unwrap_or_default();
@@ -78,7 +78,7 @@ impl<D: Disk> Folder<D> {
         let mut text = vec![0; MANIFEST_BYTES_MAX];
         let read = file.read_at(0, &mut text);
         let len = read.map_err(|error| Failure::io(format_args!("read {name}"), &error))?;
-        // An unreadable manifest counts as none: the archive is made again.
+        // An unreadable manifest is treated as missing, so the archive is written again.
         Ok(serde_json::from_slice(&text[..len]).ok())
     }
 
@@ -108,12 +108,12 @@ pub struct Unfinished<D: Disk> {
 }
 
 impl<D: Disk> Unfinished<D> {
-    /// Adds content.
+    /// Appends data to the archive.
     pub fn write(&mut self, data: &[u8]) -> Outcome<()> {
         self.writer.write_all(data).map_err(|error| self.guard.failed("write", &error))
     }
 
-    /// Makes the complete content durable, under a name that does not count yet.
+    /// Makes the complete content durable, still under its temporary name.
     pub fn close(self) -> Outcome<Written<D>> {
         let Unfinished { writer, guard, name } = self;
         let sink = writer.finish().map_err(|error| guard.failed("write", &error))?;
@@ -134,14 +134,14 @@ impl<D: Disk> Written<D> {
         self.guard.name.as_deref().unwrap_or_default()
     }
 
-    /// Reads the archive back, gives it its name, and writes the manifest that `manifest` makes from what was read.
+    /// Verifies and renames the archive, then writes the manifest that `manifest` builds from the result.
     pub fn publish(self, manifest: impl FnOnce(&Verified) -> Value) -> Outcome<Verified> {
         let Written { mut guard, name } = self;
         let folder = Folder { disk: guard.disk.clone() };
         let (archive, unfinished) = (archive_name(&name), guard.name.clone().unwrap_or_default());
         let mut verified = folder.verify(&unfinished, None)?;
         verified.path = archive.clone();
-        // The manifest of an archive that was found corrupt must not be beside the new archive, not even for a moment.
+        // The manifest of an earlier, corrupt archive must never exist together with the new archive.
         folder.remove_if_there(&manifest_name(&name))?;
         folder.disk.rename(&unfinished, &archive).map_err(|error| guard.failed("rename", &error))?;
         guard.name = Some(archive);
@@ -154,7 +154,6 @@ impl<D: Disk> Written<D> {
     }
 }
 
-/// Converts an error of the storage.
 pub(super) fn storage(error: &StorageError) -> Box<Failure> {
     match error {
         StorageError::Io { attempt, file, source } => Failure::io(format_args!("{attempt} {file}"), source),
@@ -179,13 +178,13 @@ impl<D: Disk> Guard<D> {
 impl<D: Disk> Drop for Guard<D> {
     fn drop(&mut self) {
         if let Some(name) = &self.name {
-            // Best effort: without a manifest, the file has no meaning, and a later run deletes it after a day.
+            // Best effort: a file without a manifest is ignored, and a later run deletes it after a day.
             let _ = self.disk.remove(name);
         }
     }
 }
 
-/// A file that grows at its end.
+/// A writer that appends to a file.
 struct Sink<F> {
     file: F,
     at: u64,
@@ -209,7 +208,7 @@ impl<F: DiskFile> Write for Sink<F> {
     }
 }
 
-/// A file from its beginning.
+/// A reader of a file from its beginning.
 struct Source<F> {
     file: F,
     at: u64,

@@ -1,7 +1,7 @@
 //! `zkd import`: a new ensemble with the data and the sessions of Apache ZooKeeper, from the files of its servers.
 //!
-//! The files of one server may lack writes that were acknowledged to clients. Among the files of a majority, the most
-//! advanced ones have all of them. The files are read and never changed.
+//! The files of one server may lack writes that were acknowledged to clients. In any majority of the servers, the most
+//! advanced server has all of them. The files are read and never changed.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -114,7 +114,7 @@ impl Import {
         Ok(Report::succeeded(format!("{summary} of {} {place}", newest.folder().display())))
     }
 
-    /// Returns where the data are now, and what to do next.
+    /// Writes the data directory. Returns a message that says where the data is, and what to do next.
     fn fill_directory(&self, data_dir: &Path, state: State, epoch_above: u64) -> Outcome<String> {
         let asked = Restoration {
             ensemble: EnsembleId(rand::random::<u128>().max(1).to_be_bytes()),
@@ -149,7 +149,7 @@ impl Import {
     }
 
     fn fill_member(&self, state: State, epoch_above: u64) -> Outcome<String> {
-        // The archive is made while it is sent, and contains checksums of its own.
+        // The archive is generated while it is sent, so its SHA-256 is not known yet. It has internal checksums.
         let sent = Sent { sha256: String::new(), sessions: OldSessions::Keep, epoch_above };
         let filled = self.member.fill(sent, move |out| write_archive(state, out))?;
         Ok(format!("are in the new ensemble: {filled}"))
@@ -319,7 +319,7 @@ impl fmt::Display for Summary {
     }
 }
 
-/// A line on a terminal that shows how far the files were read; nothing if there is no terminal.
+/// A progress line for reading the files. It is shown only on a terminal.
 struct Line {
     is_shown: bool,
 }

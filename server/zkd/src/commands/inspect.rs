@@ -1,7 +1,7 @@
 //! `zkd inspect`: reads everything on a member's disk, and changes nothing.
 //!
-//! For a disk from which a server does not start, or a copy of one. Reports what a start would find, and what it would
-//! refuse. Prints no data of clients and no passwords: paths and sizes only.
+//! Use it on a disk from which a server does not start, or on a copy. It reports the contents, and the errors that
+//! would prevent a start. It prints paths and sizes, but no client data and no passwords.
 
 use std::fmt::{self, Display};
 use std::io::{self, Read as _, Write};
@@ -55,7 +55,7 @@ impl Inspect {
     /// Prints the contents of the disk, as far as they can be read.
     ///
     /// # Errors
-    /// The first [`Flaw`]; what was read before it is printed.
+    /// The first [`Flaw`]. Everything before the flaw is still printed.
     pub fn run(&self, out: &mut impl Write) -> Result<(), Flaw> {
         let disk = ReadOnlyDisk::open(&self.directory)?;
         let Some(identity) = Identity::load(&disk)? else {
@@ -137,7 +137,7 @@ pub(super) fn read_snapshot(store: &SnapshotStore<impl Disk>, last: LogId) -> Re
     }
 }
 
-/// Prints the files that have no meaning, or none yet.
+/// Prints the unfinished and staged files.
 fn print_others(out: &mut impl Write, disk: &ReadOnlyDisk) -> Result<(), Flaw> {
     for name in disk.list()? {
         if name.ends_with(".tmp") {
@@ -215,7 +215,7 @@ fn check_entries(out: &mut impl Write, log: &LogInspection<ReadOnlyDisk>, print:
     Ok(())
 }
 
-/// One entry on one line.
+/// Formats a log entry on one line.
 struct Shown {
     id: LogId,
     content: Content,
@@ -255,7 +255,7 @@ impl Display for Shown {
     }
 }
 
-/// A command without data and secrets.
+/// Formats a command without its data and secrets.
 struct Short<'a>(&'a Command);
 
 impl Display for Short<'_> {

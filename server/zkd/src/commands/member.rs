@@ -39,7 +39,7 @@ pub struct Door {
 
 impl Door {
     /// # Errors
-    /// `MemberSilent` if nobody answers for half a minute, or if another member answers.
+    /// `MemberSilent` if there is no answer for half a minute, or if a different member answers.
     pub async fn open(&self) -> Outcome<AdminClient<Channel>> {
         match (&self.socket, &self.member, &self.address, &self.tls_dir) {
             (Some(socket), ..) => open_socket(socket).await,
@@ -109,7 +109,7 @@ pub async fn within<T>(
     }
 }
 
-/// Converts an error that the member answered.
+/// Converts an error response of the member.
 fn refused(status: &Status) -> Box<Failure> {
     let reason = match status.code() {
         Code::DataLoss => Reason::Corrupt,

@@ -26,7 +26,7 @@ pub struct Prune {
 
 impl Prune {
     pub(super) fn run(&self) -> Outcome<Report> {
-        // All are checked before the first one is deleted.
+        // Check all paths before deleting anything.
         for path in &self.paths {
             check(path)?;
         }
@@ -68,7 +68,7 @@ fn remove(dir: &Path, path: &Path) -> Outcome<bool> {
         let message = format!("{} is outside of the folder, because of a symbolic link", path.display());
         return Err(Failure::new(Reason::InvalidRequest, message));
     }
-    // The manifest is deleted first: an archive without one does not count.
+    // Delete the manifest first, because an archive without a manifest is ignored.
     let manifest = archive.with_extension("json");
     let had_manifest = remove_file(&manifest).map_err(failed("remove the manifest of"))?;
     let had_archive = remove_file(&archive).map_err(failed("remove"))?;

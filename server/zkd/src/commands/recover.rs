@@ -1,6 +1,6 @@
 //! `zkd recover`: makes one server the only member of a new ensemble with its data, after the majority was lost.
 //!
-//! Without `--accept-data-loss` it only shows what the server has. The old files stay in the directory.
+//! Without `--accept-data-loss` it only describes the server's data. The old files stay in the directory.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -68,7 +68,7 @@ impl Recover {
 const NEXT: &str = "Start this server, and wait until it logs \"waiting for clients\". Only then start the others, with \
     directories that contain only myid: a majority of empty servers would otherwise begin an empty ensemble";
 
-/// Locks a directory. A misspelt one is not created.
+/// Locks a directory. Does not create a missing one, because its name may be misspelt.
 fn open(dir: &Path) -> Outcome<RealDisk> {
     dir.read_dir().map_err(|error| Failure::io(format_args!("open {}", dir.display()), &error))?;
     RealDisk::open(dir).map_err(|error| storage(&error))

@@ -1,4 +1,4 @@
-//! Builds the state of a member that does not run, from its files. All entries are applied, committed or not.
+//! Builds the state of a stopped member from its files. All entries are applied, committed or not.
 
 use std::fmt;
 

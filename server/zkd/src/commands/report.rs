@@ -27,9 +27,9 @@ pub enum Reason {
     NotFound,
     /// The member answered with a refusal.
     MemberRefused,
-    /// Nobody answered in time: worth another attempt.
+    /// The member did not answer in time. Another attempt may succeed.
     MemberSilent,
-    /// The place for the data already contains some.
+    /// The destination already contains data.
     DiskNotBlank,
     IoFailed,
     /// Another process uses the same folder.
@@ -41,7 +41,7 @@ pub enum Reason {
 /// An archive that was read from end to end.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Artifact {
-    /// Relative to the folder that was named, or as the file was named.
+    /// The path relative to the given folder, or the file name as the caller gave it.
     pub path: String,
     pub size_bytes: u64,
     /// Checksum of the whole file, in lower-case hex.
@@ -75,7 +75,7 @@ pub struct Failure {
     pub artifact: Option<Artifact>,
 }
 
-/// The failure is boxed, because it is rare and large.
+/// The result of a command. The failure is boxed, because it is rare and large.
 pub type Outcome<T> = Result<T, Box<Failure>>;
 
 impl Failure {

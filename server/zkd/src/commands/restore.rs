@@ -24,7 +24,7 @@ use super::report::{Failure, Outcome, Reason, Report};
 use crate::checksum::{Changed, Expecting};
 use crate::start::{ALONE_NAME, LOG_SEGMENT_BYTES};
 
-/// Large, so that a volume on a network is read at its speed.
+/// Large enough to read a network volume at full speed.
 const BUFFER_BYTES: usize = 1 << 20;
 
 #[derive(Debug, Clone, Args)]
@@ -124,7 +124,7 @@ pub(super) fn because(error: &AdminError) -> Box<Failure> {
     }
     let mut cause: Option<&dyn std::error::Error> = Some(error);
     while let Some(source) = cause {
-        // A StorageError shares what it contains.
+        // A `StorageError` holds its `io::Error` in an `Arc`.
         let shared = || source.downcast_ref::<Arc<io::Error>>().map(Arc::as_ref);
         if let Some(io) = source.downcast_ref::<io::Error>().or_else(shared)
             && io.kind() != io::ErrorKind::Other
@@ -137,7 +137,7 @@ pub(super) fn because(error: &AdminError) -> Box<Failure> {
 }
 
 fn has_changed(error: &io::Error) -> bool {
-    // `source()` of an io::Error skips the error that it contains, which may be the one that is searched for.
+    // `source()` of an `io::Error` skips the wrapped error, which may be the one that we need.
     let mut cause = error.get_ref().map(|inner| inner as &(dyn std::error::Error + 'static));
     while let Some(error) = cause {
         if error.is::<Changed>() {

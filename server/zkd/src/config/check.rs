@@ -9,12 +9,12 @@ use super::properties::Property;
 use super::settings::{HIDDEN, Origin, Settings, is_secret};
 use super::{ConfigError, properties, read_dynamic_file, read_myid, read_text, zoo_cfg};
 
-/// The explanation for a key that has an effect only with other lines, or that only begins like one of ours.
+/// The explanation for a key that needs other lines to have an effect, or that only shares a prefix with a known key.
 const NOT_ASKED_FOR: &str = "nothing in this configuration uses it";
 const PREFIXED: &str =
     "it has an effect here; ZooKeeper ignores a line of its file that begins with zookeeper.";
 
-/// The settings of a file, and of the one with its servers, each with its effect.
+/// The settings of a file and of its dynamic configuration file, each with its effect.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Report {
     lines: Vec<Line>,
@@ -40,7 +40,7 @@ enum Verdict {
     Refused(String),
 }
 
-/// Checks `file`, which may be meant for another machine: without a `myid`, it is read as for the first of its servers.
+/// Checks `file`, which may be meant for another machine. Without a `myid`, assumes the first server in the file.
 ///
 /// # Errors
 /// [`ConfigError`] if a file cannot be read.
@@ -72,7 +72,7 @@ pub fn check(file: &Path) -> Result<Report, ConfigError> {
         let key = property.key.strip_prefix("zookeeper.").unwrap_or(&property.key);
         let stands_here = |origin: &Origin| matches!(origin, Origin::Line { file: at, line } if **at == *file && *line == property.line);
         let refusal = refused.as_ref().filter(|(origin, _)| stands_here(origin));
-        // After a refusal, the remaining settings were not read, so those with an effect are left, too.
+        // Parsing stops at a refusal, so `left` may then also contain settings that have an effect.
         let is_left = left.iter().any(|setting| stands_here(&setting.origin));
         let verdict = match (refusal, keys::effect(key)) {
             (Some((_, problem)), _) => Verdict::Refused(problem.clone()),
@@ -90,7 +90,6 @@ pub fn check(file: &Path) -> Result<Report, ConfigError> {
     Ok(Report { lines: lines.collect(), problem, starts })
 }
 
-/// Returns the settings of a file.
 fn stated(file: &Path, text: &str) -> Vec<(PathBuf, Property)> {
     properties::parse(text).into_iter().map(|property| (file.to_owned(), property)).collect()
 }

@@ -24,7 +24,7 @@ impl Live {
         Self { log_filter, max_client_cnxns, four_letter_words }
     }
 
-    /// Reads the file again. A key that it does not contain gets its default.
+    /// Reads the file again. A missing key gets its default.
     pub fn read(file: &Path, config: &Config) -> Result<Self, ConfigError> {
         let mut settings = Settings::new(&[]);
         settings.add_file(file, &read_text(file)?);

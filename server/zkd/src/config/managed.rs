@@ -21,7 +21,7 @@ pub struct Managed {
     pub peer_port: u16,
     /// Port for the operator.
     pub admin_port: u16,
-    /// Address at which peers reach this pod, whichever IP address it has.
+    /// Address at which peers reach this pod, even if its IP address changes.
     pub peer_address: Address,
     pub tls: PeerTls,
     /// Identifies the rendered configuration, so that the operator sees which one this process uses.
@@ -34,7 +34,7 @@ pub struct PeerTls {
     pub ca: PathBuf,
     pub certificate: PathBuf,
     pub key: PathBuf,
-    /// Names the lowest issue of members' certificates that is accepted; older ones are refused.
+    /// The file with the lowest accepted issue number of member certificates. Earlier issues are refused.
     pub lowest_issue: PathBuf,
 }
 
@@ -80,8 +80,7 @@ impl Managed {
     }
 }
 
-/// Checks a name by the rule of Kubernetes, as far as it matters here: names become part of file names and
-/// certificates.
+/// Checks a name by the relevant part of the Kubernetes rules. Names become part of file names and certificates.
 fn is_name(text: &str) -> bool {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '.');
     text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.chars().all(allowed)

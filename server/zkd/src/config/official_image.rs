@@ -1,6 +1,6 @@
 //! The environment variables of the official `zookeeper` image, such as `ZOO_MY_ID` and `ZOO_SERVERS`.
 //!
-//! They count only if the command line names neither a file nor a directory. As in that image, existing files `zoo.cfg`
+//! They apply only if the command line names neither a file nor a directory. As in that image, existing files `zoo.cfg`
 //! and `myid` have priority over them. No file is written, so a changed variable has an effect at the next start.
 
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::path::Path;
 use super::settings::{Origin, Settings};
 use super::{Config, ConfigError, read_dynamic_file, read_myid, read_text, zoo_cfg};
 
-/// Variable, key, and the default of the image where zkd has another one.
+/// Each variable with its key, and with the image's default if it differs from that of zkd.
 const KEYS: [(&str, &str, Option<&str>); 11] = [
     ("ZOO_DATA_DIR", "dataDir", Some("/data")),
     ("ZOO_DATA_LOG_DIR", "dataLogDir", None),
@@ -56,13 +56,13 @@ impl Variables {
             }
             text => settings.add_file(&file, &text?),
         }
-        // Nothing takes these, so each causes a warning.
+        // Unknown variables are added but never taken, so each causes a warning.
         for name in self.0.keys().filter(|name| name.starts_with(PREFIX) && !is_known(name)) {
             settings.add_line(name, name);
         }
         read_dynamic_file(settings)?;
         settings.add_environment(self.0.clone().into_iter());
-        // A user who asks for authentication between servers must not get less without saying so.
+        // Do not trust private networks by default if the user has enabled authentication between servers.
         if !settings.peek("quorum.auth.enableSasl").is_some_and(|asked| asked.eq_ignore_ascii_case("true")) {
             settings.add_line("ZOO_SERVERS", "zke.trustPrivateNetworks=true");
         }
@@ -74,7 +74,7 @@ impl Variables {
         })
     }
 
-    /// Adds what the image would write into `zoo.cfg`.
+    /// Adds the settings that the image would write into `zoo.cfg`.
     fn add_to(&self, settings: &mut Settings) {
         for (name, key, default) in KEYS {
             if let Some(value) = self.get(name).or(default) {

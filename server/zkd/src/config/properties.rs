@@ -24,7 +24,7 @@ pub fn parse(text: &str) -> Vec<Property> {
         let mut whole = line.to_owned();
         while is_continued(&whole) {
             whole.pop();
-            // The end of the file ends the property, too.
+            // The end of the file also ends the property.
             let Some((_, next)) = lines.next() else { break };
             whole.push_str(next.trim_start());
         }

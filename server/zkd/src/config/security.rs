@@ -14,20 +14,20 @@ use zke_wire::Listen;
 use super::ConfigError;
 use super::settings::{Setting, Settings};
 
-/// Handshakes at the same time, unless `netty.server.outstandingHandshake.limit` says otherwise. One costs about 40 KiB
-/// and a signature. With this limit, all clients of a failed member have connected again after a second or two.
+/// The default of `netty.server.outstandingHandshake.limit`, the limit on simultaneous handshakes. Each costs about 40
+/// KiB and a signature. With this limit, all clients of a failed member reconnect within a second or two.
 const HANDSHAKES_MAX: usize = 512;
 
-/// The settings that decide who a client is.
+/// The settings for authenticating clients.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Security {
     /// Address for clients with TLS only.
     pub secure_clients: Option<Listen>,
     /// The TLS settings for that address, and for the plain port if [`unified`](Self::unified) is set.
     pub tls: Option<Tls>,
-    /// Whether the plain port also accepts TLS. The first byte of a client decides.
+    /// Whether the plain port also accepts TLS. The client's first byte selects the protocol.
     pub unified: bool,
-    /// `zke.requireTls`: the plain port accepts only TLS, too.
+    /// `zke.requireTls`: even the plain port accepts only TLS.
     pub requires_tls: bool,
     /// `zke.usersFile`, see [`zke_admin::users`]. It is read again when it changes.
     pub users_file: Option<PathBuf>,
@@ -46,19 +46,19 @@ pub struct Security {
     /// Subject of the certificate of a super user.
     pub x509_super_user: Option<String>,
     pub sasl: Option<Sasl>,
-    /// `None` if no file can have users for SASL.
+    /// `None` if no file with SASL users is configured.
     pub sasl_options: Option<SaslOptions>,
-    /// A client must authenticate with one of these schemes before its first request; empty if it need not.
+    /// A client must authenticate with one of these schemes before its first request. Empty if none is required.
     pub required_schemes: Vec<String>,
 }
 
-/// TLS settings. They name files, which are read elsewhere, again whenever they change.
+/// TLS settings. They contain only the paths of files, which are reloaded whenever they change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tls {
     pub key_store: Store,
     /// `zke.ssl.keyFile`: the private key in PEM, if the key store does not contain it.
     pub key_file: Option<PathBuf>,
-    /// The trusted certificates for clients. Always there unless `client_auth` is `None`.
+    /// The trusted certificates for clients. Always set unless `client_auth` is `None`.
     pub trust_store: Option<Store>,
     pub client_auth: ClientAuth,
     pub versions: Versions,
@@ -144,7 +144,7 @@ impl Security {
         let digest = settings.take_as("DigestAuthenticationProvider.enabled", Setting::bool)?;
         let sasl = Sasl::take(settings)?;
         let has_users = sasl.is_some() || users_file.is_some();
-        // The classes of built-in schemes. Others are left, so that they cause a warning.
+        // Take only the classes of built-in schemes. Other classes remain and cause a warning.
         let providers = settings
             .take_matching(|setting| setting.key.starts_with("authProvider.") && is_built_in(&setting.value));
         let has = |class: &str| providers.iter().any(|provider| provider.value.ends_with(class));
@@ -251,7 +251,7 @@ impl Tls {
 }
 
 impl QuorumTls {
-    /// Takes the keys in any case. They have an effect only if there is `wanted`, the setting that asks for TLS.
+    /// Takes the keys, even if TLS is off. They have an effect only with `wanted`, the setting that enables TLS.
     pub(super) fn take(
         settings: &mut Settings,
         wanted: Option<&Setting>,
@@ -292,7 +292,7 @@ impl QuorumTls {
 }
 
 impl Versions {
-    /// Takes the versions; without a setting, both. Versions before 1.2 are ignored, because nobody should use them.
+    /// Takes the TLS versions; the default is 1.2 and 1.3. Earlier versions are insecure and are ignored.
     fn take(settings: &mut Settings) -> Result<Self, ConfigError> {
         let (one, several) = (settings.take("ssl.protocol"), settings.take("ssl.enabledProtocols"));
         let Some(setting) = several.or(one) else { return Ok(Self { tls12: true, tls13: true }) };

@@ -10,7 +10,7 @@ use zke_wire::{Host, parse_port};
 use super::ConfigError;
 use super::properties;
 
-/// The place of a setting.
+/// The location where a setting was defined.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
     Line {
@@ -63,7 +63,7 @@ impl Setting {
         parse_port(&self.value).ok_or_else(|| self.refused("write a port from 1 to 65535"))
     }
 
-    /// Parses an address to listen on. As in Java, an empty name means this machine alone.
+    /// Parses an address to listen on. As in Java, an empty name means loopback.
     pub fn host(&self) -> Result<Host, ConfigError> {
         let name = if self.value.is_empty() { "127.0.0.1" } else { &self.value };
         Host::parse_local(name).ok_or_else(|| self.refused("write a host name or an IP address"))
@@ -102,7 +102,7 @@ const VARIABLE_PREFIX: &str = "ZKD_";
 /// Service named zkd.
 const OTHER_VARIABLES: [&str; 4] = ["LOG", "PORT", "PORT_", "SERVICE_"];
 
-/// The settings that were not taken yet. If a key is set several times, the last one counts. A file overrides the
+/// The settings that were not taken yet. If a key is set several times, the last value wins. A file overrides the
 /// command line, as in ZooKeeper, and the environment overrides both.
 #[derive(Debug)]
 pub(super) struct Settings {

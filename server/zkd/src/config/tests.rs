@@ -41,7 +41,7 @@ fn config(text: &str) -> Config {
     load(text, &[], Some("1\n"), None).expect("a valid configuration").config
 }
 
-/// Returns the refusal of a minimal file with these lines after its own two.
+/// Appends `lines` to a minimal file of two lines, and returns the error message.
 fn refusal(lines: &str) -> String {
     load(&format!("dataDir=DATA\nclientPort=2181\n{lines}"), &[], Some("1"), None).expect_err("a refusal")
 }
@@ -151,7 +151,7 @@ fn what_has_no_effect_is_a_warning_with_its_line_and_the_reason() {
     assert_eq!(load(text, &[], None, None).expect("valid").warnings, expected);
 }
 
-/// If the table calls a key honoured and the code does not take it, the key is ignored without a useful warning.
+/// The code must take each key that the table lists as honoured. Otherwise the key is ignored without a useful warning.
 #[test]
 fn keys_that_are_called_honoured_are_taken() {
     let value = |key: &str| match key {

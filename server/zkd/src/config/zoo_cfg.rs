@@ -18,7 +18,7 @@ use super::{BindRetry, Callers, Config, ConfigError, Ensemble, Listening, Live};
 /// log is read back at each start.
 const SNAP_SIZE_LIMIT: u64 = 1 << 30;
 
-/// Returns the configuration for `--data-dir` alone. It is for a laptop, so it is reachable only from there.
+/// Returns the configuration for `--data-dir` alone. It is meant for a laptop, so it listens only on loopback.
 pub(super) fn standalone(settings: &mut Settings, data_dir: &Path) -> Result<Config, ConfigError> {
     let here = Host::parse("127.0.0.1");
     let clients = Some(Listen { host: here.clone(), port: 2181 });
@@ -85,7 +85,7 @@ fn described_ensemble(
         settings,
         ssl_quorum.as_ref().filter(|_| !is_standalone && asks_for_tls == Some(true)),
     )?;
-    // The file asks for plain text explicitly.
+    // The file disables TLS explicitly.
     let is_plain = asks_for_tls == Some(false);
     let mut servers: Vec<Server> = Vec::with_capacity(lines.len());
     for line in lines {
@@ -124,8 +124,9 @@ fn described_ensemble(
     Ok((Ensemble::ZooCfg { my_id, servers, listening, tls: tls.map(Box::new) }, clients))
 }
 
-/// Returns whether this server runs without an ensemble. As in ZooKeeper, `standaloneEnabled=false` makes one line an
-/// ensemble that can grow, and protects against a file that has lost its lines.
+/// Returns whether this server runs without an ensemble. As in ZooKeeper, with `standaloneEnabled=false` a single
+/// `server.N` line is an ensemble that can grow, and a file that has lost these lines does not start a standalone
+/// server.
 fn is_standalone(settings: &Settings, lines: &[Setting]) -> Result<bool, ConfigError> {
     match settings.get("standaloneEnabled") {
         Some(setting) if !setting.bool()? && lines.is_empty() => {
@@ -235,7 +236,6 @@ fn finish(
     })
 }
 
-/// Takes the settings that the connections of clients need.
 fn take_client_options(
     settings: &mut Settings,
     security: &Security,
@@ -318,16 +318,16 @@ fn read_ms(setting: &Setting) -> Result<Duration, ConfigError> {
     setting.positive().map(|ms| Duration::from_millis(ms.unsigned_abs().into()))
 }
 
-/// Returns whether ephemeral nodes are allowed. In ZooKeeper, a local session cannot have any: either it becomes a
-/// global one first, or the node is refused. A standalone server has no local sessions.
+/// Returns whether ephemeral nodes are allowed. In ZooKeeper, a local session cannot own any: either the session is
+/// upgraded to a global one, or the node is refused. A standalone server has no local sessions.
 fn take_ephemeral_nodes(settings: &mut Settings, ensemble: &Ensemble) -> Result<bool, ConfigError> {
     let are_local = settings.take_as("localSessionsEnabled", Setting::bool)?.unwrap_or(false);
     let can_upgrade = settings.take_as("localSessionsUpgradingEnabled", Setting::bool)?.unwrap_or(false);
     Ok(!are_local || can_upgrade || matches!(ensemble, Ensemble::Standalone))
 }
 
-/// Takes the limit on requests that wait for an answer. ZooKeeper has two with almost the same effect: the lower one
-/// counts.
+/// Takes the limit on pending requests. ZooKeeper has two such limits with almost the same effect; the lower one
+/// applies.
 fn take_outstanding_max(settings: &mut Settings) -> Result<Option<NonZeroU32>, ConfigError> {
     let outstanding = settings.take_as("globalOutstandingLimit", read_limit)?.flatten();
     let throttled = settings.take_as("request_throttle_max_requests", read_limit)?.flatten();
@@ -403,8 +403,8 @@ fn read_url(setting: &Setting) -> Result<String, ConfigError> {
     }
 }
 
-/// Takes the address for metrics alone. It exists only if the file configures a metrics provider, whichever: ours is
-/// Prometheus. The two providers in ZooKeeper's package `impl` open no port.
+/// Takes the address for metrics alone. It is opened for any configured metrics provider, and always serves the
+/// Prometheus format. The exceptions are the two providers in ZooKeeper's package `impl`, which open no port.
 fn take_metrics_http(settings: &mut Settings, default: Option<Host>) -> Result<Option<Listen>, ConfigError> {
     let opens_port = |class: &Setting| !class.value.starts_with("org.apache.zookeeper.metrics.impl.");
     let provider = settings.take("metricsProvider.className").filter(opens_port);

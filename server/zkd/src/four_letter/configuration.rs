@@ -53,7 +53,7 @@ fn write_config(
     }
     writeln!(text, "membership: ")?;
     current.iter().try_for_each(|server| writeln!(text, "{server}"))?;
-    // ZooKeeper writes no line end after it.
+    // ZooKeeper writes no newline after the version.
     write!(text, "version={:x}", configuration.map_or(0, |configuration| configuration.version().0))
 }
 

@@ -2,7 +2,7 @@
 
 use std::{env, fs};
 
-/// The version in front of the comma: first that of the ZooKeeper whose behaviour clients may expect, then that of zkd.
+/// The version before the comma: first the ZooKeeper version that zkd is compatible with, then the version of zkd.
 /// Clients parse the first part to decide which requests they can send.
 const VERSION: &str = concat!("3.9.5-zkd-", env!("CARGO_PKG_VERSION"));
 
@@ -21,8 +21,8 @@ pub fn text() -> String {
     format!("Environment:\n{}", lines.collect::<String>())
 }
 
-/// Returns the part of Java's properties that exists without Java: kazoo reads the server's version here. Properties
-/// that the system does not report are left out.
+/// Returns the Java system properties that make sense without Java. kazoo reads the server's version from them.
+/// Properties that the system does not report are omitted.
 pub fn environment() -> Vec<(&'static str, String)> {
     let kernel = |name: &str| {
         let text = fs::read_to_string(format!("/proc/sys/kernel/{name}")).ok()?;
@@ -46,7 +46,7 @@ pub fn environment() -> Vec<(&'static str, String)> {
     found.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }
 
-/// Memory of the machine, free and total, because there is no heap with a size of its own.
+/// Returns the free and total memory of the machine, because zkd has no fixed heap size.
 fn memory_mb() -> (Option<u64>, Option<u64>) {
     let text = fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let find = |name: &str| {

@@ -33,7 +33,7 @@ fn write_version(text: &mut String, view: &ServerView) -> fmt::Result {
 fn write_clients(text: &mut String, clients: &[ClientView]) -> fmt::Result {
     writeln!(text, "Clients:")?;
     for ClientView { address, queued, received, sent, .. } in clients {
-        // Java's 1 means that the connection waits for something to read.
+        // 1 is Java's flag for a connection that is waiting to read.
         writeln!(text, " /{address}[1](queued={queued},recved={received},sent={sent})")?;
     }
     writeln!(text)

@@ -85,7 +85,7 @@ fn by_encryption(clients: &[ClientView], entry: impl Fn(&ClientView) -> Answer) 
 fn brief(client: &ClientView) -> Answer {
     keys(json!({
         "remote_socket_address": client.address.to_string(),
-        // Java's 1 means that the connection waits for something to read.
+        // 1 is Java's flag for a connection that is waiting to read.
         "interest_ops": 1,
         "outstanding_requests": client.queued,
         "packets_received": client.received,
@@ -131,7 +131,7 @@ pub fn watch_summary(sum: WatchSummary) -> Answer {
     keys(json!({ "num_connections": connections, "num_paths": paths, "num_total_watches": watches }))
 }
 
-/// Adds a key that ZooKeeper does not have, only if the list is not complete.
+/// Marks a truncated list with a key that ZooKeeper does not have.
 fn say_cut<T>(answer: &mut Answer, listed: &Listed<T>) {
     if let Some(cut) = listed.cut() {
         answer.insert("cut".to_owned(), cut.into());
@@ -147,8 +147,8 @@ pub fn environment() -> Answer {
     environment.into_iter().map(|(name, value)| (name.to_owned(), value.into())).collect()
 }
 
-/// Returns those of Java's system properties that exist without Java. The `-D` properties of the command line are not
-/// shown: some are secrets.
+/// Returns the Java system properties that make sense without Java. The `-D` properties of the command line are not
+/// shown, because some are secrets.
 pub fn system_properties() -> Answer {
     let mut answer = environment();
     answer.retain(|name, _| name.starts_with("os.") || name.starts_with("user."));
@@ -161,7 +161,7 @@ pub fn trace_mask(mask: i64) -> Answer {
     keys(json!({ "tracemask": mask }))
 }
 
-/// Lists the digests. Their version shows that they are not those of ZooKeeper's versions 1 and 2.
+/// Lists the digests. Their version number distinguishes them from ZooKeeper's digest versions 1 and 2.
 pub fn digests(log: &DigestLog) -> Answer {
     let digests =
         log.iter().map(|(zxid, digest)| json!({ "zxid": zxid.0, "digest": digest, "digest_version": "zkd" }));
@@ -176,8 +176,8 @@ pub fn is_read_only(view: &ServerView) -> Answer {
     keys(json!({ "read_only": view.mode == Mode::ReadOnly }))
 }
 
-/// Describes the newest snapshot: its time, and the index of its last entry, which is its name. ZooKeeper's are named
-/// by zxid.
+/// Describes the newest snapshot by its time and the index of its last entry. zkd names snapshots by index, and
+/// ZooKeeper by zxid.
 pub fn last_snapshot(data_dir: &Path) -> Option<Answer> {
     let newest = fs::read_dir(data_dir)
         .ok()?
@@ -378,7 +378,7 @@ fn alone_or_managed(status: &MemberStatus) -> Answer {
     }))
 }
 
-/// Returns one address in the form of ZooKeeper, which may have several. Whether it can be reached is not tested.
+/// Formats one address as ZooKeeper does, which allows several per server. Reachability is not tested.
 fn address(host: &str, port: u16) -> Value {
     json!({
         "empty": false,

@@ -1,9 +1,8 @@
-//! A listener with a limit on open connections: when one more arrives, it closes the oldest of the network that has the
-//! most.
+//! A listener with a limit on open connections. At the limit, a new connection evicts the oldest connection of the
+//! network that has the most.
 //!
-//! So silent connections cannot keep out a probe or a person, as they could if new connections had to wait, and they
-//! need no timeout. A flood closes its own connections, and not the probe whose failure would restart the pod. Never
-//! closes a connection below the limit.
+//! So idle connections need no timeout, and cannot block a probe or a person. A flood evicts its own connections, and
+//! not the probe whose failure would restart the pod. Below the limit, no connection is closed.
 
 use std::future::Future as _;
 use std::io;
@@ -19,7 +18,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use zke_admin::handshakes::{Handshake, Handshakes};
 
-/// The open connections. Their callers never prove anything, so they count as unfinished handshakes until they end.
+/// The open connections. Callers never authenticate, so each connection counts as an unfinished handshake.
 type Open = Arc<Mutex<Handshakes<CancellationToken>>>;
 
 pub struct Bounded {
@@ -54,7 +53,7 @@ impl Listener for Bounded {
     }
 }
 
-/// A stream that fails as soon as it has to be closed.
+/// A stream that fails as soon as it is evicted.
 pub struct Connection {
     stream: TcpStream,
     closed: Pin<Box<WaitForCancellationFutureOwned>>,
@@ -69,7 +68,7 @@ impl Drop for Connection {
 }
 
 impl Connection {
-    /// Returns the stream, or an error if it has to be closed. A task that waits for the stream is woken in both cases.
+    /// Returns the stream, or an error if it was evicted. An eviction also wakes a task that waits for the stream.
     fn stream(&mut self, cx: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
         match self.closed.as_mut().poll(cx) {
             Poll::Ready(()) => Err(io::ErrorKind::ConnectionAborted.into()),
@@ -135,7 +134,7 @@ mod tests {
         let mut third = TcpStream::connect(address).await.expect("accepted");
         assert!(ask(&mut third).await.ends_with("here"));
         assert!(ask(&mut probe).await.ends_with("here"));
-        // Its other side is closed: the end of the stream, or a reset if that comes first.
+        // The server has closed the connection: the read returns the end of the stream, or a reset.
         assert_eq!(silent.read(&mut [0; 8]).await.unwrap_or(0), 0);
         assert!(ask(&mut second).await.ends_with("here"));
         server.abort();

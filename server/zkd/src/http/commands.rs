@@ -51,8 +51,7 @@ const COMMANDS: [(&str, &[&str]); 27] = [
     ("watches_by_path", &["wchp"]),
 ];
 
-/// A command that is not in the table above, because it has no short name and is the last one in ZooKeeper's index,
-/// too.
+/// This command is not in the table above: it has no short name, and it comes last in ZooKeeper's index.
 const ZABSTATE: &str = "zabstate";
 
 const TOO_MANY: &str = "too many requests for long lists are in progress: try again";
@@ -121,7 +120,7 @@ fn not_listed(name: &str, word: &str) -> String {
     )
 }
 
-/// Returns whether a command reads the state that is served. The others are about the process.
+/// Returns whether a command needs a serving member. The other commands only describe the process.
 fn needs_serving(name: &str) -> bool {
     !matches!(
         name,

@@ -1,4 +1,4 @@
-//! The questions of `zke` in a pod, where they arrive through a forwarded port.
+//! Serves the queries of `zke` in a pod, where they arrive through a forwarded port.
 //!
 //! Kubernetes has checked that the person may forward ports of this pod. Without an operator, loopback proves nothing,
 //! because every user of the machine can connect from there.

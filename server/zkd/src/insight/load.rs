@@ -11,7 +11,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// Maximum number of reported paths and clients: more than a screen shows.
 const BUSIEST_MAX: usize = 100;
 
-/// Counting paths adds work to every request, so it is done only for callers who may see them.
+/// Measures the load. Counting paths adds work to every request, so it is done only for callers who may see them.
 pub(super) async fn measure(clients: &Clients, with_paths: bool) -> Load {
     let totals = || [clients.stats.reads.summary(), clients.stats.writes.summary()];
     let received: HashMap<_, _> =

@@ -45,7 +45,7 @@ impl Families {
     }
 }
 
-/// Returns the used and the whole bytes of a folder's volume. Space that is reserved for root counts as used.
+/// Returns the used and the total bytes of a folder's volume. Space that is reserved for root counts as used.
 fn volume(folder: &Path) -> Option<(f64, f64)> {
     let volume = rustix::fs::statvfs(folder).ok()?;
     let bytes = |blocks: u64| blocks as f64 * volume.f_frsize as f64;

@@ -1,6 +1,6 @@
 //! A minimal reader of DER, for certificates and keys.
 
-/// The unread rest of a DER text.
+/// The unread part of DER data.
 #[derive(Clone, Copy)]
 pub struct Der<'a>(pub &'a [u8]);
 
@@ -22,7 +22,7 @@ impl<'a> Der<'a> {
                 let bytes = rest.get(..usize::from(long & 0x7f))?;
                 (bytes.iter().fold(0, |len, byte| len << 8 | usize::from(*byte)), bytes.len())
             }
-            // 0x80 is a length of BER, not of DER.
+            // 0x80 (indefinite length) is valid in BER, but not in DER.
             _ => return None,
         };
         let content = rest.get(len_of_len..)?.get(..len)?;

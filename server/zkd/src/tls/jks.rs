@@ -1,7 +1,7 @@
 //! A reader of JKS, Java's own key store format, which ZooKeeper's users have.
 //!
-//! A store is a list of entries, each a private key with its chain or a trusted certificate. It ends with a SHA-1 over
-//! a password and everything before. Keys are hidden with a chain of SHA-1 that begins with the password and a salt.
+//! A store is a list of entries, each a private key with its chain or a trusted certificate. It ends with a SHA-1 of
+//! the password and all preceding bytes. Keys are obfuscated with a chain of SHA-1 hashes of the password and a salt.
 //! This design is from 1998: it protects a store from accidents, not from a reader of the file.
 
 use rustls_pki_types::PrivatePkcs8KeyDer;
@@ -87,7 +87,7 @@ fn skip_alias_and_date(from: &mut Bytes<'_>) -> Result<(), JksError> {
 
 fn certificate(from: &mut Bytes<'_>, version: u32) -> Result<Vec<u8>, JksError> {
     if version == 2 {
-        // "X.509", the only type there ever was.
+        // The certificate type, which is always "X.509".
         from.short_field()?;
     }
     from.long_field().map(<[u8]>::to_vec)
@@ -135,13 +135,13 @@ impl<'a> Bytes<'a> {
         Ok(u32::from_be_bytes(bytes))
     }
 
-    /// Reads bytes after a length of two bytes.
+    /// Reads a field with a two-byte length prefix.
     fn short_field(&mut self) -> Result<&'a [u8], JksError> {
         let len: [u8; 2] = self.take(2)?.try_into().map_err(|_| JksError::Malformed)?;
         self.take(usize::from(u16::from_be_bytes(len)))
     }
 
-    /// Reads bytes after a length of four bytes.
+    /// Reads a field with a four-byte length prefix.
     fn long_field(&mut self) -> Result<&'a [u8], JksError> {
         let len = usize::try_from(self.int()?).map_err(|_| JksError::Malformed)?;
         self.take(len)

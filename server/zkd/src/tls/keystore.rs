@@ -75,7 +75,7 @@ pub fn trusted(
         return pem_certificates(bytes);
     }
     let KeyStore { key, mut trusted } = java_store(kind, bytes, password)?;
-    // Java trusts the certificate of a key, too.
+    // Java also trusts the certificate of a key entry.
     trusted.extend(key.and_then(|(_, chain)| chain.into_iter().next()));
     if trusted.is_empty() {
         return Err(StoreError::NoCertificate);
@@ -86,7 +86,7 @@ pub fn trusted(
 /// Reads a JKS or PKCS#12 store. Like Java, it accepts either format, whatever the configured type is.
 fn java_store(kind: StoreKind, bytes: &[u8], password: Option<&Secret>) -> Result<KeyStore, StoreError> {
     let password = password.map(Secret::reveal);
-    // PKCS#12 begins as every DER sequence does.
+    // PKCS#12 begins with the tag of a DER sequence.
     let is_der = bytes.first() == Some(&0x30);
     if is_der || (kind == StoreKind::Pkcs12 && !jks::is_jks(bytes)) {
         return pkcs12::read(bytes, password.ok_or(StoreError::NoPassword)?).map_err(|error| match error {
@@ -120,7 +120,7 @@ fn is_encrypted(bytes: &[u8]) -> bool {
 mod tests {
     use super::*;
 
-    /// Java writes PKCS#12 whatever the file is called.
+    /// Java writes PKCS#12 regardless of the file name.
     #[test]
     fn a_new_store_of_keytool_is_read_under_either_name() {
         let (bytes, password) = (include_bytes!("testdata/keytool.p12"), Secret::new("apassword"));

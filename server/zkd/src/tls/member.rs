@@ -5,7 +5,8 @@
 //! it, or a CA that has signed it: so each ensemble needs a trust store of its own. The connecting side also checks the
 //! host's name.
 //!
-//! The files are read at each connection, and used if they fit together: certificates are renewed without a restart.
+//! The files are read for each connection, and used if they are consistent. So certificates are renewed without a
+//! restart.
 
 use std::io;
 use std::net::IpAddr;
@@ -59,7 +60,7 @@ struct Current {
 }
 
 impl Current {
-    /// Reads the files again, and returns what belongs to them.
+    /// Reloads the files, and returns the current TLS configurations.
     fn configs(&self) -> Configs {
         let read = || Contents::read(&self.settings.stores);
         self.files.reload(read, |contents| {
@@ -189,7 +190,7 @@ fn is_named(certificate: &X509Certificate<'_>, host: &str) -> bool {
     common.and_then(|name| name.as_str().ok()).is_some_and(|name| is_host(name, host))
 }
 
-/// Compares a name in a certificate with a host. The name may begin with `*.`, which stands for one part.
+/// Compares a name in a certificate with a host. The name may begin with `*.`, which matches one DNS label.
 fn is_host(name: &str, host: &str) -> bool {
     match name.strip_prefix("*.") {
         Some(domain) => host.split_once('.').is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(domain)),

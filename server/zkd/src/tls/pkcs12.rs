@@ -36,7 +36,7 @@ const HMAC: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x02];
 const AES_128_CBC: &[u8] = &[0x60, 0x86, 0x48, 0x01, 0x65, 0x03, 0x04, 0x01, 0x02];
 const AES_256_CBC: &[u8] = &[0x60, 0x86, 0x48, 0x01, 0x65, 0x03, 0x04, 0x01, 0x2a];
 
-/// The limit of Java: with this many rounds, a key takes seconds.
+/// The same limit as in Java. With this many rounds, deriving a key takes seconds.
 const ROUNDS_MAX: u32 = 5_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -45,7 +45,7 @@ pub enum Pkcs12Error {
     Malformed,
     #[error("the password is wrong, or the file is damaged")]
     Password,
-    /// The message of the caller says how to convert the file.
+    /// The caller's error message explains how to convert the file.
     #[error("it is encrypted by an old algorithm")]
     Algorithm,
 }
@@ -129,7 +129,7 @@ impl Bags {
                 let (algorithm, hidden) = info.take(0x30).zip(info.take(0x04)).ok_or(Malformed)?;
                 self.key = Some((decrypt(algorithm, hidden, password)?, id));
             }
-            // More keys, and contents that servers do not need.
+            // Ignore further keys, and contents that servers do not need.
             _ => {}
         }
         Ok(())
@@ -172,7 +172,7 @@ fn chain(certificates: &[Certificate], key: Option<&[u8]>) -> Vec<Vec<u8>> {
     let leaf = certificates.iter().find(|certificate| certificate.key.as_deref() == key);
     let Some(leaf) = leaf else { return Vec::new() };
     let mut chain = vec![&leaf.der];
-    // No certificate is added twice, so that a circle ends.
+    // No certificate is added twice, so the loop ends even if issuers form a cycle.
     while let Some(issuer) = certificates
         .iter()
         .map(|certificate| &certificate.der)
@@ -228,7 +228,7 @@ fn derive(algorithm: &[u8], password: &str, len: usize) -> Result<Vec<u8>, Pkcs1
     let mut parameters = Der(algorithm.take(0x30).ok_or(Malformed)?);
     let salt = parameters.take(0x04).ok_or(Malformed)?;
     let rounds = parameters.take(0x02).and_then(number).filter(|rounds| rounds.get() <= ROUNDS_MAX);
-    // The length of the key, which the cipher determines, too.
+    // Skip the key length, because the cipher already determines it.
     parameters.take(0x02);
     let hash = parameters.take(0x30).and_then(|hash| Der(hash).take(0x06)?.strip_prefix(HMAC));
     let hash = match hash {
@@ -278,7 +278,7 @@ mod tests {
 
     #[test]
     fn damaged_stores_end_in_an_error_or_in_less() {
-        // Deriving a key takes a while, so only some places are tried.
+        // Deriving a key is slow, so only some offsets are tried.
         for at in (0..STORE.len()).step_by(97) {
             read(&STORE[..at], PASSWORD).unwrap_err();
             let mut bytes = STORE.to_vec();

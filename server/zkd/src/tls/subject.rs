@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer as _, X509Certificate, X509Name};
 
-/// Returns the subject of a certificate in DER; `None` if the bytes are no certificate.
+/// Returns the subject of a certificate in DER; `None` if the bytes are not a certificate.
 pub fn of(certificate: &[u8]) -> Option<String> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     text(certificate.subject())
@@ -38,7 +38,7 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     Some(text)
 }
 
-/// Returns the names of RFC 2253. Java writes every other type as its number, and then its value in hex.
+/// Returns the RFC 2253 keyword of an attribute type. Java writes every other type as its OID, with the value in hex.
 fn keyword(oid: &str) -> Option<&'static str> {
     Some(match oid {
         "2.5.4.3" => "CN",

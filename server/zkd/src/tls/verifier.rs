@@ -139,13 +139,13 @@ struct Version1<'a> {
     algorithm: &'a [u8],
     signature: &'a [u8],
     issuer: &'a [u8],
-    /// Whole.
+    /// The whole SubjectPublicKeyInfo element.
     spki: &'a [u8],
     der: &'a [u8],
 }
 
 impl<'a> Version1<'a> {
-    /// Returns `None` for every other version, and for bytes that are no certificate.
+    /// Parses a certificate of version 1. Returns `None` for other versions and for invalid bytes.
     fn parse(der: &'a [u8]) -> Option<Self> {
         let mut certificate = Der(Der(der).take(0x30)?);
         let (signed, content) = certificate.take_whole(0x30)?;
@@ -205,7 +205,7 @@ fn key_of(spki: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((algorithm, spki.take(0x03)?.strip_prefix(&[0])?))
 }
 
-/// Returns whether a certificate of the trust store may sign others. In version 1, nothing can exclude that.
+/// Returns whether a certificate of the trust store may sign others. Version 1 has no way to forbid that.
 pub(super) fn is_signer(anchor: &[u8]) -> bool {
     X509Certificate::from_der(anchor)
         .is_ok_and(|(_, anchor)| anchor.version() != X509Version::V3 || may_sign(&anchor))

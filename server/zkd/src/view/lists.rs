@@ -1,6 +1,7 @@
 //! The long lists: every client, every watch, every session. Make them one at a time (see [`crate::turns`]).
 //!
-//! Each is cut at [`MAX_ENTRIES`] and [`MAX_BYTES`]. A lock that writes need is held only while that much is copied.
+//! Each is truncated at [`MAX_ENTRIES`] and [`MAX_BYTES`]. A lock that writes need is held only during that bounded
+//! copy.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,12 +11,13 @@ use zke_front::connection::ConnectionId;
 
 use super::{ClientView, SessionView};
 
-/// Takes about ten milliseconds to copy, and makes some megabytes of text. For more entries, a sum is more useful.
+/// This many entries take about ten milliseconds to copy, and produce a few megabytes of text. Beyond that, a total is
+/// more useful.
 const MAX_ENTRIES: usize = 100_000;
-/// Total length of the paths in a list. One path can have a megabyte.
+/// Total length of the paths in a list. One path can be a megabyte long.
 const MAX_BYTES: usize = 16 << 20;
 
-/// A list, the number of entries in it, and the number that it would have without the cut.
+/// A list, with its number of entries before and after truncation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listed<T> {
     pub entries: T,
@@ -24,7 +26,7 @@ pub struct Listed<T> {
 }
 
 impl<T> Listed<T> {
-    /// Returns the note below a list that was cut.
+    /// Returns the note to show below a truncated list.
     pub fn cut(&self) -> Option<String> {
         (self.total > self.taken).then(|| format!("cut: the first {} of {}", self.taken, self.total))
     }
@@ -41,7 +43,7 @@ impl Room {
         Room { entries: MAX_ENTRIES, bytes: MAX_BYTES }
     }
 
-    /// Takes the space for a path, and returns whether it fits. After one path does not fit, no other does.
+    /// Reserves space for a path, and returns whether it fits. Once a path does not fit, all later paths are refused.
     fn takes(&mut self, path: &str) -> bool {
         let left = self.entries.checked_sub(1).zip(self.bytes.checked_sub(path.len()));
         let (entries, bytes) = left.unwrap_or_default();

@@ -1,6 +1,6 @@
 //! A figure that is expensive to collect, shared by all requests for it within a short time.
 //!
-//! Everybody may send `srvr`, as often as they like. Counting open files takes a millisecond for each thousand
+//! Anybody may send `srvr` at any rate. Counting open files takes a millisecond for each thousand
 //! connections, and the leader contacts all members before it reports their progress.
 
 use std::time::Duration;

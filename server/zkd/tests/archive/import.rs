@@ -83,7 +83,7 @@ fn clients_of_zookeeper_go_on_in_zkd_and_back() {
     );
     let Ok(Response::Data { stat, .. }) = client.call(raw::get("/kept/mine")) else { panic!("it is gone") };
     assert_eq!(stat.ephemeral_owner, SESSION);
-    // A session that ZooKeeper will not know.
+    // A session that ZooKeeper cannot take over.
     let (mut other, _) = Raw::connect(server.address);
     other.call(raw::create("/kept/other", "", 1)).unwrap();
     client.call(raw::create("/new", "written here", 0)).unwrap();
@@ -205,8 +205,8 @@ fn a_blank_member_takes_the_data_and_the_sessions() {
     assert!(written.mzxid.epoch() > 700 + 65_536, "{}", written.mzxid);
 }
 
-/// Otherwise each server would serve a tree of its own. The test waits long enough for a server that needs only its own
-/// vote to serve.
+/// If all servers have imported, each would serve its own tree. The test waits longer than a server would need to start
+/// serving with only its own vote.
 #[test]
 fn servers_that_have_all_imported_let_no_clients_in() {
     let _turn = turn();

@@ -61,7 +61,7 @@ fn a_disk_is_read_from_end_to_end_and_not_changed() {
     let restored = temp.path().join("restored");
     let archive = temp.path().join(artifact["path"].as_str().unwrap());
     zkd(&["restore", text(&archive), "--data-dir", text(&restored)]).succeeded();
-    // A part of a snapshot does no harm, at a start or later.
+    // A partial snapshot is harmless, both at a start and later.
     let partial = restored.join("partial-00000000000fffff-0000000000000007-0000000000000100-0000000a");
     fs::write(&partial, "what was received of it").unwrap();
     let mut server = serve(&restored);

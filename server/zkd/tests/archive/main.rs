@@ -280,7 +280,7 @@ fn what_is_restored_is_what_was_verified() {
     zkd(&["restore", text(&file(&verified)), "--data-dir", text(&restored)]).succeeded();
 }
 
-/// A caller disconnects in the middle of a backup: the member continues to serve, and the next caller gets its turn.
+/// A caller disconnects in the middle of a backup: the member continues to serve, and the next backup succeeds.
 #[test]
 fn a_caller_who_goes_away_harms_nothing() {
     let _turn = turn();
@@ -302,7 +302,7 @@ fn a_caller_who_goes_away_harms_nothing() {
             let mut stream = loop {
                 match member.snapshot(zke_admin::v1::SnapshotRequest {}).await {
                     Ok(answer) => break answer.into_inner(),
-                    // The member has not noticed yet that the previous caller is gone.
+                    // The member has not yet detected that the previous caller has disconnected.
                     Err(status) => assert_eq!(status.code(), tonic::Code::FailedPrecondition, "{status}"),
                 }
                 tokio::time::sleep(Duration::from_millis(20)).await;

@@ -12,7 +12,7 @@ use zke_kit::server::{self, Server};
 /// Processes of a debug build would slow each other down, so that leases in an ensemble expire.
 static ONE_TEST_AT_A_TIME: Mutex<()> = Mutex::new(());
 
-/// Waits for the turn of a test. Hold the guard for as long as the test runs.
+/// Waits until no other test runs. Hold the guard for as long as the test runs.
 pub fn turn() -> MutexGuard<'static, ()> {
     ONE_TEST_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner)
 }

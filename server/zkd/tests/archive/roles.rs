@@ -57,7 +57,7 @@ fn each_role_may_do_what_the_table_says_and_nothing_else() {
     let certificates = Certificates::new(temp.path());
     let FirstMember { _server, admin, member, member_id, operator } = begin(temp.path(), &certificates);
 
-    // The id that a caller reports as its own. The membership contains only this one, and a new pod has another.
+    // `id` is the id that the caller claims. Only `member_id` is in the membership; a new pod has a different id.
     for (name, role, id) in [
         ("zkensemble://apps/prod/prod-0", Role::Member, member_id),
         ("zkensemble://apps/prod/prod-1", Role::Newcomer, MemberId(77)),
@@ -108,7 +108,7 @@ fn each_role_may_do_what_the_table_says_and_nothing_else() {
     });
 }
 
-/// The operator replaces the CA: the member trusts both, gets another certificate, and forgets the old CA.
+/// The operator replaces the CA: the member trusts both CAs, gets a new certificate, and stops trusting the old CA.
 #[test]
 fn connections_of_a_replaced_ca_end_when_it_is_forgotten() {
     let _turn = turn();

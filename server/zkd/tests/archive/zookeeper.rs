@@ -53,8 +53,8 @@ fn connect(server: SocketAddr, request: ConnectRequest) -> (Raw, ConnectResponse
     (client, granted)
 }
 
-/// Writes until the server is gone. Returns the acknowledged writes: the data of each node, or that it was deleted. The
-/// last node is left out, because its state is unknown.
+/// Writes until the server is killed. Returns the acknowledged writes: the data of each node, or its deletion. The last
+/// node is omitted, because its state is unknown.
 fn write_until_killed(
     server: SocketAddr,
     writer: usize,
@@ -159,7 +159,7 @@ fn every_acknowledged_write_comes_over_and_back() {
     let mut server = serve(&data);
     let mut client = comes_back(server.address, &granted);
     expect_all(&mut client, written);
-    // ZooKeeper's files also contain the sessions of the writers; this one began here.
+    // ZooKeeper's files contain the sessions of the writers. Add a session that begins on zkd.
     drop(Raw::connect(server.address));
     let seen = walk(server.address);
     server.kill().unwrap();

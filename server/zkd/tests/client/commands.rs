@@ -272,7 +272,7 @@ fn admin_commands_have_zookeeper_s_keys() {
     }
 }
 
-/// HTTP must not show what an ACL hides, nor what the same four-letter word would refuse.
+/// HTTP must not show nodes that an ACL hides, or lists whose four-letter word is not allowed.
 #[test]
 fn lists_over_http_need_their_word_in_the_whitelist() {
     let server = Server::start_with(&[("4lw.commands.whitelist", "srvr, wchp")]);

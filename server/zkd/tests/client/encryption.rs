@@ -345,7 +345,7 @@ fn handshakes_that_stop_half_way_keep_nobody_out() {
             })
             .collect();
         assert!(session(address, Some(&identity), &version::TLS13).is_some());
-        // A silent connection only takes a place, until another connection needs it.
+        // A silent connection holds its slot only until another connection needs it.
         let silent: Vec<_> = (0..60).map(|_| raw::dial(address)).collect();
         assert!(session(address, Some(&identity), &version::TLS13).is_some());
         drop((stalled, silent));
@@ -381,7 +381,7 @@ fn renewed_certificates_are_for_new_connections_and_drop_no_session() {
     let first = shown(&identity);
     let mut old = session(secure.secure(), Some(&identity), &version::TLS13).unwrap();
 
-    // Half of the renewal: the new certificate is there, its key is not.
+    // An incomplete renewal: the new certificate is written, but its key is not.
     let renewed = secure.authority.leaf("localhost");
     let (certificate, _) = renewed.split_at(renewed.find("-----BEGIN PRIVATE KEY").unwrap());
     secure.write("server.pem", certificate);

@@ -1,4 +1,4 @@
-//! The ensemble of one member behind the server under test: real consensus, on a real disk.
+//! The one-member ensemble of the server under test: real consensus, on a real disk.
 
 use std::sync::Arc;
 use std::time::Duration;

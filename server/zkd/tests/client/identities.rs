@@ -1,4 +1,4 @@
-//! The identity behind a write on a connection that has authenticated before.
+//! The identities that a write uses after its connection has authenticated.
 
 use std::thread::sleep;
 use std::time::Duration;

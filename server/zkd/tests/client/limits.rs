@@ -32,7 +32,7 @@ fn connections_are_limited_in_rate() {
     raw::new_session().encode(&mut out);
     late.write(&out);
     assert!(late.hung_up());
-    // Four-letter words do not count.
+    // Four-letter words are not throttled.
     let mut word = Raw::dial(server.address);
     word.write(b"srvr");
     assert!(word.rest().contains("Mode: "));
@@ -44,7 +44,7 @@ fn a_connection_gets_its_session_in_time_or_ends() {
     assert!(Raw::dial(server.address).hung_up());
 }
 
-/// Connects, and tries again for a while: the place of a closed connection is free only a moment later.
+/// Connects with retries, because the slot of a closed connection is released with a short delay.
 fn connect_soon(server: &Server) -> (Raw, zke_wire::ConnectResponse) {
     let begun = Instant::now();
     while begun.elapsed() < Duration::from_secs(5) {

@@ -1,4 +1,4 @@
-//! What clients see of a standalone server, byte by byte, over real sockets.
+//! Tests of a standalone server as clients see it, byte by byte, over real sockets.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod commands;

@@ -214,7 +214,7 @@ fn a_client_that_takes_no_answers_is_held_back_and_gets_them_later() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     client.call(raw::create("/big", "", 0)).unwrap();
-    // The size after the write counts.
+    // The limit must use the size of the node after the write.
     let mut requests = vec![(0, raw::set("/big", &"y".repeat(1_000_000)))];
     requests.extend((1..100).map(|xid| (xid, raw::get("/big"))));
     client.send_all(&requests);

@@ -14,11 +14,11 @@ use crate::server::Server;
 enum Needs {
     /// Any of these on the node.
     Node(i32),
-    /// Any of these on its parent, whatever the list of the node is.
+    /// Any of these on its parent, regardless of the node's own ACL.
     Parent(i32),
-    /// None: it only concerns the connection or the session.
+    /// No permission: the operation only concerns the connection or the session.
     Nothing,
-    /// Those of its parts, each checked separately.
+    /// The permissions of its parts, each checked separately.
     Parts,
     /// Refused for everybody with this error.
     Refused(ErrorCode),
@@ -44,7 +44,7 @@ fn needs(op: OpCode) -> Needs {
         | OpCode::RemoveWatches
         | OpCode::SetWatches
         | OpCode::SetWatches2 => Needs::Nothing,
-        // Only the text of the path is used, and the ephemeral nodes are those of the session.
+        // These use the path only as text, and list only the session's own ephemeral nodes.
         OpCode::Sync | OpCode::GetEphemerals => Needs::Nothing,
         OpCode::Ping | OpCode::Auth | OpCode::Sasl | OpCode::WhoAmI | OpCode::CloseSession => Needs::Nothing,
         OpCode::Multi | OpCode::MultiRead => Needs::Parts,
@@ -145,7 +145,7 @@ impl Fixture {
         dir
     }
 
-    /// For each permission: lists that give it alone, on one of the two nodes, lists that give all others, and none.
+    /// Returns the test cases. For each permission: only that permission on one of the two nodes, all others, and none.
     fn cases() -> Vec<(i32, i32)> {
         let one_by_one = [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
         let mut sets = vec![0, perms::ALL];
@@ -197,7 +197,7 @@ fn every_opcode_is_checked_against_every_permission() {
     }
 }
 
-/// Returns what each part of a multi needs: the same as alone, and READ for a check.
+/// Returns the permissions that a part of a multi needs: the same as outside a multi, and READ for a check.
 fn part_needs(op: OpCode) -> Needs {
     if op == OpCode::Check { Needs::Node(perms::READ) } else { needs(op) }
 }

@@ -126,7 +126,7 @@ fn super_users_are_named_by_properties() {
         raw::who_am_i(&mut client).contains(&("super".to_owned(), String::new()))
     };
     assert!(is_super(&server, "jaasuser", "jaas_password"));
-    // As in ZooKeeper, a user with this name is a super user only for list entries of its own scheme.
+    // As in ZooKeeper, a SASL user named `super` is privileged only by ACL entries of its own scheme.
     assert!(!is_super(&server, "super", "super_secret"));
 
     // After a change of the file, later authentications use the new users.

@@ -235,7 +235,7 @@ fn a_session_taken_up_through_another_member_ends_its_connection_here() {
     let server = Server::start();
     let (mut client, granted) = Raw::connect(server.address);
     client.call(raw::create("/kept", "", 1)).unwrap();
-    // The command in the log when the client has reconnected to another member.
+    // Simulate a reconnect to another member by proposing its log command.
     let elsewhere = Command::AttachSession {
         session: granted.session_id,
         password: granted.password,

@@ -6,7 +6,7 @@ use zke_wire::{Acl, ErrorCode, EventKind, MultiResult, OpCode, Request, Response
 
 use crate::server::Server;
 
-/// The setting for a leader that looks often for such nodes.
+/// Makes the leader check often for containers and TTL nodes to delete.
 const LOOKS_OFTEN: (&str, &str) = ("znode.container.checkIntervalMs", "100");
 
 fn container(path: &str) -> Request {
@@ -42,7 +42,7 @@ fn a_container_goes_after_its_last_child_and_a_ttl_node_in_time() {
     client.call(raw::watching(raw::exists("/ttl"))).unwrap();
     let (_, event) = client.event();
     assert_eq!((event.kind, &*event.path), (EventKind::NodeDeleted, "/ttl"));
-    // The leader has looked several times by now.
+    // The leader has checked several times by now.
     assert!(client.call(raw::exists("/unused")).is_ok());
 }
 

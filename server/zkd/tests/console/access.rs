@@ -1,4 +1,4 @@
-//! Who gets an answer, and what it shows.
+//! Tests of who may access the console, and which data it shows.
 
 use zke_client::raw::{create, get};
 use zke_kit::ports::free_ports;

@@ -29,7 +29,7 @@ fn measure() {
         client.call(watching(get(&format!("/wide/item-{number:06}")))).unwrap();
         client
     };
-    // Side by side, so that many sessions share a flush.
+    // In parallel, so that many sessions share a flush.
     let _sessions: Vec<Raw> = thread::scope(|scope| {
         let connect = |first| scope.spawn(move || Vec::from_iter((first..10_000).step_by(50).map(watcher)));
         Vec::from_iter((1..=50).map(connect)).into_iter().flat_map(|part| part.join().unwrap()).collect()

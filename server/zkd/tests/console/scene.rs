@@ -55,7 +55,7 @@ impl Scene {
         self.servers[0].data().with_extension("jaas")
     }
 
-    /// Returns the HTTP port of a member when it is open.
+    /// Waits until the HTTP port of a member is open, and returns it.
     pub fn port(&self, member: usize) -> u16 {
         let port = self.ports[member];
         wait("the HTTP port", || TcpStream::connect(("127.0.0.1", port)).is_ok());

@@ -13,7 +13,7 @@ pub struct Web {
     pub port: u16,
     pub source: Ipv4Addr,
     pub host: String,
-    /// Each ends with CRLF.
+    /// Header lines, each ending with CRLF.
     pub headers: String,
 }
 

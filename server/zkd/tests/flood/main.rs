@@ -62,8 +62,8 @@ struct Outcome {
     grown_mib: usize,
 }
 
-/// Twenty clients send what `round` encodes, for the given number of rounds, and read no answers. One more client asks
-/// and reads. There are nodes `/big`, of half a megabyte, and `/w`.
+/// Floods a server from twenty clients, which send the requests of `round` for `rounds` rounds and read no answers. One
+/// more client behaves normally. The tree has the nodes `/big` (half a megabyte) and `/w`.
 fn flooded(lines: &str, rounds: i32, round: impl Fn(i32, &mut BytesMut)) -> Outcome {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let dir = TempDir::new().unwrap();
@@ -101,7 +101,7 @@ fn flooded(lines: &str, rounds: i32, round: impl Fn(i32, &mut BytesMut)) -> Outc
     Outcome { answered, longest, grown_mib }
 }
 
-/// Returns how often the client asked, and its longest wait.
+/// Returns the client's number of requests and its longest wait.
 fn read_until(is_over: &AtomicBool, client: &mut Raw) -> (usize, Duration) {
     let (mut answered, mut longest) = (0, Duration::ZERO);
     while !is_over.load(Ordering::Relaxed) {
@@ -122,11 +122,12 @@ fn a_flood_that_reads_nothing_is_held_back_and_others_are_served() {
             raw::set("/w", &"y".repeat(20_000)).encode(xid, bytes);
         });
     assert!(answered > 10 && longest < Duration::from_secs(4), "{answered} answers, one after {longest:?}");
-    // At most 64 MiB of answers and 32 MiB of requests, in buffers that may be twice as large; runs grew by 106 to 120.
+    // At most 64 MiB of answers and 32 MiB of requests, in buffers that may be twice as large. Measured: 106 to 120
+    // MiB.
     assert!(grown_mib < 200, "{grown_mib} MiB");
 }
 
-/// The longest answers there are, for requests of 300 bytes.
+/// The longest possible answers, for requests of 300 bytes.
 #[test]
 fn long_answers_share_their_room_and_a_slow_reader_gets_its_own() {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
@@ -160,7 +161,7 @@ fn long_answers_share_their_room_and_a_slow_reader_gets_its_own() {
     let mut slow = raw::dial(server.address);
     slow.set_read_timeout(Some(Duration::from_secs(120))).unwrap();
     let mut out = BytesMut::new();
-    // It sends no pings, so its session must last until it has read everything.
+    // This client sends no pings, so its session must last until it has read everything.
     ConnectRequest { timeout_ms: 40_000, ..raw::new_session() }.encode(&mut out);
     Request::MultiRead { ops: vec![raw::get("/big"); 3] }.encode(1, &mut out);
     slow.write_all(&out).unwrap();
@@ -181,11 +182,11 @@ fn answers_behind_writes_do_not_pile_up_without_bound() {
         raw::set("/w", "").encode(xid, bytes);
         (0..5).for_each(|_| raw::get("/big").encode(xid, bytes));
     });
-    // In addition to those 64 MiB, each connection may have had 1 MiB and an answer at that time: 143 to 195.
+    // The limit of 64 MiB for answers, plus 1 MiB and one answer for each connection. Measured: 143 to 195 MiB.
     assert!(grown_mib < 260, "{grown_mib} MiB");
 }
 
-/// Nothing after a `sync` can be answered before its read barrier is there.
+/// Requests after a `sync` cannot be answered before its read barrier is reached.
 #[test]
 fn long_requests_that_wait_do_not_pile_up_without_bound() {
     let path = format!("/{}", "x".repeat(1_000_000));
@@ -193,7 +194,7 @@ fn long_requests_that_wait_do_not_pile_up_without_bound() {
         Request::Sync { path: "/".into() }.encode(xid, bytes);
         (0..3).for_each(|_| raw::exists(&path).encode(xid, bytes));
     });
-    // 32 MiB, and one message for each connection: 59 to 67.
+    // The limit of 32 MiB for requests, plus one message for each connection. Measured: 59 to 67 MiB.
     assert!(grown_mib < 120, "{grown_mib} MiB");
 }
 

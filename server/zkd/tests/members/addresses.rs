@@ -83,7 +83,7 @@ fn machines_found_an_ensemble_without_one_of_them_and_keep_it_when_all_move() {
     }
 }
 
-/// Runs a test again in namespaces of its own, so that everything that it makes is gone when it ends.
+/// Runs a test again in its own namespaces, so that everything it creates is removed when it ends.
 fn isolate(test: &str) {
     let status = isolated()
         .arg(std::env::current_exe().unwrap())

@@ -15,7 +15,7 @@ use zke_consensus::peer::Transport as _;
 use crate::members::Members;
 use crate::streams::probe;
 
-/// Writes a self-signed certificate: one file with its key, and one without the key for those that trust it.
+/// Writes a self-signed certificate: one file with its key, and one without the key for trust stores.
 fn certificate(folder: &Path, name: &str) {
     let key = KeyPair::generate().unwrap();
     let certificate =

@@ -82,7 +82,7 @@ fn acknowledged_writes_and_the_session_survive_the_leader() {
     let mut moved = members.resume_session(other, &granted);
     assert_eq!(raw::stat_of(moved.call(raw::exists("/e"))).ephemeral_owner, granted.session_id.0);
     assert_eq!(raw::stat_of(moved.call(raw::exists("/w"))).num_children, 300);
-    // The killed member comes back and catches up.
+    // The killed member restarts and catches up.
     members[leader].launch().unwrap();
     let mut back = members.resume_session(leader, &granted);
     assert_eq!(raw::stat_of(back.call(raw::exists("/w"))).num_children, 300);
@@ -128,7 +128,7 @@ fn a_member_that_is_asked_to_end_answers_and_ends() {
     let mut again = members.resume_session(1, &granted);
     assert!(again.call(raw::exists("/last")).is_ok());
     let ahead = ConnectRequest { last_zxid_seen: zke_wire::Zxid(1), ..same_session(&granted) };
-    // That one member serves does not mean that another does: each needs contact with the new leader first.
+    // Wait for this member too: each member serves only after contact with the new leader.
     members[2].wait_serving().unwrap();
     assert_eq!(Raw::dial(members.client(2)).ask_session(&ahead).session_id, granted.session_id);
 }
@@ -163,7 +163,7 @@ fn a_leader_whose_disk_hangs_is_replaced_and_ends() {
     assert_eq!(raw::data_of(back.call(raw::get("/w"))).0, (written - 1).to_string());
 }
 
-/// Nobody can replace the only server, and a restart would not help its disk. So it waits, and its probe shows the
+/// The only server cannot be replaced, and a restart would not fix its disk. So it waits, and its probe shows the
 /// reason.
 #[test]
 #[ignore = "mounts file systems of its own, as root: cargo xtask test"]

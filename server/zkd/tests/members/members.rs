@@ -57,7 +57,7 @@ impl Members {
         Members { ensemble, _turn: turn }
     }
 
-    /// Starts a fourth process, which only its own file names. Returns its line.
+    /// Starts a fourth process that is listed only in its own configuration file. Returns its `server.N` line.
     pub fn start_fourth(&mut self, lines: &str, role: &str) -> String {
         let [peers, elections, client] = free_ports(3).unwrap()[..] else { panic!("three were requested") };
         let own = server_line(4, [peers, elections, client]).replace("participant", role);
@@ -122,8 +122,8 @@ fn shorten(text: &str) -> String {
     text.lines().flat_map(|line| [line.split(":participant").next().unwrap(), "\n"]).collect()
 }
 
-/// Gives a server a file system of its own, with its number in it. Two log segments and a snapshot fit well. Only the
-/// process sees it, and it is unmounted when the process ends.
+/// Gives a server its own file system, which contains its number and has room for two log segments and a snapshot. Only
+/// the process sees the file system, which is unmounted when the process ends.
 fn give_disk(server: &mut Server, number: usize) {
     let image = server.data().with_extension("img");
     let seed = TempDir::new().unwrap();

@@ -70,7 +70,7 @@ fn a_member_without_a_quorum_serves_reads_to_those_who_ask_for_it() {
     ConnectRequest { last_zxid_seen: Zxid(i64::MAX), ..asking_for_reads() }.encode(&mut out);
     ahead.write(&out);
     assert!(ahead.hung_up());
-    // A session that this member does not know may exist elsewhere.
+    // A session that is unknown to this member may exist on other members.
     let mut stranger = Raw::dial(members.client(0));
     out.clear();
     ConnectRequest { session_id: SessionId(12345), ..asking_for_reads() }.encode(&mut out);

@@ -70,7 +70,7 @@ fn an_observer_joins_gets_a_vote_and_the_leader_leaves_and_comes_back() {
     assert_eq!(raw::data_of(joined.call(raw::get("/before"))).0, "data");
     joined.call(raw::create("/by-observer", "", 0)).unwrap();
 
-    // A new server gets its vote after it was in sync for a while. The answer does not take longer than clients wait.
+    // A new server gets its vote after it has been in sync for a while. The answer arrives before clients time out.
     let participant = observer.replace(":observer;", ":participant;");
     let with_four = lines(client.call(reconfig(Some(&participant), None)));
     assert_eq!(with_four[3], participant);
@@ -85,7 +85,7 @@ fn an_observer_joins_gets_a_vote_and_the_leader_leaves_and_comes_back() {
         (0..4).filter(|member| *member != leader).any(|member| members[member].leads())
     });
 
-    // It returns with its old data, which is set aside.
+    // The removed server rejoins with its old data, which is set aside.
     let back = format!("{};127.0.0.1:{}", first[leader], members.client(leader).port());
     let whole = lines(client.call(reconfig(Some(&back), None)));
     assert_eq!(whole.len(), 4);
@@ -171,7 +171,7 @@ fn a_client_that_removes_its_own_server_gets_the_answer() {
     wait_until("the removed server closes the connection", || client.hung_up());
 }
 
-/// Tests the lowest server, which begins ensembles, and another one.
+/// Tests the server with the lowest number, which begins new ensembles, and one other server.
 #[test]
 fn a_blank_disk_in_the_place_of_a_lost_one_says_how_it_is_brought_in() {
     for lost in [0, 2] {

@@ -1,4 +1,4 @@
-//! A server logs none of its secrets, even at the most detailed level. It also survives a log that accepts no lines.
+//! A server logs none of its secrets, even at the most detailed level. It also keeps running if log writes fail.
 
 use std::fs;
 use std::net::SocketAddr;

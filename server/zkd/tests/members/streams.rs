@@ -10,7 +10,7 @@ use crate::members::Members;
 /// Enough calls to notice a reset that sometimes overtakes an answer.
 const CALLS: u32 = 500;
 
-/// The first message of a server that asks another one about its disk.
+/// Returns the first message with which a server queries the disk state of another server.
 pub fn probe() -> Hello {
     Hello {
         kind: StreamKind::Probe,

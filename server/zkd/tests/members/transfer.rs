@@ -22,7 +22,8 @@ const PIECE_BYTES: u64 = 256 << 10;
 const BLOCK_BYTES: u64 = 256 << 10;
 const LARGE_NODES: usize = 20;
 const LARGE_BYTES: usize = 900_000;
-/// Number of entries between snapshots. A fifth of them stays in the log; the rest is purged if it is about a thousand.
+/// Number of entries between snapshots. A fifth stays in the log; the rest is purged only from about a thousand
+/// entries.
 const SNAPSHOT_ENTRIES: usize = 1_350;
 
 #[test]
@@ -47,7 +48,7 @@ fn a_snapshot_goes_on_where_a_killed_member_was() {
         );
         sleep(Duration::from_millis(50));
     }
-    // Time to purge the log before the snapshot.
+    // Give the leader time to purge the log entries that the snapshot covers.
     sleep(Duration::from_millis(500));
 
     let place = format!("{RECEIVER}:{}:{PIECE}", line_of(RECEIVER, WRITE));
@@ -87,7 +88,7 @@ fn began(members: &Members, member: usize) -> Vec<u64> {
         .collect()
 }
 
-/// Returns the line on which a text stands, exactly once, in a source file of this repository.
+/// Returns the number of the only line that contains `text` in a source file of this repository.
 fn line_of(file: &str, text: &str) -> usize {
     let source = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(file)).unwrap();
     let found: Vec<_> = source.lines().enumerate().filter(|(_, line)| line.contains(text)).collect();

@@ -51,7 +51,7 @@ fn a_process_that_dies_at_a_point_of_persistence_loses_nothing_it_acknowledged()
     }
 }
 
-/// Returns the line on which a text stands, exactly once, in a source file of this repository.
+/// Returns the number of the only line that contains `text` in a source file of this repository.
 fn line_of(file: &str, text: &str) -> usize {
     let source = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(file)).unwrap();
     let found: Vec<_> = source.lines().enumerate().filter(|(_, line)| line.contains(text)).collect();

@@ -16,15 +16,15 @@ pub struct Loss {
 }
 
 impl Directory {
-    /// Whether there is a snapshot, readable or not, whose name is a zxid between these two. If so, transactions are
-    /// missing between them. The numbers alone do not show it, because each epoch begins with 1.
+    /// Whether the name of any snapshot, readable or not, has a zxid between `last` and `next`. If so, transactions are
+    /// missing between them. The two zxids alone do not show this, because the counter restarts in each epoch.
     pub(super) fn has_snapshot_between(&self, last: i64, next: i64) -> bool {
         // A leader may create a snapshot before the first transaction of its epoch.
         let is_between = |zxid: i64| last < zxid && zxid < next && zxid as u32 != 0;
         next > last + 1 && self.snapshots.iter().any(|snapshot| is_between(snapshot.zxid))
     }
 
-    /// Returns the reason why the state is incomplete although every log could be read.
+    /// Checks that the state is complete after every log was read. Returns the reason if it is not.
     pub(super) fn judge(&self, replay: &Replay, passed_over: &[FileDamage]) -> Option<FileDamage> {
         let newest = self.snapshots.first();
         if let (Some(newest), Some(damage)) = (newest, passed_over.first())
@@ -73,8 +73,8 @@ impl Directory {
     }
 }
 
-/// Describes a directory without a log. Even a server that has only its first snapshot may have a log in another
-/// directory, with everything that clients wrote.
+/// Reports that a directory has no log. Even a server with only its first snapshot may have a log in another directory,
+/// with everything that clients wrote.
 pub(super) fn without_log(snapshot: &Numbered) -> FileDamage {
     let what = "there is no transaction log for it. If zoo.cfg has a dataLogDir, name it after the dataDir, with a \
          comma between them";

@@ -37,7 +37,7 @@ impl Directory {
     /// [`DirectoryError`], if there is no state at all. If only a part is missing, the result has a
     /// [`loss`](Restored::loss).
     pub fn restore(&self, progress: &mut dyn FnMut(Progress<'_>)) -> Result<Restored, DirectoryError> {
-        // The first transaction of a later epoch can be the first one of all: see `judge`.
+        // A log that starts at counter 1 of a later epoch may still be the server's first log: see `judge`.
         if let (true, Some(first)) = (self.snapshots.is_empty(), self.logs.first())
             && first.zxid as u32 > 1
         {
@@ -133,8 +133,8 @@ impl Replay {
         Replay { tree, begun: zxid, last: zxid, highest, digest }
     }
 
-    /// Whether no transaction is missing before this one. They are numbered without gaps, and from 1 in each epoch. A
-    /// repeated transaction does no harm.
+    /// Whether no transaction is missing before `zxid`. Transactions are numbered without gaps, from 1 in each epoch. A
+    /// repeated transaction is harmless.
     fn is_next(&self, zxid: i64) -> bool {
         zxid <= self.last + 1 || (epoch_of(zxid) > epoch_of(self.last) && zxid as u32 == 1)
     }

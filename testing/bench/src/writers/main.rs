@@ -1,10 +1,9 @@
 //! Writers that reconnect to other members automatically, and measure how long each had no
 //! acknowledged write. `cargo xtask gaps` runs this program and causes the faults.
 //!
-//! Both programs exchange lines to stay synchronised. This program prints `ready` after all writers
-//! have written. On `fault` it starts to measure and prints `marked`. It prints `calm` after all
-//! writers have written again. On `end` it prints its results as one line of JSON. It exits with an
-//! error if the servers never get that far.
+//! Both programs exchange lines to stay synchronised. This program prints `ready` after all writers have written. On
+//! `fault` it starts to measure and prints `marked`. It prints `calm` after all writers have written again. On `end` it
+//! prints its results as one line of JSON. It exits with an error if the servers do not reach these states in time.
 
 mod gap;
 mod witness;
@@ -26,22 +25,21 @@ use tokio::time::{sleep, timeout};
 use crate::witness::{Seen, Witness};
 use crate::writer::{Tally, Writer};
 
-/// Two at each member, because a single one could be lucky.
+/// Two writers per member, because the result of a single writer could be chance.
 const WRITERS_PER_MEMBER: usize = 2;
 /// All writers must write for this long without a long pause.
 const CALM: Duration = Duration::from_millis(500);
-/// A longer pause than this does not count as calm. It is longer than the usual pauses of a JVM on
-/// a busy machine.
+/// The longest pause that counts as calm. It is longer than the usual pauses of a JVM on a busy machine.
 const CALM_GAP: Duration = Duration::from_millis(250);
 /// The minimum time after a fault, because a process takes a moment to shut down.
 const CALM_EARLIEST: Duration = Duration::from_secs(1);
-/// Time limit until all write, at the start and after the fault. ZooKeeper waits ten seconds for a
-/// leader that hangs, and a single server with gigabytes of nodes may need minutes to start.
+/// Time limit until all writers write, at the start and after the fault. ZooKeeper waits ten seconds for a leader that
+/// hangs, and a single server with gigabytes of nodes may need minutes to start.
 const CALM_LIMIT: Duration = Duration::from_secs(300);
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 /// Time limit for the last replies and for closing the sessions.
 const END_LIMIT: Duration = Duration::from_secs(10);
-/// The driver sends one line at a time.
+/// The capacity of the channel for input lines. The driver sends one line at a time.
 const ORDERS: usize = 1;
 
 #[derive(Parser, Debug)]
@@ -114,7 +112,7 @@ async fn run(arguments: &Arguments) -> Result<Outcome> {
     Ok(Outcome { writers, witness: witness.end().await })
 }
 
-/// Waits until all writers write without long pauses, but not less than until `earliest`.
+/// Waits until all writers write without long pauses, and at least for `earliest`.
 async fn calm(tallies: &[Rc<RefCell<Tally>>], earliest: Duration) -> Result<()> {
     let begun = Instant::now();
     let mut since: Option<Instant> = None;

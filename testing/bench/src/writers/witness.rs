@@ -1,5 +1,4 @@
-//! A reader that stays connected to a member that hangs. Its request is waiting there when the
-//! member continues.
+//! A reader that stays connected to a suspended member. Its request is pending when the member resumes.
 //!
 //! It reads the node of a writer whose latest write was acknowledged by other members before that.
 //! An older value in the reply is stale. A closed connection is correct too.

@@ -51,7 +51,7 @@ pub struct Tally {
 /// The results after the mark.
 #[derive(Debug, Default, Clone, Serialize)]
 pub struct Outcome {
-    /// The member to which it was connected at the start.
+    /// The member to which the writer was connected at the start.
     home: usize,
     longest_gap_ms: f64,
     /// Connections that were closed, or given up because there was no reply. Failed attempts are
@@ -97,7 +97,7 @@ impl Tally {
 pub struct Writer {
     node: String,
     servers: Vec<SocketAddr>,
-    /// The member to which it is connected, or that it tries next.
+    /// The member to which the writer is connected, or which it tries next.
     at: usize,
     session: Option<ConnectResponse>,
     last_zxid: Zxid,
@@ -122,7 +122,7 @@ impl Writer {
         }
     }
 
-    /// Writes until it is stopped.
+    /// Writes until the writer is stopped.
     pub async fn run(mut self) {
         while !self.tally.borrow().is_ended {
             let lost = match self.open().await {
@@ -195,8 +195,8 @@ impl Writer {
         }
     }
 
-    /// Creates the node, or continues with the number of an earlier run. The member has applied all
-    /// earlier writes then.
+    /// Creates the node, or continues with the number of an earlier run. On return, the member has applied all earlier
+    /// writes.
     async fn prepare(&mut self, connection: &mut Connection) -> Result<()> {
         let path = self.node.clone();
         connection.send(&Request::Create {
@@ -230,7 +230,7 @@ impl Writer {
     async fn answer(&mut self, connection: &mut Connection) -> Result<Result<Response, ErrorCode>> {
         let answered = timeout(ANSWER_LIMIT, next_reply(connection)).await;
         let answered = answered.context("no answer in time").and_then(|reply| Ok(reply?));
-        // A write was unanswered, whichever request this error belongs to.
+        // After any error, the outcome of a write is unknown, even if the error belongs to another request.
         self.is_in_doubt |= answered.is_err() && self.has_node;
         let reply = answered?;
         self.last_zxid = self.last_zxid.max(reply.zxid);

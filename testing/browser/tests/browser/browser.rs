@@ -17,7 +17,7 @@ use zke_kit::{packages, python};
 use crate::scene::wait;
 
 const PATIENCE: Duration = Duration::from_secs(120);
-/// With the pipe, Chromium ends when its driver does. Names in `.test` stand for other websites.
+/// The flags of Chromium. The pipe makes it exit together with its driver. Names in `.test` stand for other websites.
 const FLAGS: [&str; 12] = [
     "--hide-scrollbars",
     "--headless",
@@ -83,7 +83,7 @@ impl Browser {
         self.driver.execute(script, []).await.unwrap().json().clone()
     }
 
-    /// Waits until an expression is true. While a page is loaded, scripts may fail.
+    /// Waits until an expression is true. While a page is loading, scripts may fail.
     pub async fn until(&self, condition: &str) {
         let (begun, script) =
             (Instant::now(), format!("return document.readyState == 'complete' && {condition}"));
@@ -137,7 +137,7 @@ impl Browser {
         self.follow("Log in").await;
     }
 
-    /// Fails if axe-core finds a barrier, or if the page has loaded anything from elsewhere.
+    /// Fails if axe-core finds an accessibility problem, or if the page has loaded anything from elsewhere.
     pub async fn audit(&self) {
         let url = self.driver.current_url().await.unwrap();
         assert_eq!(self.run(&format!("{};\n{AUDIT}", self.axe)).await, json!([]), "{url}");

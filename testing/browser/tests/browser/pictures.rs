@@ -13,7 +13,7 @@ use crate::browser::Browser;
 use crate::scene::Scene;
 use crate::url;
 
-/// Long enough to fill the charts.
+/// The duration of the load, long enough to fill the charts.
 const LOAD: Duration = Duration::from_secs(90);
 const BROKERS: usize = 8;
 
@@ -32,7 +32,7 @@ async fn take() {
     let _brokers: Vec<Raw> = (1..=BROKERS).map(|id| broker(&scene, id)).collect();
     browser.open(&format!("{}/login", url(&scene, 0))).await;
     browser.log_in("digest", "super", "secret").await;
-    // The page keeps the state of a moment under load.
+    // Pause the page's updates shortly before the load ends, so that it still shows the load.
     browser.run(&format!("setTimeout(() => paused = true, {})", LOAD.as_millis() - 2_000)).await;
     thread::scope(|scope| {
         for number in 0..12 {
@@ -60,7 +60,7 @@ fn broker(scene: &Scene, id: usize) -> Raw {
     client
 }
 
-/// A client that connects later than the one before it, and creates and finishes jobs in waves.
+/// Runs a client that creates and finishes jobs in waves. Clients with higher numbers connect later.
 fn work(scene: &Scene, number: usize) {
     let begun = Instant::now();
     sleep(Duration::from_secs(number.pow(2) as u64 / 2));

@@ -9,8 +9,7 @@ pub(super) type Node = u32;
 /// The index of an operation in the history.
 pub(super) type By = usize;
 
-/// An effect or an observation of an operation. It affects one node unless the variant says
-/// otherwise.
+/// An effect or an observation of an operation. It affects one node unless the variant states otherwise.
 #[derive(Debug, Clone)]
 pub(super) enum Fact {
     Create {
@@ -27,7 +26,7 @@ pub(super) enum Fact {
         data: Arc<str>,
         version: i32,
     },
-    /// `number` is the number in the child's name, if it is sequential.
+    /// A child was created. `number` is the number in its name, if it is sequential.
     ChildCreated {
         parent: Node,
         child: Node,
@@ -37,8 +36,7 @@ pub(super) enum Fact {
         parent: Node,
         child: Node,
     },
-    /// A create whose resulting name is unknown, with those possible names that occur elsewhere in
-    /// the history.
+    /// A create whose resulting name is unknown. It lists the possible names that occur elsewhere in the history.
     CreateSequential {
         parent: Node,
         prefix: Arc<str>,
@@ -85,7 +83,7 @@ pub(super) enum Fact {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Place {
     At(i64),
-    /// Unknown, but between these two.
+    /// An unknown zxid between these two bounds.
     Open(i64, i64),
 }
 

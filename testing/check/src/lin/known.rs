@@ -30,9 +30,9 @@ pub(super) struct Scalars {
     pub deleted: Option<i64>,
     /// Whether all children are known.
     pub complete: bool,
-    /// The node had a mortal child, so its list of children may change by itself.
+    /// The node had a container or TTL node as a child, so the server may change its list of children.
     pub loose: bool,
-    /// The write that made the node as it is.
+    /// The write that produced the node's current state.
     pub by: Option<By>,
 }
 
@@ -85,14 +85,14 @@ pub(super) enum Why {
         seen: i64,
     },
     NotEphemeral,
-    /// The node was written before the history, although the zxid belongs to it.
+    /// The Stat has a zxid within the history, but no operation of the history wrote the node.
     NeverWritten {
         zxid: i64,
     },
 }
 
 impl Life {
-    /// Returns whether this changed anything.
+    /// Records whether `child` exists. Returns whether this changed anything.
     pub fn set_child(&mut self, child: Node, is_there: bool) -> bool {
         let changed = if is_there { self.children.insert(child) } else { self.children.remove(&child) };
         if changed {
@@ -140,7 +140,7 @@ impl Scalars {
         }
     }
 
-    /// Compares a Stat with the known values, and learns the others.
+    /// Compares a Stat with the known values, and records the values that were unknown.
     pub fn learn(&mut self, stat: &Stat) -> Result<(), Why> {
         let places = [
             ("czxid", &mut self.czxid, stat.czxid),

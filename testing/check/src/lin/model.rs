@@ -19,7 +19,7 @@ use crate::event::Stat;
 pub(super) struct Mismatch {
     pub node: Node,
     pub why: Why,
-    /// The write that made the node as it is.
+    /// The write that produced the node's current state.
     pub by: Option<By>,
 }
 
@@ -227,7 +227,7 @@ impl<'p> State<'p> {
                 self.scalars(node, |scalars| scalars.presence = Presence::Absent);
                 Ok(())
             }
-            // The server deleted it by itself.
+            // The server deleted the node automatically.
             Presence::Present if self.paths.mortal.contains(&node) => {
                 let by = self.life(node).scalars.by;
                 self.scalars(node, |scalars| *scalars = Scalars::absent(by));
@@ -250,8 +250,7 @@ impl<'p> State<'p> {
         }
     }
 
-    /// Whether the node is missing in a complete list of children. It then did not exist before the
-    /// history either.
+    /// Whether the node is missing in a complete list of children. If so, it did not exist before the history either.
     fn is_no_child(&self, node: Node) -> bool {
         let parent = self.paths.parents[node as usize].and_then(|parent| self.lives.get(&parent));
         parent.is_some_and(|life| life.scalars.complete && !life.children.contains(&node))
@@ -360,7 +359,7 @@ impl<'p> State<'p> {
 }
 
 impl State<'_> {
-    /// Removes mortal nodes from a list of children. No other node can disappear by itself.
+    /// Removes containers and TTL nodes from a list of children. The server deletes no other node automatically.
     fn gone_by_themselves(&mut self, node: Node, children: Vec<Node>) -> Checked {
         for child in children {
             if !self.paths.mortal.contains(&child) {

@@ -14,7 +14,7 @@ use super::steps::{Floating, Pinned, Step};
 /// The result for one group.
 pub(super) enum Found {
     Order,
-    /// No order exists. Contains the impossible fact of the attempt that came furthest.
+    /// No order exists. Contains the impossible fact of the attempt that passed the most pinned steps.
     Nothing {
         by: usize,
         mismatch: Mismatch,
@@ -27,7 +27,7 @@ pub(super) enum Found {
 pub(super) struct Group<'a> {
     pub pinned: Vec<Pinned>,
     pub floating: Vec<&'a Floating>,
-    /// For each floating step, the zxids between which it must be.
+    /// For each floating step, the lower and upper bound of its zxid.
     pub bounds: Vec<(i64, i64)>,
 }
 
@@ -150,7 +150,7 @@ impl Search<'_, '_, '_> {
     fn nothing(&mut self) -> Found {
         match self.furthest.take() {
             Some((_, by, mismatch)) => Found::Nothing { by, mismatch },
-            // Only certain steps without a position are left, and their times exclude each other.
+            // The remaining steps must have happened, but their times allow no order.
             None => Found::TooHard,
         }
     }
@@ -160,7 +160,7 @@ impl Search<'_, '_, '_> {
         left.all(|(floating, used)| *used || !floating.is_certain)
     }
 
-    /// The floating steps that are possible here and make a difference.
+    /// The floating steps that are possible at this position and can affect the result.
     fn candidates(&self, position: usize) -> Vec<usize> {
         let zxid = self.group.pinned.get(position).map_or(i64::MAX, |pinned| pinned.zxid);
         let is_due =
@@ -182,15 +182,15 @@ impl Search<'_, '_, '_> {
         found
     }
 
-    /// Whether another certain step must come first, because it ended before this one began.
+    /// Whether another step that certainly happened must come first, because it ended before this step began.
     fn waits_for_another(&self, index: usize) -> bool {
         let from_us = self.group.floating[index].from_us;
         let mut others = self.group.floating.iter().zip(&self.used);
         others.any(|(other, used)| !used && other.is_certain && other.until_us < from_us)
     }
 
-    /// Whether the next pinned step may follow now, with no certain floating step required before
-    /// it.
+    /// Whether the next pinned step may follow now. It may not if a floating step that certainly happened must come
+    /// first.
     fn may_pass(&self, position: usize) -> bool {
         let Some(next) = self.group.pinned.get(position) else { return false };
         let mut left = self.group.floating.iter().zip(&self.used).zip(&self.group.bounds);
@@ -240,7 +240,7 @@ pub(super) fn try_facts(
 ) -> Result<(), Mismatch> {
     let mark = state.mark();
     let tried = facts.iter().try_for_each(|fact| state.apply(fact, step.by, place));
-    // A refusal with a single fact is an observation, and what was learned from it stays.
+    // A refusal with a single fact is an observation, so the values learned from it are kept.
     if tried.is_err() || step.is_undone && facts.len() > 1 {
         state.back_to(mark);
     }

@@ -126,8 +126,7 @@ impl Steps {
             let is_write = is_write && !step.is_undone;
             self.pinned.push(Pinned { zxid, is_write, step });
         } else if let Some(from_us) = synced_us.or(is_write.then_some(operation.invoked_us)) {
-            // A read whose zxid is unknown may be arbitrarily old, so it says nothing and gives no
-            // step.
+            // A read whose zxid is unknown may be arbitrarily old, so it proves nothing and produces no step.
             self.floating.push(Floating {
                 step,
                 is_certain: true,
@@ -312,7 +311,7 @@ impl Steps {
 struct Ephemerals {
     paths: Vec<String>,
     prefixes: Vec<String>,
-    /// The first of its creates.
+    /// The session's first create.
     by: usize,
 }
 

@@ -37,8 +37,8 @@ fn no_history_of_a_right_server_is_refused() {
     assert!(undecided <= 8, "{undecided} of 400 were too hard");
 }
 
-/// The minimum percentage of refused histories for each bug. The others have another valid
-/// explanation: an operation of unknown outcome, or no client observed the effect.
+/// Checks a minimum percentage of refused histories for each bug. The other histories have a valid explanation: an
+/// operation has an unknown outcome, or no client observed the effect.
 #[test]
 fn wrong_servers_are_caught() {
     let bars = [
@@ -83,7 +83,7 @@ fn wrong_servers_are_caught() {
     assert!(missed.is_empty(), "too few caught: {missed:?}");
 }
 
-/// Lines that were changed later, as by an error of the recorder or of a disk.
+/// Changes lines after the run, as an error of the recorder or of a disk would.
 #[test]
 fn changed_lines_are_refused() {
     let mut refused = 0;
@@ -104,7 +104,7 @@ fn changed_lines_are_refused() {
     assert!(tried > 300 && refused * 100 >= tried * 90, "{refused} of {tried}");
 }
 
-/// Returns false if there was nothing to change.
+/// Damages the history. Returns false if there was nothing to change.
 fn change(events: &mut Vec<Event>, kind: usize) -> bool {
     let middle = events.len() / 3;
     match kind {

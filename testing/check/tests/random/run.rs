@@ -49,7 +49,7 @@ struct Client {
     connected: bool,
     /// The zxid that the client's member has applied.
     member: i64,
-    /// The largest zxid that it has seen in this session.
+    /// The largest zxid that the client has seen in this session.
     seen: i64,
     asked: Option<Asked>,
     /// The watches that the member has.
@@ -57,9 +57,9 @@ struct Client {
     /// The watches that the client expects to have.
     wanted: BTreeSet<(Watched, String)>,
     heard_us: u64,
-    /// An event that its member delays.
+    /// An event that the client's member delays.
     held: Option<Event>,
-    /// The minimum zxid after its `sync`.
+    /// The minimum zxid that the client may see after its `sync`.
     floor: i64,
 }
 
@@ -83,8 +83,8 @@ struct World {
     acknowledged: i64,
 }
 
-/// `loses` is the probability that a connection is lost at each step of a request. If `bug` is set,
-/// it occurs at most once.
+/// Runs one seed. `loses` is the probability that a connection is lost at each step of a request. If `bug` is set, it
+/// occurs at most once.
 pub fn run(seed: u64, clients: usize, steps: usize, loses: f64, bug: Option<Bug>) -> Run {
     let mut world = World {
         rng: StdRng::seed_from_u64(seed),

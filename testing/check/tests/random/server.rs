@@ -21,7 +21,7 @@ pub enum Bug {
     SharedZxid,
     /// `sync` does not wait.
     IdleSync,
-    /// A member returns to an older state.
+    /// A member falls back to an older state.
     FallingBack,
     LostEvent,
     DoubledEvent,

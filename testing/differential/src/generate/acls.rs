@@ -11,7 +11,7 @@ use super::{Maker, Theme};
 const USER_1: &str = "u1:fpT/y03U+EjItKZOSLGvjnJlyng=";
 const USER_2: &str = "u2:o9NxcCGDPOlcV7JVhmKHOf5ctVE=";
 
-/// Without sasl and x509, which ZooKeeper accepts only if they are configured.
+/// The ids for access control lists. There is no sasl or x509, which ZooKeeper accepts only if they are configured.
 const IDS: [(&str, &str); 28] = [
     ("world", "anyone"),
     ("world", "anyone"),

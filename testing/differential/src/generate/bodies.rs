@@ -7,11 +7,10 @@ use zke_wire::OpCode;
 
 use super::Maker;
 
-/// ZooKeeper accepts a null path in these: sync returns it, and the creates check their flags
-/// first.
+/// Operations for which ZooKeeper accepts a null path: sync returns it, and the creates check their flags first.
 const READ_LATE: [OpCode; 5] =
     [OpCode::Sync, OpCode::Create, OpCode::Create2, OpCode::CreateContainer, OpCode::CreateTtl];
-/// A changed byte in these may be a permission or a flag, and give a request that the generator
+/// Operations in which a changed byte may be a permission or a flag. That could produce a request that the generator
 /// must avoid.
 const HAVE_LISTS: [OpCode; 6] = [
     OpCode::Create,
@@ -22,7 +21,7 @@ const HAVE_LISTS: [OpCode; 6] = [
     OpCode::Multi,
 ];
 
-/// These affect the membership, or have results that docs/differences.md explains.
+/// Operations that affect the membership, or whose results docs/differences.md explains.
 const NOT_HERE: [OpCode; 4] = [OpCode::Reconfig, OpCode::Sasl, OpCode::Auth, OpCode::CloseSession];
 
 impl Maker<'_> {

@@ -5,7 +5,7 @@ use rand::seq::IndexedRandom as _;
 
 use super::{Maker, Theme};
 
-/// Few, so that clients affect each other.
+/// Node names. There are only a few, so that clients affect each other.
 const NAMES: [&str; 5] = ["a", "a", "b", "b", "c"];
 
 /// Suffixes after the root that are invalid paths, or only look invalid. There are no characters

@@ -16,7 +16,7 @@ use crate::world::{End, Member, World, machine_of};
 
 /// The ensemble is not grown beyond this size.
 const VOTERS_MAX: usize = 5;
-/// This many bytes at the start of a file usually contain data.
+/// The number of bytes at the start of a file that usually contain data.
 const FULL_OF_WORDS_BYTES: usize = 2 << 10;
 /// Maximum number of attempts to replace a member. The other faults end before that.
 const ATTEMPTS_MAX: usize = 400;
@@ -111,8 +111,8 @@ impl Operator {
         Some(())
     }
 
-    /// Flips a bit on a voter's disk between two processes. The next process either starts
-    /// normally, or names the file; in the second case the member is replaced.
+    /// Flips a bit on a voter's disk while its process is stopped. The next process either starts normally, or fails
+    /// with an error that names the file. After a failure, the member is replaced.
     async fn damage_disk(&mut self, control: &Control) -> Option<()> {
         let (old, machine) = self.some_voter(control)?;
         let name;

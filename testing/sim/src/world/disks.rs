@@ -33,7 +33,7 @@ impl World {
         self.inner.machines.lock()[member].flushes.clone()
     }
 
-    /// Sets how long each later flush of a member's log takes. `None` means no time.
+    /// Sets how long each later flush of a member's log takes. `None` means that flushes are instant.
     pub fn set_flush_time_ms(&self, member: usize, takes_ms: Option<Range<u64>>) {
         self.flushes(member).set_time_ms(takes_ms);
     }

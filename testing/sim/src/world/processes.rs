@@ -21,7 +21,7 @@ use crate::process_time::ProcessTime;
 use crate::slow_disk::Flushes;
 use crate::witness::Witness;
 
-/// Maximum number of power losses during the starts of one machine. No scenario has more.
+/// Maximum number of power losses during the starts of one machine. No scenario exceeds it.
 const BOOTS_MAX: usize = 4;
 
 /// The error with all its causes, as an operator sees it.
@@ -59,8 +59,7 @@ impl World {
         self.inner.segment_bytes.store(segment_bytes, Relaxed);
     }
 
-    /// Brings the disk of one of the first machines into their ensemble if it is blank, as the
-    /// daemon does at each start.
+    /// Makes a founder's disk join the first ensemble if the disk is blank, as the daemon does at each start.
     pub fn found(&self, member: usize) {
         let (ensemble, disk) = (self.member(member), self.disk(member));
         let founders = 0..self.inner.founders.load(Relaxed);
@@ -113,7 +112,7 @@ impl World {
         self.inner.machines.lock()[member].wall_ahead_ms.store(ahead_ms, Relaxed);
     }
 
-    /// Whether a process starts on a machine that has none, without a power loss.
+    /// Tries once to start a process on a machine that has none. Returns whether it started.
     pub async fn starts(&self, member: usize) -> bool {
         self.try_boot(member).await.is_ok()
     }
@@ -149,7 +148,7 @@ impl World {
         panic!("LIVE: member {member} lost its power at each of {BOOTS_MAX} starts");
     }
 
-    /// Sets the power losses of this disk that have not happened yet.
+    /// Schedules the power losses of this disk that have not happened yet.
     fn expect_outages(&self, member: usize) {
         let disk = self.disk(member);
         let changes = disk.points();

@@ -99,7 +99,7 @@ impl World {
         self.wait_own(member, sequence).await;
     }
 
-    /// Reports activity of a client of `member`.
+    /// Reports the activity of a session that is connected to `member`.
     pub fn touch(&self, member: usize, session: SessionId) {
         let process = self.process(member).expect("this member runs");
         process.witness.touched.lock().push(session);

@@ -1,5 +1,4 @@
-//! Tests that each mutant is found by the check, and with the seed or script, that
-//! `docs/simulation.md` lists.
+//! Tests that each mutant is found as `docs/simulation.md` lists: by that check, and with that seed or script.
 //!
 //! A mutant is enabled by an environment variable, so this test starts itself again in a separate
 //! process for each mutant.
@@ -56,8 +55,8 @@ impl Find {
     }
 }
 
-/// The seed is the first one to try. Mutants that are found by few seeds have only a script, because
-/// they would need another seed after every change in timing.
+/// How each mutant is found. The seed is the first one to try. Mutants that are found by few seeds have only a script,
+/// because they would need another seed after every change in timing.
 const FINDS: [Find; 21] = [
     find("ack-before-fsync", "START", 1),
     find("no-directory-sync", "START", 13).and_by("DUR", "segments_of_the_log_survive_a_power_loss"),
@@ -92,15 +91,15 @@ const FINDS: [Find; 21] = [
 /// allows.
 const ORACLES: [&str; 12] =
     ["LIN", "SEQ", "ZX", "SES", "WAT", "DUR", "EQ", "LIVE", "START", "TTL", "ASSERTION", "COST"];
-/// A limit in real time. A run takes some seconds, and ends by itself if something in it waits
-/// forever. This limit is for runs that do not advance in time.
+/// The limit for a run in real time. A run takes a few seconds, and detects hangs in virtual time itself. This limit is
+/// for runs in which virtual time does not advance.
 const RUN_MAX: Duration = Duration::from_secs(240);
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 /// The test machine has two cores.
 const THREADS: usize = 2;
 
-/// Maximum number of seeds for one mutant. A change in timing changes the events of every seed. A
-/// mutant that one seed in five finds is then found by another seed nearby.
+/// Maximum number of seeds for one mutant. A change in timing changes the events of every seed. If one seed in five
+/// finds a mutant, one of the next seeds will find it again.
 const SEEDS_MAX: u64 = 16;
 
 /// The attempts to find the mutant, in order.
@@ -178,7 +177,7 @@ fn found(mutant: &str, by: By) -> BTreeSet<String> {
     }
 }
 
-/// Runs a part of this test as the mutant.
+/// Runs a part of this test with the mutant enabled.
 fn run(mutant: &str, part: &[String], seed: u64) -> BTreeSet<String> {
     let told = told_in(mutant, seed);
     let out = File::create(&told).expect("a file can be made");
@@ -217,12 +216,12 @@ fn told_in(mutant: &str, seed: u64) -> PathBuf {
 #[ignore = "a part of the other tests, in a process of its own"]
 fn one_seed() {
     let seed = std::env::var("ZKE_SIM_FIRST").map_or(1, |text| text.parse().expect("a number"));
-    // End the line with the name of the test, which the test harness leaves open.
+    // The test harness prints the name of the test without a line break.
     println!();
     random::run(seed).findings.iter().for_each(|finding| println!("{finding}"));
 }
 
-/// Shows this for all mutants, or for the one in `ZKE_MUTANT_ONLY`.
+/// Covers all mutants, or only the one in `ZKE_MUTANT_ONLY`.
 #[test]
 #[ignore = "long; ZKE_SIM_SEEDS chooses how many"]
 fn which_seeds_find_which_mutant() {

@@ -12,8 +12,8 @@ use zke_tree::{ACL_MAX_ENTRIES, Command, WriteOp};
 use zke_wire::{Acl, Id, SessionId, perms};
 
 const DEADLINE: Duration = Duration::from_secs(10);
-/// A quorum that does not answer for this long usually makes its leader refuse requests without
-/// losing leadership.
+/// Durations for which the quorum does not answer. They usually make the leader refuse requests without losing
+/// leadership.
 const SILENCES_MS: std::ops::Range<u64> = 100..400;
 
 /// Raft refuses one batch and accepts the next one of the same member. Both must be sent again, in
@@ -49,8 +49,8 @@ fn a_command_that_raft_refused_is_not_lost_behind_one_that_it_took() {
     }
 }
 
-/// A leader that cannot confirm its leadership at once asks its quorum again, and pending barriers
-/// keep waiting.
+/// A leader that cannot confirm its leadership at once sends the request to its quorum again, and pending barriers keep
+/// waiting.
 #[test]
 fn a_barrier_that_a_silent_quorum_did_not_answer_is_asked_again() {
     for (seed, silence_ms) in (0..).zip(SILENCES_MS.step_by(10)) {
@@ -102,8 +102,8 @@ fn a_deposed_leader_answers_no_sync() {
     }
 }
 
-/// A leader is disconnected, and the client of a session continues on another member. The leader
-/// does not hear of it, but without acknowledgements from a quorum it must not expire the session.
+/// A leader is disconnected, and the client of a session continues on another member. The leader gets no report of this
+/// activity, but without acknowledgements from a quorum it must not expire the session.
 #[test]
 fn a_leader_that_nobody_acknowledges_lets_no_session_go() {
     const LIVELY: SessionId = SessionId(0x2222);

@@ -8,7 +8,7 @@ const SOURCES: [&str; 4] =
     ["server/tree/src", "server/storage/src", "server/consensus/src", "server/front/src"];
 const ASKS: &str = "is_on(\"";
 
-/// The names of these mutants.
+/// The names of the mutants that the sources use.
 pub fn mutants_asked_for() -> io::Result<BTreeSet<String>> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut names = BTreeSet::new();

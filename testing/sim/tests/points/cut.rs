@@ -22,14 +22,14 @@ const WAYS: [(Fault, u64); 9] = [
     (Fault::TornWrite { sectors: 5 }, 8),
 ];
 
-/// `T` is what the disk reported to its user. All of it must be true after the power loss.
+/// A scenario on one disk. `T` holds the results that were reported to the caller. All of them must still be true after
+/// the power loss.
 pub struct Life<T> {
     /// Prepares the disk from a seed.
     pub begin: fn(u64) -> SimDisk,
     /// Runs until the end or the first failure.
     pub play: fn(&SimDisk, &mut T) -> Result<(), Failed>,
-    /// Panics unless a process can start on the remaining data and finds everything that was
-    /// reported.
+    /// Panics unless a process can start on the remaining data and finds all reported results.
     pub check: fn(&SimDisk, &T),
 }
 
@@ -42,7 +42,7 @@ pub enum Hits {
 }
 
 impl<T: Default> Life<T> {
-    /// Returns the points at which the power was cut.
+    /// Runs the scenario with a power loss at each selected change. Returns the points at which the power was cut.
     pub fn cut_short(&self, hits: Hits) -> BTreeSet<String> {
         let mut cut = BTreeSet::new();
         for (fault, seed) in WAYS {

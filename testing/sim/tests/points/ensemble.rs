@@ -144,7 +144,7 @@ async fn life(world: &World) {
     over.store(true, Relaxed);
 }
 
-/// Starts machines again that lost power, or whose operator stopped in the middle of a step.
+/// Restarts machines that lost power, or that have no process because the operator stopped in the middle of a step.
 async fn watch_power(world: World, over: Arc<AtomicBool>) {
     while !over.load(Relaxed) {
         for member in 0..world.machines() {
@@ -177,7 +177,8 @@ async fn renew(world: &World) {
     panic!("LIVE: member {machine} could not be renewed");
 }
 
-/// Returns true after the machine votes under another id, and `None` if it has to wait.
+/// Does one step of the renewal. Returns true once the machine votes under another id, and `None` if the step has to
+/// wait.
 async fn step(world: &World, machine: usize, old: MemberId) -> Option<bool> {
     let leader = world.leader()?;
     let admin = world.process(leader)?.clients.ensemble.clone();

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use crate::cut::Hits;
 
-/// Returns the points at which the power was cut.
+/// Runs all scenarios. Returns the points at which the power was cut.
 pub fn cut_all() -> BTreeSet<String> {
     let cut = [
         log::whole().cut_short(Hits::Every),

@@ -13,11 +13,11 @@ use std::{fs, io};
 
 /// The folders whose code changes disks, from the root of the repository.
 const SOURCES: [&str; 3] = ["server/storage/src", "server/consensus/src", "server/zkd/src"];
-/// Here, only disks have methods with these names.
+/// The folder in which only disks have methods with these names.
 const STRICT: &str = "server/storage/src";
 const TRAITS: &str = "server/storage/src/disk.rs";
 const DISKS: &str = "server/storage/src/disk/";
-/// Compiled only for tests and fuzzing.
+/// The name of files that are compiled only for tests and fuzzing.
 const HOSTILE: &str = "hostile.rs";
 const TESTS: &str = "\n#[cfg(test)]\nmod tests {";
 
@@ -177,7 +177,7 @@ fn word_at_end(text: &str) -> &str {
     &text[text.trim_end_matches(is_of_word).len()..]
 }
 
-/// The length from the opening quotation mark to the end of the closing one, without the first.
+/// The length of the rest of a string literal after its opening quotation mark, including the closing one.
 fn end_of_string(rest: &str) -> usize {
     let mut escaped = false;
     for (at, letter) in rest.char_indices() {

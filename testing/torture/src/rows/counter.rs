@@ -9,9 +9,8 @@ const LEFT: u32 = 2_000;
 pub const FIRST_COUNTER: u32 = u32::MAX - LEFT;
 const STEP: usize = 64;
 
-/// T26: when the counter overflows, ZooKeeper elects a leader. Here, the epoch rises without an
-/// election or a pause. Then an election starts the next epoch, and a member reads all of it from
-/// its log.
+/// T26: when the counter overflows, ZooKeeper elects a leader. In zkd, the epoch rises without an election or a pause.
+/// Then an election starts the next epoch, and a member replays all of this from its log.
 pub fn overflows(scene: &mut Scene) -> Result<()> {
     for _ in 0..3 {
         let leader = scene.ensemble.leader()?;

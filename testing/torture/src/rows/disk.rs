@@ -52,7 +52,7 @@ pub fn is_slow(scene: &mut Scene) -> Result<()> {
         })?;
         scene.pause_ms(3_000..5_000);
         scene.mends(&name, |_| end(tracer))?;
-        // A leader whose flush hangs for long ends by itself if it finds no member to hand over to.
+        // A leader whose flush hangs for a long time exits if no member can take over.
         if let Some(status) = scene.ensemble[member].ended()? {
             scene.note(&format!("member {member} ended by itself: {status}"));
             scene.ensemble[member].launch()?;

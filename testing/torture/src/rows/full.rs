@@ -65,9 +65,9 @@ pub fn overwritten(scene: &mut Scene) -> Result<()> {
     Ok(())
 }
 
-/// T7: fills the volume of one follower, which affects no client. Then fills those of a majority:
-/// writes that grow the tree are refused, all others succeed, and a member can start on its full
-/// disk. After space is freed, all writes succeed.
+/// T7: fills the volume of one follower, which affects no client. Then fills the volumes of a majority: writes that
+/// grow the tree are refused, all others succeed, and a member can start on its full disk. After space is freed, all
+/// writes succeed.
 pub fn volumes(scene: &mut Scene) -> Result<()> {
     let follower = scene.any_follower()?;
     let name = format!("no room on member {follower}");

@@ -7,7 +7,7 @@ use rand::seq::SliceRandom as _;
 use crate::network::Side;
 use crate::scene::Scene;
 
-/// Longer than an election, and sometimes longer than a session timeout.
+/// The duration of a partition: longer than an election, and sometimes longer than a session timeout.
 const CUT_MS: std::ops::Range<u64> = 1_000..5_000;
 
 /// The shape of a partition.
@@ -54,7 +54,7 @@ pub fn cuts(scene: &mut Scene) -> Result<()> {
     Ok(())
 }
 
-/// The pairs of members whose first one cannot reach the second. The leader is first in `order`.
+/// The pairs in which the first member cannot reach the second. The leader is first in `order`.
 fn severed(shape: Shape, order: &[usize]) -> Vec<(usize, usize)> {
     let count = order.len();
     let minority = (count - 1) / 2;
@@ -74,7 +74,7 @@ fn severed(shape: Shape, order: &[usize]) -> Vec<(usize, usize)> {
         .collect()
 }
 
-/// T11: loses packets. TCP sends them again, so streams stop for 200 ms or more and then continue.
+/// T11: drops packets. TCP sends them again, so streams stop for 200 ms or more and then continue.
 pub fn losses(scene: &mut Scene) -> Result<()> {
     for percent in [2, 10] {
         let lose = |scene: &mut Scene| {

@@ -11,7 +11,7 @@ use crate::scene::Scene;
 const HOUR_S: i64 = 3_600;
 /// Tolerance for the time between reading two clocks.
 const SLACK_MS: i64 = 60_000;
-/// A wall clock that runs this many times as fast, for this many seconds.
+/// How many times faster than real time a fast wall clock runs.
 const RATE: i64 = 10;
 const RUNS_FAST_S: i64 = 5;
 
@@ -80,7 +80,7 @@ pub fn clocks_jump(scene: &mut Scene) -> Result<()> {
     let fast = format!("the wall clock of member {member} runs {RATE} times as fast");
     scene.survives(&fast, |scene| {
         for tenths in 1..=RUNS_FAST_S * 10 {
-            // One tenth of a second passes by itself.
+            // Subtract 1 from the rate, because the real clock advances too.
             scene.ensemble.set_clock(member, tenths * (RATE - 1) / 10)?;
             sleep(Duration::from_millis(100));
         }

@@ -28,8 +28,7 @@ pub fn cut_short(scene: &mut Scene) -> Result<()> {
     scene.survives(&format!("kill -9 of member {member} again"), |scene| scene.ensemble[member].kill())?;
     go_far(scene)?;
     scene.ensemble[member].start()?;
-    // If the member is killed right after the first snapshot, its log may not mention it. So only
-    // the sum is checked.
+    // A member that is killed right after the first snapshot may not log that snapshot. So check only the total.
     ensure!(
         installed(scene, member) > before,
         "member {member} was far behind twice and installed no snapshot: snapCount has no effect"

@@ -13,8 +13,8 @@ enum Verdict {
     Current,
 }
 
-/// The rules for kinds that kstatus does not know: the generation, the first of Reconciling and Stalled that is true, Ready.
-/// From `checkGenericProperties` and `checkReadyCondition` in pkg/kstatus/status of
+/// Applies the rules of kstatus for unknown kinds, in order: the generation, the first of Reconciling and Stalled that
+/// is true, and Ready. From `checkGenericProperties` and `checkReadyCondition` in pkg/kstatus/status of
 /// <https://github.com/kubernetes-sigs/cli-utils>.
 fn kstatus(generation: i64, status: &ZkEnsembleStatus) -> Verdict {
     if status.observed_generation.is_some_and(|observed| observed != generation) {

@@ -1,4 +1,4 @@
-//! The nodes of a deletion. Exactly those that the user has confirmed are deleted, in one transaction, or none.
+//! Deletion of a subtree. One transaction deletes exactly the nodes that the user has confirmed, or none.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
@@ -52,7 +52,7 @@ impl Subtree {
         self.0.first().filter(|_| self.0.len() > 1).map(|(root, _)| path::name(root))
     }
 
-    /// Returns the request, if the user has seen these nodes and has confirmed it.
+    /// Returns the delete request, if the user has seen exactly these nodes and has confirmed the deletion.
     pub fn deletion(self, seen: u64, typed: &str) -> Result<Request, Problem> {
         if seen != self.fingerprint() {
             return Err(ErrorCode::BadVersion.into());

@@ -24,7 +24,7 @@ impl Inode {
         self.unsynced.push(write);
     }
 
-    /// Saves `write` without its end.
+    /// Saves all earlier writes, and only the first `sectors` sectors of `write`.
     pub fn tear(&mut self, mut write: Write, sectors: usize) {
         self.write(write.clone());
         self.unsynced.pop();
@@ -55,7 +55,7 @@ impl Inode {
                 }
                 writes.iter().for_each(|write| write.apply(&mut self.durable));
             }
-            // Save any sectors, each as it was after any of the writes.
+            // Save a random set of sectors, each with its content after a random one of the writes.
             _ => {
                 let mut reached = self.durable.clone();
                 let count = random.below(writes.len() + 1);

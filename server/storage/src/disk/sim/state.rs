@@ -63,7 +63,7 @@ impl State {
     }
 
     pub fn lose_power(&mut self) {
-        // Journals keep the order of directory changes, so the first of them survive.
+        // Journals keep the order of directory changes, so a prefix of the changes survives.
         let kept = self.random.below(self.unsynced_names.len() + 1);
         for change in self.unsynced_names.drain(..).take(kept) {
             change.apply(&mut self.durable_names);
@@ -74,7 +74,7 @@ impl State {
         }
     }
 
-    /// Removes files without a name, because no handle to them is left.
+    /// Frees the data of files without a name. No handle to them is left.
     pub fn forget_nameless(&mut self) {
         let created = self.unsynced_names.iter().filter_map(|change| match change {
             NameChange::Create(_, inode) => Some(inode),

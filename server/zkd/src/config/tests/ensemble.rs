@@ -90,7 +90,7 @@ fn without_standalone_mode_one_line_is_an_ensemble_and_none_is_refused() {
     assert!(refusal("standaloneEnabled=false\n").contains("there is no server.N line"));
 }
 
-/// Start scripts of containers append the lines at each start.
+/// Start scripts of containers append the same lines again at each start.
 #[test]
 fn the_last_line_of_a_server_counts_and_its_number_may_be_large() {
     let lines = |port| format!("server.1=127.0.0.1:1:2\nserver.1002=127.0.0.1:{port}:4\n");

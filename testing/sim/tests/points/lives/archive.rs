@@ -14,7 +14,7 @@ const SMALL_BYTES: usize = 300_000;
 /// More than is written between two syncs.
 const LARGE_BYTES: usize = 17 << 20;
 
-/// Reports whether the archive was said to exist.
+/// Writes a whole archive. The result is whether the archive was reported as complete.
 pub fn whole() -> Life<bool> {
     Life { begin: SimDisk::new, play: |disk, told| take(disk, SMALL_BYTES, told), check }
 }

@@ -1,5 +1,5 @@
-//! Scenarios for the write-ahead log: all flushed records are there in order, a vote never goes
-//! back, and the log can be opened.
+//! Scenarios for the write-ahead log: all flushed records are there in order, a vote is never undone, and the log can
+//! be opened.
 
 use std::io;
 use std::sync::Arc;
@@ -84,7 +84,7 @@ pub fn torn() -> Life<()> {
     }
 }
 
-/// A disk with one flushed entry, and two entries of which the power loss left a part.
+/// A disk with one flushed entry, and two entries that were only partly written before a power loss.
 fn torn_disk(seed: u64) -> SimDisk {
     let disk = SimDisk::new(seed);
     let (mut log, _) = Log::open(disk.clone(), small()).unwrap();
@@ -120,8 +120,8 @@ pub fn without_space() -> Life<()> {
     }
 }
 
-/// A volume becomes full: the reserve becomes segments of the log, one file is given back, and the
-/// reserve is created again.
+/// A volume becomes full: the reserve becomes segments of the log, one file is released, and the reserve is created
+/// again.
 pub fn on_its_reserve() -> Life<u64> {
     const PER_SEGMENT: u64 = 3;
     fn fill(disk: &SimDisk, flushed: &mut u64) -> Result<(), Failed> {

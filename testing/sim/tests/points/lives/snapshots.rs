@@ -9,7 +9,7 @@ use zke_storage::{Disk, LogId, SimDisk, SnapshotFingerprint, SnapshotMeta, Snaps
 use crate::cut::{Failed, Life};
 
 const KEEP: usize = 2;
-/// More than a block, so that one is written before the snapshot is finished.
+/// The size of a snapshot: more than a block, so that a block is written before the snapshot is finished.
 const CONTENT_BYTES: usize = 300_000;
 /// The offset at which a stream breaks, after the first block.
 const BROKEN_AT: usize = 280_000;

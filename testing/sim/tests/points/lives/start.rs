@@ -1,6 +1,5 @@
-//! Scenarios for the start of a process, in the order of `Ensemble::start`. The id is drawn once,
-//! each incarnation is used once, and the next start finishes everything that the last one had
-//! begun.
+//! Scenarios for the start of a process, in the order of `Ensemble::start`. The id is generated once, each incarnation
+//! is used once, and the next start finishes the work of an interrupted start.
 
 use std::io::Write;
 
@@ -148,7 +147,7 @@ fn options(identity: &Identity) -> LogOptions {
     LogOptions { must_exist, segment_bytes: SEGMENT_BYTES, ..LogOptions::new(identity.member) }
 }
 
-/// The disk operations of a process before it serves. `fresh` is the member id that it would draw.
+/// The disk operations of a process before it serves. `fresh` is the member id that it would generate.
 fn start(disk: &SimDisk, fresh: u64, told: &mut Told) -> Result<(), StorageError> {
     if let Some(old) = Identity::load(disk)?.filter(|old| old.state == DiskState::Recovering) {
         old.finish_recovery(disk, disk, |_| {
@@ -172,7 +171,7 @@ fn start(disk: &SimDisk, fresh: u64, told: &mut Told) -> Result<(), StorageError
     Ok(())
 }
 
-/// The start after the crash. It would draw another random id than before.
+/// The start after the crash. It would generate a different random id.
 fn next(disk: &SimDisk, told: &Told) -> Identity {
     let mut found = None;
     start(disk, 10, &mut found).expect("a process starts by itself");
