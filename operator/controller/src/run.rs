@@ -51,7 +51,11 @@ pub async fn run(args: Args) -> anyhow::Result<()> {
     let listener = tokio::net::TcpListener::bind(args.http_address)
         .await
         .with_context(|| format!("listening on {}", args.http_address))?;
-    let http = tokio::spawn(axum::serve(listener, router(metrics.clone(), readiness.clone())).into_future());
+    let http = tokio::spawn(zke_admin::http::serve(
+        listener,
+        router(metrics.clone(), readiness.clone()),
+        std::future::pending(),
+    ));
     let clients = Clients::infer().await.context("reading the Kubernetes client config")?;
     let mut candidate = Candidate::new(
         clients.calls.clone(),

@@ -8,6 +8,7 @@
 pub mod certificate;
 pub mod dial;
 pub mod handshakes;
+pub mod http;
 pub mod incoming;
 pub mod insight;
 mod occasional;

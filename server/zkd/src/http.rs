@@ -4,12 +4,10 @@
 //! that is in use causes a warning, so that three servers can run on one host.
 
 mod answers;
-mod bounded;
 mod commands;
 mod console;
 mod insight;
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,8 +15,6 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::{get, options};
-use axum::serve::ListenerExt as _;
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use zke_consensus::Serving;
 use zke_front::clients::Clients;
@@ -27,14 +23,9 @@ use crate::config::Listen;
 use crate::daemon::Daemon;
 use crate::figures::{self, ByNamespace};
 use crate::{listener, view};
-use bounded::Bounded;
 
 /// Limit for locking the state. A thread that holds the lock for longer is stuck: a batch takes about a millisecond.
 const LIVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Probes, Prometheus and people need only a few connections. Most file descriptors must remain free for clients.
-const CONNECTIONS_MAX: usize = 128;
-/// Time limit for finishing pending answers when the process stops.
-const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Serves on the configured addresses until `stop` is cancelled.
 pub async fn run(daemon: Arc<Daemon>, stop: CancellationToken) {
@@ -77,32 +68,11 @@ pub async fn serve_corrupt(listen: Option<&Listen>, reason: String) {
 async fn serve(listen: Option<&Listen>, router: Router, stop: &CancellationToken) {
     let Some(listen) = listen else { return };
     match listener::bind(listen).await {
-        Ok(socket) => serve_on(socket, router, stop).await,
+        Ok(socket) => zke_admin::http::serve(socket, router, stop.cancelled()).await,
         Err(error) => {
             tracing::warn!(port = listen.port, %error, "cannot serve HTTP: there are no probes, metrics and admin \
                  commands");
         }
-    }
-}
-
-/// Serves on a bound socket until `stop` is cancelled.
-pub async fn serve_on(socket: TcpListener, router: Router, stop: &CancellationToken) {
-    let stopped = stop.clone();
-    // With a listener of our own, axum passes the caller's address to routes only through `tap_io`.
-    let socket = Bounded::new(socket, CONNECTIONS_MAX).tap_io(|_| ());
-    let router = router.into_make_service_with_connect_info::<SocketAddr>();
-    let server = axum::serve(socket, router).with_graceful_shutdown(async move { stopped.cancelled().await });
-    let bounded = async {
-        stop.cancelled().await;
-        tokio::time::sleep(STOP_TIMEOUT).await;
-    };
-    tokio::select! {
-        served = server => {
-            if let Err(error) = served {
-                tracing::warn!(%error, "the HTTP server stopped");
-            }
-        }
-        () = bounded => {}
     }
 }
 

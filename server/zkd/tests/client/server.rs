@@ -8,13 +8,12 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
-use tokio_util::sync::CancellationToken;
 use zkd::access::Access;
 use zkd::config::{Arguments, Config};
 use zkd::daemon::Daemon;
 use zkd::entrance::Entrance;
+use zkd::listener;
 use zkd::workers::Workers;
-use zkd::{http, listener};
 use zke_consensus::Serving;
 use zke_front::clients::Clients;
 use zke_front::hub::Hub;
@@ -85,7 +84,7 @@ impl Server {
         self.runtime.block_on(async {
             let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let address = socket.local_addr().unwrap();
-            tokio::spawn(async move { http::serve_on(socket, router, &CancellationToken::new()).await });
+            tokio::spawn(zke_admin::http::serve(socket, router, std::future::pending()));
             address
         })
     }
