@@ -6,11 +6,14 @@
 pub mod obstacle;
 pub mod outcome;
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::api::core::v1::{
     Affinity, Capabilities, Container, PersistentVolumeClaimVolumeSource, PodSecurityContext, PodSpec,
-    ResourceRequirements, SecretVolumeSource, SecurityContext, Volume, VolumeMount,
+    PodTemplateSpec, ResourceRequirements, SecretVolumeSource, SecurityContext, Volume, VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use kube::api::ObjectMeta;
 
 use crate::build::pod_template::TLS_PATH;
 use crate::ensemble::Ensemble;
@@ -26,6 +29,8 @@ pub const REPORT_PATH: &str = "/dev/termination-log";
 /// The number of retries. Two are enough if pods are lost to a drain or a failed node. After three failures, the node
 /// is not the cause.
 pub const BACKOFF_LIMIT: i32 = 2;
+/// The labels and annotations that switch the sidecars of Istio and Linkerd on or off.
+const SIDECAR_SWITCHES: [&str; 2] = ["sidecar.istio.io/inject", "linkerd.io/inject"];
 
 /// The claim that a Job reads archives from, or writes them to.
 #[derive(Clone, Copy, Debug)]
@@ -61,11 +66,32 @@ pub fn pod(
         ..PodSpec::default()
     };
     run_as(&mut pod, PodIds::OF_IMAGE.security_context());
-    let members = ensemble.map(|it| Template::try_render(it).unwrap_or_else(|_| Template::render(it)));
-    if let Some(members) = members.and_then(|members| members.pods.spec) {
+    if let Some(members) = ensemble.and_then(|ensemble| members(ensemble).spec) {
         inherit(&mut pod, &members);
     }
     pod
+}
+
+/// Builds the pod template of a Job. It has the members' settings for the sidecar of a service mesh, because a sidecar
+/// that keeps running prevents a Job from completing.
+pub fn template(
+    ensemble: Option<&Ensemble>,
+    mut labels: BTreeMap<String, String>,
+    pod: PodSpec,
+) -> PodTemplateSpec {
+    let members = ensemble.and_then(|ensemble| members(ensemble).metadata).unwrap_or_default();
+    let switches = |all: Option<BTreeMap<String, String>>| {
+        all.into_iter().flatten().filter(|(key, _)| SIDECAR_SWITCHES.contains(&key.as_str()))
+    };
+    labels.extend(switches(members.labels));
+    let annotations =
+        Some(switches(members.annotations).collect()).filter(|all: &BTreeMap<_, _>| !all.is_empty());
+    let metadata = ObjectMeta { labels: Some(labels), annotations, ..ObjectMeta::default() };
+    PodTemplateSpec { metadata: Some(metadata), spec: Some(pod) }
+}
+
+fn members(ensemble: &Ensemble) -> PodTemplateSpec {
+    Template::try_render(ensemble).unwrap_or_else(|_| Template::render(ensemble)).pods
 }
 
 /// Gives a pod the nodes, the account and the user of a member. The rules of the cluster are known to allow these

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::{Job, JobSpec};
-use k8s_openapi::api::core::v1::{Pod, PodSpec, PodTemplateSpec};
+use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use zke_api::ENSEMBLE_ID_ANNOTATION;
 
@@ -52,7 +52,10 @@ pub fn backup(request: &Request, ensemble: &Ensemble, member: &str, now: Timesta
             owner_references: Some(vec![request.owner.clone()]),
             ..metadata(request, request.job())
         },
-        spec: Some(JobSpec { active_deadline_seconds: Some(remaining_s), ..spec(request, pod) }),
+        spec: Some(JobSpec {
+            active_deadline_seconds: Some(remaining_s),
+            ..spec(request, Some(ensemble), pod)
+        }),
         ..Job::default()
     }
 }
@@ -80,19 +83,16 @@ pub fn removal(request: &Request, ensemble: Option<&Ensemble>, image: String, pa
         spec: Some(JobSpec {
             active_deadline_seconds: Some(REMOVAL_DEADLINE_S),
             ttl_seconds_after_finished: Some(REMOVAL_KEPT_S),
-            ..spec(request, pod)
+            ..spec(request, ensemble, pod)
         }),
         ..Job::default()
     }
 }
 
-fn spec(request: &Request, pod: PodSpec) -> JobSpec {
+fn spec(request: &Request, ensemble: Option<&Ensemble>, pod: PodSpec) -> JobSpec {
     JobSpec {
         backoff_limit: Some(BACKOFF_LIMIT),
-        template: PodTemplateSpec {
-            metadata: Some(ObjectMeta { labels: Some(labels(request)), ..ObjectMeta::default() }),
-            spec: Some(pod),
-        },
+        template: job::template(ensemble, labels(request), pod),
         ..JobSpec::default()
     }
 }
