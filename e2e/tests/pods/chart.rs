@@ -36,7 +36,7 @@ secure.sendall(b'ruok')
 assert secure.recv(4) == b'imok'";
 
 /// Each entry has an argument of `--set`, a path in the spec, and the expected value there.
-const TRANSLATIONS: [(&str, &str, &str); 19] = [
+const TRANSLATIONS: [(&str, &str, &str); 20] = [
     ("replicaCount=2", "/replicas", "3"),
     ("replicaCount=0", "/hibernate", "true"),
     ("global.imageRegistry=r.example", "/image/repository", r#""r.example/zkensemble/zkd""#),
@@ -76,6 +76,11 @@ const TRANSLATIONS: [(&str, &str, &str); 19] = [
     (
         "networkPolicy.allowExternal=false",
         "/networkPolicy/clientFrom/0/podSelector/matchLabels/zookeeper-client",
+        r#""true""#,
+    ),
+    (
+        "networkPolicy.allowExternal=false",
+        "/networkPolicy/metricsFrom/0/podSelector/matchLabels/zookeeper-client",
         r#""true""#,
     ),
     (
