@@ -98,6 +98,8 @@ fn replace_while_a_config_map_is_refused(scenario: &Scenario, ensemble: &Ensembl
     let tick_time = |time| ensemble.patch(&json!({"spec": {"server": {"tickTime": time}}}));
     scenario.run("create quota no-more-config-maps --hard=configmaps=0")?;
     tick_time(Some("1s"))?;
+    // This needs a new StatefulSet, whose pods would need the refused ConfigMap.
+    ensemble.patch(&json!({"spec": {"storage": {"claimMetadata": {"labels": {"team": "shop"}}}}}))?;
     println!("{}", ensemble.wait_for_reason("Stalled", "KubernetesRefused")?);
     let replace = |members: &[Member]| {
         scenario.run(&format!("annotate pvc data-{NAME}-2 zkensemble.dev/replace=true"))?;

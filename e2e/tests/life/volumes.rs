@@ -88,7 +88,12 @@ fn change_class(replicas: u32) -> Result<()> {
     let scenario = Scenario::open(&format!("other-class-{replicas}"))?;
     create_class(&scenario, "fast")?;
     let ensemble = Ensemble::create(&scenario, NAME, replicas)?;
+    let first = Member::all(&scenario)?;
+    scenario.run(&format!("rollout restart statefulset {NAME}"))?;
+    wait_for("a restart", READY_LIMIT, || Ok(Member::all(&scenario).ok().filter(|now| *now != first)))?;
+    ensemble.wait_until_ready()?;
     let before = Member::all(&scenario)?;
+    keep_a_stateful_set_that_cannot_be_created_again(&scenario, &ensemble)?;
     // The default class cannot grow.
     ensemble.patch(&json!({"spec": {"storage": {"size": "2Gi"}}}))?;
     println!("{}", ensemble.wait_for_reason("Stalled", "KubernetesRefused")?);
@@ -103,5 +108,22 @@ fn change_class(replicas: u32) -> Result<()> {
     for member in Member::all(&scenario)? {
         ensure!(scenario.json(&format!("get pv {}", member.volume))?["spec"]["storageClassName"] == "fast");
     }
+    Ok(())
+}
+
+fn keep_a_stateful_set_that_cannot_be_created_again(
+    scenario: &Scenario,
+    ensemble: &Ensemble<'_>,
+) -> Result<()> {
+    let uid = || anyhow::Ok(scenario.json(&format!("get statefulset {NAME}"))?["metadata"]["uid"].take());
+    let before = uid()?;
+    scenario.run("create quota no-more-sets --hard=count/statefulsets.apps=0")?;
+    scenario.run("wait quota/no-more-sets --for=jsonpath={.status.hard}")?;
+    ensemble.patch(&json!({"spec": {"storage": {"claimMetadata": {"labels": {"team": "shop"}}}}}))?;
+    println!("{}", ensemble.wait_for_reason("Stalled", "KubernetesRefused")?);
+    ensure!(uid()? == before, "the StatefulSet was deleted");
+    scenario.run("delete quota no-more-sets")?;
+    ensemble.wait_until_ready()?;
+    ensure!(uid()? != before, "the StatefulSet was not created again");
     Ok(())
 }

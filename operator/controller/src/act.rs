@@ -106,6 +106,7 @@ impl Actor<'_> {
         }
         let live = self.look.stateful_set.as_ref();
         let mut set = build::stateful_set::stateful_set(self.ensemble, self.template, replicas, live);
+        build::stateful_set::keep_rollout_restart(&mut set, self.look);
         set.metadata.resource_version = live.and_then(ResourceExt::resource_version);
         set.metadata.uid = live.and_then(ResourceExt::uid);
         apply(self.client, self.ensemble, &set).await.map(drop)

@@ -13,7 +13,7 @@ use kube::{Api, Client, Resource, ResourceExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
-use zke_api::RetentionPolicy;
+use zke_api::{ENSEMBLE_ID_ANNOTATION, RetentionPolicy};
 
 use crate::apply::in_place::{is_in_place, with_digest};
 use crate::build::{config_map, controller_revision, discovery, service_account, services};
@@ -23,8 +23,8 @@ use crate::names::{FIELD_MANAGER, INSTANCE_LABEL};
 use crate::observe::Look;
 use crate::template::{Kept, Revisions, WantedTemplate};
 
-/// Applies the objects that pods need, but that do not change any pod or member. The plan controls the StatefulSet and
-/// the budget.
+/// Applies the objects that pods need, but that do not change any pod or member, unless the ensemble is suspended.
+/// The plan controls the StatefulSet and the budget.
 pub async fn apply_passive(
     client: &Client,
     ensemble: &Ensemble,
@@ -32,6 +32,9 @@ pub async fn apply_passive(
     revisions: &Revisions,
     look: &Look,
 ) -> Result<(), Error> {
+    if ensemble.spec.suspend {
+        return Ok(());
+    }
     // This comes first, so that the number of templates stays small even if something else fails.
     delete_unused_templates(client, ensemble, template, revisions, look).await?;
     let live = crate::live::publish(client, ensemble, look).await;
@@ -105,7 +108,9 @@ fn claim_correction(ensemble: &Ensemble, claim: &PersistentVolumeClaim) -> Optio
 /// ZkEnsemble owns it. The StatefulSet never does, because the data would be deleted with it. While the ensemble is
 /// suspended, an owner is only removed, never added: removing an owner cannot delete data.
 fn claim_owners(ensemble: &Ensemble, claim: &PersistentVolumeClaim) -> Option<Vec<OwnerReference>> {
-    let is_deleted = ensemble.spec.storage.retention.when_deleted == RetentionPolicy::Delete;
+    // A claim with the data of an earlier ensemble is kept, unless this ensemble has continued with that data.
+    let is_foreign = claim.annotations().contains_key(ENSEMBLE_ID_ANNOTATION) && !ensemble.has_marked(claim);
+    let is_deleted = ensemble.spec.storage.retention.when_deleted == RetentionPolicy::Delete && !is_foreign;
     if is_owned(ensemble, Some(claim)) == is_deleted || is_deleted && ensemble.spec.suspend {
         return None;
     }
@@ -283,6 +288,18 @@ mod tests {
         };
         assert_eq!(claim_owners(&suspended("Retain"), &claim), Some(Vec::new()), "kept also while suspended");
         assert_eq!(claim_owners(&suspended("Delete"), &PersistentVolumeClaim::default()), None);
+    }
+
+    #[test]
+    fn a_claim_of_an_earlier_ensemble_is_not_deleted_with_one_that_never_used_it() {
+        let manifest = "{apiVersion: zkensemble.dev/v1alpha1, kind: ZkEnsemble, metadata: {name: shop, uid: u}, \
+                        spec: {replicas: 3, storage: {size: 5Gi, retention: {whenDeleted: Delete}}}}";
+        let mut ensemble = Ensemble::resolve(serde_saphyr::from_str(manifest).unwrap());
+        let mut claim = PersistentVolumeClaim::default();
+        claim.annotations_mut().insert(ENSEMBLE_ID_ANNOTATION.to_owned(), "earlier".to_owned());
+        assert_eq!(claim_owners(&ensemble, &claim), None);
+        ensemble.status.ensemble_id = Some("earlier".to_owned());
+        assert_eq!(claim_owners(&ensemble, &claim).unwrap()[0].uid, "u");
     }
 
     #[test]

@@ -147,15 +147,19 @@ pub fn requested_bytes(claim: &PersistentVolumeClaim) -> Option<u64> {
 /// already fits.
 const PROVISIONER_ANNOTATION: &str = "volume.kubernetes.io/storage-provisioner";
 
+/// Whether a StorageClass has created the claim's volume.
+pub fn is_provisioned(claim: &PersistentVolumeClaim) -> bool {
+    claim.annotations().contains_key(PROVISIONER_ANNOTATION)
+}
+
 /// Whether the claim has no volume yet, or has a volume that was created for it after this StatefulSet was created. A
 /// volume that existed before, or that is filled from another volume, may hold data.
 pub fn is_created_empty(claim: &PersistentVolumeClaim, set: Option<&StatefulSet>) -> bool {
     let Some(spec) = &claim.spec else { return false };
     let is_chosen = spec.data_source.is_some() || spec.data_source_ref.is_some() || spec.selector.is_some();
-    let is_provisioned = claim.annotations().contains_key(PROVISIONER_ANNOTATION);
     let created_at = |metadata: &ObjectMeta| metadata.creation_timestamp.as_ref().map(|time| time.0);
     let is_new = set.is_some_and(|set| created_at(&claim.metadata) >= created_at(&set.metadata));
-    !is_chosen && (spec.volume_name.is_none() || is_new && is_provisioned)
+    !is_chosen && (spec.volume_name.is_none() || is_new && is_provisioned(claim))
 }
 
 #[cfg(test)]

@@ -46,6 +46,7 @@ mod run;
 mod schedule;
 mod second_operator;
 mod secrets;
+mod set_renewal;
 mod status;
 mod template;
 mod update_gate;

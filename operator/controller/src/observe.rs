@@ -62,6 +62,8 @@ pub struct Look {
     pub resizes: BTreeMap<u32, Resize>,
     /// Empty until [`crate::network_policies::ensure`] has listed them.
     pub policies: Policies,
+    /// Whether a new StatefulSet is due, but the API server refuses it or an object that its pods need.
+    pub is_next_set_refused: bool,
 }
 
 impl Look {
@@ -132,6 +134,7 @@ impl Look {
             consent: None,
             resizes: BTreeMap::new(),
             policies: Policies::default(),
+            is_next_set_refused: false,
         };
         look.volumes = Volumes::read(client, ensemble, &look).await;
         look.ask_leader(ensemble).await;

@@ -26,17 +26,16 @@ use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::leadership::Leadership;
 use crate::lease::Held;
-use crate::member_certificates::Progress;
 use crate::memory::Memory;
 use crate::metrics::Metrics;
 use crate::observe::{Backups, Look};
 use crate::pod_ids::PodIds;
-use crate::secrets::Keys;
 use crate::status::{Chosen, Failure};
 use crate::template::{Revisions, Template, WantedTemplate, asked_of_pods};
 use crate::update_gate::{self, UpdateSlots};
 use crate::{
-    access, claims, events, malformed, monitoring, network_policies, resize, rest, restore, secrets, status,
+    access, claims, events, malformed, monitoring, network_policies, resize, rest, restore, secrets,
+    set_renewal, status,
 };
 
 /// The pause between the steps of an operation, so that the next observation sees the result of the last step.
@@ -159,12 +158,20 @@ impl Run<'_> {
             Err(error) if !ensemble.has_begun() => return Err(error),
             guarded => guarded,
         };
+        let passive = apply_passive(client, ensemble, &template, &revisions, &look).await;
+        let renewable = set_renewal::check(client, ensemble, &template, &look).await;
+        look.is_next_set_refused =
+            set_renewal::is_due(ensemble, &look) && (passive.is_err() || renewable.is_err());
         let decision = self.decide(&look, &template, begun, now);
 
         // This protects data, so it must not depend on the other calls. If the API server refuses it, they continue.
         let tied = tie_claims(client, ensemble, &look).await;
         let adjusted = claims::adjust(client, ensemble, &look).await;
-        let prepared = self.prepare(&keys, &look, &decision, (&template, &revisions), now).await;
+        let certificates = match present(&look, &decision) {
+            Some(present) => keys.follow_members(client, ensemble, &present, &look.answers, now).await,
+            None => Ok(None),
+        };
+        let prepared = certificates.and_then(|certificates| passive.map(|()| certificates));
         let (prepared, offered) = match apply_for_clients(client, ensemble).await {
             // A new ensemble waits until clients can find it. An existing one must still wake up and be updated.
             Err(error) if !ensemble.has_begun() => (prepared.and(Err(error)), Ok(())),
@@ -204,6 +211,7 @@ impl Run<'_> {
             .and(applied)
             .and(offered)
             .and(adjusted)
+            .and(renewable)
             .and(windows)
             .err()
             .or_else(|| keys.complaint());
@@ -270,27 +278,6 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Applies the objects that a step needs. Returns the members' progress in adopting new certificates, if that is
-    /// known.
-    async fn prepare(
-        &self,
-        keys: &Keys,
-        look: &Look,
-        decision: &Decision,
-        (template, revisions): (&WantedTemplate, &Revisions),
-        now: Timestamp,
-    ) -> Result<Option<Progress>, Error> {
-        let (client, ensemble) = (&self.context.client, &self.ensemble);
-        let certificates = match present(look, decision) {
-            Some(present) => keys.follow_members(client, ensemble, &present, &look.answers, now).await?,
-            None => None,
-        };
-        if !ensemble.spec.suspend {
-            apply_passive(client, ensemble, template, revisions, look).await?;
-        }
-        Ok(certificates)
-    }
-
     /// Returns the failure of an earlier attempt, if it belongs to the same step of the same spec.
     fn standing_failure(&self, step: Option<&Step>) -> Option<Failure> {
         let generation = self.ensemble.generation;
@@ -345,6 +332,7 @@ impl Run<'_> {
     async fn apply_template(&self, template: &WantedTemplate, look: &Look) -> Result<(), Error> {
         let (Some(live), Some(replicas)) = (&look.stateful_set, look.replicas()) else { return Ok(()) };
         let mut set = build::stateful_set::stateful_set(&self.ensemble, template, replicas, Some(live));
+        build::stateful_set::keep_rollout_restart(&mut set, look);
         set.metadata.uid = live.uid();
         set.metadata.resource_version = live.resource_version();
         match apply(&self.context.client, &self.ensemble, &set).await {

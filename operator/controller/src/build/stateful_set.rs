@@ -17,11 +17,13 @@ use crate::build::pod_template::selector;
 use crate::claims::{CREATED_FOR_ANNOTATION, created_for, requested_bytes};
 use crate::ensemble::Ensemble;
 use crate::names::INSTANCE_LABEL;
+use crate::observe::Look;
 use crate::template::WantedTemplate;
 
 /// Annotation on the StatefulSet: the claim settings in the spec at its creation. The claim templates cannot show them,
 /// because a webhook may have changed them.
 const CLAIMS_ANNOTATION: &str = "zkensemble.dev/claims";
+const ROLLOUT_ANNOTATION: &str = "kubectl.kubernetes.io/restartedAt";
 
 /// Builds the StatefulSet. `live` is the set in the cluster. Its claim templates are kept, because they cannot change.
 pub fn stateful_set(
@@ -66,6 +68,21 @@ pub fn stateful_set(
             ..StatefulSetSpec::default()
         }),
         ..StatefulSet::default()
+    }
+}
+
+/// Copies the annotation of `kubectl rollout restart` into the pod template of `set`: from the live set, or from the
+/// pods if the set is created again. Without it, the pods would be outdated and all members would restart.
+pub fn keep_rollout_restart(set: &mut StatefulSet, look: &Look) {
+    let restarted_at =
+        |metadata: &ObjectMeta| metadata.annotations.as_ref()?.get(ROLLOUT_ANNOTATION).cloned();
+    let kept = match &look.stateful_set {
+        Some(live) => live.spec.as_ref().and_then(|spec| restarted_at(spec.template.metadata.as_ref()?)),
+        None => look.pods.values().filter_map(|pod| restarted_at(&pod.metadata)).max(),
+    };
+    if let Some((spec, time)) = set.spec.as_mut().zip(kept) {
+        let annotations = spec.template.metadata.get_or_insert_default().annotations.get_or_insert_default();
+        annotations.entry(ROLLOUT_ANNOTATION.to_owned()).or_insert(time);
     }
 }
 

@@ -71,7 +71,8 @@ impl Look {
             budget: self.seen_budget(),
             pods: self.pods.iter().map(|(ordinal, pod)| (*ordinal, seen_pod(*ordinal, pod))).collect(),
             late: clocks.late(deadline, now).collect(),
-            update_revision,
+            // As with a refused pod template, only repairs continue.
+            update_revision: update_revision.clone().filter(|_| !self.is_next_set_refused),
             put_back: template.rejection(status).is_some(),
             archive_check: self.restoration.check,
             restore: self.restoration.restore,
@@ -107,7 +108,10 @@ impl Look {
     }
 
     fn outdated_set(&self, ensemble: &Ensemble) -> Option<String> {
-        self.stateful_set.as_ref().filter(|set| has_outdated_claims(ensemble, set))?.uid()
+        self.stateful_set
+            .as_ref()
+            .filter(|set| has_outdated_claims(ensemble, set) && !self.is_next_set_refused)?
+            .uid()
     }
 
     fn seen_claim(&self, ensemble: &Ensemble, ordinal: u32, claim: &PersistentVolumeClaim) -> Claim {
@@ -122,7 +126,8 @@ impl Look {
             restored: source.zip(restored_from).is_some_and(|(source, mark)| source.is_of(mark)),
             created_empty: claims::is_created_empty(claim, self.stateful_set.as_ref()),
             changing: claims::is_changing(&ensemble.spec.storage, claim),
-            outdated: claims::is_outdated(&ensemble.spec.storage, claim),
+            // The present StatefulSet would create another outdated claim.
+            outdated: claims::is_outdated(&ensemble.spec.storage, claim) && !self.is_next_set_refused,
             replace_asked: claims::is_replace_asked(claim),
             lost: claims::is_lost(claim),
             volume_forbidden: self.volumes.forbidden.contains(&ordinal),

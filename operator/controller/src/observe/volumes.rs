@@ -12,7 +12,7 @@ use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
 use zke_plan::NodeState;
 
-use crate::claims::{may_be_replaced, volume_name};
+use crate::claims::{is_provisioned, may_be_replaced, volume_name};
 use crate::ensemble::Ensemble;
 use crate::observe::Look;
 
@@ -63,16 +63,19 @@ impl Volumes {
         let deleted = ensemble.status.kept_volumes.iter().map(|name| async move {
             matches!(api.get_metadata_opt(name).await, Ok(None)).then(|| name.clone())
         });
-        let is_in_use = |class: &String| {
-            let mut bound = look.claims.values().filter(|claim| volume_name(claim).is_some());
+        let has_static_volume = |class: &String| {
+            let mut bound =
+                look.claims.values().filter(|claim| volume_name(claim).is_some() && !is_provisioned(claim));
             bound.any(|claim| {
                 claim.spec.as_ref().is_some_and(|spec| spec.storage_class_name.as_ref() == Some(class))
             })
         };
         // Volumes that were created by hand may have a class without a StorageClass object.
-        let new_class =
-            storage.storage_class_name.as_ref().filter(|class| claims.count() > 0 && !is_in_use(class));
-        let class_missing = match new_class {
+        let needed_class = storage
+            .storage_class_name
+            .as_ref()
+            .filter(|class| claims.count() > 0 && !has_static_volume(class));
+        let class_missing = match needed_class {
             Some(class) => {
                 matches!(Api::<StorageClass>::all(client.clone()).get_metadata_opt(class).await, Ok(None))
             }

@@ -1,0 +1,39 @@
+//! Checks that a StatefulSet can be created again before it is deleted for new claim templates.
+//!
+//! An admission policy may refuse a new StatefulSet although the existing one works. Without a StatefulSet, no deleted
+//! pod would be created again.
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use kube::api::PostParams;
+use kube::{Api, Client};
+
+use crate::build::stateful_set::{has_outdated_claims, stateful_set};
+use crate::ensemble::Ensemble;
+use crate::error::Error;
+use crate::observe::Look;
+use crate::template::WantedTemplate;
+
+/// Whether the ensemble has served clients, and needs a new StatefulSet for its `spec.storage`.
+pub fn is_due(ensemble: &Ensemble, look: &Look) -> bool {
+    ensemble.is_initialized()
+        && look.stateful_set.as_ref().is_some_and(|set| has_outdated_claims(ensemble, set))
+}
+
+/// Creates the next StatefulSet in a dry run, if one is due.
+pub async fn check(
+    client: &Client,
+    ensemble: &Ensemble,
+    template: &WantedTemplate,
+    look: &Look,
+) -> Result<(), Error> {
+    let Some(replicas) = look.replicas().filter(|_| is_due(ensemble, look)) else { return Ok(()) };
+    let api: Api<StatefulSet> = Api::namespaced(client.clone(), &ensemble.names.namespace);
+    let dry_run = PostParams { dry_run: true, ..PostParams::default() };
+    match api.create(&dry_run, &stateful_set(ensemble, template, replicas, None)).await {
+        // The API server looks for the name after validation and admission.
+        Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(()),
+        created => {
+            created.map(drop).map_err(Error::kubernetes("creating a StatefulSet for the new spec.storage"))
+        }
+    }
+}
