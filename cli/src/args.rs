@@ -59,7 +59,7 @@ pub enum Command {
     Restore(archives::Restore),
     /// Make another member the leader. Clients stay connected
     MoveLeader(leader::Move),
-    /// Even the load: close connections on the fullest members, a few at a time
+    /// Balance the load: close connections on the busiest members, a few at a time
     ///
     /// Each of these clients tells its application Disconnected, connects to a member of its own choice, and keeps its
     /// session. Sessions that own ephemeral nodes are left out, because they may hold a lock or a leadership.

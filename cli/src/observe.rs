@@ -32,6 +32,6 @@ fn left_out(target: &Target<'_>, answered: &[Summary]) -> Option<String> {
     let missing: BTreeSet<_> = peers.filter(|name| answered.iter().all(|one| one.name != *name)).collect();
     (target.managed.is_none() && !missing.is_empty()).then(|| {
         let names = Vec::from_iter(missing).join(", ");
-        format!("The clients of {names} are left out: all servers must run, and --hosts must name them.")
+        format!("The clients of {names} are not shown. Start all servers and list them in --hosts.")
     })
 }

@@ -206,7 +206,7 @@ fn wait_until_lost_keys_are_refused(scenario: &Scenario, left: &[&str]) -> Resul
     // A node updates a changed Secret in a running pod within about a minute.
     wait_for("members that refuse the keys of removed pods", READY_LIMIT, || {
         let secret = scenario.get("secrets/zk-peer-tls")?;
-        let data = secret["data"].as_object().context("the Secret holds something")?;
+        let data = secret["data"].as_object().context("the Secret has no data")?;
         let have_keys: Vec<_> = data.keys().filter_map(|key| key.strip_suffix(".key")).collect();
         let (newest, lowest) = (&data["newest-issue"], &data["lowest-issue"]);
         let zero = "MA==";

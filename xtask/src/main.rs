@@ -56,7 +56,7 @@ enum Command {
     /// Measure how long writes stop when a member fails, for zkd and Apache ZooKeeper; see
     /// docs/benchmarks.md.
     Gaps(gaps::Options),
-    /// Test, photograph or measure the web console; see docs/console.md.
+    /// Test or measure the web console, or take screenshots of it; see docs/console.md.
     #[command(subcommand)]
     Console(console::Task),
     /// Run kazoo's own test suite, unchanged, against zkd.

@@ -16,7 +16,7 @@ const FETCH_LIMIT: Duration = Duration::from_secs(900);
 
 /// Optional dependencies that a running server needs: the metrics library, snappy and a logger. Versions before 3.8 have a
 /// logger of their own.
-const BESIDES: [(&str, &str, &str); 3] = [
+const EXTRA_DEPENDENCIES: [(&str, &str, &str); 3] = [
     ("io.dropwizard.metrics", "metrics-core", "4.1.12.1"),
     ("org.xerial.snappy", "snappy-java", "1.1.10.5"),
     ("org.slf4j", "slf4j-simple", "2.0.13"),
@@ -55,7 +55,7 @@ fn copy_jars(folder: &Path, version: &str) -> Result<()> {
 fn project(version: &str) -> String {
     let server = ("org.apache.zookeeper", "zookeeper", version);
     let is_old = ["3.4.", "3.5.", "3.6.", "3.7."].iter().any(|old| version.starts_with(old));
-    let besides = BESIDES.iter().filter(|_| !is_old);
+    let besides = EXTRA_DEPENDENCIES.iter().filter(|_| !is_old);
     let dependencies: String = std::iter::once(&server)
         .chain(besides)
         .map(|(group, artifact, version)| {

@@ -105,7 +105,7 @@ fn compose(
 }
 
 fn answering(asked: &str, summary: &Summary, best: Option<&Summary>) -> Row {
-    let stranger = best.filter(|best| are_apart(summary, best));
+    let stranger = best.filter(|best| in_different_ensembles(summary, best));
     let best = best.filter(|_| stranger.is_none());
     let peer = best.and_then(|best| best.peers.iter().find(|peer| peer.name == summary.name));
     let progress = peer.and_then(|peer| peer.progress);
@@ -138,7 +138,7 @@ fn answering(asked: &str, summary: &Summary, best: Option<&Summary>) -> Row {
 }
 
 /// Whether two servers are in different ensembles. Apache ZooKeeper has no ensemble id, so check for two leaders.
-fn are_apart(one: &Summary, other: &Summary) -> bool {
+fn in_different_ensembles(one: &Summary, other: &Summary) -> bool {
     match one.ensemble_id.as_ref().zip(other.ensemble_id.as_ref()) {
         Some((one, other)) => one != other,
         None => leads(one) && leads(other) && one.name != other.name,

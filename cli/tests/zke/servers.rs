@@ -55,7 +55,7 @@ fn each_command_works_with_the_servers_of_a_zoo_cfg() -> Result<()> {
         .eventually("zke set /app new && cat later", &["Disconnected", "Reconnected", "NodeDataChanged"])?;
 
     let one = format!("command zke sessions --ended {}", dirs[0]);
-    remote.eventually(&one, &["Started recently: server.1 ", "server.2, server.3 are left out"])?;
+    remote.eventually(&one, &["Started recently: server.1 ", "server.2, server.3 are not shown"])?;
 
     let archive = local.json("zke backup --to backups")?["file"].take();
     local.expect(&format!("command zke restore {archive} --data-dir restored"), &["restored"])?;

@@ -24,7 +24,7 @@ use crate::apply::{apply, as_operator};
 use crate::certificates::Pair;
 use crate::ensemble::Ensemble;
 use crate::error::Error;
-use crate::observe::Look;
+use crate::observe::Observation;
 use crate::secrets::{self, Data};
 use crate::user;
 use files::{Files, ServerCertificate};
@@ -41,7 +41,7 @@ const REVISION_ANNOTATION: &str = "zkensemble.dev/access-revision";
 pub async fn follow(
     client: &Client,
     ensemble: &Ensemble,
-    look: &Look,
+    look: &Observation,
     now: Timestamp,
 ) -> Result<Option<Report>, Error> {
     if !ensemble.has_access() || ensemble.spec.suspend {
@@ -193,7 +193,12 @@ async fn publish_ca(client: &Client, ensemble: &Ensemble, files: &Files) -> Resu
     apply(client, ensemble, &trust).await.map(drop)
 }
 
-async fn notify_kubelets(client: &Client, ensemble: &Ensemble, look: &Look, Report { status, .. }: &Report) {
+async fn notify_kubelets(
+    client: &Client,
+    ensemble: &Ensemble,
+    look: &Observation,
+    Report { status, .. }: &Report,
+) {
     let api: Api<Pod> = Api::namespaced(client.clone(), &ensemble.names.namespace);
     let patch = Patch::Merge(json!({"metadata": {"annotations": {REVISION_ANNOTATION: status.revision}}}));
     for pod in look.pods.values().filter(|pod| status.waiting_for.contains(&pod.name_any())) {

@@ -25,14 +25,14 @@ use crate::apply::{apply, as_operator};
 use crate::build;
 use crate::ensemble::Ensemble;
 use crate::error::Error;
-use crate::observe::Look;
+use crate::observe::Observation;
 use crate::template::WantedTemplate;
 
 pub struct Actor<'a> {
     pub client: &'a Client,
     pub ensemble: &'a Ensemble,
     pub template: &'a WantedTemplate,
-    pub look: &'a mut Look,
+    pub look: &'a mut Observation,
     /// Our control epoch, if we have already taken control of the ensemble.
     pub control_epoch: &'a mut Option<u64>,
     pub holder: &'a str,

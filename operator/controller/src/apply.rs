@@ -20,7 +20,7 @@ use crate::build::{config_map, controller_revision, discovery, service_account, 
 use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::names::{FIELD_MANAGER, INSTANCE_LABEL};
-use crate::observe::Look;
+use crate::observe::Observation;
 use crate::template::{Kept, Revisions, WantedTemplate};
 
 /// Applies the objects that pods need, but that do not change any pod or member, unless the ensemble is suspended.
@@ -30,7 +30,7 @@ pub async fn apply_passive(
     ensemble: &Ensemble,
     template: &WantedTemplate,
     revisions: &Revisions,
-    look: &Look,
+    look: &Observation,
 ) -> Result<(), Error> {
     if ensemble.spec.suspend {
         return Ok(());
@@ -66,7 +66,7 @@ pub fn as_operator() -> PatchParams {
 }
 
 /// Makes sure that the claims are kept or deleted with the ZkEnsemble, as the spec asks now.
-pub async fn tie_claims(client: &Client, ensemble: &Ensemble, look: &Look) -> Result<(), Error> {
+pub async fn tie_claims(client: &Client, ensemble: &Ensemble, look: &Observation) -> Result<(), Error> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &ensemble.names.namespace);
     let params = as_operator();
     for claim in look.claims.values() {
@@ -155,7 +155,7 @@ async fn delete_unused_templates(
     ensemble: &Ensemble,
     template: &WantedTemplate,
     revisions: &Revisions,
-    look: &Look,
+    look: &Observation,
 ) -> Result<(), Error> {
     let (templates, config_maps) = revisions.unused(&ensemble.names, &template.in_use, look);
     for revision in templates {

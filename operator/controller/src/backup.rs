@@ -29,7 +29,7 @@ use zke_api::{BackupPhase, DeletionPolicy, ZkBackup, ZkBackupStatus};
 use zke_plan::backup::{JobState, Verdict, judge};
 
 use crate::backup::last::LastBackups;
-use crate::backup::observe::Look;
+use crate::backup::observe::Observation;
 use crate::backup::request::Request;
 use crate::error::Error;
 use crate::events::publish;
@@ -130,7 +130,7 @@ impl Run<'_> {
             return self.tidy_up().await;
         }
         let now = Timestamp::now();
-        let look = Look::take(client, request).await?;
+        let look = Observation::take(client, request).await?;
         let sources = look.sources();
         let verdict = judge(&look.attempt(request, &sources), now);
         match verdict {
@@ -147,7 +147,7 @@ impl Run<'_> {
         }
     }
 
-    async fn start(&self, look: &Look, member: &str, now: Timestamp) -> Result<(), Error> {
+    async fn start(&self, look: &Observation, member: &str, now: Timestamp) -> Result<(), Error> {
         let (client, request) = (&self.context.client, &self.request);
         let Some(ensemble) = &look.ensemble else { return Ok(()) };
         if !self.context.held.is_held() {

@@ -8,11 +8,11 @@ use zke_admin::v1::CloseConnectionsRequest;
 
 use crate::ensemble::Ensemble;
 use crate::events;
-use crate::observe::Look;
+use crate::observe::Observation;
 use crate::status::counted;
 
 /// Returns the event that reports the result, or `None` if there is no open request.
-pub async fn close_connections(ensemble: &Ensemble, look: &Look) -> Option<Event> {
+pub async fn close_connections(ensemble: &Ensemble, look: &Observation) -> Option<Event> {
     let asked = ensemble.close_connections.as_ref().filter(|_| !ensemble.spec.suspend)?;
     let ordinal = ensemble.names.pod_ordinal(&asked.pod)?;
     look.answers.get(&ordinal).filter(|answer| answer.close_ticket == asked.ticket)?;

@@ -13,7 +13,7 @@ use crate::apply::as_operator;
 use crate::build::stateful_set::has_outdated_claims;
 use crate::ensemble::Ensemble;
 use crate::error::Error;
-use crate::observe::Look;
+use crate::observe::Observation;
 
 /// Annotation on a claim: the class, size and attributes that the spec asked for at its creation. A claim that a
 /// webhook has changed would otherwise be replaced again and again.
@@ -31,7 +31,7 @@ pub fn created_for(storage: &Storage) -> String {
 }
 
 /// Requests the size and the attributes of the spec for each claim. A refusal for one claim does not delay the others.
-pub async fn adjust(client: &Client, ensemble: &Ensemble, look: &Look) -> Result<(), Error> {
+pub async fn adjust(client: &Client, ensemble: &Ensemble, look: &Observation) -> Result<(), Error> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &ensemble.names.namespace);
     let storage = &ensemble.spec.storage;
     let is_ours = |claim: &&PersistentVolumeClaim| ensemble.has_marked(*claim) && !ensemble.spec.suspend;
@@ -54,7 +54,7 @@ pub async fn adjust(client: &Client, ensemble: &Ensemble, look: &Look) -> Result
 
 /// Annotates a claim of an earlier release with the class that its StatefulSet was created for. An upgrade of the
 /// operator therefore replaces no member, whatever class the claim has.
-fn stamp(ensemble: &Ensemble, look: &Look, claim: &PersistentVolumeClaim) -> Option<Value> {
+fn stamp(ensemble: &Ensemble, look: &Observation, claim: &PersistentVolumeClaim) -> Option<Value> {
     let set =
         look.stateful_set.as_ref().filter(|_| !claim.annotations().contains_key(CREATED_FOR_ANNOTATION))?;
     let mut storage = ensemble.spec.storage.clone();

@@ -86,9 +86,9 @@ mod tests {
     #[tokio::test]
     async fn a_call_is_made_once_and_ends_also_without_an_answer() {
         let (silent, asked) = call("").await;
-        assert_eq!((silent.kind(), asked), (Kind::Passing, 1), "{}", silent.chain());
+        assert_eq!((silent.kind(), asked), (Kind::Temporary, 1), "{}", silent.chain());
         let busy = "HTTP/1.1 429 Too Many Requests\r\nRetry-After: 1\r\nContent-Length: 0\r\n\r\n";
         let (refused, asked) = call(busy).await;
-        assert_eq!((refused.kind(), asked), (Kind::Passing, 1), "{}", refused.chain());
+        assert_eq!((refused.kind(), asked), (Kind::Temporary, 1), "{}", refused.chain());
     }
 }

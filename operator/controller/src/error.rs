@@ -81,7 +81,7 @@ pub enum Error {
 pub enum Kind {
     /// A temporary failure: a connection broke, an API server or webhook is overloaded, or an object changed in
     /// between.
-    Passing,
+    Temporary,
     /// The spec is refused. The failure lasts until the spec, or the rule that refuses it, changes.
     Refused,
     /// The cause is not the spec, and does not end by itself.
@@ -98,7 +98,7 @@ impl Error {
     /// The CamelCase reason for conditions, events and metrics.
     pub fn reason(&self) -> &'static str {
         match self {
-            Self::Kubernetes { .. } if self.kind() == Kind::Passing => "KubernetesUnavailable",
+            Self::Kubernetes { .. } if self.kind() == Kind::Temporary => "KubernetesUnavailable",
             Self::Kubernetes { .. } => "KubernetesRefused",
             Self::Invalid(_) => "Invalid",
             Self::Spec(_) => "SpecUnusable",
@@ -127,7 +127,7 @@ impl Error {
             | Self::NoCertificate(_)
             | Self::Budget { .. }
             | Self::ArchiveGone { .. }
-            | Self::LeaseLost { .. } => Kind::Passing,
+            | Self::LeaseLost { .. } => Kind::Temporary,
             Self::Invalid(_) | Self::Spec(_) | Self::NameTaken { .. } => Kind::Refused,
             Self::Secret { .. }
             | Self::CaSecret { .. }
@@ -197,7 +197,7 @@ fn kind_of(error: &kube::Error) -> Kind {
         kube::Error::Api(status) => status,
         // The API server answered, but this version of the operator cannot parse the answer.
         kube::Error::SerdeError(_) | kube::Error::FromUtf8(_) => return Kind::NeedsHelp,
-        _ => return Kind::Passing,
+        _ => return Kind::Temporary,
     };
     let causes = status.details.iter().flat_map(|details| &details.causes);
     let namespace_ends = causes.into_iter().any(|cause| cause.reason == "NamespaceTerminating");
@@ -205,12 +205,12 @@ fn kind_of(error: &kube::Error) -> Kind {
     // object.
     let lacks_rights = status.message.contains("forbidden: User ") && status.message.contains(" cannot ");
     match status.code {
-        403 if namespace_ends => Kind::Passing,
+        403 if namespace_ends => Kind::Temporary,
         403 if lacks_rights => Kind::NeedsHelp,
         400 | 403 | 422 => Kind::Refused,
         // The object was deleted, changed or created in between, a token is being renewed, or a server or webhook is
         // overloaded.
-        401 | 404 | 408 | 409 | 410 | 429 | 500.. => Kind::Passing,
+        401 | 404 | 408 | 409 | 410 | 429 | 500.. => Kind::Temporary,
         _ => Kind::NeedsHelp,
     }
 }
@@ -246,10 +246,10 @@ mod tests {
     #[test]
     fn what_passes_is_told_from_an_answer_to_the_spec() {
         for (code, reason, message, kind) in [
-            (500, "InternalError", "failed calling webhook \"away\": no endpoints", Kind::Passing),
-            (503, "ServiceUnavailable", "apiserver is shutting down", Kind::Passing),
-            (429, "TooManyRequests", "too many requests", Kind::Passing),
-            (409, "Conflict", "the object has been modified", Kind::Passing),
+            (500, "InternalError", "failed calling webhook \"away\": no endpoints", Kind::Temporary),
+            (503, "ServiceUnavailable", "apiserver is shutting down", Kind::Temporary),
+            (429, "TooManyRequests", "too many requests", Kind::Temporary),
+            (409, "Conflict", "the object has been modified", Kind::Temporary),
             (422, "Invalid", "StatefulSet.apps \"zk\" is invalid: spec.template", Kind::Refused),
             (403, "Forbidden", "services \"zk\" is forbidden: exceeded quota: few", Kind::Refused),
             (400, "", "admission webhook \"rules\" denied the request: no", Kind::Refused),
@@ -264,7 +264,7 @@ mod tests {
         }
         let broken = std::io::Error::from(std::io::ErrorKind::ConnectionReset);
         let broken = Error::kubernetes("reading")(kube::Error::Service(Box::new(broken)));
-        assert_eq!((broken.kind(), broken.reason()), (Kind::Passing, "KubernetesUnavailable"));
+        assert_eq!((broken.kind(), broken.reason()), (Kind::Temporary, "KubernetesUnavailable"));
     }
 
     #[test]

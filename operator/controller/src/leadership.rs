@@ -18,7 +18,7 @@ use zke_api::ZkEnsemble;
 
 use crate::ensemble::Ensemble;
 use crate::error::Error;
-use crate::observe::Look;
+use crate::observe::Observation;
 
 /// The interval between two checks, short enough for users who read the status after an election. With 200 ensembles
 /// this makes 100 calls a second.
@@ -58,7 +58,7 @@ impl Leadership {
     }
 
     /// Starts polling the leader of this observation, and stops polling the previous leader.
-    pub fn follow(&self, ensemble: &Ensemble, look: &Look) {
+    pub fn follow(&self, ensemble: &Ensemble, look: &Observation) {
         let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
         asked.retain(|_, asking| !asking.is_finished());
         if let Some(earlier) = asked.remove(&ensemble.uid) {

@@ -16,7 +16,7 @@ use crate::build::zoo_cfg::{self, ZooCfg};
 use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::names::Names;
-use crate::observe::Look;
+use crate::observe::Observation;
 use crate::template::digest;
 use crate::{apply, job, resize};
 
@@ -79,7 +79,7 @@ pub fn mount(pod: &mut PodSpec, names: &Names) {
 }
 
 /// Applies the ConfigMap, and makes the nodes update it in the pods.
-pub async fn publish(client: &Client, ensemble: &Ensemble, look: &Look) -> Result<(), Error> {
+pub async fn publish(client: &Client, ensemble: &Ensemble, look: &Observation) -> Result<(), Error> {
     let wanted = config_map(ensemble);
     apply::apply(client, ensemble, &wanted).await?;
     let digest = digest(&wanted.data);

@@ -80,7 +80,7 @@ mod tests {
 
     use super::*;
     use crate::ensemble::Ensemble;
-    use crate::observe::Look;
+    use crate::observe::Observation;
     use crate::template::WantedTemplate;
 
     #[test]
@@ -90,7 +90,7 @@ mod tests {
         let (template, now) =
             (WantedTemplate::of_spec(&ensemble), (Instant::now(), jiff::Timestamp::UNIX_EPOCH));
         let mut observed =
-            Look::default().observed(&ensemble, &template, EnsembleId(1), &PodClocks::default(), now);
+            Observation::default().observed(&ensemble, &template, EnsembleId(1), &PodClocks::default(), now);
         observed.claims.insert(0, Claim { lost: true, ..Claim::default() });
         let memory = Memory::new(now.0);
         for (interruption_s, at_s, age_s) in [(0, 0, 0), (5, 100, 100), (60, 200, 0)] {

@@ -12,7 +12,7 @@ use crate::apply::{apply, delete};
 use crate::build::pod_monitor::{PodMonitor, pod_monitor};
 use crate::ensemble::Ensemble;
 use crate::error::{Error, Kind};
-use crate::ownership::Standing;
+use crate::ownership::Ownership;
 use crate::status::trouble::shortened;
 
 const KIND_MISSING: &str = "the cluster does not have the kind PodMonitor: install the Prometheus operator, or set spec.monitoring.podMonitor.enabled to false";
@@ -32,7 +32,7 @@ pub async fn follow(client: &Client, ensemble: &Ensemble, conditions: &mut Vec<C
         Ok(()) if !is_enabled => return condition::clear(conditions, condition::MONITORED),
         Ok(()) => ("PodMonitorApplied", "a PodMonitor selects the members".to_owned()),
         Err(error) if is_not_found(error) => ("PodMonitorKindMissing", KIND_MISSING.to_owned()),
-        Err(error) if error.kind() == Kind::Passing && is_reported => {
+        Err(error) if error.kind() == Kind::Temporary && is_reported => {
             return tracing::info!(
                 ensemble = ensemble.names.name,
                 error = error.chain(),
@@ -49,7 +49,7 @@ pub async fn follow(client: &Client, ensemble: &Ensemble, conditions: &mut Vec<C
 async fn remove(client: &Client, ensemble: &Ensemble) -> Result<(), Error> {
     let api: Api<PodMonitor> = Api::namespaced(client.clone(), &ensemble.names.namespace);
     match api.get(&ensemble.names.pod_monitor()).await.map_err(Error::kubernetes("reading the PodMonitor")) {
-        Ok(found) if ensemble.standing(found.meta(), None) == Standing::Ours => {
+        Ok(found) if ensemble.ownership(found.meta(), None) == Ownership::Ours => {
             delete(client, &found, "deleting the PodMonitor").await
         }
         Err(error) if !is_not_found(&error) => Err(error),

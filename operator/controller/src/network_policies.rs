@@ -19,8 +19,8 @@ use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::events::event;
 use crate::names::{FIELD_MANAGER, MANAGED_BY_LABEL};
-use crate::observe::Look;
-use crate::ownership::Standing;
+use crate::observe::Observation;
+use crate::ownership::Ownership;
 
 type Labels = BTreeMap<String, String>;
 
@@ -50,7 +50,7 @@ impl Policies {
 
     fn own(&self, ensemble: &Ensemble) -> Option<&NetworkPolicy> {
         let named = self.0.iter().find(|policy| policy.name_any() == ensemble.names.network_policy());
-        named.filter(|policy| ensemble.standing(&policy.metadata, None) == Standing::Ours)
+        named.filter(|policy| ensemble.ownership(&policy.metadata, None) == Ownership::Ours)
     }
 
     /// Returns the names of the other policies that select one of these pods for ingress.
@@ -71,7 +71,7 @@ pub async fn ensure(
     ensemble: &Ensemble,
     operator: &OperatorPods,
     template: &PodTemplateSpec,
-    look: &mut Look,
+    look: &mut Observation,
 ) -> Result<Option<Event>, Error> {
     look.policies = Policies::list(client, ensemble).await?;
     if ensemble.spec.suspend {
@@ -107,7 +107,7 @@ pub fn concerns(policy: &impl ResourceExt, ensemble: &impl ResourceExt, operator
 }
 
 /// Returns the labels of the pods, including pods that do not exist yet: a port must not be open while they start.
-fn member_labels(ensemble: &Ensemble, template: &PodTemplateSpec, look: &Look) -> Vec<Labels> {
+fn member_labels(ensemble: &Ensemble, template: &PodTemplateSpec, look: &Observation) -> Vec<Labels> {
     let common = template.metadata.as_ref().and_then(|metadata| metadata.labels.clone()).unwrap_or_default();
     let missing = (0..ensemble.spec.replicas).filter(|ordinal| !look.pods.contains_key(ordinal));
     let coming = missing.map(|ordinal| {
@@ -150,7 +150,7 @@ mod tests {
     #[test]
     fn only_a_policy_that_selects_a_member_for_ingress_removes_our_rules_for_clients() {
         let (shop, operator) = (Ensemble::resolve(object("retail", "shop")), OperatorPods::default());
-        let mut look = Look::default();
+        let mut look = Observation::default();
         let pod = "{metadata: {labels: {zkensemble.dev/name: shop, set-by: webhook}}}";
         look.pods.insert(0, serde_saphyr::from_str(pod).unwrap());
         let pods = member_labels(&shop, &WantedTemplate::of_spec(&shop).pods, &look);

@@ -32,13 +32,13 @@ pub use crate::observe::backups::Backups;
 pub use crate::observe::complaints::Complaints;
 pub use crate::observe::silence::Silence;
 use crate::observe::volumes::Volumes;
-use crate::ownership::Standing;
+use crate::ownership::Ownership;
 use crate::restore::Restoration;
 use crate::{pod_state, recovery};
 
-/// The result of one observation. [`Look::observed`] turns it into the plan's input.
+/// The result of one observation. [`Observation::observed`] turns it into the plan's input.
 #[cfg_attr(test, derive(Default))]
-pub struct Look {
+pub struct Observation {
     pub stateful_set: Option<StatefulSet>,
     pub budget: Option<PodDisruptionBudget>,
     pub pods: BTreeMap<u32, Pod>,
@@ -66,7 +66,7 @@ pub struct Look {
     pub is_next_set_refused: bool,
 }
 
-impl Look {
+impl Observation {
     /// Makes an observation. `silences` are the members that did not answer earlier.
     pub async fn take(
         client: &Client,
@@ -105,7 +105,7 @@ impl Look {
         let mut pods = by_ordinal(pods.items, |pod| names.pod_ordinal(pod));
         // This includes pods without an owner: `kubectl delete statefulset --cascade=orphan` leaves them, and the next
         // StatefulSet adopts them.
-        pods.retain(|_, pod| ensemble.standing(&pod.metadata, set_uid) == Standing::Ours);
+        pods.retain(|_, pod| ensemble.ownership(&pod.metadata, set_uid) == Ownership::Ours);
         let seed = ensemble.status.operation.as_ref().and_then(|operation| operation.seed_member_id.as_ref());
         let seed = seed.and_then(|seed| seed.parse().ok());
         let first_pod = pods.get(&0).and_then(ResourceExt::uid);
@@ -212,7 +212,7 @@ async fn own_claims(
     let names = &ensemble.names;
     let set_uid = set.and_then(|set| set.metadata.uid.as_deref());
     let mut claims = by_ordinal(listed, |claim| names.claim_ordinal(claim));
-    claims.retain(|_, claim| ensemble.standing(&claim.metadata, set_uid) == Standing::Ours);
+    claims.retain(|_, claim| ensemble.ownership(&claim.metadata, set_uid) == Ownership::Ours);
     let leaving = claims.values().find(|claim| claim.metadata.deletion_timestamp.is_some());
     if let Some(claim) = leaving.filter(|_| !ensemble.has_begun()) {
         return Err(Error::Predecessor { object: format!("{KIND} {}", claim.name_any()) });

@@ -10,7 +10,7 @@ use crate::job::ENSEMBLE_LABEL;
 use crate::names::{FIELD_MANAGER, MANAGED_BY_LABEL};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum Ownership {
     /// This ensemble or its StatefulSet owns the object. This includes an object with our labels and no owner: a kept
     /// claim, or an object that `kubectl delete --cascade=orphan` has left.
     Ours,
@@ -22,7 +22,7 @@ pub enum Standing {
 impl Ensemble {
     /// Determines the owner of an object. `set_uid` is the uid of the StatefulSet of this ensemble, which may own
     /// claims.
-    pub fn standing(&self, metadata: &ObjectMeta, set_uid: Option<&str>) -> Standing {
+    pub fn ownership(&self, metadata: &ObjectMeta, set_uid: Option<&str>) -> Ownership {
         let owners = metadata.owner_references.as_deref().unwrap_or_default();
         let label =
             |key: &str| metadata.labels.as_ref().and_then(|labels| labels.get(key)).map(String::as_str);
@@ -36,21 +36,23 @@ impl Ensemble {
         };
         let is_us = |owner: &OwnerReference| owner.uid == self.uid || Some(owner.uid.as_str()) == set_uid;
         if owners.iter().any(is_us) || owners.is_empty() && labelled {
-            Standing::Ours
+            Ownership::Ours
         } else if owners.iter().any(was_ours) {
-            Standing::Predecessors
+            Ownership::Predecessors
         } else {
-            Standing::Others
+            Ownership::Others
         }
     }
 
     /// Fails if an object that this ensemble needs does not belong to it.
     pub fn must_own(&self, kind: &str, metadata: &ObjectMeta, set_uid: Option<&str>) -> Result<(), Error> {
         let object = || format!("{kind} {}", metadata.name.as_deref().unwrap_or_default());
-        match self.standing(metadata, set_uid) {
-            Standing::Ours => Ok(()),
-            Standing::Predecessors => Err(Error::Predecessor { object: object() }),
-            Standing::Others => Err(Error::NameTaken { object: object(), ensemble: self.names.name.clone() }),
+        match self.ownership(metadata, set_uid) {
+            Ownership::Ours => Ok(()),
+            Ownership::Predecessors => Err(Error::Predecessor { object: object() }),
+            Ownership::Others => {
+                Err(Error::NameTaken { object: object(), ensemble: self.names.name.clone() })
+            }
         }
     }
 }
@@ -65,8 +67,8 @@ mod tests {
         Ensemble::resolve(serde_saphyr::from_str(manifest).unwrap())
     }
 
-    fn standing(metadata: &str) -> Standing {
-        ensemble().standing(&serde_saphyr::from_str(metadata).unwrap(), Some("set"))
+    fn ownership(metadata: &str) -> Ownership {
+        ensemble().ownership(&serde_saphyr::from_str(metadata).unwrap(), Some("set"))
     }
 
     const LABELS: &str = "labels: {zkensemble.dev/name: shop, app.kubernetes.io/managed-by: zke-operator}";
@@ -78,18 +80,18 @@ mod tests {
     #[test]
     fn an_object_is_ours_by_its_owner_or_without_one_by_its_labels() {
         let ensemble = owner("ZkEnsemble", "zkensemble.dev/v1alpha1", "shop", "u");
-        assert_eq!(standing(&format!("{{{ensemble}}}")), Standing::Ours);
+        assert_eq!(ownership(&format!("{{{ensemble}}}")), Ownership::Ours);
         let set = owner("StatefulSet", "apps/v1", "shop", "set");
-        assert_eq!(standing(&format!("{{{set}}}")), Standing::Ours);
-        assert_eq!(standing(&format!("{{{LABELS}}}")), Standing::Ours);
+        assert_eq!(ownership(&format!("{{{set}}}")), Ownership::Ours);
+        assert_eq!(ownership(&format!("{{{LABELS}}}")), Ownership::Ours);
     }
 
     #[test]
     fn what_a_deleted_ensemble_of_this_name_owns_is_waited_for() {
         let ensemble = owner("ZkEnsemble", "zkensemble.dev/v1alpha1", "shop", "before");
-        assert_eq!(standing(&format!("{{{ensemble}}}")), Standing::Predecessors);
+        assert_eq!(ownership(&format!("{{{ensemble}}}")), Ownership::Predecessors);
         let set = owner("StatefulSet", "apps/v1", "shop", "before");
-        assert_eq!(standing(&format!("{{{LABELS}, {set}}}")), Standing::Predecessors);
+        assert_eq!(ownership(&format!("{{{LABELS}, {set}}}")), Ownership::Predecessors);
     }
 
     #[test]
@@ -101,7 +103,7 @@ mod tests {
             format!("{{{}}}", owner("StatefulSet", "apps/v1", "shop", "before")),
             format!("{{{LABELS}, {}}}", owner("Zookeeper", "example.org/v1", "shop", "x")),
         ] {
-            assert_eq!(standing(&metadata), Standing::Others, "{metadata}");
+            assert_eq!(ownership(&metadata), Ownership::Others, "{metadata}");
         }
     }
 }

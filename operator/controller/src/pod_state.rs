@@ -20,11 +20,11 @@ const REVISION_LABEL: &str = "controller-revision-hash";
 /// Only the clock of this process counts, because the kubelet's clock may differ from ours by minutes. An operator that
 /// has just started therefore counts from zero.
 #[derive(Debug, Default)]
-pub struct PodClocks(BTreeMap<u32, (Standing, Instant)>);
+pub struct PodClocks(BTreeMap<u32, (PodSnapshot, Instant)>);
 
 /// The state of a pod. When any of these fields changes, the time starts again.
 #[derive(Debug, PartialEq, Eq)]
-struct Standing {
+struct PodSnapshot {
     uid: Option<String>,
     /// The generation of the pod, which changes when the pod is resized.
     generation: Option<i64>,
@@ -42,7 +42,7 @@ impl PodClocks {
         for ordinal in 0..replicas {
             let pod = pods.get(&ordinal);
             let since = pod.and_then(ready).and_then(|ready| ready.last_transition_time.as_ref());
-            let standing = Standing {
+            let standing = PodSnapshot {
                 uid: pod.and_then(ResourceExt::uid),
                 generation: pod.and_then(|pod| pod.metadata.generation),
                 is_ready: pod.is_some_and(is_ready),

@@ -28,7 +28,7 @@ use crate::leadership::Leadership;
 use crate::lease::Held;
 use crate::memory::Memory;
 use crate::metrics::Metrics;
-use crate::observe::{Backups, Look};
+use crate::observe::{Backups, Observation};
 use crate::pod_ids::PodIds;
 use crate::status::{Chosen, Failure};
 use crate::template::{Revisions, Template, WantedTemplate, asked_of_pods};
@@ -137,7 +137,8 @@ impl Run<'_> {
         let (now, begun) = (Timestamp::now(), Instant::now());
         let keys = secrets::ensure(client, ensemble, now).await?;
         let mut silences = memory.of(&ensemble.uid, |known| std::mem::take(&mut known.silences));
-        let look = Look::take(client, ensemble, &keys.identity, &self.context.backups, &mut silences).await;
+        let look =
+            Observation::take(client, ensemble, &keys.identity, &self.context.backups, &mut silences).await;
         let just_silent = silences.iter().filter(|(_, silence)| silence.is_new());
         let just_silent: Vec<_> = just_silent.map(|(ordinal, _)| *ordinal).collect();
         memory.of(&ensemble.uid, |known| known.silences = silences);
@@ -254,7 +255,13 @@ impl Run<'_> {
         Ok(attempts.chain(sources).chain(outdated).chain(again).fold(rest, Duration::min))
     }
 
-    fn decide(&self, look: &Look, template: &WantedTemplate, begun: Instant, now: Timestamp) -> Decision {
+    fn decide(
+        &self,
+        look: &Observation,
+        template: &WantedTemplate,
+        begun: Instant,
+        now: Timestamp,
+    ) -> Decision {
         let (context, ensemble) = (self.context, &self.ensemble);
         let observed = context.memory.of(&ensemble.uid, |known| {
             known.pods.note(&look.pods, look.replicas().unwrap_or(0), ensemble.is_initialized(), begun);
@@ -271,7 +278,7 @@ impl Run<'_> {
     }
 
     /// Applies the NetworkPolicy of the members.
-    async fn guard_ports(&self, template: &WantedTemplate, look: &mut Look) -> Result<(), Error> {
+    async fn guard_ports(&self, template: &WantedTemplate, look: &mut Observation) -> Result<(), Error> {
         let Context { client, pods, recorder, .. } = self.context;
         let news = network_policies::ensure(client, &self.ensemble, pods, &template.pods, look).await?;
         events::publish(recorder, &self.object, news.into_iter().collect()).await;
@@ -329,7 +336,7 @@ impl Run<'_> {
 
     /// Updates the template of the StatefulSet. With OnDelete this replaces no pod. The number of pods stays as
     /// observed, and a set that has changed since then is not touched. (`SetReplicas` also updates the template.)
-    async fn apply_template(&self, template: &WantedTemplate, look: &Look) -> Result<(), Error> {
+    async fn apply_template(&self, template: &WantedTemplate, look: &Observation) -> Result<(), Error> {
         let (Some(live), Some(replicas)) = (&look.stateful_set, look.replicas()) else { return Ok(()) };
         let mut set = build::stateful_set::stateful_set(&self.ensemble, template, replicas, Some(live));
         build::stateful_set::keep_rollout_restart(&mut set, look);
@@ -344,7 +351,7 @@ impl Run<'_> {
     }
 
     /// Deletes objects that are no longer needed once the ensemble matches the spec.
-    async fn tidy_up(&self, template: &WantedTemplate, look: &Look) -> Result<(), Error> {
+    async fn tidy_up(&self, template: &WantedTemplate, look: &Observation) -> Result<(), Error> {
         self.apply_template(template, look).await?;
         restore::tidy_up(&self.context.client, &self.ensemble).await
     }
@@ -354,7 +361,7 @@ impl Run<'_> {
         step: &Step,
         next: ZkEnsembleStatus,
         template: &WantedTemplate,
-        look: &mut Look,
+        look: &mut Observation,
         begun: Instant,
     ) -> Result<Duration, Error> {
         let context = self.context;
@@ -476,7 +483,7 @@ impl Run<'_> {
 
 /// Returns the pods that need a certificate: those that exist, and those that the StatefulSet creates, now or after
 /// this decision. `None` while that is not known, because there is no StatefulSet.
-fn present(look: &Look, decision: &Decision) -> Option<BTreeSet<u32>> {
+fn present(look: &Observation, decision: &Decision) -> Option<BTreeSet<u32>> {
     let next = match decision {
         Decision::Act(Step::SetReplicas { to, .. }) => Some(*to),
         _ => None,

@@ -18,7 +18,7 @@ use crate::apply::as_operator;
 use crate::build::pod_template::CONTAINER;
 use crate::ensemble::Ensemble;
 use crate::error::Error;
-use crate::observe::Look;
+use crate::observe::Observation;
 use crate::pod_state;
 use crate::template::WantedTemplate;
 
@@ -35,7 +35,7 @@ type Amounts = BTreeMap<(&'static str, String), Quantity>;
 pub async fn examine(
     client: &Client,
     ensemble: &Ensemble,
-    look: &Look,
+    look: &Observation,
     template: &WantedTemplate,
 ) -> BTreeMap<u32, Resize> {
     let api = &Api::namespaced(client.clone(), &ensemble.names.namespace);

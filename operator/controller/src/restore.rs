@@ -19,7 +19,7 @@ use zke_plan::{EnsembleId, JobState, MemberId};
 use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::job::{ENSEMBLE_LABEL, obstacle, outcome};
-use crate::ownership::Standing;
+use crate::ownership::Ownership;
 pub use crate::restore::source::Source;
 
 /// Annotation on a restore Job: the uid of the first member's pod when the Job was created. After the spec is
@@ -241,7 +241,7 @@ pub async fn tidy_up(client: &Client, ensemble: &Ensemble) -> Result<(), Error> 
         return Ok(());
     }
     for job in jobs_of(client, ensemble).await?.values() {
-        if ensemble.standing(&job.metadata, None) == Standing::Ours {
+        if ensemble.ownership(&job.metadata, None) == Ownership::Ours {
             delete(client, job).await?;
         }
     }

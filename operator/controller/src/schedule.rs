@@ -36,7 +36,7 @@ use crate::metrics::schedules::GAUGES;
 use crate::names::FIELD_MANAGER;
 use crate::reconcile::Context;
 use crate::run::CONCURRENCY;
-use crate::schedule::observe::Look;
+use crate::schedule::observe::Observation;
 use crate::schedule::tie::is_own;
 use crate::status::Failure;
 use crate::watches::{self, changes};
@@ -136,7 +136,7 @@ impl Run<'_> {
         let schedule = &self.schedule;
         let now = Timestamp::now();
         // This comes first, because an invalid schedule can be deleted too.
-        let mut look = Look::take(&self.context.client, schedule).await?;
+        let mut look = Observation::take(&self.context.client, schedule).await?;
         self.tie(&look).await?;
         let asked = match timetable(&schedule.spec) {
             Ok(timetable) => timetable,
@@ -194,7 +194,7 @@ impl Run<'_> {
     }
 
     /// Makes sure that the backups are kept or deleted with this schedule, as the spec asks now.
-    async fn tie(&self, look: &Look) -> Result<(), Error> {
+    async fn tie(&self, look: &Observation) -> Result<(), Error> {
         let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
         for backup in &look.backups {
             let Some(patch) = tie::correction(backup, &self.schedule) else { continue };
@@ -206,7 +206,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn remove_superfluous(&self, look: &Look, now: Timestamp) -> Result<(), Error> {
+    async fn remove_superfluous(&self, look: &Observation, now: Timestamp) -> Result<(), Error> {
         let retention = retention(&self.schedule.spec);
         for name in superfluous(&look.kept(), &retention, now) {
             let Some(backup) = look.backups.iter().find(|backup| backup.name_any() == name) else { continue };
@@ -265,7 +265,7 @@ fn timetable(spec: &ZkBackupScheduleSpec) -> Result<Timetable, String> {
     })
 }
 
-fn progress(schedule: &ZkBackupSchedule, look: &Look) -> Progress {
+fn progress(schedule: &ZkBackupSchedule, look: &Observation) -> Progress {
     let status = schedule.status.as_ref();
     Progress {
         created: schedule.metadata.creation_timestamp.as_ref().map_or_else(Timestamp::now, |time| time.0),

@@ -10,11 +10,11 @@ use kube::{Api, Client};
 use crate::build::stateful_set::{has_outdated_claims, stateful_set};
 use crate::ensemble::Ensemble;
 use crate::error::Error;
-use crate::observe::Look;
+use crate::observe::Observation;
 use crate::template::WantedTemplate;
 
 /// Whether the ensemble has served clients, and needs a new StatefulSet for its `spec.storage`.
-pub fn is_due(ensemble: &Ensemble, look: &Look) -> bool {
+pub fn is_due(ensemble: &Ensemble, look: &Observation) -> bool {
     ensemble.is_initialized()
         && look.stateful_set.as_ref().is_some_and(|set| has_outdated_claims(ensemble, set))
 }
@@ -24,7 +24,7 @@ pub async fn check(
     client: &Client,
     ensemble: &Ensemble,
     template: &WantedTemplate,
-    look: &Look,
+    look: &Observation,
 ) -> Result<(), Error> {
     let Some(replicas) = look.replicas().filter(|_| is_due(ensemble, look)) else { return Ok(()) };
     let api: Api<StatefulSet> = Api::namespaced(client.clone(), &ensemble.names.namespace);

@@ -19,7 +19,7 @@ pub use upgrade::due_apply_level;
 
 use crate::claims::capacity;
 use crate::ensemble::Ensemble;
-use crate::observe::Look;
+use crate::observe::Observation;
 use crate::status::backups::report_backups;
 use crate::status::conditions::Report;
 use crate::status::latch::{follow_spec, latch};
@@ -38,7 +38,7 @@ pub enum Chosen {
 /// Returns the next status: the observed state, the latch that `decision` asks for, and the conditions.
 pub fn next(
     ensemble: &Ensemble,
-    look: &Look,
+    look: &Observation,
     template: &WantedTemplate,
     decision: &Decision,
     step: Chosen,
@@ -133,7 +133,7 @@ pub fn is_news(now: &ZkEnsembleStatus, next: &ZkEnsembleStatus) -> bool {
 
 /// Whether the observation may be wrong because of a single missed answer: the ensemble was Ready, and the silent
 /// members were asked only once and their pods are still Ready. The next observation decides.
-pub fn is_doubtful(ensemble: &Ensemble, look: &Look, just_silent: &[u32]) -> bool {
+pub fn is_doubtful(ensemble: &Ensemble, look: &Observation, just_silent: &[u32]) -> bool {
     let is_ready = |ordinal| look.pods.get(ordinal).is_some_and(trouble::is_ready);
     ensemble.is_ready() && !just_silent.is_empty() && just_silent.iter().all(is_ready)
 }

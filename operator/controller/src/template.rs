@@ -30,7 +30,7 @@ pub use revisions::{Revisions, Template};
 
 use crate::ensemble::Ensemble;
 use crate::names::Names;
-use crate::observe::Look;
+use crate::observe::Observation;
 use crate::pod_state;
 
 #[derive(Clone, Debug)]
@@ -66,7 +66,7 @@ pub struct Kept {
 /// removal must not restart them again, so the annotation that all pods have is kept. If some have not restarted, the
 /// removal stops the restart. If there is no pod, for example because a user has deleted the StatefulSet, the
 /// annotation in the latched template counts.
-pub fn asked_of_pods(ensemble: &Ensemble, look: &Look, revisions: &Revisions) -> Ensemble {
+pub fn asked_of_pods(ensemble: &Ensemble, look: &Observation, revisions: &Revisions) -> Ensemble {
     let mut ensemble = ensemble.clone();
     if ensemble.restarted_at.is_some() {
         return ensemble;
@@ -88,7 +88,12 @@ fn restarted_at(pods: &PodTemplateSpec) -> Option<String> {
 
 impl WantedTemplate {
     /// Chooses the template. `rendered` is the template of this operator release for the spec.
-    pub fn choose(ensemble: &Ensemble, rendered: Template, revisions: &Revisions, look: &Look) -> Self {
+    pub fn choose(
+        ensemble: &Ensemble,
+        rendered: Template,
+        revisions: &Revisions,
+        look: &Observation,
+    ) -> Self {
         let names = &ensemble.names;
         let release_0_1 = release_0_1::mark(ensemble, look.stateful_set.as_ref());
         let used = used_revisions(ensemble, look);
@@ -242,7 +247,7 @@ fn known(ensemble: &Ensemble, revisions: &Revisions, used: &BTreeSet<String>) ->
 
 /// Returns the ControllerRevisions of the templates of present and future pods, and of the one that an update may
 /// restore. Their number exceeds the number of pods by at most four.
-fn used_revisions(ensemble: &Ensemble, look: &Look) -> BTreeSet<String> {
+fn used_revisions(ensemble: &Ensemble, look: &Observation) -> BTreeSet<String> {
     let status = &ensemble.status;
     let pods = look.pods.values().filter_map(pod_state::revision).map(|revision| revision.0);
     let set = look.stateful_set.as_ref();

@@ -80,7 +80,7 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
     };
     let (mut next, now) = (status::of_spec(user), Timestamp::now());
     let state = match provide(&context.client, user, &mut next, now).await {
-        Err(error) if error.kind() == Kind::Passing => return Err(error),
+        Err(error) if error.kind() == Kind::Temporary => return Err(error),
         state => state.unwrap_or_else(State::Failed),
     };
     state.report(user, &mut next, now);

@@ -127,14 +127,14 @@ fn prefer_follower<'a>(sources: &[Source<'a>]) -> Option<&'a str> {
 
 /// Another backup that is written to the same claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rival<'a> {
+pub struct OtherBackup<'a> {
     pub name: &'a str,
     pub created: Timestamp,
-    pub standing: Standing,
+    pub standing: QueueState,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum QueueState {
     /// The backup waits for its ensemble, and does not block other backups.
     Aside,
     InLine,
@@ -144,10 +144,10 @@ pub enum Standing {
 /// Returns the backup that must end before this one starts: one that is running, or else the oldest one in the queue.
 /// If two backups still start at the same moment, they only share the volume's bandwidth: no two archives have the same
 /// name.
-pub fn ahead_of<'a>(created: Timestamp, name: &str, rivals: &[Rival<'a>]) -> Option<&'a str> {
-    let running = rivals.iter().find(|rival| rival.standing == Standing::Running);
+pub fn ahead_of<'a>(created: Timestamp, name: &str, rivals: &[OtherBackup<'a>]) -> Option<&'a str> {
+    let running = rivals.iter().find(|rival| rival.standing == QueueState::Running);
     let oldest = || {
-        let in_line = rivals.iter().filter(|rival| rival.standing == Standing::InLine);
+        let in_line = rivals.iter().filter(|rival| rival.standing == QueueState::InLine);
         let first = in_line.min_by_key(|rival| (rival.created, rival.name));
         first.filter(|rival| (rival.created, rival.name) < (created, name))
     };
@@ -169,7 +169,7 @@ impl Waiting<'_> {
     }
 
     /// Returns whether a backup that waits for the reason `name` keeps its place in the queue.
-    pub fn standing(name: &str) -> Standing {
+    pub fn standing(name: &str) -> QueueState {
         let ensemble = [
             Self::EnsembleMissing,
             Self::NotInitialized,
@@ -178,7 +178,7 @@ impl Waiting<'_> {
             Self::NoSource,
         ];
         let aside = ensemble.iter().any(|waiting| waiting.name() == name);
-        if aside { Standing::Aside } else { Standing::InLine }
+        if aside { QueueState::Aside } else { QueueState::InLine }
     }
 }
 
@@ -266,23 +266,23 @@ mod tests {
 
     #[test]
     fn one_at_a_time_on_a_claim_the_oldest_first() {
-        let rival = |name, created, standing| Rival { name, created: at(created), standing };
-        let ahead = |rivals: &[Rival<'static>]| ahead_of(at(50), "me", rivals);
+        let rival = |name, created, standing| OtherBackup { name, created: at(created), standing };
+        let ahead = |rivals: &[OtherBackup<'static>]| ahead_of(at(50), "me", rivals);
         assert_eq!(ahead(&[]), None);
-        assert_eq!(ahead(&[rival("young", 60, Standing::InLine)]), None);
-        assert_eq!(ahead(&[rival("young", 60, Standing::Running)]), Some("young"));
-        assert_eq!(ahead(&[rival("old", 40, Standing::InLine)]), Some("old"));
-        assert_eq!(ahead(&[rival("old", 40, Standing::Aside)]), None);
-        assert_eq!(ahead(&[rival("a-name", 50, Standing::InLine)]), Some("a-name"));
-        assert_eq!(ahead(&[rival("z-name", 50, Standing::InLine)]), None);
-        let all = [rival("old", 40, Standing::InLine), rival("young", 60, Standing::Running)];
+        assert_eq!(ahead(&[rival("young", 60, QueueState::InLine)]), None);
+        assert_eq!(ahead(&[rival("young", 60, QueueState::Running)]), Some("young"));
+        assert_eq!(ahead(&[rival("old", 40, QueueState::InLine)]), Some("old"));
+        assert_eq!(ahead(&[rival("old", 40, QueueState::Aside)]), None);
+        assert_eq!(ahead(&[rival("a-name", 50, QueueState::InLine)]), Some("a-name"));
+        assert_eq!(ahead(&[rival("z-name", 50, QueueState::InLine)]), None);
+        let all = [rival("old", 40, QueueState::InLine), rival("young", 60, QueueState::Running)];
         assert_eq!(ahead(&all), Some("young"));
     }
 
     #[test]
     fn whoever_waits_for_its_ensemble_stands_aside() {
-        assert_eq!(Waiting::standing(Waiting::NotAvailable.name()), Standing::Aside);
-        assert_eq!(Waiting::standing(Waiting::Turn { ahead: "x" }.name()), Standing::InLine);
-        assert_eq!(Waiting::standing("anything new"), Standing::InLine);
+        assert_eq!(Waiting::standing(Waiting::NotAvailable.name()), QueueState::Aside);
+        assert_eq!(Waiting::standing(Waiting::Turn { ahead: "x" }.name()), QueueState::InLine);
+        assert_eq!(Waiting::standing("anything new"), QueueState::InLine);
     }
 }

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use crate::decide::raise;
-use crate::running::{Way, set_budget};
+use crate::running::{Candidate, set_budget};
 use crate::update::out;
 use crate::{
     Claim, ClaimMark, ClaimRetention, Decision, Desired, Disk, DiskState, EnsembleId, Fault, Leader,
@@ -21,7 +21,7 @@ pub(crate) fn scale(
     latched: Option<&Operation>,
     leader: &Leader,
     ensemble_id: EnsembleId,
-) -> Option<Way> {
+) -> Option<Candidate> {
     let latched_scaling = latched.filter(|latched| latched.kind.is_scaling());
     let voting = leader.voting_replicas();
     let replicas = match latched_scaling {
@@ -48,11 +48,11 @@ pub(crate) fn scale(
             return None;
         }
         if let Some(reason) = obstacle(observed, latched, leader, replicas) {
-            return Some(Way { kind, replicas, next: Decision::Wait(reason) });
+            return Some(Candidate { kind, replicas, next: Decision::Wait(reason) });
         }
     }
     let next = converge(observed, desired, replicas, ensemble_id, leader)?;
-    Some(Way { kind, replicas, next })
+    Some(Candidate { kind, replicas, next })
 }
 
 /// Returns the reason why scaling cannot begin, for example that a remaining member is not in sync.

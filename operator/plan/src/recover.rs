@@ -12,7 +12,7 @@ use crate::decide::{kept_replicas, raise};
 use crate::leaderless::has_majority;
 use crate::replace::discard;
 use crate::running::known_replicas;
-use crate::template::{is_led, put_back};
+use crate::template::{has_ready_pod, put_back};
 use crate::{
     ClaimRetention, Decision, Desired, DiskState, EnsembleId, Fault, Leader, NodeState, Observed, Operation,
     OperationKind, PodState, Reason, Step,
@@ -29,7 +29,7 @@ pub(crate) fn recover(
     if let Some(leader) = observed.leader() {
         return begun.map(|begun| serve(observed, begun, leader)).or_else(|| set_former_data_aside(observed));
     }
-    if begun.is_none() && (observed.consent.is_none() || is_led(observed)) {
+    if begun.is_none() && (observed.consent.is_none() || has_ready_pod(observed)) {
         return None;
     }
     let replicas = possible_voters(observed, latched);

@@ -44,11 +44,11 @@ pub enum Removal {
     Start,
     Wait,
     /// Remove the finalizer, so that the backup is deleted.
-    Done(Farewell),
+    Done(RemovalOutcome),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Farewell {
+pub enum RemovalOutcome {
     NothingToRemove,
     Removed,
     LeftBehind(LeftBehind),
@@ -64,18 +64,18 @@ pub enum LeftBehind {
 pub fn removal(leaving: &Leaving, now: Timestamp) -> Removal {
     let late = now.as_second().saturating_sub(leaving.deleted.as_second()) > REMOVAL_LIMIT_S;
     if !leaving.archive && !leaving.backup_job {
-        return Removal::Done(Farewell::NothingToRemove);
+        return Removal::Done(RemovalOutcome::NothingToRemove);
     }
     match leaving.removal {
-        RemovalJob::Succeeded => return Removal::Done(Farewell::Removed),
-        RemovalJob::Failed => return Removal::Done(Farewell::LeftBehind(LeftBehind::JobFailed)),
+        RemovalJob::Succeeded => return Removal::Done(RemovalOutcome::Removed),
+        RemovalJob::Failed => return Removal::Done(RemovalOutcome::LeftBehind(LeftBehind::JobFailed)),
         RemovalJob::Absent | RemovalJob::Active => {}
     }
     if leaving.claim == ClaimState::Gone {
-        return Removal::Done(Farewell::LeftBehind(LeftBehind::ClaimGone));
+        return Removal::Done(RemovalOutcome::LeftBehind(LeftBehind::ClaimGone));
     }
     match (leaving.removal, late) {
-        (_, true) => Removal::Done(Farewell::LeftBehind(LeftBehind::TooLong)),
+        (_, true) => Removal::Done(RemovalOutcome::LeftBehind(LeftBehind::TooLong)),
         (RemovalJob::Active, false) => Removal::Wait,
         _ if leaving.backup_job => Removal::StopBackup,
         _ => Removal::Start,
@@ -116,13 +116,13 @@ mod tests {
         assert_eq!(removal(&LEAVING, at(2)), Removal::Start);
         assert_eq!(removal(&Leaving { removal: RemovalJob::Active, ..LEAVING }, at(3)), Removal::Wait);
         let removed = Leaving { removal: RemovalJob::Succeeded, ..LEAVING };
-        assert_eq!(removal(&removed, at(4)), Removal::Done(Farewell::Removed));
+        assert_eq!(removal(&removed, at(4)), Removal::Done(RemovalOutcome::Removed));
     }
 
     #[test]
     fn a_backup_that_never_began_just_goes() {
         let fresh = Leaving { archive: false, claim: ClaimState::Gone, ..LEAVING };
-        assert_eq!(removal(&fresh, at(1)), Removal::Done(Farewell::NothingToRemove));
+        assert_eq!(removal(&fresh, at(1)), Removal::Done(RemovalOutcome::NothingToRemove));
     }
 
     #[test]
@@ -145,6 +145,6 @@ mod tests {
     #[test]
     fn a_claim_that_is_gone_is_waited_for_no_longer() {
         let gone = Leaving { claim: ClaimState::Gone, removal: RemovalJob::Active, ..LEAVING };
-        assert_eq!(removal(&gone, at(1)), Removal::Done(Farewell::LeftBehind(LeftBehind::ClaimGone)));
+        assert_eq!(removal(&gone, at(1)), Removal::Done(RemovalOutcome::LeftBehind(LeftBehind::ClaimGone)));
     }
 }

@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 
 use crate::converge::{admit, correct_address, mark_as_used, remove_from, remove_lost_learners, set_voters};
 use crate::decide::raise;
-use crate::running::{Way, set_budget};
-use crate::update::{out, spared, successor};
+use crate::running::{Candidate, set_budget};
+use crate::update::{has_quorum_without, out, successor};
 use crate::{
     ClaimRetention, Decision, Desired, Discard, DiskState, EnsembleId, Fault, Leader, MemberId, Observed,
     Operation, OperationKind, PodState, Reason, Step,
@@ -37,14 +37,14 @@ pub(crate) struct Replacement<'a> {
 
 impl Replacement<'_> {
     /// Returns the replacement that has begun or can begin now.
-    pub(crate) fn way(&self) -> Option<Way> {
+    pub(crate) fn candidate(&self) -> Option<Candidate> {
         // A change of voters may still be in flight, so its budget must stay.
         let is_paused = |next: &Decision| {
             self.begun().is_some() && matches!(next, Decision::Wait(Reason::NotInSync { .. }))
         };
         let next =
             self.next().filter(|next| makes_progress(next) || is_paused(next) || self.has_vacancy())?;
-        Some(Way { kind: OperationKind::Replace, replicas: self.replicas(), next })
+        Some(Candidate { kind: OperationKind::Replace, replicas: self.replicas(), next })
     }
 
     /// Returns the next step, or the reason why a member is not replaced yet. A waiting member does not delay the
@@ -136,7 +136,7 @@ impl Replacement<'_> {
                 .filter(|other| Some(*other) == restarted || !observed.is_well(leader, *other))
                 .collect();
             let one_is_out = ordinals.iter().any(|other| *other < desired.replicas);
-            if !spared(observed, leader, id) || !is_urgent && one_is_out {
+            if !has_quorum_without(observed, leader, id) || !is_urgent && one_is_out {
                 return Some(Decision::Wait(Reason::NotInSync { ordinals }));
             }
             if id == leader.member_id {
@@ -188,7 +188,7 @@ impl Replacement<'_> {
         // The remaining voters may soon have the only copies.
         let are_well = rest.iter().all(|voter| observed.in_sync(leader, *voter))
             && observed.leaving(last.ordinal).iter().all(|ordinal| !leader.votes_at(*ordinal));
-        if !is_spare || !are_well || !spared(observed, leader, *id) {
+        if !is_spare || !are_well || !has_quorum_without(observed, leader, *id) {
             return None;
         }
         if *id == leader.member_id {

@@ -17,14 +17,14 @@ use crate::{
 };
 
 /// An operation that the spec asks for, with its next step.
-pub(crate) struct Way {
+pub(crate) struct Candidate {
     pub kind: OperationKind,
     /// The number of members at the end of the operation.
     pub replicas: u32,
     pub next: Decision,
 }
 
-impl Way {
+impl Candidate {
     fn acts(&self) -> bool {
         matches!(self.next, Decision::Act(_))
     }
@@ -86,14 +86,14 @@ fn choose(replacement: &Replacement<'_>) -> Decision {
     let (replicas, is_whole) = (leader.voting_replicas(), !replacement.has_vacancy());
     let has_template = observed.update_revision.is_some();
     // The operations, in order of preference.
-    let ways = [
+    let candidates = [
         update(observed, desired, latched, leader).filter(|_| has_template),
-        replacement.way(),
+        replacement.candidate(),
         scale(observed, desired, latched, leader, ensemble_id).filter(|_| has_template && is_whole),
     ];
-    let (mut ways, others): (Vec<_>, Vec<_>) =
-        ways.into_iter().flatten().partition(|way| way.continues(latched));
-    if ways.is_empty()
+    let (mut candidates, others): (Vec<_>, Vec<_>) =
+        candidates.into_iter().flatten().partition(|candidate| candidate.continues(latched));
+    if candidates.is_empty()
         && is_whole
         && latched.is_some()
         && let Some(replicas) = leader.settled()
@@ -103,10 +103,10 @@ fn choose(replacement: &Replacement<'_>) -> Decision {
         }
         return finish(observed, replicas, ensemble_id, leader);
     }
-    let changes_voters = ways.first().is_some_and(|way| way.kind != OperationKind::Update);
-    let passing = ways.first().is_some_and(|way| passes(observed, leader, &way.next));
-    ways.extend(others);
-    let acting = ways.iter().position(Way::acts).filter(|_| !passing);
+    let changes_voters = candidates.first().is_some_and(|candidate| candidate.kind != OperationKind::Update);
+    let passing = candidates.first().is_some_and(|candidate| passes(observed, leader, &candidate.next));
+    candidates.extend(others);
+    let acting = candidates.iter().position(Candidate::acts).filter(|_| !passing);
     if acting.is_none()
         && !changes_voters
         && is_whole
@@ -114,15 +114,16 @@ fn choose(replacement: &Replacement<'_>) -> Decision {
     {
         return step;
     }
-    let needs_help = |way: &&Way| matches!(&way.next, Decision::Wait(reason) if reason.needs_help());
-    let help = ways.iter().find(needs_help).map(|way| way.next.clone());
-    match ways.into_iter().nth(acting.unwrap_or(0)) {
-        Some(way) if way.acts() => take(way, observed, latched, leader, ensemble_id),
-        Some(way) => {
+    let needs_help =
+        |candidate: &&Candidate| matches!(&candidate.next, Decision::Wait(reason) if reason.needs_help());
+    let help = candidates.iter().find(needs_help).map(|candidate| candidate.next.clone());
+    match candidates.into_iter().nth(acting.unwrap_or(0)) {
+        Some(candidate) if candidate.acts() => take(candidate, observed, latched, leader, ensemble_id),
+        Some(candidate) => {
             // The pod of this member must not be replaced, because its volume would be deleted with it.
             let members = leader.members.values().map(|member| member.ordinal + 1).fold(replicas, u32::max);
             let leaving = observed.claims_being_deleted(members).map(Decision::Wait);
-            help.or(leaving).unwrap_or(way.next)
+            help.or(leaving).unwrap_or(candidate.next)
         }
         None => move_leader(observed, desired, leader)
             .unwrap_or_else(|| rest(observed, desired, leader, ensemble_id)),
@@ -181,19 +182,20 @@ fn passes(observed: &Observed, leader: &Leader, next: &Decision) -> bool {
 
 /// Returns the next step of this operation, or the step that latches it if another one is latched.
 fn take(
-    way: Way,
+    candidate: Candidate,
     observed: &Observed,
     latched: Option<&Operation>,
     leader: &Leader,
     ensemble_id: EnsembleId,
 ) -> Decision {
-    if latched.is_some_and(|latched| latched.kind == way.kind && latched.replicas == way.replicas) {
-        return way.next;
+    if latched.is_some_and(|latched| latched.kind == candidate.kind && latched.replicas == candidate.replicas)
+    {
+        return candidate.next;
     }
     Decision::Act(Step::Begin(Operation {
         good: good_revision(observed).or_else(|| latched?.good.clone()),
         removal: out(observed, latched, leader).cloned(),
-        ..Operation::new(way.kind, way.replicas, ensemble_id)
+        ..Operation::new(candidate.kind, candidate.replicas, ensemble_id)
     }))
 }
 

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::update::spared;
+use crate::update::has_quorum_without;
 use crate::{
     Decision, Desired, DiskState, JobState, Observed, Operation, OperationKind, Pod, PodState, Revision, Step,
 };
@@ -24,7 +24,7 @@ pub(crate) fn renew_stuck(
         Some(leader) => {
             // No update runs before clients are served.
             let may_go = match leader.member_at(ordinal).filter(|id| leader.is_voter(*id)) {
-                Some(voter) => !leader.serving && spared(observed, leader, voter),
+                Some(voter) => !leader.serving && has_quorum_without(observed, leader, voter),
                 None => ordinal < desired.replicas,
             };
             may_go && !observed.is_well(leader, ordinal)
@@ -50,7 +50,7 @@ fn is_stuck(observed: &Observed, latched: Option<&Operation>, ordinal: u32, pod:
     // An update has restarted this member with a template that is outdated by now.
     let removal = latched.and_then(|latched| latched.removal.as_ref());
     let renewed = removal.is_some_and(|removal| removal.ordinal == ordinal && removal.pod_uid != pod.uid);
-    let hung = !is_led(observed) && (late || renewed && disk.is_none());
+    let hung = !has_ready_pod(observed) && (late || renewed && disk.is_none());
     pod.state == PodState::Down || hung || nothing_founded
 }
 
@@ -117,7 +117,7 @@ pub(crate) fn put_back(observed: &Observed, latched: Option<&Operation>) -> Opti
 }
 
 /// Whether any pod is ready. This shows that there is a leader, even if the operator cannot reach it.
-pub(crate) fn is_led(observed: &Observed) -> bool {
+pub(crate) fn has_ready_pod(observed: &Observed) -> bool {
     observed.pods.values().any(|pod| pod.state == PodState::Settled)
 }
 

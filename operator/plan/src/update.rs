@@ -5,7 +5,7 @@
 //! that index. A pod that differs only in CPU and memory is resized in place instead, if Kubernetes allows it.
 
 use crate::converge::correct_address;
-use crate::running::{Way, set_budget};
+use crate::running::{Candidate, set_budget};
 use crate::{
     Decision, Desired, Hold, Leader, MemberId, Observed, Operation, OperationKind, Pod, PodState, Reason,
     Removal, RemovalBy, Resize, Step,
@@ -18,7 +18,7 @@ pub(crate) fn update(
     desired: &Desired,
     latched: Option<&Operation>,
     leader: &Leader,
-) -> Option<Way> {
+) -> Option<Candidate> {
     let replicas = leader.voting_replicas();
     let next = match out(observed, latched, leader) {
         // If the new pod has an outdated template too, it is replaced without waiting for it. The leader is replaced
@@ -42,7 +42,7 @@ pub(crate) fn update(
     // One member's lost disk must not block the replacement of another member's broken pod.
     let repairs = matches!(next, Decision::Act(Step::RemovePod { by: RemovalBy::Deletion, .. }));
     let unusable = observed.unusable(leader, replicas).filter(|_| !repairs).map(Decision::Wait);
-    Some(Way { kind: OperationKind::Update, replicas, next: unusable.unwrap_or(next) })
+    Some(Candidate { kind: OperationKind::Update, replicas, next: unusable.unwrap_or(next) })
 }
 
 /// Returns the last removal if its member is not back yet. Back means: on the same disk, ready, and in sync up to the
@@ -144,7 +144,9 @@ fn remove(observed: &Observed, desired: &Desired, leader: &Leader, victim: Victi
     others_out.sort_unstable();
     // The operator takes down one member at a time. A member that is down already may be replaced if the quorum does
     // not need it.
-    if !alone && (!spared(observed, leader, victim.member_id) || victim.works && !others_out.is_empty()) {
+    if !alone
+        && (!has_quorum_without(observed, leader, victim.member_id) || victim.works && !others_out.is_empty())
+    {
         return Decision::Wait(Reason::NotInSync { ordinals: others_out });
     }
     if victim.member_id == leader.member_id && !alone {
@@ -183,7 +185,7 @@ fn resize(observed: &Observed, victim: &Victim<'_>) -> Option<Decision> {
 }
 
 /// Whether the other voters that are in sync are a quorum of every voter set.
-pub(crate) fn spared(observed: &Observed, leader: &Leader, victim: MemberId) -> bool {
+pub(crate) fn has_quorum_without(observed: &Observed, leader: &Leader, victim: MemberId) -> bool {
     leader.voter_sets.iter().all(|set| {
         let others = set.iter().filter(|id| **id != victim && observed.in_sync(leader, **id));
         others.count() * 2 > set.len()

@@ -168,7 +168,7 @@ where
             tokio::spawn(async move {
                 let greeted = tokio::select! {
                     () = place.lost() => return,
-                    greeted = timeout(HANDSHAKE_TIMEOUT, hear_start(greeting, frames.is_some())) => greeted,
+                    greeted = timeout(HANDSHAKE_TIMEOUT, read_preface(greeting, frames.is_some())) => greeted,
                 };
                 drop(place);
                 match greeted.unwrap_or_else(|_| Err(TlsError::Accept(io::ErrorKind::TimedOut.into()))) {
@@ -208,7 +208,7 @@ enum Start {
 }
 
 /// Waits until the caller has started HTTP/2, or frames if they are accepted.
-async fn hear_start<S: AsyncRead + Unpin>(
+async fn read_preface<S: AsyncRead + Unpin>(
     greeting: impl Future<Output = Result<(S, PeerInfo), TlsError>>,
     accepts_frames: bool,
 ) -> Result<(S, PeerInfo, Start), TlsError> {

@@ -117,7 +117,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
                 break;
             }
             if result.is_ok() {
-                self.core.looks.hear_leader();
+                self.core.looks.on_leader_message();
             }
         }
         Ok(())

@@ -81,7 +81,7 @@ impl<R> Addresses<R> {
     }
 
     /// Whether this server last answered at its address in the file.
-    pub fn is_where_the_file_says(&self, name: &str) -> bool {
+    pub fn answered_at_file_address(&self, name: &str) -> bool {
         self.book.reached.lock().get(name).is_some_and(|address| self.book.of_file.get(name) == Some(address))
     }
 
@@ -217,7 +217,7 @@ mod tests {
             let begun = Instant::now();
             addresses.open(at(replicated), hello()).await.expect("it is there");
             assert!(begun.elapsed() < Duration::from_secs(5), "{in_file} {replicated}");
-            assert_eq!(addresses.is_where_the_file_says("server.2"), in_file == "here:1");
+            assert_eq!(addresses.answered_at_file_address("server.2"), in_file == "here:1");
             // From now on, this address is tried first.
             assert_eq!(addresses.places(&at(replicated))[0].address, "here:1");
         }

@@ -131,7 +131,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
     fn is_there(&self, server: &Server, file: &[Server]) -> bool {
         let name = PeerNode::of(server).name;
         if name != self.core.member.name() {
-            return self.addresses.is_where_the_file_says(&name);
+            return self.addresses.answered_at_file_address(&name);
         }
         !server.peer.host.is_loopback() || file.iter().all(|server| server.peer.host.is_loopback())
     }

@@ -182,11 +182,11 @@ pub(crate) async fn run<R: AsyncRuntime>(
         // A restart does not help if the volume is full, or if no other voter can lead.
         let restart_helps = !full && !core.is_its_own_quorum();
         match watch.look(elapsed_ms, flush_ms, core.raft.is_leader(), restart_helps) {
-            Advice::GoOn if is_new => leadership.lead_elsewhere().await,
+            Advice::GoOn if is_new => leadership.request_transfer().await,
             Advice::GoOn => {}
             Advice::HandOver => {
                 tracing::error!("the disk does not finish a flush");
-                leadership.lead_elsewhere().await;
+                leadership.request_transfer().await;
             }
             Advice::End => {
                 stalls.hung.notify_one();

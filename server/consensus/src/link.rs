@@ -141,7 +141,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         }
         let opened = R::timeout(DIAL_DEADLINE, self.addresses.open(address, hello)).await;
         let opened = opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        opened.inspect_err(|error| self.core.member.hear_refusal(error))
+        opened.inspect_err(|error| self.core.member.on_refusal(error))
     }
 
     /// Drives a link until it closes or another member leads.
@@ -159,7 +159,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
             let frame = tokio::select! {
                 biased;
                 frame = incoming.recv() => match frame {
-                    Some(frame) => { self.hear_leader(frame, &mut in_flight); None }
+                    Some(frame) => { self.on_leader_message(frame, &mut in_flight); None }
                     None => return in_flight,
                 },
                 changed = metrics.changed() => {
@@ -204,7 +204,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         ToLeader::Lease { sent_ms, touched }
     }
 
-    fn hear_leader(&self, frame: Bytes, in_flight: &mut InFlight) {
+    fn on_leader_message(&self, frame: Bytes, in_flight: &mut InFlight) {
         match FromLeader::decode(frame) {
             Ok(FromLeader::Resume { next_sequence }) => self.core.proposals.resume(next_sequence),
             Ok(FromLeader::BarrierAt { id, index }) => {
@@ -217,7 +217,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                 in_flight.leases.retain(|(sent, _)| *sent > sent_ms);
                 self.serving.extend_lease(sent_ms);
             }
-            Ok(FromLeader::Diverged { index }) => self.serving.hear_divergence(index),
+            Ok(FromLeader::Diverged { index }) => self.serving.on_divergence(index),
             Err(error) => tracing::warn!(%error, "ignoring a frame from the leader"),
         }
     }

@@ -46,11 +46,11 @@ impl<R: AsyncRuntime> Looks<R> {
     }
 
     /// Called when this member has answered a heartbeat or other entries of its leader.
-    pub(crate) fn hear_leader(&self) {
-        self.hear_leader_at(self.elapsed_ms());
+    pub(crate) fn on_leader_message(&self) {
+        self.on_leader_message_at(self.elapsed_ms());
     }
 
-    fn hear_leader_at(&self, now_ms: u64) {
+    fn on_leader_message_at(&self, now_ms: u64) {
         self.leader_ms.store(now_ms, Relaxed);
         if self.is_due(now_ms) {
             self.due.notify_one();
@@ -128,7 +128,7 @@ mod tests {
         let mut looked_ms = Vec::new();
         // The fourth heartbeat is late.
         for heartbeat_ms in [160, 320, 480, 679, 800, 960, 1_120] {
-            looks.hear_leader_at(heartbeat_ms);
+            looks.on_leader_message_at(heartbeat_ms);
             assert!(waiting.as_mut().now_or_never().is_none(), "nothing has called `look`");
             if looks.due().now_or_never().is_some() {
                 looks.look_at(heartbeat_ms);

@@ -102,7 +102,7 @@ impl Member {
 
     /// Handles another member's refusal of a stream. If the reason is that this id is retired, the other member has
     /// read that in the log of the ensemble. A member that is down when it is removed does not receive that entry.
-    pub fn hear_refusal(&self, error: &io::Error) {
+    pub fn on_refusal(&self, error: &io::Error) {
         let refusal = error.get_ref().and_then(|inner| inner.downcast_ref::<Refusal>());
         if !matches!(refusal, Some(Refusal::Retired)) || self.is_retired() {
             return;

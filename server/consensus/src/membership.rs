@@ -143,7 +143,7 @@ impl<R: AsyncRuntime> Core<R> {
 
     /// Proposes a command and waits until it is applied here.
     pub(crate) async fn commit(&self, command: Command) -> Result<Outcome, AdminError> {
-        let outcome = self.proposals.propose_and_hear(command).map_err(failed)?;
+        let outcome = self.proposals.propose_for_result(command).map_err(failed)?;
         let outcome = R::timeout(CHANGE_DEADLINE, outcome).await.map_err(|_| AdminError::Timeout)?;
         outcome.map_err(failed)
     }

@@ -130,7 +130,7 @@ impl<R: AsyncRuntime> PeerClient<R> {
     async fn open(&self, kind: StreamKind) -> io::Result<FrameStream> {
         let opened = self.addresses.open(self.node.clone(), self.hello(kind)?).await;
         self.away.note(self.target, || self.places(), opened.as_ref().err());
-        opened.inspect_err(|error| self.member.hear_refusal(error))
+        opened.inspect_err(|error| self.member.on_refusal(error))
     }
 
     /// Sends one request and returns its answer, within the deadline that openraft sets.

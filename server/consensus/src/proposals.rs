@@ -49,7 +49,7 @@ impl Proposals {
 
     /// Proposes a command and returns a receiver for its result. The receiver fails only if the process ends
     /// first.
-    pub fn propose_and_hear(&self, command: Command) -> Result<oneshot::Receiver<Outcome>, Busy> {
+    pub fn propose_for_result(&self, command: Command) -> Result<oneshot::Receiver<Outcome>, Busy> {
         let (sender, receiver) = oneshot::channel();
         // The waiter must be registered before the command can be applied.
         let mut waiters = self.waiters.lock();

@@ -129,7 +129,7 @@ pub fn stage_recovery(
     member: MemberId,
     node: PeerNode,
 ) -> Result<(), AdminError> {
-    state.begin_anew(0).map_err(failed)?;
+    state.begin_new_ensemble(0).map_err(failed)?;
     let store = SnapshotStore::open(disk.clone(), snapshots::KEEP).map_err(failed)?;
     store.make_room(space::snapshot_bytes(&state)).map_err(failed)?;
     stage(&Snapshots::new(store, Worker::Inline, Worker::Inline), state, member, node)
@@ -176,7 +176,7 @@ fn read_to_begin(archive: impl Read, asked: &Restoration) -> Result<State, Admin
 
 fn begin(state: &mut State, asked: &Restoration) -> Result<(), CannotBegin> {
     match asked.sessions {
-        OldSessions::End => state.begin_anew(asked.epoch_above),
+        OldSessions::End => state.begin_new_ensemble(asked.epoch_above),
         OldSessions::Keep => state.begin_with_sessions(asked.epoch_above),
     }
 }

@@ -128,7 +128,7 @@ impl<R: AsyncRuntime> ServingState<R> {
     }
 
     /// Called when the leader reports that a majority has a different state after this entry.
-    pub(crate) fn hear_divergence(&self, index: LogIndex) {
+    pub(crate) fn on_divergence(&self, index: LogIndex) {
         self.divergence.learn(index);
         self.review();
         self.divergence.announce();

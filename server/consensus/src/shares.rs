@@ -55,7 +55,7 @@ pub(crate) fn is_tight(free_bytes: u64, segment_bytes: u64, tree_bytes: u64) -> 
 /// The size of this member's files on `disk`, plus the free space there.
 pub(crate) fn volume_bytes(disk: &impl Disk) -> Result<u64, StorageError> {
     let asked = || -> io::Result<u64> { Ok(disk::used_bytes(disk)?.saturating_add(disk.available_bytes()?)) };
-    asked().map_err(|error| StorageError::io("ask for the size of", "the volume", error))
+    asked().map_err(|error| StorageError::io("read the free space of", "the volume", error))
 }
 
 /// The length of the log's segments on `disk`: at most `bytes_max`.

@@ -174,7 +174,7 @@ fn open_disk<D: Disk>(
     segment_bytes: u64,
     fresh_member_id: u64,
 ) -> Result<(Identity, SnapshotStore<D>), StartError> {
-    let mut identity = Identity::load_or_mint(disk, || fresh_member_id)?;
+    let mut identity = Identity::load_or_create(disk, || fresh_member_id)?;
     identity.expect_agreement()?;
     if identity.state == DiskState::Renewing {
         tracing::warn!(member = %identity.member, "setting the data of a former member aside");

@@ -46,7 +46,7 @@ impl<D: Disk> Volumes<D> {
         for disk in [&self.disk, &self.log_disk] {
             let free = disk
                 .available_bytes()
-                .map_err(|e| StorageError::io("ask for the size of", "the volume", e))?;
+                .map_err(|e| StorageError::io("read the free space of", "the volume", e))?;
             if shares::is_tight(free, self.segment_bytes, tree_bytes) && delete_set_aside(disk)? {
                 tracing::warn!("deleted the files set-aside-*, because the present data needs their space");
             }

@@ -156,7 +156,7 @@ impl<R: AsyncRuntime> Clients<R> {
     /// Closes the connection whose client has not read for the longest time, because others need the memory.
     fn close_unread(&self) {
         let connections = self.hub.connections();
-        let since = connections.iter().filter_map(|one| Some((one.takes_nothing_since()?, one)));
+        let since = connections.iter().filter_map(|one| Some((one.last_write_progress()?, one)));
         let longest = since.min_by_key(|(since, _)| *since);
         if let Some((since, connection)) = longest
             && self.uptime().saturating_sub(since) >= UNREAD_PATIENCE

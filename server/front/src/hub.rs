@@ -261,7 +261,7 @@ impl Hub {
     }
 
     /// Makes `connection` the local connection of `session`, and cuts the previous one.
-    fn speak_for(&self, session: SessionId, connection: &Arc<Connection>) {
+    fn bind_session(&self, session: SessionId, connection: &Arc<Connection>) {
         self.cut_moved(session);
         let mut local = self.local.lock();
         if local.connections.contains_key(&connection.id()) {
@@ -349,7 +349,7 @@ impl Hub {
         }
         let attached = connection.complete_attach(&applied.result, applied.zxid, state);
         match (attached, applied.command, &applied.result) {
-            (Some(session), ..) => self.speak_for(session, &connection),
+            (Some(session), ..) => self.bind_session(session, &connection),
             // The session was attached to a connection that has since ended. Its previous connection must not continue
             // either.
             (None, Command::AttachSession { session, .. }, Ok(_)) => self.cut_moved(*session),

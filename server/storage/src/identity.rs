@@ -53,7 +53,10 @@ pub enum DiskState {
 impl Identity {
     /// Reads the identity of `disk`. If there is none, creates one with the member id that
     /// `fresh_id` returns. That id must be random, because ids are never reused.
-    pub fn load_or_mint(disk: &impl Disk, fresh_id: impl FnOnce() -> u64) -> Result<Identity, StorageError> {
+    pub fn load_or_create(
+        disk: &impl Disk,
+        fresh_id: impl FnOnce() -> u64,
+    ) -> Result<Identity, StorageError> {
         if let Some(identity) = Identity::load(disk)? {
             return Ok(identity);
         }
@@ -169,17 +172,17 @@ mod tests {
     #[test]
     fn an_id_is_drawn_once_and_durable_when_returned() {
         let disk = SimDisk::new(1);
-        let minted = Identity::load_or_mint(&disk, || 99).unwrap();
+        let minted = Identity::load_or_create(&disk, || 99).unwrap();
         assert_eq!((minted.member, minted.state), (MemberId(99), DiskState::Blank));
         let disk = disk.crash();
-        assert_eq!(Identity::load_or_mint(&disk, || panic!("minted twice")).unwrap(), minted);
+        assert_eq!(Identity::load_or_create(&disk, || panic!("minted twice")).unwrap(), minted);
     }
 
     #[test]
     fn incarnations_rise_over_crashes() {
         let mut disk = SimDisk::new(1);
         for expected in 1..20 {
-            let mut identity = Identity::load_or_mint(&disk, || 5).unwrap();
+            let mut identity = Identity::load_or_create(&disk, || 5).unwrap();
             identity.begin_incarnation(&disk).unwrap();
             assert_eq!(identity.incarnation, expected);
             disk = disk.crash();
@@ -223,7 +226,7 @@ mod tests {
     fn a_disk_with_data_but_no_identity_is_refused() {
         let disk = SimDisk::new(1);
         Log::open(disk.clone(), LogOptions { segment_bytes: 4096, ..LogOptions::new(MemberId(1)) }).unwrap();
-        let error = Identity::load_or_mint(&disk, || 5).unwrap_err();
+        let error = Identity::load_or_create(&disk, || 5).unwrap_err();
         assert_eq!(error.damage(), Some((FILE, 0)));
     }
 }

@@ -70,7 +70,7 @@ mod tests {
     /// A disk that was used, retired, and set to be renewed.
     fn renewing(seed: u64) -> SimDisk {
         let disk = SimDisk::new(seed);
-        let mut identity = Identity::load_or_mint(&disk, || 7).unwrap();
+        let mut identity = Identity::load_or_create(&disk, || 7).unwrap();
         let (mut log, _) = Log::open(disk.clone(), LogOptions::new(identity.member)).unwrap();
         log.save_vote(Vote { term: 3, member: Some(7), committed: true });
         log.flush().unwrap();

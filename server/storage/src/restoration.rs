@@ -20,7 +20,7 @@ impl Identity {
         assert!(self.state == DiskState::Restoring, "only a disk in state Restoring can be restored");
         let missing = || StorageError::Missing { file: "staged-*".to_owned() };
         let last = snapshots.publish_staged()?.ok_or_else(missing)?;
-        self.begin_log_behind(last, log_disk, segment_bytes)?;
+        self.begin_log_after(last, log_disk, segment_bytes)?;
         let restored = Identity { state: DiskState::Member, ..self.clone() };
         restored.save(disk)?;
         Ok(restored)
@@ -28,7 +28,7 @@ impl Identity {
 
     /// Starts the log after the snapshot. The stored vote ensures that this member is a candidate only in terms above
     /// the snapshot's term.
-    fn begin_log_behind(
+    fn begin_log_after(
         &self,
         last: LogId,
         log_disk: &impl Disk,
@@ -66,7 +66,7 @@ mod tests {
     /// Simulates the start of a process on this disk. If `restore` is set and the disk is blank, it
     /// starts a restore.
     fn start(disk: &SimDisk, restore: bool) -> Result<Identity, StorageError> {
-        let mut identity = Identity::load_or_mint(disk, || 7)?;
+        let mut identity = Identity::load_or_create(disk, || 7)?;
         let snapshots = SnapshotStore::open(disk.clone(), 3)?;
         if identity.state == DiskState::Blank {
             snapshots.discard_staged()?;

@@ -27,7 +27,7 @@ pub struct StateBuilder {
 
 /// Why a node cannot be part of a state.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum CannotHold {
+pub enum InvalidNode {
     #[error("{path:?} comes before its parent, twice, or has no name")]
     Place { path: String },
     #[error(
@@ -52,25 +52,25 @@ impl StateBuilder {
     /// Adds a node. Add all sessions first, and each parent before its children.
     ///
     /// # Errors
-    /// [`CannotHold`]. The builder must not be used afterwards.
-    pub fn add_node(&mut self, stored: &StoredNode<'_>) -> Result<(), CannotHold> {
+    /// [`InvalidNode`]. The builder must not be used afterwards.
+    pub fn add_node(&mut self, stored: &StoredNode<'_>) -> Result<(), InvalidNode> {
         let path = || stored.path.to_owned();
         let owner = Owner::from_stored(stored.owner);
         let is_valid = !matches!(owner, Owner::Ttl { ttl_ms } if !(1..=TTL_MS_MAX).contains(&ttl_ms))
             && owner.stored() == stored.owner;
         if !is_valid || (is_fresh(stored.path) && owner != Owner::Nobody) {
-            return Err(CannotHold::Owner { path: path(), owner: stored.owner });
+            return Err(InvalidNode::Owner { path: path(), owner: stored.owner });
         }
         let acl = Arc::new(list(stored)?);
         let tree = &mut self.state.tree;
         let place = match tree.find(stored.path) {
             Some(place) if is_fresh(stored.path) => place,
-            Some(_) => return Err(CannotHold::Place { path: path() }),
+            Some(_) => return Err(InvalidNode::Place { path: path() }),
             None => {
                 let (parent, name) =
-                    stored.path.rsplit_once('/').ok_or_else(|| CannotHold::Place { path: path() })?;
+                    stored.path.rsplit_once('/').ok_or_else(|| InvalidNode::Place { path: path() })?;
                 let parent = tree.find(parent).filter(|_| !name.is_empty());
-                let parent = parent.ok_or_else(|| CannotHold::Place { path: path() })?;
+                let parent = parent.ok_or_else(|| InvalidNode::Place { path: path() })?;
                 let now = Now { wall_ms: stored.ctime_ms, age: None };
                 let zxid = stored.czxid;
                 tree.adopt(parent, &NewNode { name, data: None, acl: &acl, owner, zxid, now })
@@ -116,9 +116,9 @@ fn is_fresh(path: &str) -> bool {
     matches!(path, "" | "/zookeeper" | "/zookeeper/quota" | "/zookeeper/config")
 }
 
-fn list(stored: &StoredNode<'_>) -> Result<AccessList, CannotHold> {
+fn list(stored: &StoredNode<'_>) -> Result<AccessList, InvalidNode> {
     let entry = |Acl { perms, id }: &Acl| {
-        let unknown = || CannotHold::Scheme { path: stored.path.to_owned(), scheme: id.scheme.clone() };
+        let unknown = || InvalidNode::Scheme { path: stored.path.to_owned(), scheme: id.scheme.clone() };
         Ok(Entry { perms: *perms, who: Who::of(&id.scheme, &id.id).ok_or_else(unknown)? })
     };
     let entries = stored.acl.iter().map(entry).collect::<Result<_, _>>()?;
@@ -191,11 +191,11 @@ mod tests {
             StateBuilder::default().add_node(&node(path, owner, &acl)).expect_err(path)
         };
         for path in ["a", "/a/b", "/", "/a/"] {
-            assert!(matches!(refusal(path, 0, "world"), CannotHold::Place { .. }), "{path}");
+            assert!(matches!(refusal(path, 0, "world"), InvalidNode::Place { .. }), "{path}");
         }
-        assert!(matches!(refusal("/a", 0, "host"), CannotHold::Scheme { .. }));
+        assert!(matches!(refusal("/a", 0, "host"), InvalidNode::Scheme { .. }));
         for owner in [-1, 0xff << 56, 0xff << 56 | 1 << 50 | 3] {
-            assert!(matches!(refusal("/a", owner, "world"), CannotHold::Owner { .. }), "{owner:x}");
+            assert!(matches!(refusal("/a", owner, "world"), InvalidNode::Owner { .. }), "{owner:x}");
         }
     }
 }

@@ -45,7 +45,7 @@ impl FromStr for EnsembleId {
 
 /// The text does not consist of exactly the hex digits of an id.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("read {what} from {text:?}: give exactly {digits} hex digits")]
+#[error("cannot read {what} from {text:?}: give exactly {digits} hex digits")]
 pub struct ParseIdError {
     what: &'static str,
     text: String,
@@ -112,6 +112,6 @@ mod tests {
             assert!(text.parse::<MemberId>().is_err(), "{text:?}");
         }
         let error = "x".parse::<EnsembleId>().expect_err("not hex");
-        assert_eq!(error.to_string(), "read ensemble id from \"x\": give exactly 32 hex digits");
+        assert_eq!(error.to_string(), "cannot read ensemble id from \"x\": give exactly 32 hex digits");
     }
 }

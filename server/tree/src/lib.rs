@@ -63,7 +63,7 @@ mod wide;
 pub use access_list::AccessList;
 pub use acl::{ACL_MAX_BYTES, ACL_MAX_ENTRIES, may_read};
 pub use age::{Age, Now};
-pub use building::{CannotHold, StateBuilder, is_session_id};
+pub use building::{InvalidNode, StateBuilder, is_session_id};
 pub use command::{Command, RAISE_EPOCH_MAX, WriteOp};
 pub use configuration::{CONFIG_PATH, Configuration, Reconfig};
 pub use event::{Applied, Event, Reply, Table};

@@ -45,7 +45,7 @@ impl State {
     ///
     /// # Errors
     /// [`CannotBegin`]. The state must not be used afterwards.
-    pub fn begin_anew(&mut self, seen: u64) -> Result<(), CannotBegin> {
+    pub fn begin_new_ensemble(&mut self, seen: u64) -> Result<(), CannotBegin> {
         self.begin_with_sessions(seen)?;
         let sessions: Vec<(SessionId, u32)> =
             self.sessions.iter().map(|session| (session.id, session.attach_epoch)).collect();
@@ -58,11 +58,11 @@ impl State {
         Ok(())
     }
 
-    /// Like [`begin_anew`](Self::begin_anew), but keeps sessions and their ephemeral nodes: for an ensemble that
+    /// Like [`begin_new_ensemble`](Self::begin_new_ensemble), but keeps sessions and their ephemeral nodes: for an ensemble that
     /// replaces the old one.
     ///
     /// # Errors
-    /// As [`begin_anew`](Self::begin_anew).
+    /// As [`begin_new_ensemble`](Self::begin_new_ensemble).
     pub fn begin_with_sessions(&mut self, seen: u64) -> Result<(), CannotBegin> {
         self.check_ephemerals()?;
         let (_, Term(term)) = self.facts.applied;
@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn nodes_are_kept_and_all_other_state_is_removed() {
         let (before, mut state) = (used(), used());
-        state.begin_anew(0).expect("there is room");
+        state.begin_new_ensemble(0).expect("there is room");
         assert_eq!((state.session_count(), state.ephemerals_count()), (0, 0));
         assert_eq!((state.serving(), state.control_epoch(), state.mark(ORIGIN)), (false, 0, 0));
         assert!(!state.is_retired(MemberId(5)));
@@ -190,15 +190,15 @@ mod tests {
     fn epoch_and_term_rise_above_the_highest_seen_anywhere() {
         for (seen, epoch, term) in [(0, 1, 12), (5, 5, 12), (100, 100, 100)] {
             let mut state = used();
-            state.begin_anew(seen).expect("there is room");
+            state.begin_new_ensemble(seen).expect("there is room");
             let margin = u64::from(EPOCH_MARGIN);
             assert_eq!(state.last_zxid().epoch(), epoch + EPOCH_MARGIN);
             assert_eq!(state.applied().1, Term(term + margin));
         }
         let last = u64::from(RAISE_EPOCH_MAX - EPOCH_MARGIN);
-        assert_eq!(used().begin_anew(last), Ok(()));
+        assert_eq!(used().begin_new_ensemble(last), Ok(()));
         for seen in [last + 1, u64::MAX] {
-            assert_eq!(used().begin_anew(seen), Err(CannotBegin::EpochTooHigh { seen }));
+            assert_eq!(used().begin_new_ensemble(seen), Err(CannotBegin::EpochTooHigh { seen }));
         }
     }
 
@@ -206,6 +206,6 @@ mod tests {
     fn a_tree_with_impossible_ephemeral_nodes_is_refused() {
         let mut state = used();
         state.sessions.remove(SessionId(1));
-        assert_eq!(state.begin_anew(0), Err(CannotBegin::Orphan { path: "/kept/e-1".to_owned() }));
+        assert_eq!(state.begin_new_ensemble(0), Err(CannotBegin::Orphan { path: "/kept/e-1".to_owned() }));
     }
 }

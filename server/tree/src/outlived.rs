@@ -29,7 +29,7 @@ impl State {
                 found.next = Some(slot.index());
                 break;
             }
-            if self.tree.is_outlived(slot, now) {
+            if self.tree.is_expired(slot, now) {
                 let path = self.tree.path_of(slot);
                 bytes += path.len();
                 found.paths.push(path);

@@ -155,7 +155,7 @@ impl Settings {
 
 /// The input is not a proposal that this version can read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("decode a proposal: bad {what} before byte {offset}")]
+#[error("cannot decode a proposal: invalid {what} before byte {offset}")]
 pub struct CorruptProposal {
     pub what: &'static str,
     pub offset: usize,

@@ -209,7 +209,7 @@ impl Default for SnapshotReader {
 
 /// The input is not a complete snapshot that this version can read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("restore a snapshot: bad {what} before byte {offset}; take another snapshot")]
+#[error("cannot load a snapshot: invalid {what} before byte {offset}; use another snapshot")]
 pub struct CorruptSnapshot {
     pub what: &'static str,
     pub offset: u64,

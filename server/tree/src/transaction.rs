@@ -250,7 +250,7 @@ impl Transaction<'_> {
         if self.tree.extra(node.slot).num_children > 0 {
             return Err(ErrorCode::NotEmpty);
         }
-        if !self.tree.is_outlived(node.slot, self.now) {
+        if !self.tree.is_expired(node.slot, self.now) {
             return Err(ErrorCode::BadVersion);
         }
         self.remove(parent, node, path);

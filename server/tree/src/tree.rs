@@ -390,7 +390,7 @@ impl Tree {
     /// Whether the node has expired. A container expires when its last child is deleted; a
     /// container that never had a child does not expire. A TTL node expires when it has no children
     /// and was not written to for its TTL.
-    pub fn is_outlived(&self, slot: Slot, now: Now) -> bool {
+    pub fn is_expired(&self, slot: Slot, now: Now) -> bool {
         let (node, extra) = (&self.nodes[slot], self.extra(slot));
         extra.num_children == 0
             && match extra.owner() {

@@ -46,7 +46,7 @@ pub enum AccessError {
     #[error("no client can authenticate: {} has no section {section} with users", path.display())]
     NoUsers { path: PathBuf, section: String },
     /// The file with the users is malformed. The parser's message is omitted, because it may quote a password.
-    #[error("cannot read users from {}: line {line} is not what the operator writes", path.display())]
+    #[error("cannot read users from {}: line {line} has an invalid format", path.display())]
     UsersFile { path: PathBuf, line: usize },
     #[error(transparent)]
     Tls(#[from] TlsError),

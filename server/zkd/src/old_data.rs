@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn a_disk_of_our_own_may_hold_them_too() {
         let (data_dir, log_dir) = directories(&["version-2/snapshot.0"], &["version-2/log.1"]);
-        Identity::load_or_mint(&RealDisk::open(data_dir.path()).unwrap(), || 7).unwrap();
+        Identity::load_or_create(&RealDisk::open(data_dir.path()).unwrap(), || 7).unwrap();
         refuse(data_dir.path(), log_dir.path()).unwrap();
     }
 }

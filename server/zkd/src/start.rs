@@ -71,7 +71,7 @@ pub enum Ended {
 
 /// Runs a server until it is asked to stop, or cannot continue.
 pub fn run(loaded: Loaded) -> anyhow::Result<Ended> {
-    end_with_any_thread_of_raft();
+    abort_on_panic();
     let Loaded { config, warnings } = loaded;
     crate::logging::set_filter(config.log_filter.as_deref());
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
@@ -89,7 +89,7 @@ pub fn run(loaded: Loaded) -> anyhow::Result<Ended> {
 
 /// Makes a panic end the process, except on client threads, where it ends one connection. Without its log, apply or
 /// Raft thread, the process would look alive but answer nothing. After an exit, the other members take over at once.
-fn end_with_any_thread_of_raft() {
+fn abort_on_panic() {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         report(panic);

@@ -315,7 +315,7 @@ impl Operation {
     }
 
     /// Whether a write with this error code was checked against the state at its own zxid.
-    pub fn is_refused_in_turn(&self) -> bool {
+    pub fn is_refused_at_its_zxid(&self) -> bool {
         const CODES: [&str; 5] =
             ["NoNode", "NodeExists", "BadVersion", "NotEmpty", "NoChildrenForEphemerals"];
         match &self.outcome {

@@ -89,7 +89,7 @@ pub(crate) fn check(history: &History, changes: &Changes, options: &Options) -> 
 fn order(history: &History) -> Vec<Fault> {
     let mut writes: Vec<(i64, usize)> = Vec::new();
     for (index, operation) in history.operations.iter().enumerate().filter(|(_, it)| it.op.is_write()) {
-        let refused = || operation.zxid.filter(|_| operation.is_refused_in_turn());
+        let refused = || operation.zxid.filter(|_| operation.is_refused_at_its_zxid());
         writes.extend(operation.place().or_else(refused).map(|zxid| (zxid, index)));
     }
     writes.sort_unstable();

@@ -302,7 +302,7 @@ impl<'a> Connection<'a> {
                 once(Table::Child, EventKind::NodeChildrenChanged, parent);
             }
             if !self.has_nameless_events {
-                missing.extend(self.missing_for_good(change));
+                missing.extend(self.missing_persistent_events(change));
             }
             for (kind, path, armed) in missing {
                 let names = |index| at.history.name(index);
@@ -320,7 +320,7 @@ impl<'a> Connection<'a> {
     }
 
     /// The missing events of a change for persistent and recursive watches.
-    fn missing_for_good(&self, change: &'a Change) -> Vec<(EventKind, &'a str, Armed)> {
+    fn missing_persistent_events(&self, change: &'a Change) -> Vec<(EventKind, &'a str, Armed)> {
         if self.persistent.is_empty() && self.recursive.is_empty() {
             return Vec::new();
         }

@@ -82,7 +82,7 @@ fn falls(history: &History, faults: &mut Vec<Fault>) {
 fn places(history: &History, faults: &mut Vec<Fault>) -> HashMap<i64, usize> {
     let mut writes = HashMap::new();
     for (index, operation) in history.operations.iter().enumerate().filter(|(_, it)| it.op.is_write()) {
-        let refused = || operation.zxid.filter(|_| operation.is_refused_in_turn());
+        let refused = || operation.zxid.filter(|_| operation.is_refused_at_its_zxid());
         let Some(zxid) = operation.place().or_else(refused) else { continue };
         let other = *writes.entry(zxid).or_insert(index);
         if other != index {

@@ -38,7 +38,7 @@ enum Theme {
 impl Theme {
     /// Whether programs of this theme send setWatches. Their nodes are readable by all clients, because in ZooKeeper
     /// setWatches also reports changes of nodes that a client may not read.
-    fn sets_watches_anew(self) -> bool {
+    fn sends_set_watches(self) -> bool {
         matches!(self, Self::Watches | Self::Sessions | Self::Bytes)
     }
 }
@@ -175,7 +175,7 @@ impl Maker<'_> {
             }
         }
         self.come_back(client);
-        if self.theme.sets_watches_anew() && self.random.random_ratio(1, 2) {
+        if self.theme.sends_set_watches() && self.random.random_ratio(1, 2) {
             let request = self.set_watches();
             self.push(client, Action::Ask(request));
         }

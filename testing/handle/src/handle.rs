@@ -72,7 +72,7 @@ impl Handle {
 
     /// Whether the member has been silent for two thirds of the session timeout, as client
     /// libraries calculate it.
-    pub fn is_tired(&self, now_us: u64) -> bool {
+    pub fn has_timed_out(&self, now_us: u64) -> bool {
         let patience_us = u64::try_from(self.timeout_ms()).unwrap_or_default() * 1_000 * 2 / 3;
         self.asked.front().is_some_and(|asked| now_us.saturating_sub(asked.at_us) > patience_us)
     }

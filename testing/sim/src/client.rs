@@ -137,7 +137,7 @@ impl Client {
                 () = &mut think => {
                     think = Box::pin(SimRuntime::sleep(self.choices.pause(true)));
                     let over = self.load.is_over();
-                    if over && self.handle.unanswered() == 0 || self.is_tired() {
+                    if over && self.handle.unanswered() == 0 || self.has_timed_out() {
                         break;
                     }
                     if !over && !closing && self.handle.unanswered() < WINDOW {
@@ -158,8 +158,8 @@ impl Client {
         format!("{}-{}", self.handle.name(), self.load.next_id.load(Relaxed) + 1)
     }
 
-    fn is_tired(&self) -> bool {
-        self.handle.is_tired(self.world.chronicle().now_us())
+    fn has_timed_out(&self) -> bool {
+        self.handle.has_timed_out(self.world.chronicle().now_us())
     }
 
     fn ask(&mut self, conversation: &mut Conversation, op: Op) -> Bytes {

@@ -96,7 +96,7 @@ impl Client {
                 },
                 () = sleep_until(think) => {
                     think = Instant::now() + self.choices.pause(!self.load.is_over());
-                    if self.handle.is_tired(self.load.record.now_us()) {
+                    if self.handle.has_timed_out(self.load.record.now_us()) {
                         break;
                     }
                     if !closing && self.handle.unanswered() < WINDOW {

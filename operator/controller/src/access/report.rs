@@ -12,7 +12,7 @@ use crate::access::files::Files;
 use crate::certificates::not_after;
 use crate::ensemble::Ensemble;
 use crate::names::SECURE_CLIENT_PORT;
-use crate::observe::Look;
+use crate::observe::Observation;
 use crate::rest;
 use crate::status::keep_unchanged;
 use crate::status::trouble::shortened;
@@ -24,7 +24,7 @@ pub struct Report {
 }
 
 impl Report {
-    pub fn new(files: &Files, problems: Vec<String>, ensemble: &Ensemble, look: &Look) -> Self {
+    pub fn new(files: &Files, problems: Vec<String>, ensemble: &Ensemble, look: &Observation) -> Self {
         let revision = files.users.revision.clone();
         let lacks_tls =
             |ordinal| ensemble.client_tls().is_some() && !look.pods.get(ordinal).is_some_and(serves_tls);

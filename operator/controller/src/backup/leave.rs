@@ -10,13 +10,13 @@ use kube::{Api, Client, Resource, ResourceExt};
 use serde_json::json;
 use zke_api::{ARTIFACT_FINALIZER, ENSEMBLE_ID_ANNOTATION, ZkBackup};
 use zke_plan::backup::JobState;
-use zke_plan::removal::{ClaimState, Farewell, Leaving, LeftBehind, Removal, RemovalJob, removal};
+use zke_plan::removal::{ClaimState, Leaving, LeftBehind, Removal, RemovalJob, RemovalOutcome, removal};
 
 use crate::backup::request::Request;
 use crate::backup::{AGAIN, AT_ONCE, job, observe};
 use crate::error::Error;
 use crate::events::{event, publish};
-use crate::job::outcome::{self, Complaint};
+use crate::job::outcome::{self, JobFailure};
 use crate::names::FIELD_MANAGER;
 use crate::pod_ids::PodIds;
 use crate::reconcile::Context;
@@ -58,7 +58,7 @@ pub async fn leave(context: &Context, object: &ZkBackup) -> Result<Action, Error
         Removal::Start => start(client, &request, archive.as_deref().unwrap_or_default()).await?,
         Removal::Done(farewell) => {
             let complaint = match (&remover, farewell) {
-                (Some(job), Farewell::LeftBehind(LeftBehind::JobFailed)) => {
+                (Some(job), RemovalOutcome::LeftBehind(LeftBehind::JobFailed)) => {
                     let uid = job.uid().unwrap_or_default();
                     let pods = observe::pods(client, &request.namespace, &uid).await?;
                     Some(outcome::complaint_of(job, &pods))
@@ -175,16 +175,18 @@ async fn say_goodbye(
     context: &Context,
     object: &ZkBackup,
     archive: Option<&str>,
-    farewell: Farewell,
-    complaint: Option<Complaint>,
+    farewell: RemovalOutcome,
+    complaint: Option<JobFailure>,
 ) {
     let Some(archive) = archive else { return };
     let request = Request::resolve(object.clone());
     let claim = request.claim();
     let news = match farewell {
-        Farewell::NothingToRemove => return,
-        Farewell::Removed => event(EventType::Normal, "ArchiveRemoved", format!("{archive} was removed")),
-        Farewell::LeftBehind(why) => {
+        RemovalOutcome::NothingToRemove => return,
+        RemovalOutcome::Removed => {
+            event(EventType::Normal, "ArchiveRemoved", format!("{archive} was removed"))
+        }
+        RemovalOutcome::LeftBehind(why) => {
             let file = format!("{}/{archive}", request.folder(""));
             let file = file.trim_start_matches('/');
             let doubt = if request.status.artifact.is_some() { "" } else { ", if it was written," };

@@ -7,7 +7,9 @@ use kube::api::ListParams;
 use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
 use zke_api::{BackupPhase, MemberRole, MemberState, MemberStatus, ZkBackup, ZkEnsemble, condition};
-use zke_plan::backup::{Attempt, EnsembleState, JobState, Rival, Source, Standing, Waiting, ahead_of};
+use zke_plan::backup::{
+    Attempt, EnsembleState, JobState, OtherBackup, QueueState, Source, Waiting, ahead_of,
+};
 
 use crate::backup::request::Request;
 use crate::ensemble::Ensemble;
@@ -16,7 +18,7 @@ use crate::job::{obstacle, outcome};
 use crate::pod_ids::PodIds;
 
 /// The observed objects, unchanged.
-pub struct Look {
+pub struct Observation {
     pub job: Option<Job>,
     /// The pods of the Job.
     pub pods: Vec<Pod>,
@@ -26,7 +28,7 @@ pub struct Look {
     rivals: Vec<ZkBackup>,
 }
 
-impl Look {
+impl Observation {
     pub async fn take(client: &Client, request: &Request) -> Result<Self, Error> {
         let job = job(client, &request.namespace, &request.job()).await?;
         let mut look = Self::of(job, Vec::new());
@@ -164,18 +166,18 @@ async fn rivals(client: &Client, request: &Request) -> Result<Vec<ZkBackup>, Err
         .collect())
 }
 
-fn rival(backup: &ZkBackup) -> Rival<'_> {
+fn rival(backup: &ZkBackup) -> OtherBackup<'_> {
     let status = backup.status.as_ref();
     let running = status.is_some_and(|status| status.phase == Some(BackupPhase::Running));
     let mut conditions = status.into_iter().flat_map(|status| &status.conditions);
     let waits_for = conditions.find(|condition| condition.type_ == condition::READY);
-    Rival {
+    OtherBackup {
         name: backup.metadata.name.as_deref().unwrap_or_default(),
         created: backup.metadata.creation_timestamp.as_ref().map_or(jiff::Timestamp::MAX, |time| time.0),
         standing: match waits_for {
-            _ if running => Standing::Running,
+            _ if running => QueueState::Running,
             Some(condition) => Waiting::standing(&condition.reason),
-            None => Standing::InLine,
+            None => QueueState::InLine,
         },
     }
 }

@@ -9,14 +9,14 @@ use zke_api::{BackupPhase, ENSEMBLE_ID_ANNOTATION, ZkBackupStatus};
 use zke_plan::backup::{Failure, Verdict};
 
 use crate::backup::job::MEMBER_ANNOTATION;
-use crate::backup::observe::Look;
+use crate::backup::observe::Observation;
 use crate::backup::request::Request;
 use crate::error::Error;
 use crate::events::event;
 use crate::job::CONTAINER;
-use crate::job::outcome::{self, Complaint};
+use crate::job::outcome::{self, JobFailure};
 
-pub fn next(request: &Request, look: &Look, verdict: &Verdict<'_>, now: Timestamp) -> ZkBackupStatus {
+pub fn next(request: &Request, look: &Observation, verdict: &Verdict<'_>, now: Timestamp) -> ZkBackupStatus {
     let mut status = request.status.clone();
     status.observed_generation = Some(request.generation);
     recall_job(&mut status, request, look);
@@ -64,7 +64,7 @@ pub fn news(before: &ZkBackupStatus, after: &ZkBackupStatus) -> Option<Event> {
 }
 
 /// Fills in the status fields about the start from the Job, because the Job is created before the status is written.
-fn recall_job(status: &mut ZkBackupStatus, request: &Request, look: &Look) {
+fn recall_job(status: &mut ZkBackupStatus, request: &Request, look: &Observation) {
     let Some(job) = look.own_job(request) else { return };
     let annotation = |key: &str| job.annotations().get(key).cloned();
     status.job = Some(request.job());
@@ -76,10 +76,10 @@ fn recall_job(status: &mut ZkBackupStatus, request: &Request, look: &Look) {
     status.image = containers.find(|container| container.name == CONTAINER).and_then(|it| it.image.clone());
 }
 
-fn complaint(request: &Request, look: &Look, failure: Failure) -> Complaint {
+fn complaint(request: &Request, look: &Observation, failure: Failure) -> JobFailure {
     let failed = match failure {
         Failure::Job => look.own_job(request).map(|job| outcome::complaint_of(job, &look.pods)),
-        Failure::Lost => Some(Complaint {
+        Failure::Lost => Some(JobFailure {
             reason: "Lost".to_owned(),
             message: format!("Job {} was removed before its result was read", request.job()),
         }),
@@ -92,7 +92,7 @@ fn complaint(request: &Request, look: &Look, failure: Failure) -> Complaint {
         if let Some(last) = conditions.iter().find(|condition| condition.type_ == condition::READY) {
             message += &format!("; last status: {}", last.message);
         }
-        Complaint { reason: "DeadlineExceeded".to_owned(), message }
+        JobFailure { reason: "DeadlineExceeded".to_owned(), message }
     })
 }
 
@@ -116,7 +116,7 @@ impl Report<'_> {
         self.set(condition::READY, true, "Succeeded", message);
     }
 
-    fn failed(&mut self, complaint: &Complaint) {
+    fn failed(&mut self, complaint: &JobFailure) {
         self.ends(BackupPhase::Failed);
         self.set(condition::READY, false, &complaint.reason, complaint.message.clone());
         self.set(condition::STALLED, true, &complaint.reason, complaint.message.clone());

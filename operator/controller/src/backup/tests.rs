@@ -114,7 +114,7 @@ fn path() -> String {
 
 /// Returns the status after this Job and these pods were observed.
 fn seen(request: &Request, job: Option<Job>, pods: Vec<Pod>, second: i64) -> ZkBackupStatus {
-    let look = Look::of(job, pods);
+    let look = Observation::of(job, pods);
     let verdict = judge(&look.attempt(request, &[]), at(second));
     status::next(request, &look, &verdict, at(second))
 }
@@ -260,7 +260,7 @@ fn a_deadline_says_what_was_waited_for() {
 fn what_events_tell_is_said_as_long_as_no_container_runs() {
     let request = request();
     let said = |pods| {
-        let mut look = Look::of(Some(made()), pods);
+        let mut look = Observation::of(Some(made()), pods);
         look.obstacle = Some("told".to_owned());
         let status = status::next(&request, &look, &Verdict::Running, at(60));
         ready(&status).1.to_owned()

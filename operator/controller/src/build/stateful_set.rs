@@ -17,7 +17,7 @@ use crate::build::pod_template::selector;
 use crate::claims::{CREATED_FOR_ANNOTATION, created_for, requested_bytes};
 use crate::ensemble::Ensemble;
 use crate::names::INSTANCE_LABEL;
-use crate::observe::Look;
+use crate::observe::Observation;
 use crate::template::WantedTemplate;
 
 /// Annotation on the StatefulSet: the claim settings in the spec at its creation. The claim templates cannot show them,
@@ -73,7 +73,7 @@ pub fn stateful_set(
 
 /// Copies the annotation of `kubectl rollout restart` into the pod template of `set`: from the live set, or from the
 /// pods if the set is created again. Without it, the pods would be outdated and all members would restart.
-pub fn keep_rollout_restart(set: &mut StatefulSet, look: &Look) {
+pub fn keep_rollout_restart(set: &mut StatefulSet, look: &Observation) {
     let restarted_at =
         |metadata: &ObjectMeta| metadata.annotations.as_ref()?.get(ROLLOUT_ANNOTATION).cloned();
     let kept = match &look.stateful_set {

@@ -11,7 +11,7 @@ use crate::job::CONTAINER;
 
 /// The reason why there is no archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Complaint {
+pub struct JobFailure {
     /// A CamelCase word.
     pub reason: String,
     pub message: String,
@@ -65,7 +65,7 @@ pub fn state(job: &Job) -> JobState {
 }
 
 /// Returns the archive of a successful Job. Its report must describe a file at `path` of the ensemble `ensemble_id`.
-pub fn artifact(pods: &[Pod], path: &str, ensemble_id: &str) -> Result<Artifact, Complaint> {
+pub fn artifact(pods: &[Pod], path: &str, ensemble_id: &str) -> Result<Artifact, JobFailure> {
     let reports = newest_first(pods).into_iter().filter_map(|pod| read(terminated(pod)?));
     let report = reports.into_iter().find(|report| report.result == ReportResult::Succeeded);
     let Some(artifact) = report.and_then(|report| report.artifact) else {
@@ -99,11 +99,11 @@ pub fn position(pods: &[Pod]) -> Option<Position> {
 }
 
 /// Returns why a Job has failed: according to its own report, or else to the way its last pod ended.
-pub fn complaint_of(job: &Job, pods: &[Pod]) -> Complaint {
+pub fn complaint_of(job: &Job, pods: &[Pod]) -> JobFailure {
     let failed = finished(job, "Failed");
     let reason = failed.and_then(|condition| condition.reason.as_deref()).unwrap_or("JobFailed");
     if reason != "DeadlineExceeded"
-        && let Some(complaint) = newest_first(pods).into_iter().find_map(last_words)
+        && let Some(complaint) = newest_first(pods).into_iter().find_map(reported_failure)
     {
         return complaint;
     }
@@ -116,7 +116,7 @@ pub fn complaint_of(job: &Job, pods: &[Pod]) -> Complaint {
 pub fn hindrance(pods: &[Pod], told: Option<&str>) -> Option<String> {
     let pods = newest_first(pods);
     let Some(newest) = pods.first() else { return told.map(str::to_owned) };
-    if let Some(complaint) = last_words(newest) {
+    if let Some(complaint) = reported_failure(newest) {
         return Some(format!("will be tried again: {}: {}", complaint.reason, complaint.message));
     }
     let status = newest.status.as_ref()?;
@@ -136,7 +136,7 @@ pub fn hindrance(pods: &[Pod], told: Option<&str>) -> Option<String> {
 }
 
 /// Returns the reason that a failed pod reported.
-fn last_words(pod: &Pod) -> Option<Complaint> {
+fn reported_failure(pod: &Pod) -> Option<JobFailure> {
     let status = pod.status.as_ref()?;
     let terminated = terminated(pod);
     if let Some(report) = terminated.and_then(read) {
@@ -196,8 +196,8 @@ fn finished<'a>(job: &'a Job, type_: &str) -> Option<&'a JobCondition> {
     conditions.find(|condition| condition.type_ == type_ && condition.status == "True")
 }
 
-fn complaint(reason: &str, message: impl Into<String>) -> Complaint {
-    Complaint { reason: reason.to_owned(), message: message.into() }
+fn complaint(reason: &str, message: impl Into<String>) -> JobFailure {
+    JobFailure { reason: reason.to_owned(), message: message.into() }
 }
 
 /// Returns the reason if the API server accepts it in a condition, and a general one otherwise.

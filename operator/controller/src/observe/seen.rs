@@ -16,13 +16,13 @@ use zke_plan::{Budget, Claim, Disk, DiskState, EnsembleId, Leader, Log, MemberId
 
 use crate::build::stateful_set::has_outdated_claims;
 use crate::ensemble::Ensemble;
-use crate::observe::Look;
+use crate::observe::Observation;
 use crate::pod_state::{self, PodClocks};
 use crate::status::due_apply_level;
 use crate::template::WantedTemplate;
 use crate::{claims, resize};
 
-impl Look {
+impl Observation {
     /// Returns the input for the plan, without the ages of faults.
     pub fn observed(
         &self,

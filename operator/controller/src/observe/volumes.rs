@@ -14,7 +14,7 @@ use zke_plan::NodeState;
 
 use crate::claims::{is_provisioned, may_be_replaced, volume_name};
 use crate::ensemble::Ensemble;
-use crate::observe::Look;
+use crate::observe::Observation;
 
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 const OUT_OF_SERVICE_TAINT: &str = "node.kubernetes.io/out-of-service";
@@ -40,7 +40,7 @@ enum NodeKey<'a> {
 }
 
 impl Volumes {
-    pub async fn read(client: &Client, ensemble: &Ensemble, look: &Look) -> Self {
+    pub async fn read(client: &Client, ensemble: &Ensemble, look: &Observation) -> Self {
         let (api, storage) = (&Api::<PersistentVolume>::all(client.clone()), &ensemble.spec.storage);
         let is_silent =
             |ordinal: &u32| Some(*ordinal) < look.replicas() && !look.answers.contains_key(ordinal);

@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::schedule::tie::is_own;
 
 /// The result of the observation.
-pub struct Look {
+pub struct Observation {
     /// The backups that this schedule (by uid) has created, except those that are being deleted.
     pub backups: Vec<ZkBackup>,
     /// Names of backups that an ensemble's spec refers to.
@@ -22,7 +22,7 @@ pub struct Look {
     pub hibernates: bool,
 }
 
-impl Look {
+impl Observation {
     pub async fn take(client: &Client, schedule: &ZkBackupSchedule) -> Result<Self, Error> {
         let namespace = schedule.namespace().unwrap_or_default();
         let backups: Api<DeserializeGuard<ZkBackup>> = Api::namespaced(client.clone(), &namespace);

@@ -11,12 +11,12 @@ use zke_plan::schedule::Turn;
 
 use crate::error::Error;
 use crate::events::event;
-use crate::schedule::observe::Look;
+use crate::schedule::observe::Observation;
 
 /// Returns the status after `turn` was carried out. `next` is the next slot.
 pub fn next(
     schedule: &ZkBackupSchedule,
-    look: &Look,
+    look: &Observation,
     turn: Turn,
     next: Option<Timestamp>,
     now: Timestamp,
@@ -106,7 +106,7 @@ struct Report<'a> {
 
 impl Report<'_> {
     /// Sets the condition Failing. It stays until a backup succeeds, even if the failed one is deleted before that.
-    fn failing(&mut self, look: &Look, turn: Turn) {
+    fn failing(&mut self, look: &Observation, turn: Turn) {
         if let Turn::Miss(slot) = turn {
             let message = format!("the backup of {slot} could not begin in time");
             return self.set(condition::FAILING, true, "SlotMissed", message);
@@ -189,8 +189,8 @@ status:
         .unwrap()
     }
 
-    fn look(backups: Vec<ZkBackup>) -> Look {
-        Look { backups, referenced: BTreeSet::new(), hibernates: false }
+    fn look(backups: Vec<ZkBackup>) -> Observation {
+        Observation { backups, referenced: BTreeSet::new(), hibernates: false }
     }
 
     fn failing(status: &ZkBackupScheduleStatus) -> Option<&str> {

@@ -9,7 +9,7 @@ use zke_plan::{Decision, OperationKind, Reason, Step};
 
 use crate::claims;
 use crate::ensemble::Ensemble;
-use crate::observe::Look;
+use crate::observe::Observation;
 use crate::status::counted;
 use crate::status::members::accepts_clients;
 use crate::status::trouble::{shortened, together};
@@ -21,7 +21,7 @@ pub(super) const OVERDUE: &str = "ProgressDeadlineExceeded";
 
 pub(super) struct Report<'a> {
     pub ensemble: &'a Ensemble,
-    pub look: &'a Look,
+    pub look: &'a Observation,
     pub decision: &'a Decision,
     pub members: &'a [MemberStatus],
     /// Members whose pods are Ready but do not answer the operator.

@@ -91,7 +91,7 @@ impl Failure {
     /// could be observed.
     pub fn report(&self, status: &mut ZkEnsembleStatus, now: Timestamp) {
         let is_known = status.observed_generation == Some(self.generation);
-        let passes = self.kind == Kind::Passing;
+        let passes = self.kind == Kind::Temporary;
         if !self.is_told(now) {
             return;
         }

@@ -12,7 +12,7 @@ use crate::build::pod_template::TERMINATION_GRACE_PERIOD_S;
 use crate::claims::volume_name;
 use crate::ensemble::Ensemble;
 use crate::names::Names;
-use crate::observe::Look;
+use crate::observe::Observation;
 use crate::status::members::log_end;
 use crate::status::upgrade::finalize;
 use crate::status::{counted, trouble};
@@ -61,7 +61,7 @@ pub(super) fn follow_spec(status: &mut ZkEnsembleStatus, ensemble: &Ensemble, no
 pub(super) fn latch(
     status: &mut ZkEnsembleStatus,
     ensemble: &Ensemble,
-    look: &Look,
+    look: &Observation,
     template: &WantedTemplate,
     decision: &Decision,
     now: Timestamp,
@@ -146,7 +146,7 @@ pub(super) fn latch(
 fn record_lasting_effect(
     status: &mut ZkEnsembleStatus,
     ensemble: &Ensemble,
-    look: &Look,
+    look: &Observation,
     step: &Step,
     now: Timestamp,
 ) {
@@ -172,7 +172,12 @@ fn record_lasting_effect(
     }
 }
 
-fn recovered(status: &ZkEnsembleStatus, look: &Look, seed: MemberId, now: Timestamp) -> Option<Recovered> {
+fn recovered(
+    status: &ZkEnsembleStatus,
+    look: &Observation,
+    seed: MemberId,
+    now: Timestamp,
+) -> Option<Recovered> {
     let survivor = look.answers.values().find(|answer| answer.member_id == seed.0)?;
     let committed =
         look.answers.values().map(|answer| answer.commit_index).chain(status.commit_index).max()?;

@@ -10,13 +10,13 @@ use zke_api::{ENSEMBLE_ID_ANNOTATION, LogEnd, MemberRole, MemberState, MemberSta
 use zke_plan::MemberId;
 
 use crate::ensemble::Ensemble;
-use crate::observe::Look;
+use crate::observe::Observation;
 use crate::status::trouble;
 
 /// Writes the numbers and the leader. `cut_off` are members whose pods are Ready but do not answer the operator.
 pub(super) fn report_members(
     status: &mut ZkEnsembleStatus,
-    look: &Look,
+    look: &Observation,
     members: &[MemberStatus],
     cut_off: &[String],
 ) {
@@ -42,7 +42,7 @@ pub(super) fn report_members(
     }
 }
 
-pub(super) fn members(ensemble: &Ensemble, look: &Look, now: Timestamp) -> Vec<MemberStatus> {
+pub(super) fn members(ensemble: &Ensemble, look: &Observation, now: Timestamp) -> Vec<MemberStatus> {
     let view = look.leader.as_ref().map(|(_, answer)| answer);
     let in_view =
         view.and_then(|answer| answer.status.as_ref()).into_iter().flat_map(|status| &status.members);

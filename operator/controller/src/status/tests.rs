@@ -36,7 +36,7 @@ fn ensemble() -> Ensemble {
 }
 
 /// Returns the next status if the StatefulSet has the spec's own template.
-fn next(ensemble: &Ensemble, look: &Look, decision: &Decision, now: Timestamp) -> ZkEnsembleStatus {
+fn next(ensemble: &Ensemble, look: &Observation, decision: &Decision, now: Timestamp) -> ZkEnsembleStatus {
     super::next(ensemble, look, &WantedTemplate::of_spec(ensemble), decision, Chosen::Taken, &[], now)
 }
 
@@ -71,7 +71,7 @@ fn answer(ordinal: u32, role: Role) -> StatusResponse {
 }
 
 /// An ensemble of three members. Those in `up` answer and are in sync, and member 1 leads.
-fn look(up: &[u32]) -> Look {
+fn look(up: &[u32]) -> Observation {
     let answers: BTreeMap<_, _> = up
         .iter()
         .map(|ordinal| {
@@ -84,12 +84,12 @@ fn look(up: &[u32]) -> Look {
             .map(|id| Progress { member_id: id, matched_index: 98, in_sync: true, silent: false })
             .collect(),
     });
-    Look {
+    Observation {
         stateful_set: Some(StatefulSet::default()),
         pods: (0..3).map(|ordinal| (ordinal, Pod::default())).collect(),
         answers,
         leader: leader.map(|answer| (1, answer)),
-        ..Look::default()
+        ..Observation::default()
     }
 }
 
@@ -316,7 +316,7 @@ fn figures_that_move_with_every_write_are_no_news() {
     assert!(is_news(&status, &later));
 }
 
-fn after_an_election() -> (Look, Decision) {
+fn after_an_election() -> (Observation, Decision) {
     let mut look = look(&[0, 1, 2]);
     for progress in look.leader.iter_mut().flat_map(|(_, answer)| &mut answer.progress) {
         progress.in_sync = false;
@@ -342,7 +342,7 @@ fn an_election_takes_nobody_out_of_service() {
 
 #[test]
 fn a_leader_that_does_not_answer_one_call_takes_nobody_out_of_service() {
-    let look = Look { leader: None, ..look(&[0, 1, 2]) };
+    let look = Observation { leader: None, ..look(&[0, 1, 2]) };
     let status = next(&ensemble(), &look, &Decision::Wait(Reason::NoLeader), now());
     let [available, _, _, ready] = conditions(&status)[..] else { panic!("{:?}", conditions(&status)) };
     assert_eq!(available, ("Available", "True", "QuorumHealthy"));

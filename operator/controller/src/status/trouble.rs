@@ -12,7 +12,7 @@ use zke_plan::Revision;
 use crate::build::pod_template::CONTAINER;
 use crate::ensemble::Ensemble;
 use crate::names::ADMIN_PORT;
-use crate::observe::Look;
+use crate::observe::Observation;
 use crate::pod_state;
 
 /// The maximum length of a cause, in characters. That is about two lines, which a user can read. The API server accepts
@@ -59,7 +59,7 @@ pub fn is_ready(pod: &Pod) -> bool {
 }
 
 /// Returns why this member does not accept clients, or why that is unknown.
-pub(super) fn of_member(look: &Look, ordinal: u32, now: Timestamp) -> Option<String> {
+pub(super) fn of_member(look: &Observation, ordinal: u32, now: Timestamp) -> Option<String> {
     if let Some(answer) = look.answers.get(&ordinal) {
         let said = match answer.disk_state() {
             DiskState::Corrupt => format!("the disk is corrupt: {}", answer.disk_detail),
@@ -84,7 +84,7 @@ pub(super) fn of_member(look: &Look, ordinal: u32, now: Timestamp) -> Option<Str
 }
 
 /// Returns what is wrong with the pods of this template, or why there are none.
-pub(super) fn of_template(ensemble: &Ensemble, look: &Look, revision: &Revision) -> String {
+pub(super) fn of_template(ensemble: &Ensemble, look: &Observation, revision: &Revision) -> String {
     let pods = look.pods.iter().filter(|(_, pod)| pod_state::revision(pod).as_ref() == Some(revision));
     let troubles = pods.map(|(ordinal, pod)| {
         let silent = || "its process runs, but the pod does not become ready".to_owned();
@@ -105,7 +105,7 @@ fn ending(pod: &Pod, end: Timestamp, now: Timestamp) -> String {
     }
 }
 
-fn unreachable(look: &Look, ordinal: u32, pod: &Pod, now: Timestamp) -> Option<String> {
+fn unreachable(look: &Observation, ordinal: u32, pod: &Pod, now: Timestamp) -> Option<String> {
     let port = ADMIN_PORT.1;
     let cause = look.silent.get(&ordinal).map(|cause| format!(" ({})", shortened(cause))).unwrap_or_default();
     let advice = match shortened(&look.policies.selecting(pod.labels()).join(", ")).as_str() {
@@ -196,7 +196,7 @@ fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
 }
 
 /// Returns the members that serve according to their pods, but that the operator cannot reach.
-pub(super) fn cut_off(ensemble: &Ensemble, look: &Look) -> Vec<String> {
+pub(super) fn cut_off(ensemble: &Ensemble, look: &Observation) -> Vec<String> {
     let silent = look.pods.iter().filter(|(ordinal, _)| !look.answers.contains_key(ordinal));
     silent.filter(|(_, pod)| is_ready(pod)).map(|(ordinal, _)| ensemble.names.pod(*ordinal)).collect()
 }

@@ -8,10 +8,10 @@ use zke_api::{UpgradeStatus, ZkEnsembleStatus};
 use zke_plan::Decision;
 
 use crate::ensemble::Ensemble;
-use crate::observe::Look;
+use crate::observe::Observation;
 
 /// Returns the next apply level if its waiting time has passed.
-pub fn due_apply_level(ensemble: &Ensemble, look: &Look, now: Timestamp) -> Option<u32> {
+pub fn due_apply_level(ensemble: &Ensemble, look: &Observation, now: Timestamp) -> Option<u32> {
     let upgrade = current(ensemble, look)?;
     (end(ensemble, upgrade.since.0) <= now).then_some(upgrade.apply_level)
 }
@@ -19,7 +19,7 @@ pub fn due_apply_level(ensemble: &Ensemble, look: &Look, now: Timestamp) -> Opti
 pub(super) fn report_upgrade(
     status: &mut ZkEnsembleStatus,
     ensemble: &Ensemble,
-    look: &Look,
+    look: &Observation,
     decision: &Decision,
     now: Timestamp,
 ) {
@@ -50,7 +50,7 @@ pub(super) fn finalize(status: &mut ZkEnsembleStatus, ensemble: &Ensemble) {
 }
 
 /// Returns the upgrade in the status, unless it was reverted, replaced or finalized, or no member tries it.
-fn current<'a>(ensemble: &'a Ensemble, look: &Look) -> Option<&'a UpgradeStatus> {
+fn current<'a>(ensemble: &'a Ensemble, look: &Observation) -> Option<&'a UpgradeStatus> {
     let upgrade = ensemble.status.upgrade.as_ref()?;
     let mut answers = look.answers.values().filter(|answer| answer.member_id != 0);
     let is_next = answers.all(|answer| {

@@ -15,8 +15,8 @@ use crate::build::zoo_cfg::ZooCfg;
 use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::names::Names;
-use crate::observe::Look;
-use crate::ownership::Standing;
+use crate::observe::Observation;
+use crate::ownership::Ownership;
 use crate::template::Kept;
 use crate::template::asked::spec_digest;
 use crate::{live, overlay};
@@ -90,7 +90,7 @@ impl Revisions {
         config_maps: Vec<ConfigMap>,
     ) -> Self {
         let set_uid = set.and_then(|set| set.metadata.uid.as_deref());
-        let ours = |metadata: &ObjectMeta| ensemble.standing(metadata, set_uid) == Standing::Ours;
+        let ours = |metadata: &ObjectMeta| ensemble.ownership(metadata, set_uid) == Ownership::Ours;
         let revisions = revisions.into_iter().filter(|revision| ours(&revision.metadata));
         let config_maps = config_maps.into_iter().filter(|config| ours(&config.metadata));
         let prefix = ensemble.names.config_map_prefix();
@@ -144,7 +144,7 @@ impl Revisions {
         &self,
         names: &Names,
         in_use: &[Kept],
-        look: &Look,
+        look: &Observation,
     ) -> (Vec<&ControllerRevision>, Vec<&ConfigMap>) {
         let has_noticed = |set: &StatefulSet| {
             set.status.as_ref().and_then(|status| status.observed_generation) >= set.metadata.generation

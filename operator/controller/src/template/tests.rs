@@ -54,16 +54,16 @@ impl Cluster {
         Ensemble::resolve(ZkEnsemble { status: Some(self.status.clone()), ..object })
     }
 
-    fn look(&self) -> Look {
+    fn look(&self) -> Observation {
         let pod = |revision: &String| {
             let label = ("controller-revision-hash".to_owned(), revision.clone());
             let metadata = ObjectMeta { labels: Some([label].into()), ..ObjectMeta::default() };
             Pod { metadata, ..Pod::default() }
         };
-        Look {
+        Observation {
             stateful_set: self.set.clone(),
             pods: (0..).zip(self.pods.iter().map(pod)).collect(),
-            ..Look::default()
+            ..Observation::default()
         }
     }
 
@@ -229,14 +229,14 @@ fn live_settings_restart_only_members_of_a_release_that_cannot_apply_them() {
 fn a_restart_annotation_that_is_removed_restarts_nobody_again() {
     let (cluster, _) = running("", this_release);
     let mut look = cluster.look();
-    let restarted = |look: &mut Look, ordinal| {
+    let restarted = |look: &mut Observation, ordinal| {
         let annotations = look.pods.get_mut(&ordinal).unwrap().annotations_mut();
         annotations.insert(RESTARTED_AT_ANNOTATION.to_owned(), "noon".to_owned());
     };
     restarted(&mut look, 0);
     restarted(&mut look, 1);
     let mut ensemble = cluster.ensemble("");
-    let asked = |ensemble: &Ensemble, look: &Look| {
+    let asked = |ensemble: &Ensemble, look: &Observation| {
         asked_of_pods(ensemble, look, &cluster.revisions(ensemble)).restarted_at
     };
     assert_eq!(asked(&ensemble, &look), None, "one member has not restarted");

@@ -140,7 +140,7 @@ impl World {
             Step::PutBack { failed, good } => {
                 // After a volume was lost, the operator cannot tell from one observation why a member is silent.
                 let good_one = Template::of(failed).works() && !self.volume_lost;
-                assert!(!good_one, "a good template was taken back: {failed:?}");
+                assert!(!good_one, "a working template was rolled back: {failed:?}");
                 self.status.put_back = Some((self.template, Template::of(good)));
             }
             Step::ChangeVoters { config_index, retire, .. }

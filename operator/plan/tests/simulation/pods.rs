@@ -307,7 +307,10 @@ impl World {
             .pod
             .as_ref()
             .is_some_and(|pod| u64::from(pod.ready) > self.ticks - seen.ticks + u64::from(MIN_READY));
-        assert!(by == RemovalBy::Eviction || !served, "no budget was asked about {ordinal}, which serves");
+        assert!(
+            by == RemovalBy::Eviction || !served,
+            "pod {ordinal} serves, but was deleted instead of evicted"
+        );
         let is_asked = volume.pod.as_ref().is_some_and(|pod| pod.uid <= self.restart_asked_after);
         let is_held = self.desired.hold.is_some() && !is_asked || !self.desired.has_update_slot;
         assert!(

@@ -93,7 +93,7 @@ impl<R: AsyncRuntime> Leadership<R> {
 
     /// If this member leads, asks the most advanced voter to take over, preferably one with room on its volume. The
     /// next checks show whether it has done so.
-    pub(crate) async fn lead_elsewhere(&self) {
+    pub(crate) async fn request_transfer(&self) {
         if !self.core.raft.is_leader() {
             return;
         }

@@ -103,8 +103,8 @@ impl<R: AsyncRuntime> Leadership<R> {
                         drop(permit);
                     });
                 }
-                ToLeader::State(seen) => self.hear_state(term, origin.member, seen),
-                ToLeader::Space { low } => self.hear_space(term, origin.member, low),
+                ToLeader::State(seen) => self.on_state_report(term, origin.member, seen),
+                ToLeader::Space { low } => self.on_space_report(term, origin.member, low),
                 ToLeader::Lease { sent_ms, touched } => {
                     self.touch(term, origin, &touched);
                     leases.add(sent_ms, R::Instant::now());
@@ -157,7 +157,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     }
 
     /// Compares the report of a member with those of the others.
-    fn hear_state(&self, term: u64, member: MemberId, seen: Seen) {
+    fn on_state_report(&self, term: u64, member: MemberId, seen: Seen) {
         let voters = self.core.raft.voter_ids().map(MemberId).collect();
         let wrong = self.in_term(term, |state| match state.agreement.hear(&voters, member, seen) {
             Verdict::Alike => Vec::new(),
@@ -183,7 +183,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         }
     }
 
-    fn hear_space(&self, term: u64, member: MemberId, low: bool) {
+    fn on_space_report(&self, term: u64, member: MemberId, low: bool) {
         self.in_term(term, |state| {
             if low {
                 state.low_on_space.insert(member);

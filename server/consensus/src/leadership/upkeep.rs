@@ -35,10 +35,10 @@ impl<R: AsyncRuntime> Leadership<R> {
             let now_ms = self.core.clock.boot_ms();
             // Another member may have become leader since `before`, but no session expires too early: a serving lease
             // lasts four intervals.
-            let knows_that_it_led = self.alone_until(term).is_some_and(|until| before < until);
+            let was_confirmed_leader = self.alone_until(term).is_some_and(|until| before < until);
             #[cfg(feature = "fault")]
-            let knows_that_it_led = knows_that_it_led || zke_tree::fault::is_on("hasty-expiry");
-            if knows_that_it_led {
+            let was_confirmed_leader = was_confirmed_leader || zke_tree::fault::is_on("hasty-expiry");
+            if was_confirmed_leader {
                 let elapsed_ms = now_ms.saturating_sub(before_ms);
                 self.expire_sessions(term, elapsed_ms, 2 * interval_ms);
                 self.remove_outlived(&mut reaper, elapsed_ms);

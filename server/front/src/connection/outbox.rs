@@ -177,7 +177,7 @@ impl Connection {
     }
 
     /// Returns when the socket last accepted pending bytes. `None` if no bytes are pending.
-    pub fn takes_nothing_since(&self) -> Option<Duration> {
+    pub fn last_write_progress(&self) -> Option<Duration> {
         self.inner.lock().writing_since
     }
 

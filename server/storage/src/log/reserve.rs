@@ -93,7 +93,7 @@ impl<D: Disk> Reserve<D> {
     /// Creates the missing reserve files if there is space. Must not be called by two threads at
     /// once. Returns whether all of them exist now.
     pub fn fill(&self) -> Result<bool, StorageError> {
-        while self.shared.begins_to_make() {
+        while self.shared.start_creating() {
             let made = self.shared.make();
             let mut held = self.shared.held.lock();
             held.making = false;
@@ -110,7 +110,7 @@ impl<D: Disk> Reserve<D> {
         if held.lock().no_room {
             let free = disk
                 .available_bytes()
-                .map_err(|e| StorageError::io("ask for the size of", "the volume", e))?;
+                .map_err(|e| StorageError::io("read the free space of", "the volume", e))?;
             held.lock().no_room = free < SEGMENTS as u64 * segment_bytes;
         }
         Ok(true)
@@ -161,7 +161,7 @@ impl<D: Disk> Reserve<D> {
 
 impl<D: Disk> Shared<D> {
     /// Records that a reserve file is being created. Returns `false` if no file is missing.
-    fn begins_to_make(&self) -> bool {
+    fn start_creating(&self) -> bool {
         let mut held = self.held.lock();
         held.making = held.count < SEGMENTS;
         held.making

@@ -194,7 +194,7 @@ impl Waiting {
 }
 
 fn run<D: Disk>(writer: &Mutex<Writer<D>>, view: &View<D::File>, queue: &Queue) {
-    let _answers = AnswersTheRest(queue);
+    let _answers = AnswerPendingOnDrop(queue);
     let mut waiting = queue.state.lock();
     loop {
         match waiting.take() {
@@ -283,9 +283,9 @@ fn first_purge<'a>(records: impl Iterator<Item = &'a Ticketed>) -> Option<LogId>
 }
 
 /// A guard that answers all pending operations when the thread ends or panics, so that no caller waits forever.
-struct AnswersTheRest<'a>(&'a Queue);
+struct AnswerPendingOnDrop<'a>(&'a Queue);
 
-impl Drop for AnswersTheRest<'_> {
+impl Drop for AnswerPendingOnDrop<'_> {
     fn drop(&mut self) {
         let rest =
             std::mem::replace(&mut *self.0.state.lock(), Waiting { refused: true, ..Waiting::default() });

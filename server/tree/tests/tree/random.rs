@@ -253,7 +253,7 @@ fn sequences_begin_at_one_and_do_not_overflow() {
             commands,
         };
         let error = Proposal::decode(proposal.encode()).expect_err("no such sequence");
-        assert_eq!(error.to_string(), "decode a proposal: bad first sequence before byte 35");
+        assert_eq!(error.to_string(), "cannot decode a proposal: invalid first sequence before byte 35");
     }
 }
 

@@ -103,7 +103,7 @@ pub fn dump(sessions: &Sessions) -> Answer {
         "expiry_time_to_session_ids": {},
         "session_id_to_ephemeral_paths": by_text(&sessions.ephemerals.entries),
     }));
-    say_cut(&mut answer, &sessions.ephemerals);
+    mark_truncated(&mut answer, &sessions.ephemerals);
     answer
 }
 
@@ -114,7 +114,7 @@ pub fn watches(listed: &Listed<BTreeMap<i64, Vec<Arc<str>>>>) -> Answer {
     });
     let paths: Answer = paths.collect();
     let mut answer = keys(json!({ "session_id_to_watched_paths": paths }));
-    say_cut(&mut answer, listed);
+    mark_truncated(&mut answer, listed);
     answer
 }
 
@@ -122,7 +122,7 @@ pub fn watches_by_path(listed: &Listed<BTreeMap<Arc<str>, Vec<i64>>>) -> Answer 
     let sessions: Answer =
         listed.entries.iter().map(|(path, sessions)| (path.to_string(), json!(sessions))).collect();
     let mut answer = keys(json!({ "path_to_session_ids": sessions }));
-    say_cut(&mut answer, listed);
+    mark_truncated(&mut answer, listed);
     answer
 }
 
@@ -132,7 +132,7 @@ pub fn watch_summary(sum: WatchSummary) -> Answer {
 }
 
 /// Marks a truncated list with a key that ZooKeeper does not have.
-fn say_cut<T>(answer: &mut Answer, listed: &Listed<T>) {
+fn mark_truncated<T>(answer: &mut Answer, listed: &Listed<T>) {
     if let Some(cut) = listed.cut() {
         answer.insert("cut".to_owned(), cut.into());
     }

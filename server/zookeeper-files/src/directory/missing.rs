@@ -76,7 +76,7 @@ impl Directory {
 /// Reports that a directory has no log. Even a server with only its first snapshot may have a log in another directory,
 /// with everything that clients wrote.
 pub(super) fn without_log(snapshot: &Numbered) -> FileDamage {
-    let what = "there is no transaction log for it. If zoo.cfg has a dataLogDir, name it after the dataDir, with a \
-         comma between them";
+    let what = "there is no transaction log for it. If zoo.cfg has a dataLogDir, pass both folders as \
+         DATA_DIR,DATA_LOG_DIR";
     FileDamage { path: snapshot.path.clone(), damage: Damage { offset: None, what: what.into() } }
 }

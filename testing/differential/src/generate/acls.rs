@@ -66,7 +66,7 @@ const CREDENTIALS: [(&str, &str); 16] = [
 impl Maker<'_> {
     pub fn acl(&mut self) -> Vec<Acl> {
         let plain = if self.theme == Theme::Access { 3 } else { 9 };
-        if self.theme.sets_watches_anew() {
+        if self.theme.sends_set_watches() {
             // Empty lists are refused.
             return Some(Acl::open()).into_iter().filter(|_| self.random.random_ratio(29, 30)).collect();
         }

@@ -17,7 +17,7 @@ use crate::world::{End, Member, World, machine_of};
 /// The ensemble is not grown beyond this size.
 const VOTERS_MAX: usize = 5;
 /// The number of bytes at the start of a file that usually contain data.
-const FULL_OF_WORDS_BYTES: usize = 2 << 10;
+const USED_PREFIX_BYTES: usize = 2 << 10;
 /// Maximum number of attempts to replace a member. The other faults end before that.
 const ATTEMPTS_MAX: usize = 400;
 
@@ -144,7 +144,7 @@ impl Operator {
     /// often unused.
     fn flip_a_bit(&mut self, machine: usize, file: &str) {
         let bytes = self.world.file_bytes(machine, file);
-        let bytes = if self.random.random_bool(0.5) { bytes.min(FULL_OF_WORDS_BYTES) } else { bytes };
+        let bytes = if self.random.random_bool(0.5) { bytes.min(USED_PREFIX_BYTES) } else { bytes };
         if bytes > 0 {
             let (byte, bit) = (self.random.random_range(0..bytes), self.random.random_range(0..8));
             self.world.flip(machine, file, byte, bit);

@@ -68,7 +68,7 @@ impl<T: Default> Life<T> {
         let mut told = T::default();
         // The scenario may ignore this failure, for example when it tries to remove a file.
         let _ = (self.play)(&disk, &mut told);
-        assert!(!disk.has_power(), "the same life took another way");
+        assert!(!disk.has_power(), "the repeated scenario did not reach the same disk operation");
         (self.check)(&disk.crash(), &told);
     }
 }

@@ -155,7 +155,7 @@ fn start(disk: &SimDisk, fresh: u64, told: &mut Told) -> Result<(), StorageError
             stage(disk)
         })?;
     }
-    let mut identity = Identity::load_or_mint(disk, || fresh)?;
+    let mut identity = Identity::load_or_create(disk, || fresh)?;
     if identity.state == DiskState::Renewing {
         identity = identity.renew(disk, disk, || fresh)?;
     }
