@@ -22,6 +22,7 @@ pub struct AccessList {
     group: Arc<Group>,
     /// Computed on first use, because only the first of several equal lists needs it.
     digest: OnceLock<u64>,
+    memory_bytes: usize,
 }
 
 /// The identities that a client had authenticated when it used the scheme `auth`.
@@ -70,7 +71,19 @@ pub(crate) enum Scheme {
 
 impl AccessList {
     pub(crate) fn new(entries: Vec<Entry>, group: Arc<Group>) -> Self {
-        Self { entries: entries.into(), group, digest: OnceLock::new() }
+        let named = entries.iter().filter_map(|entry| match &entry.who {
+            Who::One(one) => Some(&**one),
+            Who::Anyone | Who::Group => None,
+        });
+        let principals: usize =
+            named.chain(&group.members).map(|one| size_of::<Principal>() + one.id.len()).sum();
+        let memory_bytes = size_of::<Self>() + size_of_val(&entries[..]) + principals;
+        Self { entries: entries.into(), group, digest: OnceLock::new(), memory_bytes }
+    }
+
+    /// The approximate memory that this list keeps in use, including the identities that it shares with other lists.
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes
     }
 
     /// A list that gives `perms` to everyone.

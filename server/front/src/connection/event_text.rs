@@ -3,6 +3,7 @@
 //! Each connection copies the events that concern it while its client reads them. So neither the time under the state's
 //! lock nor the memory grows with the number of events times the number of watchers.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::BytesMut;
@@ -15,41 +16,45 @@ use crate::stats::Stats;
 pub struct SharedEvents {
     events: Vec<Shared>,
     messages: BytesMut,
+    /// The memory of the events and their ACLs. The tree may no longer contain these ACLs.
+    bytes: u64,
     stats: Arc<Stats>,
 }
 
 struct Shared {
     /// The end offset of this event's message. The message begins where the previous one ends.
     end: usize,
-    acl: Arc<AccessList>,
+    /// `None` if the event has triggered no watch.
+    acl: Option<Arc<AccessList>>,
 }
 
 impl SharedEvents {
     /// `watches` is the number of watches that each event triggered. An event without any is not encoded.
     pub fn new(events: &[Event], watches: &[usize], stats: &Arc<Stats>) -> Self {
         let mut messages = BytesMut::new();
+        let (mut acls, mut acl_bytes) = (HashSet::new(), 0);
         let encode = |(event, watches): (&Event, &usize)| {
-            if *watches > 0 {
-                let message = WatcherEvent { kind: event.kind, path: Arc::clone(&event.path) };
-                encode_event(event.zxid, &message, &mut messages);
+            if *watches == 0 {
+                return Shared { end: messages.len(), acl: None };
             }
-            Shared { end: messages.len(), acl: Arc::clone(&event.acl) }
+            let message = WatcherEvent { kind: event.kind, path: Arc::clone(&event.path) };
+            encode_event(event.zxid, &message, &mut messages);
+            if acls.insert(Arc::as_ptr(&event.acl)) {
+                acl_bytes += event.acl.memory_bytes();
+            }
+            Shared { end: messages.len(), acl: Some(Arc::clone(&event.acl)) }
         };
-        let events = events.iter().zip(watches).map(encode).collect();
-        let shared = Self { events, messages, stats: Arc::clone(stats) };
-        stats.unwritten_bytes.add(shared.bytes());
-        shared
-    }
-
-    fn bytes(&self) -> u64 {
-        (self.messages.capacity() + self.events.capacity() * size_of::<Shared>()) as u64
+        let events: Vec<_> = events.iter().zip(watches).map(encode).collect();
+        let bytes = (messages.capacity() + events.capacity() * size_of::<Shared>() + acl_bytes) as u64;
+        stats.unwritten_bytes.add(bytes);
+        Self { events, messages, bytes, stats: Arc::clone(stats) }
     }
 
     /// Appends the message of one event if `identities` may read its node; else returns false.
     fn write(&self, number: usize, identities: &[Id], out: &mut BytesMut) -> bool {
         let Some(event) = self.events.get(number) else { return false };
         let begin = number.checked_sub(1).map_or(0, |before| self.events[before].end);
-        let may_read = may_read(&event.acl, identities);
+        let may_read = event.acl.as_ref().is_some_and(|acl| may_read(acl, identities));
         if may_read {
             out.extend_from_slice(&self.messages[begin..event.end]);
         }
@@ -59,7 +64,7 @@ impl SharedEvents {
 
 impl Drop for SharedEvents {
     fn drop(&mut self) {
-        self.stats.unwritten_bytes.sub(self.bytes());
+        self.stats.unwritten_bytes.sub(self.bytes);
     }
 }
 

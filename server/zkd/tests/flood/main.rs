@@ -1,6 +1,8 @@
 //! A real process under floods: its memory stays bounded and others are served.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod costly;
+
 use std::fs;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};

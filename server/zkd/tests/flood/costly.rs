@@ -1,0 +1,49 @@
+//! Small numbers of requests that would cost a server much memory or time.
+
+use std::sync::PoisonError;
+
+use tempfile::TempDir;
+use zke_client::raw::{self, Raw};
+use zke_kit::server::Server;
+use zke_wire::{Acl, ConnectRequest, Id, Request};
+
+use crate::{ALONE, resident_bytes, start};
+
+/// Opens a session that outlasts the test without pings.
+fn connect(server: &Server) -> Raw {
+    let mut client = Raw::dial(server.address);
+    client.ask_session(&ConnectRequest { timeout_ms: 40_000, ..raw::new_session() });
+    client
+}
+
+fn create_with(path: &str, acl: Vec<Acl>) -> Request {
+    Request::Create { path: path.to_owned(), data: None, acl, flags: 0, with_stat: false }
+}
+
+/// Returns entries for 20 users whose names have this length.
+fn users(prefix: usize, name_bytes: usize) -> Vec<Acl> {
+    let user = |number| format!("{prefix}-{number}{}:hash", "x".repeat(name_bytes));
+    (0..20).map(|number| Acl { perms: 1, id: Id::new("digest", user(number)) }).collect()
+}
+
+#[test]
+fn unread_events_do_not_keep_the_acls_of_other_events() {
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let dir = TempDir::new().unwrap();
+    let server = start(&dir, "");
+    let (mut writer, mut watcher) = (connect(&server), connect(&server));
+    // Events of a node with a long ACL are shared instead of copied.
+    writer.call(create_with("/w", [vec![Acl::open()], users(0, 1)].concat())).unwrap();
+    writer.call(raw::create("/big", &"x".repeat(1_000_000), 0)).unwrap();
+    watcher.call(Request::AddWatch { path: "/w".to_owned(), mode: 0 }).unwrap();
+    (0..8).for_each(|xid| watcher.send(xid, &raw::get("/big")));
+    let before = resident_bytes(&server);
+    for round in 0..300 {
+        let nodes =
+            (0..45).flat_map(|node| [create_with("/t", users(round * 45 + node, 1_000)), raw::delete("/t")]);
+        writer.call(Request::Multi { ops: nodes.chain([raw::set("/w", "")]).collect() }).unwrap();
+    }
+    let grown_mib = resident_bytes(&server).saturating_sub(before) >> 20;
+    // The ACLs have 270 MiB.
+    assert!(grown_mib < 150, "{grown_mib} MiB");
+}
