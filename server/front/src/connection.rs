@@ -400,7 +400,7 @@ impl Connection {
             || self.stats.outstanding_bytes.get() >= ALL_OUTSTANDING_MAX_BYTES;
         let room = inner.fifo.len() < MAX_OUTSTANDING
             && inner.outstanding_bytes < OUTSTANDING_MAX_BYTES
-            && inner.outbox.len() < OUTBOX_PAUSE_BYTES
+            && inner.outbox.len() < OUTBOX_PAUSE_BYTES.min(self.outbox_max_bytes())
             && (!full || inner.fifo.is_empty());
         inner.room_or_over(room)
     }
@@ -497,8 +497,7 @@ impl Connection {
             self.answer(&mut inner, &mut asked, state, watches, usize::MAX);
             return;
         }
-        let session = inner.session.map_or(SessionId::NONE, |attached| attached.id);
-        let cost = reads::cost(&asked.read, state, session);
+        let cost = reads::cost(&asked.read, state);
         inner.fifo.push_read(asked, cost);
         inner.waits(arrival, &self.stats);
         if is_first {

@@ -74,7 +74,7 @@ pub enum Answered {
 }
 
 /// Estimates how long an answer takes, as the number of bytes that could be copied in that time.
-pub fn cost(read: &Read, state: &State, asker: SessionId) -> usize {
+pub fn cost(read: &Read, state: &State) -> usize {
     let more = match read {
         Read::Ping
         | Read::Refused(_)
@@ -87,10 +87,8 @@ pub fn cost(read: &Read, state: &State, asker: SessionId) -> usize {
         Read::GetData { path, .. } => state.extent(path).data_bytes,
         Read::GetChildren { path, .. } => state.extent(path).children.saturating_mul(COST_OF_CHILD),
         Read::GetAllChildrenNumber { .. } => 0,
-        Read::GetEphemerals { .. } => {
-            let ephemerals = state.session(asker).map_or(0, |session| session.num_ephemerals());
-            ephemerals.saturating_mul(COST_OF_PATH)
-        }
+        // Pending writes may add thousands of ephemeral nodes, and each path has to be built.
+        Read::GetEphemerals { .. } => usize::MAX,
         Read::SetWatches(watches) => watches.len().saturating_mul(COST_OF_PATH),
         Read::GetAcl { path } => state.extent(path).acl_entries.saturating_mul(COST_OF_PATH),
         Read::WhoAmI => COST_OF_IDENTITIES,
@@ -140,11 +138,12 @@ pub fn answer(
         Read::WhoAmI => who_am_i(asker.identities),
         Read::MultiRead { ops } => {
             let reads = state.reads_of(asker.identities);
+            let around_bytes = (ops.len() + 1) * AROUND_BYTES;
             match multi_read_bytes(&reads, ops) {
                 bytes if bytes > MULTI_READ_MAX_BYTES => Response::Error(ErrorCode::MarshallingError),
-                bytes if bytes > max_bytes => return Answered::TooLong,
+                bytes if bytes + around_bytes > max_bytes => return Answered::TooLong,
                 bytes => {
-                    out.reserve(bytes + (ops.len() + 1) * AROUND_BYTES);
+                    out.reserve(bytes + around_bytes);
                     let results = ops.iter().map(|op| read_one(&reads, op, asker));
                     Response::encode_results(results, xid, zxid, out);
                     return Answered::Whole(1);
@@ -337,4 +336,28 @@ fn who_am_i(identities: &[Id]) -> Response {
         },
     });
     Response::WhoAmI { clients: clients.collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fifo::CHEAP_COST_MAX;
+    use crate::stats::Stats;
+
+    #[test]
+    fn get_ephemerals_is_expensive_even_before_the_session_has_nodes() {
+        assert!(cost(&Read::GetEphemerals { prefix: None }, &State::new()) > CHEAP_COST_MAX);
+    }
+
+    #[test]
+    fn a_multi_read_of_empty_nodes_waits_for_room_too() {
+        let (watches, stats) = (Watches::new(zke_tree::WatchTable::new()), Stats::default());
+        let (connection, reads) = (ConnectionId(1), &stats.reads_by_namespace);
+        let asker = Asker { connection, session: SessionId::NONE, identities: &[], watches: &watches, reads };
+        let ops = (0..2_000).map(|_| ReadOp::GetData { path: "/".to_owned() }).collect();
+        let (mut read, mut out) = (Read::MultiRead { ops }, BytesMut::new());
+        let mut within =
+            |max_bytes| answer(&mut read, 1, &State::new(), &asker, max_bytes, &mut out, &mut None);
+        assert_eq!((within(64 << 10), within(1 << 20)), (Answered::TooLong, Answered::Whole(1)));
+    }
 }
