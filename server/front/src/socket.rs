@@ -543,6 +543,7 @@ async fn write<R: AsyncRuntime>(
     loop {
         match connection.take_outbox(&mut out, || clients.uptime()) {
             Outbox::Wait => connection.output().await,
+            Outbox::Yield => yield_now().await,
             Outbox::End => return true,
             Outbox::Write => {
                 let mut rest = &out[..];

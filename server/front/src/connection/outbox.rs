@@ -39,6 +39,8 @@ const FIRST_BYTES: usize = 256;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outbox {
     Write,
+    /// There is more to encode. Other tasks of the thread run first.
+    Yield,
     Wait,
     End,
 }
@@ -143,6 +145,7 @@ impl Connection {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
         inner.woken = false;
+        let had_output = !inner.outbox.is_empty();
         let messages = inner.outbox.take(inner.identities.as_slice(), out);
         if messages > 0 {
             self.count_sent(messages);
@@ -154,17 +157,19 @@ impl Connection {
         if unwritten < before && inner.fifo.is_expensive_next() {
             self.signals.raise(Signal::ExpensiveDue);
         }
+        // Only if there was output: a reader that finds nothing new wakes the writer, and the two would never rest.
+        if had_output && inner.reader_waits {
+            self.signals.raise(Signal::Progress);
+        }
         if !out.is_empty() {
-            // Wake the reader only if there are bytes. A reader that finds nothing new wakes the writer, so the two
-            // would wake each other forever.
-            if inner.reader_waits {
-                self.signals.raise(Signal::Progress);
-            }
             inner.trace.last_out = now();
             inner.writing_since = Some(inner.trace.last_out);
             return Outbox::Write;
         }
         inner.writing_since = None;
+        if !inner.outbox.is_empty() {
+            return Outbox::Yield;
+        }
         match inner.ending {
             Ending::Open => Outbox::Wait,
             Ending::Draining if !inner.fifo.is_empty() => Outbox::Wait,

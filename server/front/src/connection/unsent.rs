@@ -52,16 +52,20 @@ impl Unsent {
         self.own_bytes() + self.event_bytes
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.earlier.is_empty() && self.bytes.is_empty()
+    }
+
     pub fn push_text(&mut self, text: LongText) {
         *self.counted(&text) += text.len();
         self.earlier_bytes += self.bytes.len();
         self.earlier.push_back((mem::take(&mut self.bytes), text));
     }
 
-    /// Moves the bytes that are to be sent next into `out`, which must be empty. It stays empty only if the queue is
-    /// empty. Returns how many messages of long texts were written.
+    /// Moves the bytes that are to be sent next into `out`, which must be empty. Encodes at most one piece, and
+    /// `out` stays empty if the client may read none of its events. Returns how many messages of long texts were written.
     pub fn take(&mut self, identities: &[Id], out: &mut BytesMut) -> u64 {
-        while let Some((before, text)) = self.earlier.front_mut() {
+        if let Some((before, text)) = self.earlier.front_mut() {
             if !before.is_empty() {
                 self.earlier_bytes -= before.len();
                 *out = mem::take(before);
@@ -74,9 +78,7 @@ impl Unsent {
             if !more && let Some((_, text)) = self.earlier.pop_front() {
                 *self.counted(&text) -= text.len();
             }
-            if !out.is_empty() {
-                return messages;
-            }
+            return messages;
         }
         // Frees the memory of `out`, so that a client without pending output needs no buffer.
         *out = mem::take(&mut self.bytes);
@@ -97,5 +99,29 @@ impl LongText {
             Self::Events(text) => text.cost(),
             Self::Children(text) => text.bytes(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use zke_tree::EventList;
+
+    use super::super::SharedEvents;
+    use super::*;
+
+    #[test]
+    fn events_that_are_not_sent_are_still_checked_in_pieces() {
+        let events = Arc::new(SharedEvents::new(&[], &[], &Arc::default()));
+        let list = EventList { numbers: (0..100).collect(), cost: 100 * PIECE_BYTES };
+        let (mut unsent, mut out) = (Unsent::default(), BytesMut::new());
+        unsent.push_text(LongText::Events(EventText::new(events, vec![Arc::new(list)])));
+        let mut pieces = 0;
+        while !unsent.is_empty() {
+            unsent.take(&[], &mut out);
+            pieces += 1;
+        }
+        assert_eq!((pieces, out.len()), (50, 0));
     }
 }
