@@ -377,6 +377,9 @@ impl<W: Copy + Eq + Hash> Watches<W> {
         held.bytes -= bytes;
         if held.paths.is_empty() {
             self.by_watcher.remove(&watcher);
+        } else if held.paths.len() < held.paths.capacity() / 8 {
+            // The limits on memory count only the watches, not the unused part of the table.
+            held.paths.shrink_to(2 * held.paths.len(), |path| path.hash);
         }
         self.count -= 1;
         self.bytes -= bytes;
@@ -417,6 +420,14 @@ impl<W: Copy + Eq + Hash> Watches<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_connection_does_not_keep_the_memory_of_removed_watches() {
+        let mut watches = WatchTable::new();
+        (0..10_000).for_each(|number| watches.arm_data(&format!("/{number}"), 1));
+        (1..10_000).for_each(|number| drop(watches.data.take(&format!("/{number}"))));
+        assert!(watches.data.by_watcher[&1].paths.allocation_size() < 1 << 10);
+    }
 
     #[test]
     fn the_watches_of_a_closed_connection_are_removed_in_steps() {
