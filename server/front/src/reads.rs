@@ -71,6 +71,8 @@ pub enum Answered {
     Part(u64),
     /// Nothing was done, since the reply would be longer than allowed.
     TooLong,
+    /// There is no memory for a setWatches. Clients ignore an error reply to it, so the connection must be closed.
+    WatchesLost,
 }
 
 /// Estimates how long an answer takes, as the number of bytes that could be copied in that time.
@@ -119,6 +121,9 @@ pub fn answer(
     let before = out.len();
     let zxid = state.last_zxid();
     if sets_watches(read) && !may_watch(asker) {
+        if matches!(read, Read::SetWatches(_)) {
+            return Answered::WatchesLost;
+        }
         Response::Error(ErrorCode::ThrottledOp).encode(xid, zxid, out);
         return Answered::Whole(1);
     }

@@ -10,6 +10,7 @@ use super::signals::Signal;
 use super::unsent::LongText;
 use super::{Arrival, Asked, Attached, Connection, Ending, Held, Inner, Proposed, Watches};
 use crate::activity;
+use crate::endings::{Cause, Objection};
 use crate::fifo::CHEAP_COST_MAX;
 use crate::reads::{self, Answered, Asker};
 use crate::replies;
@@ -185,6 +186,12 @@ impl Connection {
             }
             Answered::Part(messages) => self.count_sent(messages),
             Answered::TooLong => {}
+            Answered::WatchesLost => {
+                tracing::warn!(peer = %self.peer, "closing a connection: there is no memory for its watches");
+                inner.trace.blame(Cause::Member(Objection::Watches));
+                inner.end(Ending::Cut, &self.signals, &self.stats);
+                return Answered::Whole(0);
+            }
         }
         answered
     }

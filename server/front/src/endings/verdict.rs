@@ -67,6 +67,8 @@ pub enum Objection {
     Invalid,
     #[error("the rest of a long request did not arrive")]
     HalfSent,
+    #[error("there was no memory for its watches")]
+    Watches,
     #[error("the credentials were missing or wrong")]
     Credentials,
     #[error("zke balance asked for it")]

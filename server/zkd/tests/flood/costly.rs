@@ -5,7 +5,7 @@ use std::sync::PoisonError;
 use tempfile::TempDir;
 use zke_client::raw::{self, Raw};
 use zke_kit::server::Server;
-use zke_wire::{Acl, ConnectRequest, Id, Request};
+use zke_wire::{Acl, ConnectRequest, ErrorCode, Id, Request, Zxid};
 
 use crate::{ALONE, resident_bytes, start};
 
@@ -46,4 +46,17 @@ fn unread_events_do_not_keep_the_acls_of_other_events() {
     let grown_mib = resident_bytes(&server).saturating_sub(before) >> 20;
     // The ACLs have 270 MiB.
     assert!(grown_mib < 150, "{grown_mib} MiB");
+}
+
+#[test]
+fn a_client_is_disconnected_if_its_watches_cannot_be_set_again() {
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let dir = TempDir::new().unwrap();
+    let server = start(&dir, "");
+    let mut client = connect(&server);
+    let watch = |number| Request::AddWatch { path: format!("/{number}{}", "x".repeat(1_000_000)), mode: 0 };
+    assert_eq!((0..200).find_map(|number| client.call(watch(number)).err()), Some(ErrorCode::ThrottledOp));
+    let data = vec!["/lock".to_owned()];
+    client.send(-8, &Request::SetWatches { relative_zxid: Zxid(0), data, exist: vec![], child: vec![] });
+    assert!(client.hung_up());
 }
