@@ -1,8 +1,8 @@
 //! Limits the memory of requests that have arrived only in part.
 //!
 //! Each can grow to `jute.maxbuffer`, so clients that stop in the middle of a request could fill the memory from many
-//! connections. As long as there is room, this module has no effect. Without room, long requests wait for it, and the
-//! connection of a request that is not complete after a while is closed.
+//! connections. A long request reserves its whole length, so that it can be completed whatever others send. Without
+//! room, long requests wait for it, and the connection of a request that is not complete after a while is closed.
 
 use std::time::Duration;
 
@@ -22,35 +22,42 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// The request that one connection is sending.
 pub struct HalfSent<'a, R: AsyncRuntime> {
     stats: &'a Stats,
+    /// The announced length of the request, or 0 until it has used its share.
     bytes: usize,
+    is_reserved: bool,
     begun: R::Instant,
     patience: Duration,
 }
 
 impl<'a, R: AsyncRuntime> HalfSent<'a, R> {
     pub fn new(stats: &'a Stats) -> Self {
-        Self { stats, bytes: 0, begun: R::Instant::now(), patience: PATIENCE }
+        Self { stats, bytes: 0, is_reserved: false, begun: R::Instant::now(), patience: PATIENCE }
     }
 
-    /// Records how many bytes of an incomplete request have arrived. `is_new` means that other requests were completed
-    /// since the last call.
-    pub fn set(&mut self, bytes: usize, is_new: bool) {
-        let bytes = if bytes > SHARE_BYTES { bytes } else { 0 };
-        if bytes > 0 && (is_new || self.bytes == 0) {
-            self.begun = R::Instant::now();
+    /// Records the bytes of an incomplete request, which begin with its length. `is_new` means that other requests were
+    /// completed since the last call.
+    pub fn set(&mut self, arrived: &[u8], is_new: bool) {
+        if is_new {
+            self.release();
         }
-        self.stats.half_sent_bytes.add(bytes as u64);
-        self.stats.half_sent_bytes.sub(self.bytes as u64);
-        self.bytes = bytes;
+        if let Some(length) = arrived.first_chunk().filter(|_| self.bytes == 0 && arrived.len() > SHARE_BYTES)
+        {
+            (self.bytes, self.begun) = (u32::from_be_bytes(*length) as usize, R::Instant::now());
+        }
     }
 
     /// Waits until more of the request may be read. Returns false if the connection has to end.
-    pub async fn has_room(&self) -> bool {
-        while self.bytes > 0 && self.is_full() {
-            if self.begun.elapsed() >= self.patience {
+    pub async fn has_room(&mut self) -> bool {
+        while self.bytes > 0 && !self.is_reserved {
+            if !self.is_full() {
+                self.stats.half_sent_bytes.add(self.bytes as u64);
+                // The wait for room does not count against the sender.
+                (self.is_reserved, self.begun) = (true, R::Instant::now());
+            } else if self.begun.elapsed() >= self.patience {
                 return false;
+            } else {
+                Box::pin(R::sleep(LOOK_INTERVAL)).await;
             }
-            Box::pin(R::sleep(LOOK_INTERVAL)).await;
         }
         true
     }
@@ -70,6 +77,13 @@ impl<'a, R: AsyncRuntime> HalfSent<'a, R> {
         .await;
     }
 
+    fn release(&mut self) {
+        let bytes = std::mem::take(&mut self.bytes);
+        if std::mem::take(&mut self.is_reserved) {
+            self.stats.half_sent_bytes.sub(bytes as u64);
+        }
+    }
+
     fn is_full(&self) -> bool {
         self.stats.half_sent_bytes.get() >= ALL_MAX_BYTES
     }
@@ -77,7 +91,7 @@ impl<'a, R: AsyncRuntime> HalfSent<'a, R> {
 
 impl<R: AsyncRuntime> Drop for HalfSent<'_, R> {
     fn drop(&mut self) {
-        self.stats.half_sent_bytes.sub(self.bytes as u64);
+        self.release();
     }
 }
 
@@ -90,21 +104,40 @@ mod tests {
 
     type HalfSent<'a> = super::HalfSent<'a, TokioRuntime>;
 
+    /// Returns the first bytes of a request of this length.
+    fn start_of(length: u32, arrived: usize) -> Vec<u8> {
+        [&length.to_be_bytes()[..], &vec![0; arrived - 4]].concat()
+    }
+
+    #[tokio::test]
+    async fn requests_that_fill_the_room_can_still_be_completed() {
+        let stats = Stats::default();
+        let mut request = HalfSent { patience: Duration::ZERO, ..HalfSent::new(&stats) };
+        for arrived in [100_000, ALL_MAX_BYTES as usize] {
+            request.set(&start_of(ALL_MAX_BYTES as u32, arrived), false);
+            assert!(request.has_room().await && request.is_full());
+        }
+        request.set(&[], true);
+        assert_eq!(stats.half_sent_bytes.get(), 0);
+    }
+
     #[tokio::test]
     async fn requests_that_never_end_make_room_for_others() {
         let stats = Stats::default();
         let mut stuck = HalfSent { patience: Duration::from_millis(100), ..HalfSent::new(&stats) };
-        stuck.set(ALL_MAX_BYTES as usize, false);
+        stuck.set(&start_of(ALL_MAX_BYTES as u32, 100_000), false);
+        assert!(stuck.has_room().await);
         let mut honest = HalfSent::new(&stats);
-        honest.set(SHARE_BYTES, false);
+        honest.set(&start_of(1 << 20, SHARE_BYTES), false);
         assert!(honest.has_room().await, "short requests need no room");
-        honest.set(100_000, false);
+        honest.set(&start_of(1 << 20, 100_000), false);
         let ended = async {
             stuck.overdue().await;
             drop(stuck);
         };
+        let arrived = honest.begun;
         let (room, ()) = tokio::join!(honest.has_room(), ended);
-        assert!(room);
+        assert!(room && honest.begun > arrived);
         drop(honest);
         assert_eq!(stats.half_sent_bytes.get(), 0);
     }
@@ -113,7 +146,7 @@ mod tests {
     async fn a_slow_request_is_read_as_long_as_there_is_room() {
         let stats = Stats::default();
         let mut slow = HalfSent { patience: Duration::ZERO, ..HalfSent::new(&stats) };
-        slow.set(1 << 20, false);
+        slow.set(&start_of(1 << 20, 100_000), false);
         tokio::select! {
             () = slow.overdue() => panic!("there is room"),
             () = sleep(LOOK_INTERVAL * 3) => {}

@@ -186,7 +186,7 @@ async fn requests<R: AsyncRuntime>(
             clients.hub.touch(connection);
             connection.output_follows();
         }
-        half_sent.set(buffer.len(), frames > 0);
+        half_sent.set(buffer, frames > 0);
         if !half_sent.has_room().await {
             return too_slow(connection);
         }

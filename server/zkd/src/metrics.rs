@@ -105,7 +105,7 @@ impl Families {
         let of_clients = [
             ("zkd_handshakes", "Connections without a first message", &stats.handshakes),
             ("zkd_outstanding_bytes", "Bytes of requests without a reply", &stats.outstanding_bytes),
-            ("zkd_half_sent_bytes", "Bytes of long requests that are incomplete", &stats.half_sent_bytes),
+            ("zkd_half_sent_bytes", "Bytes reserved for incomplete long requests", &stats.half_sent_bytes),
             ("zkd_unwritten_bytes", "Bytes of replies and events not sent yet", &stats.unwritten_bytes),
             ("zkd_answers_waiting", "Long replies that wait for others to be sent", &stats.answers_waiting),
         ];
