@@ -97,6 +97,7 @@ fn a_member_is_replaced_on_request_and_its_volume_is_kept() -> Result<()> {
 fn replace_while_a_config_map_is_refused(scenario: &Scenario, ensemble: &Ensemble<'_>) -> Result<()> {
     let tick_time = |time| ensemble.patch(&json!({"spec": {"server": {"tickTime": time}}}));
     scenario.run("create quota no-more-config-maps --hard=configmaps=0")?;
+    scenario.run("wait quota/no-more-config-maps --for=jsonpath={.status.hard}")?;
     tick_time(Some("1s"))?;
     // This needs a new StatefulSet, whose pods would need the refused ConfigMap.
     ensemble.patch(&json!({"spec": {"storage": {"claimMetadata": {"labels": {"team": "shop"}}}}}))?;

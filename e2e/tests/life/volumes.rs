@@ -122,8 +122,9 @@ fn keep_a_stateful_set_that_cannot_be_created_again(
     ensemble.patch(&json!({"spec": {"storage": {"claimMetadata": {"labels": {"team": "shop"}}}}}))?;
     println!("{}", ensemble.wait_for_reason("Stalled", "KubernetesRefused")?);
     ensure!(uid()? == before, "the StatefulSet was deleted");
-    scenario.run("delete quota no-more-sets")?;
+    // The new StatefulSet takes the place of the old one.
+    scenario.run(r#"patch quota no-more-sets --patch={"spec":{"hard":{"count/statefulsets.apps":"1"}}}"#)?;
     ensemble.wait_until_ready()?;
     ensure!(uid()? != before, "the StatefulSet was not created again");
-    Ok(())
+    scenario.run("delete quota no-more-sets").map(drop)
 }

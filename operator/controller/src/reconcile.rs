@@ -159,14 +159,14 @@ impl Run<'_> {
             Err(error) if !ensemble.has_begun() => return Err(error),
             guarded => guarded,
         };
-        let passive = apply_passive(client, ensemble, &template, &revisions, &look).await;
-        let renewable = set_renewal::check(client, ensemble, &template, &look).await;
-        look.is_next_set_refused =
-            set_renewal::is_due(ensemble, &look) && (passive.is_err() || renewable.is_err());
-        let decision = self.decide(&look, &template, begun, now);
-
         // This protects data, so it must not depend on the other calls. If the API server refuses it, they continue.
         let tied = tie_claims(client, ensemble, &look).await;
+        let passive = apply_passive(client, ensemble, &template, &revisions, &look).await;
+        let renewable = set_renewal::check(client, ensemble, &template, &look).await;
+        look.is_next_set_refused = set_renewal::is_due(ensemble, &look)
+            && (access.is_err() || passive.is_err() || renewable.is_err());
+        let decision = self.decide(&look, &template, begun, now);
+
         let adjusted = claims::adjust(client, ensemble, &look).await;
         let certificates = match present(&look, &decision) {
             Some(present) => keys.follow_members(client, ensemble, &present, &look.answers, now).await,
@@ -211,8 +211,8 @@ impl Run<'_> {
             .and(guarded)
             .and(applied)
             .and(offered)
-            .and(adjusted)
             .and(renewable)
+            .and(adjusted)
             .and(windows)
             .err()
             .or_else(|| keys.complaint());

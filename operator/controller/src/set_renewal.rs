@@ -13,10 +13,10 @@ use crate::error::Error;
 use crate::observe::Observation;
 use crate::template::WantedTemplate;
 
-/// Whether the ensemble has served clients, and needs a new StatefulSet for its `spec.storage`.
+/// Whether the ensemble runs, and needs a new StatefulSet for its `spec.storage`.
 pub fn is_due(ensemble: &Ensemble, look: &Observation) -> bool {
-    ensemble.is_initialized()
-        && look.stateful_set.as_ref().is_some_and(|set| has_outdated_claims(ensemble, set))
+    let runs = ensemble.is_initialized() && !ensemble.spec.suspend && !ensemble.spec.hibernate;
+    runs && look.stateful_set.as_ref().is_some_and(|set| has_outdated_claims(ensemble, set))
 }
 
 /// Creates the next StatefulSet in a dry run, if one is due.
@@ -31,9 +31,19 @@ pub async fn check(
     let dry_run = PostParams { dry_run: true, ..PostParams::default() };
     match api.create(&dry_run, &stateful_set(ensemble, template, replicas, None)).await {
         // The API server looks for the name after validation and admission.
-        Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(()),
+        Err(kube::Error::Api(status))
+            if status.is_already_exists() || fits_after_deletion(&status.message) =>
+        {
+            Ok(())
+        }
         created => {
             created.map(drop).map_err(Error::kubernetes("creating a StatefulSet for the new spec.storage"))
         }
     }
+}
+
+/// Whether this is the refusal of a ResourceQuota that is exactly used up. The quota is the last check of admission.
+fn fits_after_deletion(refusal: &str) -> bool {
+    let amounts = refusal.split_once(", used: ").and_then(|(_, amounts)| amounts.split_once(", limited: "));
+    amounts.is_some_and(|(used, limited)| used == limited)
 }

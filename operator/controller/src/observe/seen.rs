@@ -71,8 +71,7 @@ impl Observation {
             budget: self.seen_budget(),
             pods: self.pods.iter().map(|(ordinal, pod)| (*ordinal, seen_pod(*ordinal, pod))).collect(),
             late: clocks.late(deadline, now).collect(),
-            // As with a refused pod template, only repairs continue.
-            update_revision: update_revision.clone().filter(|_| !self.is_next_set_refused),
+            update_revision,
             put_back: template.rejection(status).is_some(),
             archive_check: self.restoration.check,
             restore: self.restoration.restore,
