@@ -52,7 +52,7 @@ tls.client: the Service has port {{ .values.service.ports.tls }}. Clients that u
     {{- $from = append $from (dict "namespaceSelector" (dict "matchLabels" .) "podSelector" (dict "matchLabels" ($policy.ingressNSPodMatchLabels | default dict))) }}
   {{- end }}
   {{- $_ := set .spec "networkPolicy" (dict "clientFrom" $from) }}
-  {{- if not .values.metrics.enabled }}{{ $_ := set .spec.networkPolicy "metricsFrom" $from }}{{ end }}
+  {{- if not (or .values.metrics.enabled ((.own.monitoring).podMonitor).enabled) }}{{ $_ := set .spec.networkPolicy "metricsFrom" $from }}{{ end }}
 {{- end }}
 {{- if eq (toString $policy.allowExternalEgress) "false" }}
 networkPolicy.allowExternalEgress is ignored: the policy limits only incoming connections.

@@ -29,8 +29,9 @@ pub const REPORT_PATH: &str = "/dev/termination-log";
 /// The number of retries. Two are enough if pods are lost to a drain or a failed node. After three failures, the node
 /// is not the cause.
 pub const BACKOFF_LIMIT: i32 = 2;
-/// The labels and annotations that switch the sidecars of Istio and Linkerd on or off.
-const SIDECAR_SWITCHES: [&str; 2] = ["sidecar.istio.io/inject", "linkerd.io/inject"];
+/// The labels and annotations that switch the sidecars of Istio and Linkerd off.
+const NO_SIDECAR: [(&str, &str); 2] =
+    [("sidecar.istio.io/inject", "false"), ("linkerd.io/inject", "disabled")];
 
 /// The claim that a Job reads archives from, or writes them to.
 #[derive(Clone, Copy, Debug)]
@@ -72,8 +73,8 @@ pub fn pod(
     pod
 }
 
-/// Builds the pod template of a Job. It has the members' settings for the sidecar of a service mesh, because a sidecar
-/// that keeps running prevents a Job from completing.
+/// Builds the pod template of a Job. If the members opt out of a service mesh, the Job does too, because a sidecar that
+/// keeps running prevents it from completing.
 pub fn template(
     ensemble: Option<&Ensemble>,
     mut labels: BTreeMap<String, String>,
@@ -81,7 +82,7 @@ pub fn template(
 ) -> PodTemplateSpec {
     let members = ensemble.and_then(|ensemble| members(ensemble).metadata).unwrap_or_default();
     let switches = |all: Option<BTreeMap<String, String>>| {
-        all.into_iter().flatten().filter(|(key, _)| SIDECAR_SWITCHES.contains(&key.as_str()))
+        all.into_iter().flatten().filter(|(key, value)| NO_SIDECAR.contains(&(key, value)))
     };
     labels.extend(switches(members.labels));
     let annotations =

@@ -76,14 +76,17 @@ fn ended(type_: &str, reason: &str, message: &str) -> Job {
 fn a_job_has_no_sidecar_if_the_members_have_none() {
     let mut ensemble = ensemble();
     let metadata = json!({
-        "labels": {"sidecar.istio.io/inject": "false", "team": "shop"},
+        "labels": {"sidecar.istio.io/inject": "false", "linkerd.io/inject": "enabled"},
         "annotations": {"linkerd.io/inject": "disabled"},
     });
     ensemble.spec.pod_template = serde_json::from_value(json!({"metadata": metadata})).unwrap();
     let pod =
         json!(job::backup(&request(), &ensemble, "shop-2", at(0)))["spec"]["template"]["metadata"].take();
     assert_eq!(pod["annotations"], metadata["annotations"]);
-    assert!(pod["labels"]["sidecar.istio.io/inject"] == "false" && pod["labels"]["team"].is_null(), "{pod}");
+    assert!(
+        pod["labels"]["sidecar.istio.io/inject"] == "false" && pod["labels"]["linkerd.io/inject"].is_null(),
+        "{pod}"
+    );
 }
 
 /// A pod whose container has terminated like this.
