@@ -45,6 +45,9 @@ spec:
         - /backup/zk/shop
         - --report
         - /dev/termination-log
+        env:
+        - name: ZKD_BACKUP_REUSE
+          value: "true"
         image: ghcr.io/zkensemble/zkd:9.8.7
         imagePullPolicy: Always
         name: zkd

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::{Job, JobSpec};
-use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use k8s_openapi::api::core::v1::{EnvVar, Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use zke_api::ENSEMBLE_ID_ANNOTATION;
 
@@ -44,7 +44,11 @@ pub fn backup(request: &Request, ensemble: &Ensemble, member: &str, now: Timesta
     if let Some(id) = &ensemble.status.ensemble_id {
         annotations.insert(ENSEMBLE_ID_ANNOTATION.to_owned(), id.clone());
     }
-    let pod = job::pod(Some(ensemble), ensemble.image(), command.collect(), archives(request));
+    let mut pod = job::pod(Some(ensemble), ensemble.image(), command.collect(), archives(request));
+    // A retry must report the archive of an earlier attempt. Older servers do that anyway, and would refuse a flag.
+    let reuse =
+        EnvVar { name: "ZKD_BACKUP_REUSE".to_owned(), value: Some("true".to_owned()), value_from: None };
+    pod.containers[0].env = Some(vec![reuse]);
     let pod = job::with_certificate(pod, names.backup_tls_secret());
     Job {
         metadata: ObjectMeta {

@@ -42,6 +42,9 @@ pub struct Backup {
     /// The folder for archives. Each ensemble has its own folder in it
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
+    /// Succeed without a new backup if an intact archive has this name. For retries of the same backup
+    #[arg(long, env = "ZKD_BACKUP_REUSE")]
+    reuse: bool,
     #[command(flatten)]
     pub(super) report: ReportTo,
 }
@@ -80,7 +83,12 @@ impl Backup {
         sweep(&path);
         let folder = Folder::new(disk);
         if let Some(kept) = folder.kept(&self.name)? {
-            return Ok((kept, true));
+            if self.reuse {
+                return Ok((kept, true));
+            }
+            let file = path.join(kept.path);
+            let message = format!("{} exists already: choose another --name, or delete it", file.display());
+            return Err(Failure::new(Reason::InvalidRequest, message));
         }
         let mut stream = Stream::begin(&mut member).await?;
         if stream.header.ensemble != ensemble {

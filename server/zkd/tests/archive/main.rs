@@ -148,8 +148,19 @@ fn an_archive_taken_under_load_is_the_tree_at_its_zxid() {
     let (inside, after): (Written, Written) = written.into_iter().partition(|(_, at)| *at <= zxid);
     assert!(inside.len() > 10 && after.len() > 10, "{} before, {} after", inside.len(), after.len());
 
-    // A second backup with this name changes nothing: the archive exists, and is intact.
-    let again = backup(&members[follower].socket(), "under-load", &archives);
+    // A second backup with this name changes nothing, and succeeds only as a retry.
+    let socket = members[follower].socket();
+    backup(&socket, "under-load", &archives).failed("InvalidRequest", "exists already");
+    let again = zkd(&[
+        "backup",
+        "--socket",
+        text(&socket),
+        "--name",
+        "under-load",
+        "--to",
+        text(&archives),
+        "--reuse",
+    ]);
     assert!(again.message().starts_with("already done"), "{}", again.message());
     assert_eq!(again.succeeded(), artifact);
     let file = archives.join(artifact["path"].as_str().unwrap());
