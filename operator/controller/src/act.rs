@@ -151,8 +151,13 @@ impl Actor<'_> {
             INITIALIZED_ANNOTATION: initialized.to_string(),
         });
         match &self.look.restoration.source {
-            // Null removes the mark of an earlier ensemble from a claim that is reused.
-            None => annotations[RESTORED_FROM_ANNOTATION] = Value::Null,
+            // New claims inherit the mark of the others. Null removes the mark of an earlier ensemble from a claim that
+            // is reused.
+            None => {
+                let mut ours = self.look.claims.values().filter(|claim| self.ensemble.has_marked(*claim));
+                let mark = ours.find_map(|claim| claim.annotations().get(RESTORED_FROM_ANNOTATION));
+                annotations[RESTORED_FROM_ANNOTATION] = json!(mark);
+            }
             Some(source) => {
                 if let Some(mark) = source.mark() {
                     annotations[RESTORED_FROM_ANNOTATION] = mark.into();
