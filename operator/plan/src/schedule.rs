@@ -60,7 +60,7 @@ pub fn turn(timetable: &Timetable, progress: &Progress, now: Timestamp) -> Turn 
     };
     if timetable.suspend {
         // The immediate backup is not skipped: it is made when the schedule is resumed.
-        return if due == progress.created { Turn::Rest } else { Turn::Pass(due) };
+        return if at_once { Turn::Rest } else { Turn::Pass(due) };
     }
     let late_s = now.as_second().saturating_sub(due.as_second());
     let too_late = timetable.starting_deadline_s.is_some_and(|limit| late_s > i64::from(limit));
@@ -156,6 +156,7 @@ mod tests {
         timetable.immediate = true;
         timetable.suspend = true;
         assert_eq!(turn(&timetable, &progress, at("08:31:00")), Turn::Rest);
+        assert_eq!(turn(&timetable, &progress, at("09:31:00")), Turn::Rest);
         timetable.suspend = false;
         assert_eq!(turn(&timetable, &progress, at("08:59:00")), Turn::Start(at("08:30:00")));
         progress.settled = Some(at("08:30:00"));
