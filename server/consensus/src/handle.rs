@@ -199,6 +199,12 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         configuration::compare_with_file(&self.parts.core).await;
     }
 
+    /// Deletes all snapshots except the newest, if the volume is short of room for `bytes`. Fails if they still do not
+    /// fit.
+    pub async fn make_room(&self, bytes: u64) -> std::io::Result<()> {
+        self.parts.archives.snapshots().make_room(bytes).await
+    }
+
     /// Captures the current state while clients continue to write. Only one capture runs at a time.
     pub async fn capture(&self) -> Result<Capture, AdminError> {
         self.parts.archives.capture(&self.parts.core, &self.parts.barriers).await

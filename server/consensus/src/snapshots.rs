@@ -108,6 +108,12 @@ impl Snapshots {
         self.worker.run(capture).await?
     }
 
+    /// Deletes older snapshots if the volume is short of room for `bytes`.
+    pub(crate) async fn make_room(&self, bytes: u64) -> io::Result<()> {
+        let files = self.files.clone();
+        self.worker.run(move || files.make_room(bytes)).await?
+    }
+
     /// Writes the state of another member for the next start of this process.
     pub(crate) fn stage(&self, meta: &RaftSnapshotMeta, mut state: State) -> io::Result<()> {
         let mut snapshot = state.snapshot_begin();

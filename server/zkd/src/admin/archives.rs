@@ -36,7 +36,7 @@ pub(super) type Snapshot = ReceiverStream<Result<api::SnapshotChunk, Status>>;
 
 /// Captures the current state and begins to send it.
 pub(super) async fn snapshot(ensemble: &MemberHandle, data_dir: &Path) -> Result<Snapshot, Status> {
-    expect_room(ensemble, data_dir)?;
+    make_room(ensemble, data_dir).await?;
     let capture = ensemble.capture().await.map_err(refused)?;
     tracing::info!(index = %capture.index, zxid = %capture.zxid, bytes = capture.content_bytes, "sending the state");
     let (chunks, stream) = mpsc::channel(CHUNKS_WAITING_MAX);
@@ -82,9 +82,9 @@ fn send_all(
     }
 }
 
-/// Refuses to capture the state if the volume is too full: the state is written to this member's disk before it is
-/// sent, and must leave space for the log.
-fn expect_room(ensemble: &MemberHandle, data_dir: &Path) -> Result<(), Status> {
+/// Deletes older snapshots if the volume is too full for a capture, and fails if that is not enough. The state is written
+/// to this member's disk before it is sent, and must leave space for the log.
+async fn make_room(ensemble: &MemberHandle, data_dir: &Path) -> Result<(), Status> {
     let state_bytes = ensemble.status().snapshot_bytes;
     let volume = rustix::fs::statvfs(data_dir);
     let volume = volume
@@ -92,7 +92,7 @@ fn expect_room(ensemble: &MemberHandle, data_dir: &Path) -> Result<(), Status> {
     let free_bytes = volume.f_bavail.saturating_mul(volume.f_frsize);
     let spare_bytes = (volume.f_blocks.saturating_mul(volume.f_frsize) / 8).min(SPARE_BYTES_MAX);
     let needed_bytes = state_bytes.saturating_add(spare_bytes);
-    if free_bytes >= needed_bytes {
+    if free_bytes >= needed_bytes || ensemble.make_room(needed_bytes).await.is_ok() {
         return Ok(());
     }
     Err(Status::resource_exhausted(format!(
