@@ -124,7 +124,8 @@ fn a_backup_under_load_is_the_tree_at_its_zxid_and_restores_it() -> Result<()> {
 
     // A claim that is marked later, as after a replacement, names the same source.
     scenario.run("annotate pvc data-copy-2 zkensemble.dev/restored-from- zkensemble.dev/initialized-")?;
-    scenario.run("wait pvc/data-copy-2 --for=jsonpath={.metadata.annotations.zkensemble\\.dev/restored-from}")?;
+    scenario
+        .run("wait pvc/data-copy-2 --for=jsonpath={.metadata.annotations.zkensemble\\.dev/restored-from}")?;
 
     // With existing claims, a restore continues only if that restore created them. A wrong name can be corrected.
     scenario.run("delete zke copy")?;
