@@ -122,7 +122,7 @@ fn an_invalid_archive_changes_nothing() {
             (flipped, "damaged at byte"),
             (archive[..archive.len() - 1].to_vec(), "cut short"),
             ([&archive[..], b"x"].concat(), "has extra data after its end"),
-            (pack(&header, content), "bad"),
+            (pack(&header, content), "cannot load a snapshot"),
             (Vec::new(), "cut short"),
             (pack(&other_zxid, &content_of(&archive)), "does not match its content"),
         ];
