@@ -10,6 +10,7 @@ use zke_e2e::network::NodeNumber;
 use zke_e2e::scenario::Scenario;
 
 use crate::member::Member;
+use crate::volumes::name_the_default_class;
 use crate::{NAME, follow_the_page, is_full};
 
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
@@ -100,7 +101,7 @@ fn replace_while_a_config_map_is_refused(scenario: &Scenario, ensemble: &Ensembl
     scenario.run("wait quota/no-more-config-maps --for=jsonpath={.status.hard}")?;
     tick_time(Some("1s"))?;
     // This needs a new StatefulSet, whose pods would need the refused ConfigMap.
-    ensemble.patch(&json!({"spec": {"storage": {"claimMetadata": {"labels": {"team": "shop"}}}}}))?;
+    name_the_default_class(scenario, ensemble)?;
     println!("{}", ensemble.wait_for_reason("Stalled", "KubernetesRefused")?);
     let replace = |members: &[Member]| {
         scenario.run(&format!("annotate pvc data-{NAME}-2 zkensemble.dev/replace=true"))?;

@@ -26,6 +26,12 @@ fn create_class(scenario: &Scenario, name: &str) -> Result<String> {
     }))
 }
 
+/// Writes the class of the claims into the spec. This needs a new StatefulSet, and changes no claim.
+pub fn name_the_default_class(scenario: &Scenario, ensemble: &Ensemble<'_>) -> Result<()> {
+    let class = scenario.json(&format!("get pvc data-{NAME}-0"))?["spec"]["storageClassName"].take();
+    ensemble.patch(&json!({"spec": {"storage": {"storageClassName": class}}}))
+}
+
 fn start_resizer(scenario: &Scenario) -> Result<Running> {
     let mut resizer = attached();
     resizer.arg(go::resizer(&scenario.checkout, &Progress::default())?);
@@ -119,7 +125,7 @@ fn keep_a_stateful_set_that_cannot_be_created_again(
     let before = uid()?;
     scenario.run("create quota no-more-sets --hard=count/statefulsets.apps=0")?;
     scenario.run("wait quota/no-more-sets --for=jsonpath={.status.hard}")?;
-    ensemble.patch(&json!({"spec": {"storage": {"claimMetadata": {"labels": {"team": "shop"}}}}}))?;
+    name_the_default_class(scenario, ensemble)?;
     println!("{}", ensemble.wait_for_reason("Stalled", "KubernetesRefused")?);
     ensure!(uid()? == before, "the StatefulSet was deleted");
     // The new StatefulSet takes the place of the old one.
