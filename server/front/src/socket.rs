@@ -533,7 +533,7 @@ async fn answer_expensive<R: AsyncRuntime>(clients: &Clients<R>, connection: &Co
 }
 
 /// Writes the queued bytes. Returns true when the connection ends and everything is written, or false if the peer
-/// accepts no more bytes.
+/// has closed the connection.
 async fn write<R: AsyncRuntime>(
     clients: &Clients<R>,
     connection: &Connection,

@@ -164,7 +164,7 @@ impl<D: Disk> Log<D> {
     /// Makes all previous operations durable, in order, with one write and one fdatasync.
     ///
     /// Fails with [`StorageError::OutOfOrder`] if an operation violated the order of the log. After any error, the log
-    /// accepts no more operations.
+    /// refuses all further operations.
     pub fn flush(&mut self) -> Result<(), StorageError> {
         let records = std::mem::take(&mut self.pending);
         self.write(&records)

@@ -37,7 +37,7 @@ impl Workers {
     /// Starts as many threads as the machine can run at the same time.
     ///
     /// # Errors
-    /// A system error if no more threads or file descriptors are available.
+    /// A system error if the limit on threads or file descriptors is reached.
     pub fn start() -> io::Result<Workers> {
         let count = thread::available_parallelism().map_or(1, usize::from);
         let stop = CancellationToken::new();

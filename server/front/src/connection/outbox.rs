@@ -157,7 +157,7 @@ impl Connection {
         if unwritten < before && inner.fifo.is_expensive_next() {
             self.signals.raise(Signal::ExpensiveDue);
         }
-        // Only if there was output: a reader that finds nothing new wakes the writer, and the two would never rest.
+        // Only if there was output. Otherwise the reader and the writer would wake each other forever.
         if had_output && inner.reader_waits {
             self.signals.raise(Signal::Progress);
         }

@@ -146,7 +146,7 @@ async fn feed(mut stream: Streaming<api::RestoreChunk>, chunks: mpsc::Sender<io:
             Ok(Ok(Some(api::RestoreChunk { part: Some(RestorePart::Data(data)) }))) => Ok(Bytes::from(data)),
             Ok(Ok(Some(_))) => Err(io::Error::other("received a message without data")),
             Ok(Err(status)) => Err(io::Error::other(format!("the stream broke: {}", status.message()))),
-            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "no more data arrived")),
+            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the caller stopped sending")),
         };
         let last = chunk.is_err();
         if chunks.send(chunk).await.is_err() || last {
