@@ -8,6 +8,7 @@ tool (
 	k8s.io/kubernetes/cmd/kube-proxy
 	k8s.io/kubernetes/cmd/kube-scheduler
 	k8s.io/kubernetes/cmd/kubelet
+	zkensemble.dev/e2e/kubernetes/coredns
 )
 
 require (

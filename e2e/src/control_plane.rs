@@ -119,7 +119,7 @@ pub(crate) fn followers() -> Vec<Component> {
     let dns = Component {
         name: "dns".to_owned(),
         node: None,
-        program: format!("{GO}/dns").into(),
+        program: format!("{KUBERNETES}/coredns").into(),
         args: vec!["-conf".to_owned(), format!("{LOCAL}/Corefile")],
     };
     let provisioner = Component {

@@ -1,4 +1,4 @@
-//! Builds the components that are written in Go: CoreDNS, the volume driver, pause, and the controllers of other
+//! Builds the components that are written in Go: the volume driver, pause, and the controllers of other
 //! projects that tests need.
 //!
 //! They are built once per machine and version, not per checkout. The folder's name is a hash of all inputs.
@@ -17,7 +17,7 @@ use zke_kit::progress::Progress;
 const BUILD_LIMIT: Duration = Duration::from_secs(3600);
 
 /// The folders with main packages in `e2e/kubernetes`.
-const PROGRAMS: [&str; 3] = ["dns", "volumes", "pause"];
+const PROGRAMS: [&str; 2] = ["volumes", "pause"];
 
 /// Build flags for all programs. With different flags, shared packages would be compiled again.
 const FLAGS: [&str; 3] = ["-v", "-trimpath", "-buildvcs=false"];
@@ -30,7 +30,7 @@ const UNOPTIMISED: [&str; 2] = ["-gcflags=all=-N -l -dwarf=false", "-gcflags=std
 /// Builds the cluster's own programs unless they exist, and returns their folder.
 pub fn programs(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
     let packages = PROGRAMS.map(|program| format!("./{program}"));
-    let step = "build CoreDNS and the volume driver (once per machine)";
+    let step = "build the volume driver (once per machine)";
     build(checkout, "e2e/kubernetes", &packages, &UNOPTIMISED, step, progress)
 }
 

@@ -1,4 +1,4 @@
-//! Provides the unchanged programs of Kubernetes and Helm, once per machine.
+//! Provides the unchanged programs of Kubernetes, CoreDNS and Helm, once per machine.
 //!
 //! They are downloaded from conda-forge, which takes seconds. Where that is not possible, they are built from their
 //! sources, which takes ten minutes on two cores.
@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use sha2::{Digest, Sha256};
-use zke_kit::checkout::{Checkout, cache, hex, key, make_once};
+use zke_kit::checkout::{Checkout, cache, key, make_once, verify_sha256};
 use zke_kit::packages::install_programs;
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
@@ -21,20 +20,25 @@ const CHANNEL: &str = "https://conda.anaconda.org/conda-forge/linux-64";
 /// Time limit for downloading 60 MB over a slow connection.
 const DOWNLOAD_LIMIT: Duration = Duration::from_secs(900);
 
-const TOOLS: [(&str, &str); 3] = [("curl", "curl"), ("unzip", "unzip"), ("zstd", "zstd")];
+const TOOLS: [(&str, &str); 4] = [("bzip2", "bzip2"), ("curl", "curl"), ("unzip", "unzip"), ("zstd", "zstd")];
 
 const KUBERNETES: Project = Project {
     name: "Kubernetes",
     packages: &[
         Package {
-            name: "kubernetes-server-1.34.3-h6950dcc_0",
+            file: "kubernetes-server-1.34.3-h6950dcc_0.conda",
             sha256: "631a0431adb3dde7c9599b4dc0f8b8b2c53d2c7bb3b1dc558f66adef0024c907",
             programs: &["kube-apiserver", "kube-controller-manager", "kube-scheduler"],
         },
         Package {
-            name: "kubernetes-node-1.34.3-h6950dcc_0",
+            file: "kubernetes-node-1.34.3-h6950dcc_0.conda",
             sha256: "d1f62e267993e810823d9feecd9937b0295115d285a703e345630a9df4131c16",
             programs: &["kubelet", "kube-proxy"],
+        },
+        Package {
+            file: "coredns-1.8.4-ha8f183a_0.tar.bz2",
+            sha256: "c08a38880c25d4e5ac2be81f308530d3be55a25b7ee6cbeea67552a449273c7e",
+            programs: &["coredns"],
         },
     ],
     module: "e2e/kubernetes",
@@ -49,7 +53,7 @@ const KUBERNETES: Project = Project {
 const HELM: Project = Project {
     name: "Helm",
     packages: &[Package {
-        name: "kubernetes-helm-4.0.5-h519d9b9_0",
+        file: "kubernetes-helm-4.0.5-h519d9b9_0.conda",
         sha256: "2e9b4df888afd368fff3795433a376b8e7db25c29fbfd7b2c1ab5175e39151a8",
         programs: &["helm"],
     }],
@@ -74,7 +78,7 @@ pub fn helm(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
 struct Project {
     name: &'static str,
     packages: &'static [Package],
-    /// The Go module that lists the same programs as its tools, perhaps with another patch version.
+    /// The Go module that lists the same programs as its tools, perhaps in another version.
     module: &'static str,
     /// Variables that Go's linker sets.
     variables: &'static [&'static str],
@@ -108,9 +112,10 @@ impl Project {
     }
 }
 
-/// A file in the format `.conda`: a zip archive whose member `pkg-NAME.tar.zst` has the programs.
+/// A package of conda. `NAME.conda` is a zip archive whose member `pkg-NAME.tar.zst` has the programs. Older packages
+/// are tar archives.
 struct Package {
-    name: &'static str,
+    file: &'static str,
     sha256: &'static str,
     programs: &'static [&'static str],
 }
@@ -119,19 +124,24 @@ impl Package {
     fn install(&self, channel: &str, folder: &Path) -> Result<()> {
         let scratch = tempfile::tempdir_in(folder).context("create a folder for the download")?;
         let tool = |name| Program::new(name).directory(scratch.path()).within(DOWNLOAD_LIMIT);
-        let (file, content) = (format!("{}.conda", self.name), format!("pkg-{}.tar.zst", self.name));
+        let file = self.file;
         let options = ["--fail", "--silent", "--show-error", "--location", "--retry", "2", "--remote-name"];
         tool("curl")
             .args(options)
             .args(["--connect-timeout", "15"])
             .arg(format!("{channel}/{file}"))
             .run()?;
-        let bytes = fs::read(scratch.path().join(&file)).with_context(|| format!("read {file}"))?;
-        let found = hex(&Sha256::digest(bytes));
-        ensure!(found == self.sha256, "{file} has the SHA-256 {found} instead of {}", self.sha256);
-        tool("unzip").args(["-q", &file, &content]).run()?;
+        verify_sha256(&scratch.path().join(file), self.sha256)?;
+        let archive = match file.strip_suffix(".conda") {
+            Some(name) => {
+                let member = format!("pkg-{name}.tar.zst");
+                tool("unzip").args(["-q", file, &member]).run()?;
+                member
+            }
+            None => file.to_owned(),
+        };
         let programs = self.programs.iter().map(|program| format!("bin/{program}"));
-        let extract = ["--extract", "--zstd", "--strip-components=1", "--file", &content, "--directory"];
+        let extract = ["--extract", "--strip-components=1", "--file", &archive, "--directory"];
         tool("tar").args(extract).arg(folder).args(programs).run()
     }
 }
@@ -145,7 +155,7 @@ mod tests {
         install_programs(&TOOLS, &Progress::default()).unwrap();
         let (channel, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let package = &HELM.packages[0];
-        fs::write(channel.path().join(format!("{}.conda", package.name)), "other content").unwrap();
+        fs::write(channel.path().join(package.file), "other content").unwrap();
         let error = package.install(&format!("file://{}", channel.path().display()), folder.path());
         assert!(error.unwrap_err().to_string().contains(package.sha256));
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);

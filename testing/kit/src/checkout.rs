@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use sha2::{Digest, Sha256};
 
 /// The folder with links to kubectl and Helm, which `target/local/env` adds to PATH.
@@ -135,6 +135,14 @@ pub fn key<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> String {
 /// Lower-case hexadecimal digits.
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Fails unless a downloaded file has this checksum.
+pub fn verify_sha256(file: &Path, expected: &str) -> Result<()> {
+    let bytes = fs::read(file).with_context(|| format!("read {}", file.display()))?;
+    let found = hex(&Sha256::digest(bytes));
+    ensure!(found == expected, "{} has the SHA-256 {found} instead of {expected}", file.display());
+    Ok(())
 }
 
 #[cfg(test)]

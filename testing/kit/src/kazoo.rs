@@ -11,10 +11,9 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
-use sha2::{Digest, Sha256};
+use anyhow::{Context, Result, ensure};
 
-use crate::checkout::{Checkout, cache, hex, make_once};
+use crate::checkout::{Checkout, cache, make_once, verify_sha256};
 use crate::program::Program;
 use crate::progress::Progress;
 use crate::python::{KAZOO, Python};
@@ -117,11 +116,7 @@ fn fetch(python: &Python, folder: &Path) -> Result<()> {
     let download = ["-m", "pip", "download", "--quiet", "--no-deps", "--no-binary", ":all:", KAZOO, "--dest"];
     python.command(&download).arg(folder).run().context("download kazoo's sources")?;
     let archive = folder.join(format!("{}.tar.gz", KAZOO.replace("==", "-")));
-    let bytes = fs::read(&archive).with_context(|| format!("read {}", archive.display()))?;
-    let sum = hex(&Sha256::digest(&bytes));
-    if sum != SHA256 {
-        bail!("the archive of {KAZOO} from PyPI has the SHA-256 {sum} instead of {SHA256}");
-    }
+    verify_sha256(&archive, SHA256)?;
     let unpack = python.command(&["-m", "tarfile", "--extract"]).arg(&archive).arg(folder);
     unpack.run().context("unpack kazoo's sources")
 }

@@ -1,4 +1,4 @@
-// Command dns is CoreDNS with the four plugins that a cluster's DNS needs.
+// Command coredns is CoreDNS with the four plugins that a cluster's DNS needs.
 // It answers for cluster.local only and forwards nothing: the cluster has no
 // way out of the machine.
 package main
