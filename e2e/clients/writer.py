@@ -1,6 +1,6 @@
 """Writes all the time, and records the acknowledged writes, while others inject faults.
 
-usage: writer.py HOST:PORT,... PATH JOURNAL HISTORY [KAZOO-ARGUMENTS-AS-JSON]
+usage: writer.py HOST:PORT,... PATH JOURNAL HISTORY [JSON: pause_s and arguments of KazooClient]
 
 Creates PATH/n-0000000000, n-0000000001, ... in this order. After each acknowledgement, the number is written to JOURNAL
 and flushed. HISTORY receives all requests and replies, for zke-check. A write without a reply is repeated: if the node
@@ -27,8 +27,10 @@ stop = threading.Event()
 signal.signal(signal.SIGTERM, lambda *_: stop.set())
 signal.signal(signal.SIGINT, lambda *_: stop.set())
 
-# With the short pause, a client and its three members take up to a quarter of a core, and many tests run side by side.
-PAUSE_S = 0.01 if "ZKE_FULL" in os.environ else 0.1
+# Ten writes a second take a fifth of a core on three members, and many tests run side by side.
+PAUSE_S = options.pop("pause_s", 0.01 if "ZKE_FULL" in os.environ else 0.3)
+# The first writes have no pause, so that a test soon has data.
+FIRST_WRITES = 80
 
 lost = []
 client = KazooClient(hosts=hosts, timeout=15, randomize_hosts=True, **options)
@@ -57,7 +59,7 @@ with open(journal, "a", encoding="ascii") as acknowledged:
         acknowledged.flush()
         number += 1
         unanswered = False
-        stop.wait(PAUSE_S)
+        stop.wait(PAUSE_S if number > FIRST_WRITES else 0)
 
 kept = not lost and client.client_id is not None and client.client_id[0] == session
 print(f"{number} writes acknowledged, {retries} asked again, session {'kept' if kept else 'LOST'}", flush=True)

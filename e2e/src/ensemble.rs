@@ -18,7 +18,7 @@ use crate::scenario::Scenario;
 /// seconds, or minutes on a busy machine.
 pub const READY_LIMIT: Duration = Duration::from_secs(240);
 
-/// Time limit for a writer's progress. About ten of its writes are acknowledged per second.
+/// Time limit for a writer's progress. After its first 80 writes, about three are acknowledged per second.
 const WRITES_LIMIT: Duration = Duration::from_secs(120);
 
 /// An ensemble in a scenario's namespace.
@@ -174,6 +174,11 @@ impl<'a> Ensemble<'a> {
         self.start_writer_at(&self.service_address()?, path)
     }
 
+    /// Like [`start_writer`](Self::start_writer), with so many writes that a short event overlaps some of them.
+    pub fn start_fast_writer(&self, path: &str) -> Result<Writer<'_>> {
+        self.start_writer_with(&self.service_address()?, path, &json!({"pause_s": 0.01}))
+    }
+
     /// Like [`start_writer`](Self::start_writer), for a client that knows only these members.
     pub fn start_writer_at(&self, hosts: &str, path: &str) -> Result<Writer<'_>> {
         self.start_writer_with(hosts, path, &json!({}))
@@ -246,7 +251,7 @@ impl Writer<'_> {
     /// Stops and checks the writer like `finish`, and prints the measurements for `event` as a table row. Returns the
     /// longest time without an acknowledged write.
     pub fn report(mut self, event: &str, without_redundancy: Duration) -> Result<Duration> {
-        self.wait_for_writes(40)?;
+        self.wait_for_writes(10)?;
         let (judged, gap) = self.stop()?;
         println!(
             "| {event} | {judged} | no session lost | redundancy missing for {} s |",

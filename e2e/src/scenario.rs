@@ -184,6 +184,11 @@ impl Drop for Scenario {
     }
 }
 
+/// Whether tests run all their cases, instead of one of each kind.
+pub fn is_full() -> bool {
+    std::env::var_os("ZKE_FULL").is_some()
+}
+
 /// The spec of a pod that runs Python under the Pod Security level `restricted`.
 pub fn python_pod_spec(args: &[&str]) -> Value {
     json!({

@@ -92,17 +92,19 @@ fn a_backup_under_load_is_the_tree_at_its_zxid_and_restores_it() -> Result<()> {
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
     let identity = ensemble.object()?["status"]["ensembleID"].clone();
     let _client = hold_ephemeral_node(&scenario, &ensemble)?;
-    let mut writer = ensemble.start_writer("/load")?;
-    writer.wait_for_writes(120)?;
+    let mut writer = ensemble.start_fast_writer("/load")?;
+    writer.wait_for_writes(80)?;
     backup(&scenario, "first", CLAIM)?;
     let first = ended(&scenario, "first")?;
     ensure!(first["status"]["phase"] == "Succeeded", "{}", why(&first, "Ready"));
-    writer.wait_for_writes(120)?;
+    writer.wait_for_writes(80)?;
+    writer.finish()?;
     println!("{}", scenario.run("get zkb")?.trim());
     let artifact = first["status"]["artifact"].clone();
     let text = |key: &str| artifact[key].as_str().unwrap_or_default().to_owned();
     ensure!(artifact["ensembleID"] == identity, "{artifact:#}");
 
+    let writer = ensemble.start_writer("/during-restore")?;
     scenario.apply(&restoring("copy", 3, &json!({"backupRef": {"name": "first"}})))?;
     let copy = Ensemble::existing(&scenario, "copy");
     copy.wait_until_ready()?;
@@ -114,7 +116,6 @@ fn a_backup_under_load_is_the_tree_at_its_zxid_and_restores_it() -> Result<()> {
         .args(["/load", &text("zxid")])
         .output()?;
     println!("{}", compared.trim());
-    writer.wait_for_writes(40)?;
     writer.finish()?;
 
     // The restore source cannot be changed any more, but it can be removed from the spec.
@@ -163,7 +164,7 @@ fn a_failed_backup_reports_the_reason_and_does_not_affect_the_ensemble() -> Resu
     claim(&scenario, CLAIM, "300Mi")?;
     let ensemble = Ensemble::create(&scenario, "zk", 1)?;
     let mut writer = ensemble.start_writer("/load")?;
-    writer.wait_for_writes(120)?;
+    writer.wait_for_writes(80)?;
     let fill = "
 size = 1 << 20
 with open('/backup/fill', 'wb', buffering=0) as file:
@@ -189,7 +190,7 @@ print('full')";
 
     let object = ensemble.object()?;
     ensure!(condition(&object, "Ready") == Some("True"), "{:#}", object["status"]);
-    writer.wait_for_writes(40)?;
+    writer.wait_for_writes(10)?;
     writer.finish().map(drop)
 }
 

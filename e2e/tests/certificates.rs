@@ -57,12 +57,12 @@ fn a_ca_is_replaced_under_load_without_a_lost_session_or_a_restart() -> Result<(
     let first = wait_for_ca(&scenario, &ensemble, own, &Value::Null)?;
     scenario.run("annotate zke zk zkensemble.dev/caRotatedAt=now")?;
     let second = wait_for_ca(&scenario, &ensemble, own, &first)?;
-    writer.wait_for_writes(40)?;
+    writer.wait_for_writes(10)?;
 
     scenario.run("delete secret zk-ca")?;
     let third = wait_for_ca(&scenario, &ensemble, own, &second)?;
     ensure!(third != first);
-    writer.wait_for_writes(40)?;
+    writer.wait_for_writes(10)?;
     ensemble.wait_until_ready()?;
     let after = starts(&ensemble)?;
     ensure!(after == before, "members were restarted: {before:?} {after:?}");
@@ -102,7 +102,7 @@ fn a_ca_from_a_secret_is_waited_for_and_followed() -> Result<()> {
     let first = wait_for_ca(&scenario, &ensemble, theirs, &Value::Null)?;
     cert_manager.renew("quickstart-issuer")?;
     wait_for_ca(&scenario, &ensemble, theirs, &first)?;
-    writer.wait_for_writes(40)?;
+    writer.wait_for_writes(10)?;
     let after = starts(&ensemble)?;
     ensure!(after == before, "members were restarted: {before:?} {after:?}");
     writer.finish().map(drop)

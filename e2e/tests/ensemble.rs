@@ -18,15 +18,15 @@ const OPERATOR: &str = "--namespace zke-system deployment/zke-operator";
 fn no_acknowledged_write_is_lost_with_the_leader() -> Result<()> {
     let scenario = Scenario::open("lost-leader")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
-    let mut writer = ensemble.start_writer("/load")?;
+    let mut writer = ensemble.start_fast_writer("/load")?;
     writer.wait_for_writes(80)?;
     let leader = ensemble.leader()?;
     let before = uids(&ensemble.pods()?);
     ensemble.delete_pods(std::slice::from_ref(&leader))?;
-    writer.wait_for_writes(80)?;
+    writer.wait_for_writes(10)?;
     wait_for("a new pod", READY_LIMIT, || Ok((uids(&ensemble.pods()?) != before).then_some(())))?;
     ensemble.wait_until_ready()?;
-    writer.wait_for_writes(80)?;
+    writer.wait_for_writes(10)?;
     writer.finish()?;
     Ok(())
 }
@@ -54,7 +54,7 @@ fn everything_is_back_after_all_pods_went_at_once() -> Result<()> {
     let scenario = Scenario::open("lost-pods")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
     let mut writer = ensemble.start_writer("/load")?;
-    writer.wait_for_writes(120)?;
+    writer.wait_for_writes(80)?;
     let journal = writer.finish()?;
     let before = uids(&ensemble.pods()?);
     let pods: Vec<_> = before.iter().map(|(name, _)| name.clone()).collect();
@@ -99,7 +99,7 @@ fn live_without_operator(scenario: &Scenario, ensemble: &Ensemble<'_>) -> Result
     })?;
     // A member is Ready only when it has caught up with the leader.
     scenario.run(&format!("wait --for=condition=Ready pod/{follower} --timeout=120s"))?;
-    writer.wait_for_writes(80)?;
+    writer.wait_for_writes(10)?;
     writer.finish().map(drop)
 }
 
@@ -109,7 +109,7 @@ fn kept_volumes_bring_the_same_data_back() -> Result<()> {
     let scenario = Scenario::open("kept-volumes")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
     let mut writer = ensemble.start_writer("/load")?;
-    writer.wait_for_writes(120)?;
+    writer.wait_for_writes(80)?;
     let journal = writer.finish()?;
     let identity = ensemble.object()?["status"]["ensembleID"].clone();
     for replicas in [3, 1, 3] {

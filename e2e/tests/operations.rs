@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, images, uids};
 use zke_e2e::kubectl::{condition, wait_for};
 use zke_e2e::node::PAUSE_IMAGE;
-use zke_e2e::scenario::Scenario;
+use zke_e2e::scenario::{Scenario, is_full};
 
 const SERVER_IMAGE: &str = "ghcr.io/zkensemble/zkd";
 const OPERATOR: &str = "--namespace zke-system deployment/zke-operator";
@@ -47,21 +47,21 @@ fn a_rolling_update_renews_every_member_and_loses_nothing() -> Result<()> {
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
     let members = member_ids(&ensemble)?;
     let mut writer = ensemble.start_writer("/load")?;
-    let changes = [
-        ("another image", json!({"spec": {"version": "0.1.1-next"}})),
-        (
-            "another QoS class",
-            json!({"spec": {"resources": {"requests": null, "limits": {"cpu": "600m", "memory": "256Mi"}}}}),
-        ),
-        ("another setting", json!({"spec": {"server": {"tickTime": "1s"}}})),
-        (
-            "a restart",
-            json!({"metadata": {"annotations": {"zkensemble.dev/restartedAt": "2026-01-01T00:00:00Z"}}}),
-        ),
-    ];
+    let image = ("another image", json!({"spec": {"version": "0.1.1-next", "server": {"tickTime": "1s"}}}));
+    let resources = json!({"requests": null, "limits": {"cpu": "600m", "memory": "256Mi"}});
+    let mut changes = vec![image, ("another QoS class", json!({"spec": {"resources": resources}}))];
+    // In every run, the tests of the command line and of `maxConcurrentUpdates` restart members for these reasons.
+    if is_full() {
+        let restart =
+            json!({"metadata": {"annotations": {"zkensemble.dev/restartedAt": "2026-01-01T00:00:00Z"}}});
+        changes.extend([
+            ("another setting", json!({"spec": {"server": {"tickTime": "2s"}}})),
+            ("a restart", restart),
+        ]);
+    }
     for (what, change) in changes {
         println!("{what}");
-        writer.wait_for_writes(40)?;
+        writer.wait_for_writes(10)?;
         let (before, leader) = (uids(&ensemble.pods()?), ensemble.leader()?);
         ensemble.patch(&change)?;
         let first = wait_for("the first renewed pod", READY_LIMIT, || {
@@ -78,7 +78,7 @@ fn a_rolling_update_renews_every_member_and_loses_nothing() -> Result<()> {
         ensure!(after == members, "{what}: the disks changed: {members:?} {after:?}");
     }
     ensure!(images(&ensemble.pods()?) == [format!("{SERVER_IMAGE}:0.1.1-next")]);
-    writer.wait_for_writes(40)?;
+    writer.wait_for_writes(10)?;
     writer.finish()?;
     let configurations = scenario.json("get configmaps --selector=zkensemble.dev/name=zk")?;
     let names =
@@ -101,7 +101,7 @@ fn a_bad_image_affects_one_member_and_is_corrected_by_a_new_spec() -> Result<()>
     ensemble.wait_until_ready()?;
     let mut writer = ensemble.start_writer("/load")?;
     for bad in ["0.1.8-broken", "0.1.9-missing"] {
-        writer.wait_for_writes(40)?;
+        writer.wait_for_writes(10)?;
         let before = uids(&ensemble.pods()?);
         ensemble.patch(&json!({"spec": {"version": bad}}))?;
         // On a very busy machine, restoring the old template may briefly exceed the deadline as well.
@@ -128,7 +128,7 @@ fn a_bad_image_affects_one_member_and_is_corrected_by_a_new_spec() -> Result<()>
         ensure!(condition(&ensemble.object()?, "Stalled").is_none());
     }
     ensure!(images(&ensemble.pods()?) == [format!("{SERVER_IMAGE}:0.1.2-next")]);
-    writer.wait_for_writes(40)?;
+    writer.wait_for_writes(10)?;
     writer.finish().map(drop)
 }
 
@@ -196,7 +196,7 @@ fn a_node_is_drained_in_the_middle_of_an_update() -> Result<()> {
     println!("{}", drained?.trim());
     ensemble.wait_until_ready()?;
     ensure!(images(&ensemble.pods()?) == [format!("{SERVER_IMAGE}:0.1.3-next")]);
-    writer.wait_for_writes(40)?;
+    writer.wait_for_writes(10)?;
     writer.finish().map(drop)
 }
 
@@ -235,13 +235,13 @@ fn an_ensemble_goes_from_one_to_five_and_back_under_load() -> Result<()> {
     let ensemble = Ensemble::create(&scenario, "zk", 1)?;
     let mut writer = ensemble.start_writer("/load")?;
     for replicas in [3, 5, 3, 1] {
-        writer.wait_for_writes(40)?;
+        writer.wait_for_writes(10)?;
         ensemble.scale(replicas)?;
         ensemble.wait_until_ready()?;
         ensemble.wait_for_pods(replicas as usize)?;
     }
     wait_until_lost_keys_are_refused(&scenario, &["zk-0"])?;
-    writer.wait_for_writes(40)?;
+    writer.wait_for_writes(10)?;
     writer.finish().map(drop)
 }
 
@@ -297,7 +297,7 @@ fn the_number_of_members_can_change_during_scaling() -> Result<()> {
     wait_until_lost_keys_are_refused(&scenario, &["zk-0", "zk-1", "zk-2"])?;
     // Within a minute, the members close all connections that were made with the replaced keys.
     expect_members_to_stay_ready(&ensemble, Duration::from_secs(75))?;
-    writer.wait_for_writes(40)?;
+    writer.wait_for_writes(10)?;
     writer.finish().map(drop)
 }
 
@@ -327,7 +327,7 @@ fn a_killed_operator_continues_its_operation() -> Result<()> {
     kill_the_operator(&scenario, 5)?;
     ensemble.wait_until_ready()?;
     ensure!(images(&ensemble.pods()?) == [format!("{SERVER_IMAGE}:0.1.4-next")]);
-    writer.wait_for_writes(40)?;
+    writer.wait_for_writes(10)?;
     writer.finish().map(drop)
 }
 

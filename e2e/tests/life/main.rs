@@ -13,15 +13,11 @@ mod volumes;
 
 use anyhow::{Context, Result, ensure};
 use zke_e2e::document;
-use zke_e2e::scenario::Scenario;
+use zke_e2e::scenario::{Scenario, is_full};
 use zke_kit::document::{commands, section};
 
 /// The name of the ensemble in the documentation.
 const NAME: &str = "quickstart";
-
-fn is_full() -> bool {
-    std::env::var_os("ZKE_FULL").is_some()
-}
 
 /// Runs the commands of one section of docs/repair.md.
 fn follow_the_page(scenario: &Scenario, heading: &str) -> Result<()> {

@@ -173,7 +173,7 @@ fn change_spec(ensemble: &Ensemble<'_>, change: Value) -> Result<()> {
 fn change_secrets<T>(ensemble: &Ensemble<'_>, change: impl FnOnce() -> Result<T>) -> Result<()> {
     let before = ensemble.object()?["status"]["access"]["revision"].take();
     change()?;
-    if std::env::var_os("ZKE_FULL").is_none() {
+    if !zke_e2e::scenario::is_full() {
         // Trigger a reconcile. Otherwise the operator reads the Secrets again only after a minute.
         ensemble.patch(&json!({"metadata": {"annotations": {"changed-after": before}}}))?;
     }
