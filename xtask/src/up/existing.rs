@@ -19,6 +19,7 @@ use zke_kit::progress::Progress;
 use zke_kit::python::{self, Python};
 use zke_kit::{packages, ports};
 
+use super::CPU_REQUEST;
 use super::quickstart::{Access, OPERATOR_NAMESPACE, RELEASE};
 use crate::image::{self, OPERATOR, Profile, SERVER, VERSION};
 
@@ -175,7 +176,10 @@ fn is_on_this_machine(registry: &str) -> bool {
 fn chart_settings(operator: &Pushed) -> Vec<String> {
     let repository = format!("image.repository={}", operator.repository);
     let digest = format!("image.digest={}", operator.digest);
-    [repository, digest].into_iter().flat_map(|value| ["--set-string".to_owned(), value]).collect()
+    [repository, digest, CPU_REQUEST.to_owned()]
+        .into_iter()
+        .flat_map(|value| ["--set-string".to_owned(), value])
+        .collect()
 }
 
 /// Connects through the API server, because this machine may have no route to the cluster's
