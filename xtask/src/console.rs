@@ -34,9 +34,9 @@ pub enum Task {
 pub fn run(checkout: &Checkout, task: Task, progress: &Progress) -> Result<()> {
     let test = || build::cargo(checkout).args(["test", "--locked"]).within(LIMIT);
     let in_browser = |name: &str| {
-        let zkd = build::programs(checkout, &["console"], progress)?.join("zkd");
+        let zkd = build::zkd(checkout, progress)?;
         let test = test().args(BROWSER).arg("--target-dir").arg(checkout.cargo_target());
-        anyhow::Ok(test.arg(name).env("ZKE_CONSOLE_ZKD", zkd))
+        anyhow::Ok(test.arg(name).env(build::ZKD_VARIABLE, zkd))
     };
     let test = match task {
         Task::Test => in_browser("tour::")?,
@@ -46,7 +46,7 @@ pub fn run(checkout: &Checkout, task: Task, progress: &Progress) -> Result<()> {
                 Some(zkd) => fs::canonicalize(&zkd).with_context(|| format!("find {}", zkd.display()))?,
                 None => bench::build(checkout, "release", progress)?.join("zkd"),
             };
-            test().args(["--workspace", "--test", "console", "benchmark::"]).env("ZKE_CONSOLE_ZKD", zkd)
+            test().args(["--workspace", "--test", "console", "benchmark::"]).env(build::ZKD_VARIABLE, zkd)
         }
     };
     ensure!(

@@ -88,7 +88,7 @@ fn compare(checkout: &Checkout, options: &Options, settings: &Settings, progress
     packages::install_programs(&[&[("setpriv", "util-linux")][..], &zookeeper::NEEDS].concat(), progress)?;
     let jars = zookeeper::fetch(progress)?;
     let binaries = build::programs(checkout, &["client", "runner"], progress)?;
-    let programs = Programs { zkd: binaries.join("zkd"), zookeeper: Some(jars) };
+    let programs = Programs { zkd: build::zkd_or(binaries.join("zkd")), zookeeper: Some(jars) };
     let folder = Folder::create(&checkout.cargo_target().join("differences"))?;
     let start = |product| servers::start(product, options.members, &programs, settings, folder.path());
     let (zookeeper, zkd) = (start(Product::ZooKeeper)?, start(Product::Zkd)?);

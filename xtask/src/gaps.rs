@@ -115,7 +115,7 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
         Some(folder) => folder.clone(),
         None => bench::build(checkout, "release", progress)?,
     };
-    measure(checkout, options, binaries, progress)
+    measure(checkout, options, binaries.join("zkd"), &binaries, progress)
 }
 
 /// Runs five rounds of zkd alone, with the programs that earlier tests have built.
@@ -129,10 +129,16 @@ pub fn test(checkout: &Checkout, progress: &Progress) -> Result<()> {
         only: Some(Product::Zkd),
         ..Options::default()
     };
-    measure(checkout, &options, binaries, progress)
+    measure(checkout, &options, build::zkd_or(binaries.join("zkd")), &binaries, progress)
 }
 
-fn measure(checkout: &Checkout, options: &Options, binaries: PathBuf, progress: &Progress) -> Result<()> {
+fn measure(
+    checkout: &Checkout,
+    options: &Options,
+    zkd: PathBuf,
+    binaries: &Path,
+    progress: &Progress,
+) -> Result<()> {
     let products = options.only.map_or(vec![Product::ZooKeeper, Product::Zkd], |only| vec![only]);
     let needs: &[_] = if products.contains(&Product::ZooKeeper) { &zookeeper::NEEDS } else { &[] };
     packages::install_programs(&[&[("setpriv", "util-linux")], needs].concat(), progress)?;
@@ -140,7 +146,7 @@ fn measure(checkout: &Checkout, options: &Options, binaries: PathBuf, progress: 
         true => Some(zookeeper::fetch(progress)?),
         false => None,
     };
-    let programs = Programs { zkd: binaries.join("zkd"), zookeeper };
+    let programs = Programs { zkd, zookeeper };
     let scenarios =
         if options.scenarios.is_empty() { Scenario::ALL.to_vec() } else { options.scenarios.clone() };
 
@@ -159,7 +165,7 @@ fn measure(checkout: &Checkout, options: &Options, binaries: PathBuf, progress: 
                     step.detail(scenario.name_and_goal().0);
                     let warm_up = if round == 0 { warm_up(*product) } else { Duration::ZERO };
                     let busy = Duration::from_secs(options.busy_seconds);
-                    let run = one(&mut servers, *scenario, *product, (warm_up, busy), &binaries)
+                    let run = one(&mut servers, *scenario, *product, (warm_up, busy), binaries)
                         .with_context(|| {
                             format!("the last lines of the servers' logs:\n{}", servers.last_log_lines())
                         })?;

@@ -28,6 +28,11 @@ pub fn build(checkout: &Checkout, profile: Profile, progress: &Progress) -> Resu
     describe(&compile(checkout, &[SERVER, OPERATOR], Architecture::here()?, profile, progress)?)
 }
 
+/// The path of the server that [`build`] compiles.
+pub fn server(checkout: &Checkout, profile: Profile) -> Result<PathBuf> {
+    Ok(compile::output(checkout, Architecture::here()?, profile).join(SERVER))
+}
+
 /// Describes the images of the programs in a folder.
 pub fn describe(programs: &Path) -> Result<Images> {
     let image = |program: &str| Image::of_program(&name(program), &programs.join(program));

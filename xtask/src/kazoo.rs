@@ -43,7 +43,7 @@ pub struct Options {
 pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Result<()> {
     let zkd = match &options.zkd {
         Some(file) => file.canonicalize().with_context(|| format!("find {}", file.display()))?,
-        None => build::programs(checkout, &["client"], progress)?.join("zkd"),
+        None => build::zkd(checkout, progress)?,
     };
     let suite = Suite::prepare(checkout, progress)?;
     let folder = checkout.path("target/kazoo");

@@ -11,10 +11,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
+use zke_kit::build::ZKD_VARIABLE;
 use zke_kit::checkout::Checkout;
 use zke_kit::program::Program;
 use zke_kit::progress::{Progress, Step, clock};
 
+use crate::image::{self, Profile};
 use crate::local;
 
 use stage::{Stage, Use};
@@ -82,14 +84,23 @@ fn run(checkout: &Checkout, stages: &[Stage], progress: &Progress) -> Result<()>
             failed.push(name);
         }
     }
+    // The server of the image needs a third of the CPU time of the debug build.
+    let has_image = first.contains(&Stage::Images) && !failed.contains(&Stage::Images.name());
+    let zkd = has_image.then(|| image::server(checkout, Profile::Quick)).transpose()?;
     if !rest.is_empty() {
-        let ended = progress.step("tests side by side", |step| side_by_side(checkout, rest, progress, step));
+        let ended = progress
+            .step("tests side by side", |step| side_by_side(checkout, rest, zkd.as_deref(), progress, step));
         failed.extend(ended?);
     }
     match failed.as_slice() {
         [] => Ok(()),
         failed => {
-            bail!("failed: {}; to run one again: cargo xtask test --only {}", failed.join(", "), failed[0])
+            let variable = zkd.map(|zkd| format!("{ZKD_VARIABLE}={} ", zkd.display())).unwrap_or_default();
+            bail!(
+                "failed: {}; to run one again: {variable}cargo xtask test --only {}",
+                failed.join(", "),
+                failed[0]
+            )
         }
     }
 }
@@ -98,6 +109,7 @@ fn run(checkout: &Checkout, stages: &[Stage], progress: &Progress) -> Result<()>
 fn side_by_side(
     checkout: &Checkout,
     stages: &[Stage],
+    zkd: Option<&Path>,
     progress: &Progress,
     step: &Step,
 ) -> Result<Vec<String>> {
@@ -109,6 +121,7 @@ fn side_by_side(
         let name = stage.name();
         // Do not use the program's path, because Cargo may have replaced the file.
         let program = Program::new("/proc/self/exe").args(["test", "--keep", "--only", &name]);
+        let program = zkd.iter().fold(program, |program, zkd| program.env(ZKD_VARIABLE, zkd));
         let passed = progress.timed(&name, || program.within(stage::LIMIT).recorded(&log(&name)))?;
         ensure!(passed, "the stage failed");
         Ok(())

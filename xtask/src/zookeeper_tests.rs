@@ -66,7 +66,7 @@ fn server(checkout: &Checkout, options: &Options, progress: &Progress) -> Result
     let is_zkd = options.server == Product::Zkd;
     let zkd = match &options.zkd {
         Some(file) => file.canonicalize().with_context(|| format!("find {}", file.display()))?,
-        None if is_zkd => build::programs(checkout, &["client"], progress)?.join("zkd"),
+        None if is_zkd => build::zkd(checkout, progress)?,
         None => PathBuf::new(),
     };
     let zookeeper = if is_zkd { None } else { Some(zookeeper::fetch(progress)?) };

@@ -19,11 +19,7 @@ const JAAS: &str =
     "Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob=\"secret\"; };";
 
 fn zkd() -> Result<Vec<String>> {
-    let programs = match env::var_os("ZKE_BINARIES") {
-        Some(folder) => folder.into(),
-        None => zke_kit::build::programs(&Checkout::find()?, &["client"], &Progress::default())?,
-    };
-    Ok(server::zkd(programs.join("zkd")))
+    Ok(server::zkd(zke_kit::build::zkd(&Checkout::find()?, &Progress::default())?))
 }
 
 #[test]

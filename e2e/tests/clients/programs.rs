@@ -53,7 +53,7 @@ impl Programs {
     }
 
     pub fn zkd(&self) -> PathBuf {
-        self.binaries.join("zkd")
+        build::zkd_or(self.binaries.join("zkd"))
     }
 
     /// The command line of an example, without its arguments.
@@ -74,8 +74,12 @@ impl Programs {
     }
 }
 
+pub fn zkd(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
+    Ok(build::zkd_or(binaries(checkout, progress)?.join("zkd")))
+}
+
 /// The folder with `zkd` and the Rust examples.
-pub fn binaries(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
+fn binaries(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
     match std::env::var_os(BINARIES) {
         Some(folder) => Ok(PathBuf::from(folder)),
         None => build(checkout, progress),

@@ -18,7 +18,7 @@ const SETTINGS: &str = "znode.container.checkIntervalMs=500";
 fn curators_recipes_work_while_members_restart() -> Result<()> {
     let checkout = Checkout::find()?;
     let progress = Progress::default();
-    let zkd = programs::binaries(&checkout, &progress)?.join("zkd");
+    let zkd = programs::zkd(&checkout, &progress)?;
     let java = Java::build(&checkout.path("e2e/java"), &progress)?;
     let mut ensemble = Ensemble::start(&server::zkd(zkd), SETTINGS)?;
     let mut recipes = Group::new("recipes")?;

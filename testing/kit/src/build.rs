@@ -1,5 +1,6 @@
 //! Builds the programs of the workspace that tests start.
 
+use std::env;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -12,9 +13,13 @@ use crate::progress::Progress;
 /// Time limit that allows a cold build on two slow cores.
 const BUILD_LIMIT: Duration = Duration::from_secs(3_600);
 
+/// The variable that names a zkd for the tests, in place of the debug build. Tests that need the feature `fault`, or a
+/// dynamically linked program, ignore it.
+pub const ZKD_VARIABLE: &str = "ZKE_ZKD";
+
 /// A command that runs the same Cargo that started this program.
 pub fn cargo(checkout: &Checkout) -> Program {
-    Program::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into())).directory(checkout.root())
+    Program::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into())).directory(checkout.root())
 }
 
 /// Builds the programs of the packages that have these integration tests. Returns Cargo's folder of
@@ -32,4 +37,17 @@ pub fn programs(checkout: &Checkout, tests: &[&str], progress: &Progress) -> Res
             .logged(&checkout.path(&format!("target/build-logs/{name}.log")), step)
     })?;
     Ok(checkout.cargo_target().join("debug"))
+}
+
+/// Returns the zkd that [`ZKD_VARIABLE`] names. Without the variable, builds the debug version.
+pub fn zkd(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
+    match env::var_os(ZKD_VARIABLE) {
+        Some(zkd) => Ok(zkd.into()),
+        None => Ok(programs(checkout, &["client"], progress)?.join("zkd")),
+    }
+}
+
+/// Returns the zkd that [`ZKD_VARIABLE`] names, or else the one that Cargo has built for this test.
+pub fn zkd_or(built: impl Into<PathBuf>) -> PathBuf {
+    env::var_os(ZKD_VARIABLE).map_or_else(|| built.into(), PathBuf::from)
 }

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
 use crate::ports::free_ports;
-use crate::server::{LOOK_INTERVAL, SERVE_LIMIT, Server};
+use crate::server::{POLL_INTERVAL, SERVE_LIMIT, Server};
 
 /// The servers of an ensemble, indexed from 0. `server.1` has index 0.
 #[derive(Debug)]
@@ -83,7 +83,7 @@ impl Ensemble {
                 SERVE_LIMIT.as_secs(),
                 self.last_log_lines()
             );
-            sleep(LOOK_INTERVAL);
+            sleep(POLL_INTERVAL);
         }
     }
 
@@ -95,7 +95,7 @@ impl Ensemble {
                 return Ok(leader);
             }
             ensure!(begun.elapsed() < SERVE_LIMIT, "there is no leader\n{}", self.last_log_lines());
-            sleep(LOOK_INTERVAL);
+            sleep(POLL_INTERVAL);
         }
     }
 

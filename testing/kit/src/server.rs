@@ -21,7 +21,7 @@ use crate::program::Program;
 
 /// Time limit for the start of a debug build or a JVM, or for an election, on a busy machine.
 pub const SERVE_LIMIT: Duration = Duration::from_secs(60);
-pub(crate) const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time limit for a shutdown. A member answers its clients and hands over leadership first.
 const END_LIMIT: Duration = Duration::from_secs(30);
 /// The interval for checking whether the process has ended. It is short, because `cargo xtask gaps` measures the delay
@@ -143,7 +143,7 @@ impl Server {
                 SERVE_LIMIT.as_secs(),
                 self.last_log_lines()
             );
-            sleep(LOOK_INTERVAL);
+            sleep(POLL_INTERVAL);
         }
         Ok(())
     }

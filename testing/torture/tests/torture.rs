@@ -4,12 +4,15 @@
 use std::path::Path;
 use std::process::Command;
 
+/// The rows that preload a library, or that need the feature `fault`.
+const NEED_DEBUG_BUILD: [&str; 3] = ["T13", "T20", "T26"];
+
 /// Runs a row. The histories and logs of findings are kept in Cargo's folder for test data.
 fn holds(row: &str) {
     let kept = Path::new(env!("CARGO_TARGET_TMPDIR")).join("torture");
     let run = Command::new(env!("CARGO_BIN_EXE_zke-torture"))
         .args(["--row", row, "--runs", "1", "--seed", "1", "--zkd"])
-        .arg(zkd())
+        .arg(if NEED_DEBUG_BUILD.contains(&row) { zkd() } else { zke_kit::build::zkd_or(zkd()) })
         .arg("--keep")
         .arg(kept)
         .status()

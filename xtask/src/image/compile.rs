@@ -27,6 +27,16 @@ pub enum Profile {
     Release,
 }
 
+impl Profile {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Dev => "dev",
+            Self::Quick => "quick",
+            Self::Release => "release",
+        }
+    }
+}
+
 #[derive(ValueEnum, Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Architecture {
     Amd64,
@@ -100,16 +110,10 @@ pub fn compile(
     profile: Profile,
     progress: &Progress,
 ) -> Result<PathBuf> {
-    let (profile, output) = match profile {
-        Profile::Dev => ("dev", "debug"),
-        Profile::Quick => ("quick", "quick"),
-        Profile::Release => ("release", "release"),
-    };
-    // Use a separate folder, because the different compiler flags would invalidate normal builds.
-    let (folder, target) = (checkout.cargo_target().join("static"), architecture.target());
+    let (name, target) = (profile.name(), architecture.target());
     let mut cargo = build::cargo(checkout)
-        .args(["build", "--locked", "--profile", profile, "--target", target, "--target-dir"])
-        .arg(&folder)
+        .args(["build", "--locked", "--profile", name, "--target", target, "--target-dir"])
+        .arg(target_folder(checkout))
         .args(packages.iter().flat_map(|package| ["--package", package, "--bin", package]))
         .env("RUSTFLAGS", "-C target-feature=+crt-static")
         .without_env("CARGO_ENCODED_RUSTFLAGS")
@@ -118,7 +122,21 @@ pub fn compile(
         let linker = architecture.install_cross_tools(checkout, progress)?;
         cargo = cargo.args(["--config", &format!("target.{target}.linker='{linker}'")]);
     }
-    let step = format!("build {} ({profile}, static, {})", packages.join(", "), architecture.name());
+    let step = format!("build {} ({name}, static, {})", packages.join(", "), architecture.name());
     progress.step(&step, |step| cargo.logged(&checkout.path("target/build-logs/static.log"), step))?;
-    Ok(folder.join(target).join(output))
+    Ok(output(checkout, architecture, profile))
+}
+
+/// The folder in which [`compile`] leaves the programs.
+pub fn output(checkout: &Checkout, architecture: Architecture, profile: Profile) -> PathBuf {
+    let folder = match profile {
+        Profile::Dev => "debug",
+        Profile::Quick | Profile::Release => profile.name(),
+    };
+    target_folder(checkout).join(architecture.target()).join(folder)
+}
+
+/// A separate folder, because the different compiler flags would invalidate normal builds.
+fn target_folder(checkout: &Checkout) -> PathBuf {
+    checkout.cargo_target().join("static")
 }

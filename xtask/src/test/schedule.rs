@@ -4,24 +4,29 @@
 
 use super::stage::{Stage, Use};
 
-/// The number of stages that run side by side.
+/// The number of stages with servers that run side by side.
 ///
-/// Two stages use two cores almost completely. With more stages, members and pods would miss their time limits, and the
-/// whole run would not be shorter.
+/// Such a stage uses about half a core. With more stages, members and pods would miss their time limits, and the whole
+/// run would not be shorter.
 pub fn at_a_time(cores: usize) -> usize {
-    cores.max(1)
+    cores + 1
 }
 
 /// The position of the next stage to start beside those in `running`.
 ///
-/// Only one stage can use the local Kubernetes. [`Stage::Cluster`] needs little CPU time and is not counted.
-/// [`Stage::Ensembles`] uses the whole machine, so it runs last and alone. Other tests would miss their time limits.
+/// Only one stage can use the local Kubernetes. [`Stage::Ensembles`] uses the whole machine, so it starts after the
+/// stages with servers have ended. Those would miss their time limits.
 pub fn next(waiting: &[Stage], running: &[Stage], at_a_time: usize) -> Option<usize> {
-    let on_kubernetes = |stage: &Stage| stage.use_of_machine() == Use::Kubernetes;
-    waiting.iter().position(|stage| match stage {
-        Stage::Ensembles => running.is_empty() && waiting.len() == 1,
-        _ if on_kubernetes(stage) => !running.iter().any(on_kubernetes),
-        _ => running.iter().filter(|stage| **stage != Stage::Cluster).count() < at_a_time,
+    let count = |stages: &[Stage], kind| stages.iter().filter(|stage| stage.use_of_machine() == kind).count();
+    waiting.iter().position(|stage| match stage.use_of_machine() {
+        Use::Kubernetes => {
+            let has_room =
+                *stage != Stage::Ensembles || waiting.len() == 1 && count(running, Use::Servers) == 0;
+            has_room && count(running, Use::Kubernetes) == 0
+        }
+        Use::Servers => count(running, Use::Servers) < at_a_time,
+        Use::SpareTime => true,
+        Use::AllCores => running.is_empty(),
     })
 }
 
@@ -53,8 +58,10 @@ mod tests {
     #[test]
     fn every_stage_runs_and_never_too_many_at_a_time() {
         for cores in [1, 2, 4] {
-            let most = simulate(at_a_time(cores)).iter().map(Vec::len).max();
-            assert_eq!(most, Some(cores + 1));
+            let with_servers = |running: &Vec<Stage>| {
+                running.iter().filter(|stage| stage.use_of_machine() == Use::Servers).count()
+            };
+            assert_eq!(simulate(at_a_time(cores)).iter().map(with_servers).max(), Some(cores + 1));
         }
     }
 

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
+use rustix::process::nice;
 use zke_kit::build::cargo;
 use zke_kit::checkout::Checkout;
 use zke_kit::program::Program;
@@ -52,6 +53,9 @@ const CLUSTER: [&str; 2] = ["local_cluster", "quickstart"];
 /// These tests mostly wait for pods and time limits.
 const ENSEMBLES_AT_A_TIME: usize = 6;
 
+const SIMULATION: &str = "zke-sim";
+const LOWEST_PRIORITY: i32 = 19;
+
 /// A part of the test command. The order is that of a whole run.
 #[derive(ValueEnum, Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
@@ -71,7 +75,9 @@ pub enum Stage {
     Cluster,
     /// Test ensembles on the local Kubernetes, each in its own namespace.
     Ensembles,
-    /// Run all tests that need no cluster: unit tests, tests of whole crates and the simulation.
+    /// Run the simulation of the server.
+    Simulation,
+    /// Run the other tests that need no cluster: unit tests, and tests of whole crates.
     Unit,
     /// Run kazoo's own test suite against zkd.
     Kazoo,
@@ -102,6 +108,8 @@ pub enum Use {
     Kubernetes,
     /// Starts servers on this machine, and mostly waits for them.
     Servers,
+    /// Runs in virtual time and has no time limits, so it takes only the CPU time that other stages leave.
+    SpareTime,
 }
 
 impl Stage {
@@ -109,6 +117,7 @@ impl Stage {
         match self {
             Self::Format | Self::Compile | Self::Lints | Self::Dependencies | Self::Images => Use::AllCores,
             Self::LifeCycle | Self::Ensembles | Self::Cluster => Use::Kubernetes,
+            Self::Simulation => Use::SpareTime,
             Self::Unit
             | Self::Kazoo
             | Self::Torture
@@ -167,7 +176,14 @@ impl Stage {
                 let tests = [ignored::list(checkout, &CLUSTER)?, alone].concat();
                 ignored::run(checkout, tests, 1, progress)
             }
-            Self::Unit => run_cargo(checkout, &["test", "--locked", "--workspace", "--no-fail-fast"]),
+            Self::Simulation => {
+                nice(LOWEST_PRIORITY).context("lower the priority")?;
+                run_cargo(checkout, &["test", "--locked", "--package", SIMULATION, "--no-fail-fast"])
+            }
+            Self::Unit => run_cargo(
+                checkout,
+                &["test", "--locked", "--workspace", "--exclude", SIMULATION, "--no-fail-fast"],
+            ),
             Self::Kazoo => kazoo::run(checkout, &kazoo::Options::default(), progress),
             Self::Torture => {
                 packages::install_programs(&torture::NEEDS, progress)?;

@@ -7,6 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde_json::Value;
 use tempfile::TempDir;
+use zke_kit::build::zkd_or;
 use zke_kit::server::{self, Server};
 
 /// Processes of a debug build would slow each other down, so that leases in an ensemble expire.
@@ -33,7 +34,7 @@ pub struct Ended {
 pub fn zkd(arguments: &[&str]) -> Ended {
     let folder = TempDir::new().unwrap();
     let report = folder.path().join("report");
-    let output = Command::new(env!("CARGO_BIN_EXE_zkd"))
+    let output = Command::new(zkd_or(env!("CARGO_BIN_EXE_zkd")))
         .args(arguments)
         .arg("--report")
         .arg(&report)
@@ -84,7 +85,7 @@ impl Ended {
 
 /// Starts a standalone server with the data in `data_dir`. Returns when it serves.
 pub fn serve(data_dir: &Path) -> Server {
-    let mut server = Server::alone(server::zkd(env!("CARGO_BIN_EXE_zkd")), data_dir, "").unwrap();
+    let mut server = Server::alone(server::zkd(zkd_or(env!("CARGO_BIN_EXE_zkd"))), data_dir, "").unwrap();
     server.start().unwrap();
     server
 }

@@ -26,7 +26,7 @@ pub struct Scene {
 
 impl Scene {
     pub fn configure(count: usize, settings: &str) -> Scene {
-        let program = env::var("ZKE_CONSOLE_ZKD").ok();
+        let program = env::var(zke_kit::build::ZKD_VARIABLE).ok();
         let program =
             program.as_deref().or(option_env!("CARGO_BIN_EXE_zkd")).expect("use cargo xtask console");
         let servers = Ensemble::configure(&zkd(program), count, SETTINGS, &env::temp_dir()).unwrap();

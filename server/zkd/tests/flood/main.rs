@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use tempfile::TempDir;
 use zke_client::raw::{self, Raw};
+use zke_kit::build::zkd_or;
 use zke_kit::server::{self, Server};
 use zke_wire::{ConnectRequest, Request};
 
@@ -27,7 +28,7 @@ const FLOOD: Duration = Duration::from_secs(4);
 fn start(dir: &TempDir, lines: &str) -> Server {
     // Measure what the server holds, not the memory that its allocator keeps for later.
     let purge = ["env", "MIMALLOC_PURGE_DELAY=0"].map(str::to_owned).to_vec();
-    let command = [purge, server::zkd(env!("CARGO_BIN_EXE_zkd"))].concat();
+    let command = [purge, server::zkd(zkd_or(env!("CARGO_BIN_EXE_zkd")))].concat();
     let mut server = Server::alone(command, &dir.path().join("data"), lines).unwrap();
     server.start().unwrap();
     server

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 use zke_client::raw::{self, Raw};
+use zke_kit::build::zkd_or;
 use zke_kit::ensemble::Ensemble;
 use zke_kit::ports::free_ports;
 use zke_kit::process::isolated;
@@ -115,7 +116,7 @@ impl Machines {
             ip(&format!("-n m{machine} link set lo up"));
             ip(&format!("-n m{machine} link set eth0 up"));
             let inside = ["ip", "netns", "exec", &format!("m{machine}")].map(str::to_owned).to_vec();
-            let command = [inside, server::zkd(env!("CARGO_BIN_EXE_zkd"))].concat();
+            let command = [inside, server::zkd(zkd_or(env!("CARGO_BIN_EXE_zkd")))].concat();
             let server = Server::new(command, &folder.path().join(machine.to_string()), address(0, machine));
             server.number(machine).unwrap();
             servers.push(server);

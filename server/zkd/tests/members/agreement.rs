@@ -14,7 +14,7 @@ fn a_member_with_another_state_ends_says_why_and_does_not_start_again() {
     let mut members = Members::start();
     let wrong = (members.leader().unwrap() + 1) % 3;
     members[wrong].kill().unwrap();
-    members[wrong].launch_in(&[("ZKE_DAMAGE_AT", DAMAGE_AT)]).unwrap();
+    members.launch_with_fault(wrong, "ZKE_DAMAGE_AT", DAMAGE_AT);
     members[wrong].wait_serving().unwrap();
     let (mut client, _) = Raw::connect(members.client(members.leader().unwrap()));
     client.call(raw::create("/n", "", 0)).unwrap();

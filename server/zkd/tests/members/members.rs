@@ -10,6 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use tempfile::TempDir;
 use zke_client::raw::{Raw, same_session};
 use zke_consensus::PeerNode;
+use zke_kit::build::zkd_or;
 use zke_kit::ensemble::{Ensemble, server_line};
 use zke_kit::ports::free_ports;
 use zke_kit::server::{self, Server};
@@ -50,11 +51,17 @@ impl Members {
 
     pub fn configure(count: usize, lines: &str) -> Members {
         let turn = ONE_ENSEMBLE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
-        let zkd = server::zkd(env!("CARGO_BIN_EXE_zkd"));
+        let zkd = server::zkd(zkd_or(env!("CARGO_BIN_EXE_zkd")));
         let settings = format!("{SETTINGS}{lines}");
         let ensemble = Ensemble::configure(&zkd, count, &settings, &temp_dir()).unwrap();
         ensemble.iter().for_each(|server| server.edit(|text| shorten(&text)).unwrap());
         Members { ensemble, _turn: turn }
+    }
+
+    /// Starts a stopped member with the debug build, which has the fault that this variable requests.
+    pub fn launch_with_fault(&mut self, member: usize, variable: &str, value: &str) {
+        self[member].command = server::zkd(env!("CARGO_BIN_EXE_zkd"));
+        self[member].launch_in(&[(variable, value)]).unwrap();
     }
 
     /// Starts a fourth process that is listed only in its own configuration file. Returns its `server.N` line.

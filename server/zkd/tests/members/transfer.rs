@@ -52,7 +52,7 @@ fn a_snapshot_goes_on_where_a_killed_member_was() {
     sleep(Duration::from_millis(500));
 
     let place = format!("{RECEIVER}:{}:{PIECE}", line_of(RECEIVER, WRITE));
-    members[behind].launch_in(&[("ZKE_CRASH_AT", &place)]).unwrap();
+    members.launch_with_fault(behind, "ZKE_CRASH_AT", &place);
     let status = members[behind].wait_end().unwrap();
     assert_eq!(status.signal(), Some(Signal::ABORT.as_raw()), "{status}; {}", members[behind].log());
     let received = (PIECE - 1) * PIECE_BYTES;

@@ -7,14 +7,13 @@ use crate::scene::Scene;
 /// A snapshot every 300 entries. 60 entries are kept before it, but the log is purged in steps of
 /// 1,024.
 pub const OFTEN: &str = "snapCount=300\n";
-/// More entries than the log keeps.
-const FAR: usize = 2_500;
+/// More entries than the log keeps: 300 since the last snapshot, 60 before it, and up to 1,024 that wait to be purged.
+const FAR: usize = 1_400;
 
 /// T16: kills a member at random times after its start, in some cases while it receives a snapshot.
 /// Then makes it need two snapshots in a row.
 pub fn cut_short(scene: &mut Scene) -> Result<()> {
     let member = scene.any_follower()?;
-    let before = installed(scene, member);
     scene.survives(&format!("kill -9 of member {member}"), |scene| scene.ensemble[member].kill())?;
     go_far(scene)?;
     for _ in 0..3 {
@@ -26,9 +25,10 @@ pub fn cut_short(scene: &mut Scene) -> Result<()> {
     }
     scene.ensemble[member].start()?;
     scene.survives(&format!("kill -9 of member {member} again"), |scene| scene.ensemble[member].kill())?;
+    let before = installed(scene, member);
     go_far(scene)?;
     scene.ensemble[member].start()?;
-    // A member that is killed right after the first snapshot may not log that snapshot. So check only the total.
+    // A member that is killed right after the first snapshot may not log that snapshot. So check only the second.
     ensure!(
         installed(scene, member) > before,
         "member {member} was far behind twice and installed no snapshot: snapCount has no effect"
