@@ -105,8 +105,7 @@ impl Actor<'_> {
             self.ensemble.must_own("PersistentVolumeClaim", claim, None)?;
         }
         let live = self.look.stateful_set.as_ref();
-        let mut set = build::stateful_set::stateful_set(self.ensemble, self.template, replicas, live);
-        build::stateful_set::keep_rollout_restart(&mut set, self.look);
+        let mut set = build::stateful_set::next(self.ensemble, self.template, replicas, self.look);
         set.metadata.resource_version = live.and_then(ResourceExt::resource_version);
         set.metadata.uid = live.and_then(ResourceExt::uid);
         apply(self.client, self.ensemble, &set).await.map(drop)

@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::names::{ADMIN_PORT, Names};
 
 /// The time limit for status calls. A member answers from memory; a slower one counts as silent for this round.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time limit for changes. A change waits for Raft: this is enough for a few elections and a flush of a slow disk.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -50,18 +50,18 @@ impl Member {
             let status = member.status().await?;
             Ok((member, status))
         };
-        let answer = tokio::time::timeout(LOOK_TIMEOUT, asking).await;
-        answer.unwrap_or_else(|_| Err(silent(format!("no answer within {LOOK_TIMEOUT:?}").into())))
+        let answer = tokio::time::timeout(STATUS_TIMEOUT, asking).await;
+        answer.unwrap_or_else(|_| Err(silent(format!("no answer within {STATUS_TIMEOUT:?}").into())))
     }
 
     pub async fn status(&mut self) -> Result<StatusResponse, Error> {
         let call = self.client.status(StatusRequest {});
-        answer("Status", &self.pod, LOOK_TIMEOUT, call).await
+        answer("Status", &self.pod, STATUS_TIMEOUT, call).await
     }
 
     pub async fn leader_status(&mut self) -> Result<LeaderStatusResponse, Error> {
         let call = self.client.leader_status(LeaderStatusRequest {});
-        answer("LeaderStatus", &self.pod, LOOK_TIMEOUT, call).await
+        answer("LeaderStatus", &self.pod, STATUS_TIMEOUT, call).await
     }
 
     /// Sends one call that changes the ensemble. `call` is its name for messages.

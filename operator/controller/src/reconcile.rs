@@ -43,7 +43,7 @@ const AFTER_STEP: Duration = Duration::from_millis(200);
 /// The pause after a member did not answer once. It is asked again before anything is reported.
 const AFTER_MISSED_ANSWER: Duration = Duration::from_secs(2);
 /// The longest time between the observation and the step. Members may have failed since an older observation.
-const LOOK_VALID: Duration = Duration::from_secs(30);
+const OBSERVATION_AGE_MAX: Duration = Duration::from_secs(30);
 const AFTER_ERROR: Duration = Duration::from_secs(5);
 /// The number of attempts to write a status. Another writer of the same status usually writes only once.
 const WRITES_MAX: usize = 3;
@@ -136,23 +136,11 @@ impl Run<'_> {
         let (client, ensemble, memory) = (&self.context.client, &self.ensemble, &self.context.memory);
         let (now, begun) = (Timestamp::now(), Instant::now());
         let keys = secrets::ensure(client, ensemble, now).await?;
-        let mut silences = memory.of(&ensemble.uid, |known| std::mem::take(&mut known.silences));
-        let look =
-            Observation::take(client, ensemble, &keys.identity, &self.context.backups, &mut silences).await;
-        let just_silent = silences.iter().filter(|(_, silence)| silence.is_new());
-        let just_silent: Vec<_> = just_silent.map(|(ordinal, _)| *ordinal).collect();
-        memory.of(&ensemble.uid, |known| known.silences = silences);
-        let mut look = look?;
+        let (mut look, just_silent) = self.observe(&keys).await?;
         let revisions = Revisions::list(client, ensemble, look.stateful_set.as_ref()).await?;
         let access = access::follow(client, ensemble, &look, now).await;
-        let mut asked = asked_of_pods(ensemble, &look, &revisions);
-        asked.spec.tls.client.take_if(|_| matches!(&access, Ok(Some(report)) if !report.has_certificate()));
-        // A refused template must not block repairs or certificate renewals.
-        let (rendered, accepted) = match (Template::try_render(&asked), revisions.latched(ensemble)) {
-            (Err(refusal), Some(latched)) => (latched, Err(refusal)),
-            (rendered, _) => (rendered?, Ok(())),
-        };
-        let template = WantedTemplate::choose(&asked, rendered, &revisions, &look);
+        let access_report = access.as_ref().ok().and_then(Option::as_ref);
+        let (template, accepted) = self.choose_template(&look, &revisions, access_report)?;
         look.resizes = resize::examine(client, ensemble, &look, &template).await;
         let guarded = match self.guard_ports(&template, &mut look).await {
             // A new ensemble must not start with ports open that its spec closes. A running one must still be repaired.
@@ -218,7 +206,7 @@ impl Run<'_> {
             .or_else(|| keys.complaint());
         let failures: Vec<_> = self.complain(complaint, now).into_iter().chain(failure.clone()).collect();
         let due = failure.is_none_or(|failure| failure.wait(now).is_zero());
-        let recent = begun.elapsed() < LOOK_VALID;
+        let recent = begun.elapsed() < OBSERVATION_AGE_MAX;
         let chosen = if prepared.is_ok() && due && recent { Chosen::Taken } else { Chosen::HeldBack };
         let mut next = status::next(ensemble, &look, &template, &decision, chosen, &failures, now);
         if let Ok(Some(certificates)) = &prepared {
@@ -234,14 +222,7 @@ impl Run<'_> {
         if let (Some(step), Chosen::Taken) = (step, chosen) {
             return self.take(step, next, &template, &mut look, begun).await;
         }
-        if !ensemble.is_updating(now) {
-            // An update that cannot begin has no deadline, so it would delay the other ensembles for ever.
-            self.context.update_slots.release(&ensemble.uid);
-        }
-        self.context.leadership.follow(ensemble, &look);
-        if let Some(event) = close_connections(ensemble, &look).await {
-            events::publish(&self.context.recorder, &self.object, vec![event]).await;
-        }
+        self.without_step(&look, now).await;
         let doubtful = status::is_doubtful(ensemble, &look, &just_silent);
         if status::is_news(&ensemble.status, &next) && !doubtful {
             self.write(&next).await?;
@@ -253,6 +234,47 @@ impl Run<'_> {
         let again = doubtful.then_some(AFTER_MISSED_ANSWER);
         let sources = access.and_then(|_| access::Report::rest(&next, now));
         Ok(attempts.chain(sources).chain(outdated).chain(again).fold(rest, Duration::min))
+    }
+
+    /// Returns an observation, and the members that did not answer for the first time.
+    async fn observe(&self, keys: &secrets::Keys) -> Result<(Observation, Vec<u32>), Error> {
+        let (Context { client, memory, backups, .. }, ensemble) = (self.context, &self.ensemble);
+        let mut silences = memory.of(&ensemble.uid, |known| std::mem::take(&mut known.silences));
+        let look = Observation::take(client, ensemble, &keys.identity, backups, &mut silences).await;
+        let just_silent = silences.iter().filter(|(_, silence)| silence.is_new());
+        let just_silent = just_silent.map(|(ordinal, _)| *ordinal).collect();
+        memory.of(&ensemble.uid, |known| known.silences = silences);
+        Ok((look?, just_silent))
+    }
+
+    /// Returns the template for the pods, and whether the spec's template was accepted. If it was refused, the pods keep
+    /// the latched one, so that repairs and certificate renewals continue.
+    fn choose_template(
+        &self,
+        look: &Observation,
+        revisions: &Revisions,
+        access: Option<&access::Report>,
+    ) -> Result<(WantedTemplate, Result<(), Error>), Error> {
+        let mut asked = asked_of_pods(&self.ensemble, look, revisions);
+        asked.spec.tls.client.take_if(|_| access.is_some_and(|report| !report.has_certificate()));
+        let (rendered, accepted) = match (Template::try_render(&asked), revisions.latched(&self.ensemble)) {
+            (Err(refusal), Some(latched)) => (latched, Err(refusal)),
+            (rendered, _) => (rendered?, Ok(())),
+        };
+        Ok((WantedTemplate::choose(&asked, rendered, revisions, look), accepted))
+    }
+
+    /// Does the work of a round that takes no step.
+    async fn without_step(&self, look: &Observation, now: Timestamp) {
+        let (context, ensemble) = (self.context, &self.ensemble);
+        if !ensemble.is_updating(now) {
+            // An update that cannot begin has no deadline, so it would delay the other ensembles for ever.
+            context.update_slots.release(&ensemble.uid);
+        }
+        context.leadership.follow(ensemble, look);
+        if let Some(event) = close_connections(ensemble, look).await {
+            events::publish(&context.recorder, &self.object, vec![event]).await;
+        }
     }
 
     fn decide(
@@ -338,8 +360,7 @@ impl Run<'_> {
     /// observed, and a set that has changed since then is not touched. (`SetReplicas` also updates the template.)
     async fn apply_template(&self, template: &WantedTemplate, look: &Observation) -> Result<(), Error> {
         let (Some(live), Some(replicas)) = (&look.stateful_set, look.replicas()) else { return Ok(()) };
-        let mut set = build::stateful_set::stateful_set(&self.ensemble, template, replicas, Some(live));
-        build::stateful_set::keep_rollout_restart(&mut set, look);
+        let mut set = build::stateful_set::next(&self.ensemble, template, replicas, look);
         set.metadata.uid = live.uid();
         set.metadata.resource_version = live.resource_version();
         match apply(&self.context.client, &self.ensemble, &set).await {
@@ -369,7 +390,7 @@ impl Run<'_> {
             return Err(Error::LeaseLost { step: step.name() });
         }
         self.write(&next).await?;
-        if !context.held.is_held() || begun.elapsed() >= LOOK_VALID {
+        if !context.held.is_held() || begun.elapsed() >= OBSERVATION_AGE_MAX {
             // Writing took too long. The step is latched, and the next round decides whether it is still right.
             return Ok(AFTER_STEP);
         }

@@ -71,9 +71,15 @@ pub fn stateful_set(
     }
 }
 
-/// Copies the annotation of `kubectl rollout restart` into the pod template of `set`: from the live set, or from the
-/// pods if the set is created again. Without it, the pods would be outdated and all members would restart.
-pub fn keep_rollout_restart(set: &mut StatefulSet, look: &Observation) {
+/// Builds the StatefulSet that follows the observed one. It keeps the annotation of `kubectl rollout restart`: from the
+/// live set, or from the pods if the set is created again. Without it, all members would restart.
+pub fn next(
+    ensemble: &Ensemble,
+    template: &WantedTemplate,
+    replicas: u32,
+    look: &Observation,
+) -> StatefulSet {
+    let mut set = stateful_set(ensemble, template, replicas, look.stateful_set.as_ref());
     let restarted_at =
         |metadata: &ObjectMeta| metadata.annotations.as_ref()?.get(ROLLOUT_ANNOTATION).cloned();
     let kept = match &look.stateful_set {
@@ -84,6 +90,7 @@ pub fn keep_rollout_restart(set: &mut StatefulSet, look: &Observation) {
         let annotations = spec.template.metadata.get_or_insert_default().annotations.get_or_insert_default();
         annotations.entry(ROLLOUT_ANNOTATION.to_owned()).or_insert(time);
     }
+    set
 }
 
 /// Whether the claim settings of the spec have changed since the set was created.
