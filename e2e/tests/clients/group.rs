@@ -18,7 +18,7 @@ use zke_kit::process::{Running, attached};
 /// Time limit for an election, the expiry of a session and the start of a JVM, one after the other, on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The interval for checking whether a program has ended.
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]
 pub struct Group {
@@ -130,7 +130,7 @@ impl Group {
                 self.title,
                 transcript(&lines)
             );
-            let waited = self.transcript.news.wait_timeout(lines, LOOK_INTERVAL);
+            let waited = self.transcript.news.wait_timeout(lines, POLL_INTERVAL);
             drop(waited.unwrap_or_else(PoisonError::into_inner));
         }
     }

@@ -41,7 +41,7 @@ const REVISION_ANNOTATION: &str = "zkensemble.dev/access-revision";
 pub async fn follow(
     client: &Client,
     ensemble: &Ensemble,
-    look: &Observation,
+    observation: &Observation,
     now: Timestamp,
 ) -> Result<Option<Report>, Error> {
     if !ensemble.has_access() || ensemble.spec.suspend {
@@ -68,12 +68,12 @@ pub async fn follow(
     let problems: Vec<_> = outcomes.into_iter().filter_map(Result::err).map(|error| error.chain()).collect();
     // Members that run without TLS continue without it until there is a certificate. Others must not fall back to plain
     // text.
-    let runs_without_tls = !look.pods.is_empty() && !look.pods.values().any(report::serves_tls);
+    let runs_without_tls = !observation.pods.is_empty() && !observation.pods.values().any(report::serves_tls);
     if ensemble.client_tls().is_some() && files.server.is_none() && !runs_without_tls {
         return Err(Error::NoCertificate(problems.join("; ")));
     }
-    let report = Report::new(&files, problems, ensemble, look);
-    notify_kubelets(client, ensemble, look, &report).await;
+    let report = Report::new(&files, problems, ensemble, observation);
+    notify_kubelets(client, ensemble, observation, &report).await;
     Ok(Some(report))
 }
 
@@ -196,12 +196,12 @@ async fn publish_ca(client: &Client, ensemble: &Ensemble, files: &Files) -> Resu
 async fn notify_kubelets(
     client: &Client,
     ensemble: &Ensemble,
-    look: &Observation,
+    observation: &Observation,
     Report { status, .. }: &Report,
 ) {
     let api: Api<Pod> = Api::namespaced(client.clone(), &ensemble.names.namespace);
     let patch = Patch::Merge(json!({"metadata": {"annotations": {REVISION_ANNOTATION: status.revision}}}));
-    for pod in look.pods.values().filter(|pod| status.waiting_for.contains(&pod.name_any())) {
+    for pod in observation.pods.values().filter(|pod| status.waiting_for.contains(&pod.name_any())) {
         if pod.annotations().get(REVISION_ANNOTATION) != Some(&status.revision) {
             // If the patch fails, the kubelet still updates the files within a minute.
             let _ = api.patch_metadata(&pod.name_any(), &as_operator(), &patch).await;

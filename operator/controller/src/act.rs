@@ -32,7 +32,7 @@ pub struct Actor<'a> {
     pub client: &'a Client,
     pub ensemble: &'a Ensemble,
     pub template: &'a WantedTemplate,
-    pub look: &'a mut Observation,
+    pub observation: &'a mut Observation,
     /// Our control epoch, if we have already taken control of the ensemble.
     pub control_epoch: &'a mut Option<u64>,
     pub holder: &'a str,
@@ -45,9 +45,11 @@ impl Actor<'_> {
     /// If the step failed, or if its result is unknown. The next observation shows the result.
     pub async fn act(&mut self, step: &Step) -> Result<(), Error> {
         let result = match step {
-            Step::CheckArchive => self.look.restoration.check_archive(self.client, self.ensemble).await,
+            Step::CheckArchive => {
+                self.observation.restoration.check_archive(self.client, self.ensemble).await
+            }
             Step::Restore { ordinal, member_id, ensemble_id } => {
-                let restoration = &self.look.restoration;
+                let restoration = &self.observation.restoration;
                 restoration.restore(self.client, self.ensemble, *ordinal, *member_id, *ensemble_id).await
             }
             Step::Begin(_) | Step::Finish { .. } => Ok(()),
@@ -101,11 +103,11 @@ impl Actor<'_> {
     /// Writes the number of replicas. The precondition is the version that was observed, because the plan's decision is
     /// valid only for that one.
     async fn set_replicas(&self, replicas: u32) -> Result<(), Error> {
-        for claim in self.look.taken.range(..replicas).map(|(_, claim)| claim) {
+        for claim in self.observation.taken.range(..replicas).map(|(_, claim)| claim) {
             self.ensemble.must_own("PersistentVolumeClaim", claim, None)?;
         }
-        let live = self.look.stateful_set.as_ref();
-        let mut set = build::stateful_set::next(self.ensemble, self.template, replicas, self.look);
+        let live = self.observation.stateful_set.as_ref();
+        let mut set = build::stateful_set::next(self.ensemble, self.template, replicas, self.observation);
         set.metadata.resource_version = live.and_then(ResourceExt::resource_version);
         set.metadata.uid = live.and_then(ResourceExt::uid);
         apply(self.client, self.ensemble, &set).await.map(drop)
@@ -124,7 +126,9 @@ impl Actor<'_> {
         let kept = kept.map_err(Error::kubernetes("reading the last good pod template"))?;
         // The stored patch already contains the directive to replace the whole template.
         let template = kept.and_then(|kept| kept.data?.0.pointer("/spec/template").cloned());
-        let Some((set, template)) = self.look.stateful_set.as_ref().zip(template) else { return Ok(()) };
+        let Some((set, template)) = self.observation.stateful_set.as_ref().zip(template) else {
+            return Ok(());
+        };
         let patch = json!({"metadata": {"uid": set.uid()}, "spec": {"template": template}});
         let api: Api<StatefulSet> = Api::namespaced(self.client.clone(), namespace);
         let params = as_operator();
@@ -149,11 +153,12 @@ impl Actor<'_> {
             ENSEMBLE_ID_ANNOTATION: ensemble_id.to_string(),
             INITIALIZED_ANNOTATION: initialized.to_string(),
         });
-        match &self.look.restoration.source {
+        match &self.observation.restoration.source {
             // New claims inherit the mark of the others. Null removes the mark of an earlier ensemble from a claim that
             // is reused.
             None => {
-                let mut ours = self.look.claims.values().filter(|claim| self.ensemble.has_marked(*claim));
+                let mut ours =
+                    self.observation.claims.values().filter(|claim| self.ensemble.has_marked(*claim));
                 let mark = ours.find_map(|claim| claim.annotations().get(RESTORED_FROM_ANNOTATION));
                 annotations[RESTORED_FROM_ANNOTATION] = json!(mark);
             }
@@ -164,7 +169,7 @@ impl Actor<'_> {
             }
         }
         for mark in claims {
-            let seen = self.look.claims.get(&mark.ordinal).and_then(ResourceExt::resource_version);
+            let seen = self.observation.claims.get(&mark.ordinal).and_then(ResourceExt::resource_version);
             let patch = json!({"metadata": {
                 "uid": mark.uid,
                 "resourceVersion": seen,
@@ -185,7 +190,7 @@ impl Actor<'_> {
         }
         let api: Api<PodDisruptionBudget> =
             Api::namespaced(self.client.clone(), &self.ensemble.names.namespace);
-        let uid = self.look.budget.as_ref().and_then(ResourceExt::uid);
+        let uid = self.observation.budget.as_ref().and_then(ResourceExt::uid);
         let params = DeleteParams::default().preconditions(Preconditions { uid, resource_version: None });
         api.delete(&self.ensemble.names.budget(), &params)
             .await
@@ -196,7 +201,7 @@ impl Actor<'_> {
     async fn delete_claim(&self, ordinal: u32, uid: &str) -> Result<(), Error> {
         let api: Api<PersistentVolumeClaim> =
             Api::namespaced(self.client.clone(), &self.ensemble.names.namespace);
-        let seen = self.look.claims.get(&ordinal).and_then(ResourceExt::resource_version);
+        let seen = self.observation.claims.get(&ordinal).and_then(ResourceExt::resource_version);
         let params = DeleteParams::default()
             .preconditions(Preconditions { uid: Some(uid.to_owned()), resource_version: seen });
         let name = self.ensemble.names.claim(ordinal);
@@ -328,13 +333,13 @@ impl Actor<'_> {
     }
 
     fn leader(&mut self, call: &'static str) -> Result<&mut Member, Error> {
-        let ordinal = self.look.leader.as_ref().map_or(u32::MAX, |(ordinal, _)| *ordinal);
+        let ordinal = self.observation.leader.as_ref().map_or(u32::MAX, |(ordinal, _)| *ordinal);
         self.member(ordinal, call)
     }
 
     fn member(&mut self, ordinal: u32, call: &'static str) -> Result<&mut Member, Error> {
         let pod = self.ensemble.names.pod(ordinal);
-        self.look.members.get_mut(&ordinal).ok_or_else(|| Error::Silent {
+        self.observation.members.get_mut(&ordinal).ok_or_else(|| Error::Silent {
             call,
             pod,
             source: "it was not in the last observation".into(),

@@ -30,14 +30,14 @@ pub async fn apply_passive(
     ensemble: &Ensemble,
     template: &WantedTemplate,
     revisions: &Revisions,
-    look: &Observation,
+    observation: &Observation,
 ) -> Result<(), Error> {
     if ensemble.spec.suspend {
         return Ok(());
     }
     // This comes first, so that the number of templates stays small even if something else fails.
-    delete_unused_templates(client, ensemble, template, revisions, look).await?;
-    let live = crate::live::publish(client, ensemble, look).await;
+    delete_unused_templates(client, ensemble, template, revisions, observation).await?;
+    let live = crate::live::publish(client, ensemble, observation).await;
     let account = service_account::service_account(ensemble);
     let headless = services::headless(ensemble);
     // The calls run together, so that a refusal of one object does not stop the others.
@@ -66,10 +66,14 @@ pub fn as_operator() -> PatchParams {
 }
 
 /// Makes sure that the claims are kept or deleted with the ZkEnsemble, as the spec asks now.
-pub async fn tie_claims(client: &Client, ensemble: &Ensemble, look: &Observation) -> Result<(), Error> {
+pub async fn tie_claims(
+    client: &Client,
+    ensemble: &Ensemble,
+    observation: &Observation,
+) -> Result<(), Error> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &ensemble.names.namespace);
     let params = as_operator();
-    for claim in look.claims.values() {
+    for claim in observation.claims.values() {
         let Some(patch) = claim_correction(ensemble, claim) else { continue };
         let name = claim.name_any();
         match api.patch(&name, &params, &Patch::Merge(patch)).await {
@@ -155,9 +159,9 @@ async fn delete_unused_templates(
     ensemble: &Ensemble,
     template: &WantedTemplate,
     revisions: &Revisions,
-    look: &Observation,
+    observation: &Observation,
 ) -> Result<(), Error> {
-    let (templates, config_maps) = revisions.unused(&ensemble.names, &template.in_use, look);
+    let (templates, config_maps) = revisions.unused(&ensemble.names, &template.in_use, observation);
     for revision in templates {
         delete(client, revision, "deleting a pod template that is not in use").await?;
     }

@@ -130,16 +130,16 @@ impl Run<'_> {
             return self.tidy_up().await;
         }
         let now = Timestamp::now();
-        let look = Observation::take(client, request).await?;
-        let sources = look.sources();
-        let verdict = judge(&look.attempt(request, &sources), now);
+        let observation = Observation::take(client, request).await?;
+        let sources = observation.sources();
+        let verdict = judge(&observation.attempt(request, &sources), now);
         match verdict {
             Verdict::Start(member) => {
-                self.start(&look, member, now).await?;
+                self.start(&observation, member, now).await?;
                 Ok(Action::requeue(AT_ONCE))
             }
             verdict => {
-                let next = status::next(request, &look, &verdict, now);
+                let next = status::next(request, &observation, &verdict, now);
                 self.write(&next).await?;
                 let ended = next.phase.is_some_and(BackupPhase::is_final);
                 Ok(Action::requeue(if ended { AT_ONCE } else { AGAIN }))
@@ -147,9 +147,9 @@ impl Run<'_> {
         }
     }
 
-    async fn start(&self, look: &Observation, member: &str, now: Timestamp) -> Result<(), Error> {
+    async fn start(&self, observation: &Observation, member: &str, now: Timestamp) -> Result<(), Error> {
         let (client, request) = (&self.context.client, &self.request);
-        let Some(ensemble) = &look.ensemble else { return Ok(()) };
+        let Some(ensemble) = &observation.ensemble else { return Ok(()) };
         if !self.context.held.is_held() {
             return Err(Error::LeaseLost { step: "StartBackup" });
         }

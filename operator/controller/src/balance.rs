@@ -12,11 +12,11 @@ use crate::observe::Observation;
 use crate::status::counted;
 
 /// Returns the event that reports the result, or `None` if there is no open request.
-pub async fn close_connections(ensemble: &Ensemble, look: &Observation) -> Option<Event> {
+pub async fn close_connections(ensemble: &Ensemble, observation: &Observation) -> Option<Event> {
     let asked = ensemble.close_connections.as_ref().filter(|_| !ensemble.spec.suspend)?;
     let ordinal = ensemble.names.pod_ordinal(&asked.pod)?;
-    look.answers.get(&ordinal).filter(|answer| answer.close_ticket == asked.ticket)?;
-    let mut member = look.members.get(&ordinal)?.clone();
+    observation.answers.get(&ordinal).filter(|answer| answer.close_ticket == asked.ticket)?;
+    let mut member = observation.members.get(&ordinal)?.clone();
     let request = CloseConnectionsRequest { expect_ticket: asked.ticket, count: asked.count };
     let call = member
         .change("CloseConnections", |mut client| async move { client.close_connections(request).await });

@@ -31,13 +31,13 @@ pub fn created_for(storage: &Storage) -> String {
 }
 
 /// Requests the size and the attributes of the spec for each claim. A refusal for one claim does not delay the others.
-pub async fn adjust(client: &Client, ensemble: &Ensemble, look: &Observation) -> Result<(), Error> {
+pub async fn adjust(client: &Client, ensemble: &Ensemble, observation: &Observation) -> Result<(), Error> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &ensemble.names.namespace);
     let storage = &ensemble.spec.storage;
     let is_ours = |claim: &&PersistentVolumeClaim| ensemble.has_marked(*claim) && !ensemble.spec.suspend;
     let mut result = Ok(());
-    for claim in look.claims_in_use().filter(is_ours) {
-        let Some(patch) = stamp(ensemble, look, claim).or_else(|| adjustment(storage, claim)) else {
+    for claim in observation.claims_in_use().filter(is_ours) {
+        let Some(patch) = stamp(ensemble, observation, claim).or_else(|| adjustment(storage, claim)) else {
             continue;
         };
         let is_adjustment = patch.get("spec").is_some();
@@ -54,9 +54,11 @@ pub async fn adjust(client: &Client, ensemble: &Ensemble, look: &Observation) ->
 
 /// Annotates a claim of an earlier release with the class that its StatefulSet was created for. An upgrade of the
 /// operator therefore replaces no member, whatever class the claim has.
-fn stamp(ensemble: &Ensemble, look: &Observation, claim: &PersistentVolumeClaim) -> Option<Value> {
-    let set =
-        look.stateful_set.as_ref().filter(|_| !claim.annotations().contains_key(CREATED_FOR_ANNOTATION))?;
+fn stamp(ensemble: &Ensemble, observation: &Observation, claim: &PersistentVolumeClaim) -> Option<Value> {
+    let set = observation
+        .stateful_set
+        .as_ref()
+        .filter(|_| !claim.annotations().contains_key(CREATED_FOR_ANNOTATION))?;
     let mut storage = ensemble.spec.storage.clone();
     if has_outdated_claims(ensemble, set) {
         let template = set.spec.as_ref()?.volume_claim_templates.as_ref()?.first()?;

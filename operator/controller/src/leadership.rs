@@ -58,14 +58,16 @@ impl Leadership {
     }
 
     /// Starts polling the leader of this observation, and stops polling the previous leader.
-    pub fn follow(&self, ensemble: &Ensemble, look: &Observation) {
+    pub fn follow(&self, ensemble: &Ensemble, observation: &Observation) {
         let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
         asked.retain(|_, asking| !asking.is_finished());
         if let Some(earlier) = asked.remove(&ensemble.uid) {
             earlier.abort();
         }
-        let Some((ordinal, answer)) = &look.leader else { return };
-        let Some((leader, status)) = look.members.get(ordinal).zip(answer.status.as_ref()) else { return };
+        let Some((ordinal, answer)) = &observation.leader else { return };
+        let Some((leader, status)) = observation.members.get(ordinal).zip(answer.status.as_ref()) else {
+            return;
+        };
         let (leader, term) = (leader.clone(), status.term);
         let (moved, name) = (self.moved.clone(), ensemble.names.name.clone());
         let reference = Reference::new(&name).within(&ensemble.names.namespace);

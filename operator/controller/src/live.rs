@@ -79,12 +79,12 @@ pub fn mount(pod: &mut PodSpec, names: &Names) {
 }
 
 /// Applies the ConfigMap, and makes the nodes update it in the pods.
-pub async fn publish(client: &Client, ensemble: &Ensemble, look: &Observation) -> Result<(), Error> {
+pub async fn publish(client: &Client, ensemble: &Ensemble, observation: &Observation) -> Result<(), Error> {
     let wanted = config_map(ensemble);
     apply::apply(client, ensemble, &wanted).await?;
     let digest = digest(&wanted.data);
     let api: Api<Pod> = Api::namespaced(client.clone(), &ensemble.names.namespace);
-    let outdated = look.pods.values().filter(|pod| {
+    let outdated = observation.pods.values().filter(|pod| {
         let mut volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
         volumes.any(|volume| volume.name == VOLUME) && pod.annotations().get(ANNOTATION) != Some(&digest)
     });

@@ -172,7 +172,7 @@ mod tests {
         }
 
         /// Makes one round of the operator. Returns whether the Secret changed.
-        fn look(&mut self, present: impl IntoIterator<Item = u32>, used: &[(u32, u64)]) -> bool {
+        fn reconcile(&mut self, present: impl IntoIterator<Item = u32>, used: &[(u32, u64)]) -> bool {
             let cas = self.secret.get("ca.crt").map(|pem| digest_of_cas(&pem.0)).unwrap_or_default();
             let used: Vec<_> = used.iter().map(|(ordinal, issue)| (*ordinal, *issue, cas.as_str())).collect();
             self.look_at(present, &used)
@@ -203,11 +203,11 @@ mod tests {
     #[test]
     fn what_a_pod_took_with_it_is_refused_once_the_others_have_new_certificates() {
         let mut ensemble = Ensemble::new();
-        assert!(ensemble.look(0..3, &[]));
-        assert!(!ensemble.look(0..3, &[(0, 0), (1, 0), (2, 0)]));
+        assert!(ensemble.reconcile(0..3, &[]));
+        assert!(!ensemble.reconcile(0..3, &[(0, 0), (1, 0), (2, 0)]));
         let first = ensemble.secret.clone();
 
-        assert!(ensemble.look(0..2, &[(0, 0), (1, 0)]));
+        assert!(ensemble.reconcile(0..2, &[(0, 0), (1, 0)]));
         assert_eq!(
             ensemble.keys(),
             [
@@ -227,19 +227,19 @@ mod tests {
 
         // One node has not mounted the new certificates yet, or its member belongs to a release that does not report
         // the issue.
-        assert!(!ensemble.look(0..2, &[(0, 1), (1, 0)]));
-        assert!(!ensemble.look(0..2, &[(0, 1)]));
-        assert!(ensemble.look(0..2, &[(0, 1), (1, 1)]));
+        assert!(!ensemble.reconcile(0..2, &[(0, 1), (1, 0)]));
+        assert!(!ensemble.reconcile(0..2, &[(0, 1)]));
+        assert!(ensemble.reconcile(0..2, &[(0, 1), (1, 1)]));
         assert_eq!(ensemble.certificates(), Certificates { lowest: 1, ..issued });
 
-        assert!(ensemble.look(0..3, &[(0, 1), (1, 1)]));
+        assert!(ensemble.reconcile(0..3, &[(0, 1), (1, 1)]));
         assert_eq!(ensemble.certificates().issues, [(0, 1), (1, 1), (2, 1)].into());
     }
 
     #[test]
     fn another_ca_replaces_the_first_in_three_phases() {
         let mut ensemble = Ensemble::new();
-        ensemble.look(0..3, &[]);
+        ensemble.reconcile(0..3, &[]);
         let (first, old) = (ensemble.secret.clone(), ensemble.ca.authority());
         let (known, present) = (ensemble.cas(), BTreeSet::from([0, 1, 2]));
         ensemble.ca = new_ca("ns/prod", Timestamp::now()).unwrap();
@@ -292,10 +292,10 @@ mod tests {
     #[test]
     fn a_new_member_gets_a_certificate_in_each_phase() {
         let mut ensemble = Ensemble::new();
-        ensemble.look(0..1, &[]);
+        ensemble.reconcile(0..1, &[]);
         let first = ensemble.secret.clone();
         ensemble.ca = new_ca("ns/prod", Timestamp::now()).unwrap();
-        assert!(ensemble.look(0..3, &[(0, 0)]));
+        assert!(ensemble.reconcile(0..3, &[(0, 0)]));
         assert_eq!(ensemble.secret["prod-0.crt"], first["prod-0.crt"]);
         assert!(has_all(&ensemble.secret, &ensemble.names, &[0, 1, 2].into()));
         assert_eq!(ensemble.certificates().trusted.len(), 2);
@@ -304,11 +304,11 @@ mod tests {
     #[test]
     fn certificates_of_the_last_release_stay_until_a_pod_is_gone() {
         let mut ensemble = Ensemble::new();
-        ensemble.look(0..3, &[]);
+        ensemble.reconcile(0..3, &[]);
         ensemble.secret.remove(NEWEST_ISSUE);
         ensemble.secret.remove(LOWEST_ISSUE_FILE);
         let before = ensemble.secret["prod-0.crt"].clone();
-        assert!(ensemble.look(0..3, &[]));
+        assert!(ensemble.reconcile(0..3, &[]));
         assert_eq!(ensemble.secret["prod-0.crt"], before);
     }
 }

@@ -71,20 +71,20 @@ pub async fn ensure(
     ensemble: &Ensemble,
     operator: &OperatorPods,
     template: &PodTemplateSpec,
-    look: &mut Observation,
+    observation: &mut Observation,
 ) -> Result<Option<Event>, Error> {
-    look.policies = Policies::list(client, ensemble).await?;
+    observation.policies = Policies::list(client, ensemble).await?;
     if ensemble.spec.suspend {
         return Ok(None);
     }
-    let own = look.policies.own(ensemble);
+    let own = observation.policies.own(ensemble);
     if !ensemble.spec.network_policy.enabled {
         if let Some(own) = own {
             delete(client, own, "deleting the NetworkPolicy of the members").await?;
         }
         return Ok(None);
     }
-    let others = look.policies.others(ensemble, &member_labels(ensemble, template, look));
+    let others = observation.policies.others(ensemble, &member_labels(ensemble, template, observation));
     let applied = apply(client, ensemble, &network_policy(ensemble, operator, &others)).await?;
     let before = own.and_then(|own| own.annotations().get(OTHERS_ANNOTATION));
     let news = applied.annotations().get(OTHERS_ANNOTATION).filter(|others| Some(*others) != before);
@@ -107,16 +107,16 @@ pub fn concerns(policy: &impl ResourceExt, ensemble: &impl ResourceExt, operator
 }
 
 /// Returns the labels of the pods, including pods that do not exist yet: a port must not be open while they start.
-fn member_labels(ensemble: &Ensemble, template: &PodTemplateSpec, look: &Observation) -> Vec<Labels> {
+fn member_labels(ensemble: &Ensemble, template: &PodTemplateSpec, observation: &Observation) -> Vec<Labels> {
     let common = template.metadata.as_ref().and_then(|metadata| metadata.labels.clone()).unwrap_or_default();
-    let missing = (0..ensemble.spec.replicas).filter(|ordinal| !look.pods.contains_key(ordinal));
+    let missing = (0..ensemble.spec.replicas).filter(|ordinal| !observation.pods.contains_key(ordinal));
     let coming = missing.map(|ordinal| {
         let mut labels = common.clone();
         labels.insert("statefulset.kubernetes.io/pod-name".to_owned(), ensemble.names.pod(ordinal));
         labels.insert("apps.kubernetes.io/pod-index".to_owned(), ordinal.to_string());
         labels
     });
-    look.pods.values().map(|pod| pod.labels().clone()).chain(coming).collect()
+    observation.pods.values().map(|pod| pod.labels().clone()).chain(coming).collect()
 }
 
 /// Whether the policy selects the pod. A selector that this version cannot read counts as matching, so that nothing is
@@ -150,10 +150,10 @@ mod tests {
     #[test]
     fn only_a_policy_that_selects_a_member_for_ingress_removes_our_rules_for_clients() {
         let (shop, operator) = (Ensemble::resolve(object("retail", "shop")), OperatorPods::default());
-        let mut look = Observation::default();
+        let mut observation = Observation::default();
         let pod = "{metadata: {labels: {zkensemble.dev/name: shop, set-by: webhook}}}";
-        look.pods.insert(0, serde_saphyr::from_str(pod).unwrap());
-        let pods = member_labels(&shop, &WantedTemplate::of_spec(&shop).pods, &look);
+        observation.pods.insert(0, serde_saphyr::from_str(pod).unwrap());
+        let pods = member_labels(&shop, &WantedTemplate::of_spec(&shop).pods, &observation);
         for (types, selector, rules) in [
             ("Ingress", "", 2),
             ("Egress, Ingress", "matchLabels: {app.kubernetes.io/name: zkd}", 2),

@@ -110,14 +110,14 @@ impl Observation {
         let seed = seed.and_then(|seed| seed.parse().ok());
         let first_pod = pods.get(&0).and_then(ResourceExt::uid);
         let (restoration, complaints, (members, answers)) = tokio::join!(
-            Restoration::look(client, ensemble, seed, first_pod),
+            Restoration::read(client, ensemble, seed, first_pod),
             Complaints::read(client, namespace, stateful_set.as_ref(), &pods, &claims),
             ask_members(ensemble, identity, &pods, silences),
         );
         let restoration = restoration?;
         let backups = backups.of(ensemble);
         let silent = silences.iter().map(|(ordinal, silence)| (*ordinal, silence.cause.clone())).collect();
-        let mut look = Self {
+        let mut observation = Self {
             stateful_set,
             budget,
             pods,
@@ -136,12 +136,12 @@ impl Observation {
             policies: Policies::default(),
             is_next_set_refused: false,
         };
-        look.volumes = Volumes::read(client, ensemble, &look).await;
-        look.ask_leader(ensemble).await;
-        if look.leader.is_none() {
-            look.consent = recovery::consent(client, ensemble).await;
+        observation.volumes = Volumes::read(client, ensemble, &observation).await;
+        observation.ask_leader(ensemble).await;
+        if observation.leader.is_none() {
+            observation.consent = recovery::consent(client, ensemble).await;
         }
-        Ok(look)
+        Ok(observation)
     }
 
     /// Asks the leader with the highest term for its view. It answers after its own read barrier.

@@ -136,28 +136,28 @@ impl Run<'_> {
         let (client, ensemble, memory) = (&self.context.client, &self.ensemble, &self.context.memory);
         let (now, begun) = (Timestamp::now(), Instant::now());
         let keys = secrets::ensure(client, ensemble, now).await?;
-        let (mut look, just_silent) = self.observe(&keys).await?;
-        let revisions = Revisions::list(client, ensemble, look.stateful_set.as_ref()).await?;
-        let access = access::follow(client, ensemble, &look, now).await;
+        let (mut observation, just_silent) = self.observe(&keys).await?;
+        let revisions = Revisions::list(client, ensemble, observation.stateful_set.as_ref()).await?;
+        let access = access::follow(client, ensemble, &observation, now).await;
         let access_report = access.as_ref().ok().and_then(Option::as_ref);
-        let (template, accepted) = self.choose_template(&look, &revisions, access_report)?;
-        look.resizes = resize::examine(client, ensemble, &look, &template).await;
-        let guarded = match self.guard_ports(&template, &mut look).await {
+        let (template, accepted) = self.choose_template(&observation, &revisions, access_report)?;
+        observation.resizes = resize::examine(client, ensemble, &observation, &template).await;
+        let guarded = match self.guard_ports(&template, &mut observation).await {
             // A new ensemble must not start with ports open that its spec closes. A running one must still be repaired.
             Err(error) if !ensemble.has_begun() => return Err(error),
             guarded => guarded,
         };
         // This protects data, so it must not depend on the other calls. If the API server refuses it, they continue.
-        let tied = tie_claims(client, ensemble, &look).await;
-        let passive = apply_passive(client, ensemble, &template, &revisions, &look).await;
-        let renewable = set_renewal::check(client, ensemble, &template, &look).await;
-        look.is_next_set_refused = set_renewal::is_due(ensemble, &look)
+        let tied = tie_claims(client, ensemble, &observation).await;
+        let passive = apply_passive(client, ensemble, &template, &revisions, &observation).await;
+        let renewable = set_renewal::check(client, ensemble, &template, &observation).await;
+        observation.is_next_set_refused = set_renewal::is_due(ensemble, &observation)
             && (access.is_err() || passive.is_err() || renewable.is_err());
-        let decision = self.decide(&look, &template, begun, now);
+        let decision = self.decide(&observation, &template, begun, now);
 
-        let adjusted = claims::adjust(client, ensemble, &look).await;
-        let certificates = match present(&look, &decision) {
-            Some(present) => keys.follow_members(client, ensemble, &present, &look.answers, now).await,
+        let adjusted = claims::adjust(client, ensemble, &observation).await;
+        let certificates = match present(&observation, &decision) {
+            Some(present) => keys.follow_members(client, ensemble, &present, &observation.answers, now).await,
             None => Ok(None),
         };
         let prepared = certificates.and_then(|certificates| passive.map(|()| certificates));
@@ -174,8 +174,8 @@ impl Run<'_> {
         let applied = match &decision {
             Decision::Act(Step::SetReplicas { .. }) => Ok(()),
             _ if prepared.is_err() || ensemble.spec.suspend => Ok(()),
-            Decision::Done => self.tidy_up(&template, &look).await,
-            _ => self.apply_template(&template, &look).await,
+            Decision::Done => self.tidy_up(&template, &observation).await,
+            _ => self.apply_template(&template, &observation).await,
         };
         let step = match &decision {
             Decision::Act(step) => Some(step),
@@ -208,7 +208,7 @@ impl Run<'_> {
         let due = failure.is_none_or(|failure| failure.wait(now).is_zero());
         let recent = begun.elapsed() < OBSERVATION_AGE_MAX;
         let chosen = if prepared.is_ok() && due && recent { Chosen::Taken } else { Chosen::HeldBack };
-        let mut next = status::next(ensemble, &look, &template, &decision, chosen, &failures, now);
+        let mut next = status::next(ensemble, &observation, &template, &decision, chosen, &failures, now);
         if let Ok(Some(certificates)) = &prepared {
             next.tls = Some(certificates.status.clone());
         }
@@ -220,10 +220,10 @@ impl Run<'_> {
             known.standstill.note(ensemble.generation, &decision, begun)
         });
         if let (Some(step), Chosen::Taken) = (step, chosen) {
-            return self.take(step, next, &template, &mut look, begun).await;
+            return self.take(step, next, &template, &mut observation, begun).await;
         }
-        self.without_step(&look, now).await;
-        let doubtful = status::is_doubtful(ensemble, &look, &just_silent);
+        self.without_step(&observation, now).await;
+        let doubtful = status::is_doubtful(ensemble, &observation, &just_silent);
         if status::is_news(&ensemble.status, &next) && !doubtful {
             self.write(&next).await?;
         }
@@ -240,55 +240,65 @@ impl Run<'_> {
     async fn observe(&self, keys: &secrets::Keys) -> Result<(Observation, Vec<u32>), Error> {
         let (Context { client, memory, backups, .. }, ensemble) = (self.context, &self.ensemble);
         let mut silences = memory.of(&ensemble.uid, |known| std::mem::take(&mut known.silences));
-        let look = Observation::take(client, ensemble, &keys.identity, backups, &mut silences).await;
+        let observation = Observation::take(client, ensemble, &keys.identity, backups, &mut silences).await;
         let just_silent = silences.iter().filter(|(_, silence)| silence.is_new());
         let just_silent = just_silent.map(|(ordinal, _)| *ordinal).collect();
         memory.of(&ensemble.uid, |known| known.silences = silences);
-        Ok((look?, just_silent))
+        Ok((observation?, just_silent))
     }
 
     /// Returns the template for the pods, and whether the spec's template was accepted. If it was refused, the pods keep
     /// the latched one, so that repairs and certificate renewals continue.
     fn choose_template(
         &self,
-        look: &Observation,
+        observation: &Observation,
         revisions: &Revisions,
         access: Option<&access::Report>,
     ) -> Result<(WantedTemplate, Result<(), Error>), Error> {
-        let mut asked = asked_of_pods(&self.ensemble, look, revisions);
+        let mut asked = asked_of_pods(&self.ensemble, observation, revisions);
         asked.spec.tls.client.take_if(|_| access.is_some_and(|report| !report.has_certificate()));
         let (rendered, accepted) = match (Template::try_render(&asked), revisions.latched(&self.ensemble)) {
             (Err(refusal), Some(latched)) => (latched, Err(refusal)),
             (rendered, _) => (rendered?, Ok(())),
         };
-        Ok((WantedTemplate::choose(&asked, rendered, revisions, look), accepted))
+        Ok((WantedTemplate::choose(&asked, rendered, revisions, observation), accepted))
     }
 
     /// Does the work of a round that takes no step.
-    async fn without_step(&self, look: &Observation, now: Timestamp) {
+    async fn without_step(&self, observation: &Observation, now: Timestamp) {
         let (context, ensemble) = (self.context, &self.ensemble);
         if !ensemble.is_updating(now) {
             // An update that cannot begin has no deadline, so it would delay the other ensembles for ever.
             context.update_slots.release(&ensemble.uid);
         }
-        context.leadership.follow(ensemble, look);
-        if let Some(event) = close_connections(ensemble, look).await {
+        context.leadership.follow(ensemble, observation);
+        if let Some(event) = close_connections(ensemble, observation).await {
             events::publish(&context.recorder, &self.object, vec![event]).await;
         }
     }
 
     fn decide(
         &self,
-        look: &Observation,
+        observation: &Observation,
         template: &WantedTemplate,
         begun: Instant,
         now: Timestamp,
     ) -> Decision {
         let (context, ensemble) = (self.context, &self.ensemble);
         let observed = context.memory.of(&ensemble.uid, |known| {
-            known.pods.note(&look.pods, look.replicas().unwrap_or(0), ensemble.is_initialized(), begun);
-            let mut observed =
-                look.observed(ensemble, template, EnsembleId(rand::random()), &known.pods, (begun, now));
+            known.pods.note(
+                &observation.pods,
+                observation.replicas().unwrap_or(0),
+                ensemble.is_initialized(),
+                begun,
+            );
+            let mut observed = observation.observed(
+                ensemble,
+                template,
+                EnsembleId(rand::random()),
+                &known.pods,
+                (begun, now),
+            );
             known.faults.note(&mut observed, begun.duration_since(context.memory.started));
             observed
         });
@@ -300,9 +310,14 @@ impl Run<'_> {
     }
 
     /// Applies the NetworkPolicy of the members.
-    async fn guard_ports(&self, template: &WantedTemplate, look: &mut Observation) -> Result<(), Error> {
+    async fn guard_ports(
+        &self,
+        template: &WantedTemplate,
+        observation: &mut Observation,
+    ) -> Result<(), Error> {
         let Context { client, pods, recorder, .. } = self.context;
-        let news = network_policies::ensure(client, &self.ensemble, pods, &template.pods, look).await?;
+        let news =
+            network_policies::ensure(client, &self.ensemble, pods, &template.pods, observation).await?;
         events::publish(recorder, &self.object, news.into_iter().collect()).await;
         Ok(())
     }
@@ -358,9 +373,15 @@ impl Run<'_> {
 
     /// Updates the template of the StatefulSet. With OnDelete this replaces no pod. The number of pods stays as
     /// observed, and a set that has changed since then is not touched. (`SetReplicas` also updates the template.)
-    async fn apply_template(&self, template: &WantedTemplate, look: &Observation) -> Result<(), Error> {
-        let (Some(live), Some(replicas)) = (&look.stateful_set, look.replicas()) else { return Ok(()) };
-        let mut set = build::stateful_set::next(&self.ensemble, template, replicas, look);
+    async fn apply_template(
+        &self,
+        template: &WantedTemplate,
+        observation: &Observation,
+    ) -> Result<(), Error> {
+        let (Some(live), Some(replicas)) = (&observation.stateful_set, observation.replicas()) else {
+            return Ok(());
+        };
+        let mut set = build::stateful_set::next(&self.ensemble, template, replicas, observation);
         set.metadata.uid = live.uid();
         set.metadata.resource_version = live.resource_version();
         match apply(&self.context.client, &self.ensemble, &set).await {
@@ -372,8 +393,8 @@ impl Run<'_> {
     }
 
     /// Deletes objects that are no longer needed once the ensemble matches the spec.
-    async fn tidy_up(&self, template: &WantedTemplate, look: &Observation) -> Result<(), Error> {
-        self.apply_template(template, look).await?;
+    async fn tidy_up(&self, template: &WantedTemplate, observation: &Observation) -> Result<(), Error> {
+        self.apply_template(template, observation).await?;
         restore::tidy_up(&self.context.client, &self.ensemble).await
     }
 
@@ -382,7 +403,7 @@ impl Run<'_> {
         step: &Step,
         next: ZkEnsembleStatus,
         template: &WantedTemplate,
-        look: &mut Observation,
+        observation: &mut Observation,
         begun: Instant,
     ) -> Result<Duration, Error> {
         let context = self.context;
@@ -399,7 +420,7 @@ impl Run<'_> {
             client: &context.client,
             ensemble: &self.ensemble,
             template,
-            look,
+            observation,
             control_epoch: &mut control_epoch,
             holder: &context.holder,
         };
@@ -504,11 +525,11 @@ impl Run<'_> {
 
 /// Returns the pods that need a certificate: those that exist, and those that the StatefulSet creates, now or after
 /// this decision. `None` while that is not known, because there is no StatefulSet.
-fn present(look: &Observation, decision: &Decision) -> Option<BTreeSet<u32>> {
+fn present(observation: &Observation, decision: &Decision) -> Option<BTreeSet<u32>> {
     let next = match decision {
         Decision::Act(Step::SetReplicas { to, .. }) => Some(*to),
         _ => None,
     };
-    let made = look.replicas().max(next)?;
-    Some((0..made).chain(look.pods.keys().copied()).collect())
+    let made = observation.replicas().max(next)?;
+    Some((0..made).chain(observation.pods.keys().copied()).collect())
 }

@@ -35,11 +35,11 @@ type Amounts = BTreeMap<(&'static str, String), Quantity>;
 pub async fn examine(
     client: &Client,
     ensemble: &Ensemble,
-    look: &Observation,
+    observation: &Observation,
     template: &WantedTemplate,
 ) -> BTreeMap<u32, Resize> {
     let api = &Api::namespaced(client.clone(), &ensemble.names.namespace);
-    let pods = look.pods.iter().map(|(ordinal, pod)| async move {
+    let pods = observation.pods.iter().map(|(ordinal, pod)| async move {
         let own = template.of_revision(&pod_state::revision(pod)?)?;
         if *own == template.pods && !has_begun(pod) || !differs_only_in_amounts(own, &template.pods) {
             return None;

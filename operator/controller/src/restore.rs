@@ -71,7 +71,7 @@ pub struct Restoration {
 impl Restoration {
     /// Observes the data and the Jobs. Does nothing unless the ensemble is to begin with data and has not served
     /// clients.
-    pub async fn look(
+    pub async fn read(
         client: &Client,
         ensemble: &Ensemble,
         seed: Option<MemberId>,

@@ -136,8 +136,8 @@ impl Run<'_> {
         let schedule = &self.schedule;
         let now = Timestamp::now();
         // This comes first, because an invalid schedule can be deleted too.
-        let mut look = Observation::take(&self.context.client, schedule).await?;
-        self.tie(&look).await?;
+        let mut observation = Observation::take(&self.context.client, schedule).await?;
+        self.tie(&observation).await?;
         let asked = match timetable(&schedule.spec) {
             Ok(timetable) => timetable,
             Err(message) => {
@@ -145,22 +145,22 @@ impl Run<'_> {
                 return Ok(Action::await_change());
             }
         };
-        let timetable = Timetable { suspend: asked.suspend || look.hibernates, ..asked.clone() };
-        let mut turn = turn(&timetable, &progress(schedule, &look), now);
+        let timetable = Timetable { suspend: asked.suspend || observation.hibernates, ..asked.clone() };
+        let mut turn = turn(&timetable, &progress(schedule, &observation), now);
         if let Turn::Start(slot) = turn {
             match self.start(slot).await? {
                 Some(backup)
-                    if !look.backups.iter().any(|known| known.metadata.uid == backup.metadata.uid) =>
+                    if !observation.backups.iter().any(|known| known.metadata.uid == backup.metadata.uid) =>
                 {
-                    look.backups.push(backup);
+                    observation.backups.push(backup);
                 }
                 Some(_) => {}
                 None => turn = Turn::Miss(slot),
             }
         }
         let next = next_slot(&timetable, now);
-        self.write(&status::next(schedule, &look, turn, next, now)).await?;
-        self.remove_superfluous(&look, now).await?;
+        self.write(&status::next(schedule, &observation, turn, next, now)).await?;
+        self.remove_superfluous(&observation, now).await?;
         Ok(Action::requeue(rest(&asked, turn, now)))
     }
 
@@ -194,9 +194,9 @@ impl Run<'_> {
     }
 
     /// Makes sure that the backups are kept or deleted with this schedule, as the spec asks now.
-    async fn tie(&self, look: &Observation) -> Result<(), Error> {
+    async fn tie(&self, observation: &Observation) -> Result<(), Error> {
         let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
-        for backup in &look.backups {
+        for backup in &observation.backups {
             let Some(patch) = tie::correction(backup, &self.schedule) else { continue };
             self.backups
                 .patch_metadata(&backup.name_any(), &params, &Patch::Merge(patch))
@@ -206,10 +206,12 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn remove_superfluous(&self, look: &Observation, now: Timestamp) -> Result<(), Error> {
+    async fn remove_superfluous(&self, observation: &Observation, now: Timestamp) -> Result<(), Error> {
         let retention = retention(&self.schedule.spec);
-        for name in superfluous(&look.kept(), &retention, now) {
-            let Some(backup) = look.backups.iter().find(|backup| backup.name_any() == name) else { continue };
+        for name in superfluous(&observation.kept(), &retention, now) {
+            let Some(backup) = observation.backups.iter().find(|backup| backup.name_any() == name) else {
+                continue;
+            };
             if !self.context.held.is_held() {
                 return Err(Error::LeaseLost { step: "RemoveBackup" });
             }
@@ -265,12 +267,12 @@ fn timetable(spec: &ZkBackupScheduleSpec) -> Result<Timetable, String> {
     })
 }
 
-fn progress(schedule: &ZkBackupSchedule, look: &Observation) -> Progress {
+fn progress(schedule: &ZkBackupSchedule, observation: &Observation) -> Progress {
     let status = schedule.status.as_ref();
     Progress {
         created: schedule.metadata.creation_timestamp.as_ref().map_or_else(Timestamp::now, |time| time.0),
         settled: status.and_then(|status| status.settled_time.as_ref()).map(|time| time.0),
-        under_way: look.active().is_some(),
+        under_way: observation.active().is_some(),
     }
 }
 

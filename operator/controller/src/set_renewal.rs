@@ -14,9 +14,9 @@ use crate::observe::Observation;
 use crate::template::WantedTemplate;
 
 /// Whether the ensemble runs, and needs a new StatefulSet for its `spec.storage`.
-pub fn is_due(ensemble: &Ensemble, look: &Observation) -> bool {
+pub fn is_due(ensemble: &Ensemble, observation: &Observation) -> bool {
     let runs = ensemble.is_initialized() && !ensemble.spec.suspend && !ensemble.spec.hibernate;
-    runs && look.stateful_set.as_ref().is_some_and(|set| has_outdated_claims(ensemble, set))
+    runs && observation.stateful_set.as_ref().is_some_and(|set| has_outdated_claims(ensemble, set))
 }
 
 /// Creates the next StatefulSet in a dry run, if one is due.
@@ -24,9 +24,11 @@ pub async fn check(
     client: &Client,
     ensemble: &Ensemble,
     template: &WantedTemplate,
-    look: &Observation,
+    observation: &Observation,
 ) -> Result<(), Error> {
-    let Some(replicas) = look.replicas().filter(|_| is_due(ensemble, look)) else { return Ok(()) };
+    let Some(replicas) = observation.replicas().filter(|_| is_due(ensemble, observation)) else {
+        return Ok(());
+    };
     let api: Api<StatefulSet> = Api::namespaced(client.clone(), &ensemble.names.namespace);
     let dry_run = PostParams { dry_run: true, ..PostParams::default() };
     match api.create(&dry_run, &stateful_set(ensemble, template, replicas, None)).await {

@@ -38,7 +38,7 @@ pub enum Chosen {
 /// Returns the next status: the observed state, the latch that `decision` asks for, and the conditions.
 pub fn next(
     ensemble: &Ensemble,
-    look: &Observation,
+    observation: &Observation,
     template: &WantedTemplate,
     decision: &Decision,
     step: Chosen,
@@ -63,25 +63,26 @@ pub fn next(
         status.settled_version = status.target_version.clone();
     }
     if !ensemble.spec.suspend {
-        template.latch(&mut status, look.update_revision(template));
+        template.latch(&mut status, observation.update_revision(template));
     }
     follow_spec(&mut status, ensemble, now);
     if step == Chosen::Taken {
-        latch(&mut status, ensemble, look, template, decision, now);
+        latch(&mut status, ensemble, observation, template, decision, now);
     }
-    let members = members(ensemble, look, now);
-    let cut_off = trouble::cut_off(ensemble, look);
-    report_members(&mut status, look, &members, &cut_off);
-    upgrade::report_upgrade(&mut status, ensemble, look, decision, now);
+    let members = members(ensemble, observation, now);
+    let cut_off = trouble::cut_off(ensemble, observation);
+    report_members(&mut status, observation, &members, &cut_off);
+    upgrade::report_upgrade(&mut status, ensemble, observation, decision, now);
     let size = &ensemble.spec.storage.size;
-    if look.claims_in_use().filter_map(|claim| capacity(claim)?.as_u64()).min() >= size.as_u64() {
+    if observation.claims_in_use().filter_map(|claim| capacity(claim)?.as_u64()).min() >= size.as_u64() {
         status.storage_size = Some(size.0.clone());
     }
-    status.kept_volumes.retain(|name| !look.volumes.deleted.contains(name));
-    status.orphaned_claims = orphaned_claims(&status, &look.claims);
-    Report { ensemble, look, decision, members: &members, cut_off: &cut_off, now }.conditions(&mut status);
+    status.kept_volumes.retain(|name| !observation.volumes.deleted.contains(name));
+    status.orphaned_claims = orphaned_claims(&status, &observation.claims);
+    Report { ensemble, observation, decision, members: &members, cut_off: &cut_off, now }
+        .conditions(&mut status);
     status.members = members;
-    if let Some(backups) = &look.backups {
+    if let Some(backups) = &observation.backups {
         report_backups(&mut status, backups, now);
     }
     for failure in failures {
@@ -133,8 +134,8 @@ pub fn is_news(now: &ZkEnsembleStatus, next: &ZkEnsembleStatus) -> bool {
 
 /// Whether the observation may be wrong because of a single missed answer: the ensemble was Ready, and the silent
 /// members were asked only once and their pods are still Ready. The next observation decides.
-pub fn is_doubtful(ensemble: &Ensemble, look: &Observation, just_silent: &[u32]) -> bool {
-    let is_ready = |ordinal| look.pods.get(ordinal).is_some_and(trouble::is_ready);
+pub fn is_doubtful(ensemble: &Ensemble, observation: &Observation, just_silent: &[u32]) -> bool {
+    let is_ready = |ordinal| observation.pods.get(ordinal).is_some_and(trouble::is_ready);
     ensemble.is_ready() && !just_silent.is_empty() && just_silent.iter().all(is_ready)
 }
 

@@ -66,12 +66,12 @@ pub struct Kept {
 /// removal must not restart them again, so the annotation that all pods have is kept. If some have not restarted, the
 /// removal stops the restart. If there is no pod, for example because a user has deleted the StatefulSet, the
 /// annotation in the latched template counts.
-pub fn asked_of_pods(ensemble: &Ensemble, look: &Observation, revisions: &Revisions) -> Ensemble {
+pub fn asked_of_pods(ensemble: &Ensemble, observation: &Observation, revisions: &Revisions) -> Ensemble {
     let mut ensemble = ensemble.clone();
     if ensemble.restarted_at.is_some() {
         return ensemble;
     }
-    let pods = look.pods.values().map(|pod| pod.annotations().get(RESTARTED_AT_ANNOTATION).cloned());
+    let pods = observation.pods.values().map(|pod| pod.annotations().get(RESTARTED_AT_ANNOTATION).cloned());
     let mut restarts: BTreeSet<_> = pods.collect();
     if restarts.is_empty() {
         restarts.extend(revisions.latched(&ensemble).map(|latched| restarted_at(&latched.pods)));
@@ -92,11 +92,11 @@ impl WantedTemplate {
         ensemble: &Ensemble,
         rendered: Template,
         revisions: &Revisions,
-        look: &Observation,
+        observation: &Observation,
     ) -> Self {
         let names = &ensemble.names;
-        let release_0_1 = release_0_1::mark(ensemble, look.stateful_set.as_ref());
-        let used = used_revisions(ensemble, look);
+        let release_0_1 = release_0_1::mark(ensemble, observation.stateful_set.as_ref());
+        let used = used_revisions(ensemble, observation);
         let mut in_use = known(ensemble, revisions, &used);
         let rendered = Kept::new(names, rendered, None);
         let earlier = asked::digest_with_live_settings(ensemble);
@@ -247,10 +247,10 @@ fn known(ensemble: &Ensemble, revisions: &Revisions, used: &BTreeSet<String>) ->
 
 /// Returns the ControllerRevisions of the templates of present and future pods, and of the one that an update may
 /// restore. Their number exceeds the number of pods by at most four.
-fn used_revisions(ensemble: &Ensemble, look: &Observation) -> BTreeSet<String> {
+fn used_revisions(ensemble: &Ensemble, observation: &Observation) -> BTreeSet<String> {
     let status = &ensemble.status;
-    let pods = look.pods.values().filter_map(pod_state::revision).map(|revision| revision.0);
-    let set = look.stateful_set.as_ref();
+    let pods = observation.pods.values().filter_map(pod_state::revision).map(|revision| revision.0);
+    let set = observation.stateful_set.as_ref();
     let next = set.and_then(|set| set.status.as_ref()?.update_revision.clone());
     // The set's controller may not have observed this template yet.
     let carried = set.and_then(|set| set.annotations().get(TEMPLATE_ANNOTATION).cloned());

@@ -29,10 +29,10 @@ use crate::types::RaftVote;
 /// Time limit for the caller to end its side of a stream after its only request.
 const END_DEADLINE: Duration = Duration::from_secs(1);
 /// Interval between attempts to append a leader's entries while the log has no room for them.
-const ROOM_LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of checks for room in the log: one second. Then this member reports that it has no room, because the
 /// leader cannot purge entries that it is sending.
-const ROOM_LOOKS_MAX: u32 = 50;
+const ROOM_CHECKS_MAX: u32 = 50;
 
 /// Serves the streams from other members.
 pub(crate) struct Acceptor<R: AsyncRuntime> {
@@ -117,7 +117,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
                 break;
             }
             if result.is_ok() {
-                self.core.looks.on_leader_message();
+                self.core.checks.on_leader_message();
             }
         }
         Ok(())
@@ -125,11 +125,11 @@ impl<R: AsyncRuntime> Acceptor<R> {
 
     /// Waits for room for `bytes` in the log. Returns `false` if there is none in time.
     async fn wait_log_room(&self, bytes: u64) -> bool {
-        for _ in 0..ROOM_LOOKS_MAX {
+        for _ in 0..ROOM_CHECKS_MAX {
             if self.log_room.takes(bytes, self.space.shares()) {
                 return true;
             }
-            R::sleep(ROOM_LOOK_INTERVAL).await;
+            R::sleep(ROOM_CHECK_INTERVAL).await;
         }
         false
     }

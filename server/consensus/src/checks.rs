@@ -18,29 +18,29 @@ use tokio::sync::Notify;
 /// members for 200 ms. Heartbeats are most of the work of an idle leader.
 pub(crate) const HEARTBEAT_INTERVAL_MS: u64 = 160;
 /// The time between two checks, in milliseconds.
-pub(crate) const LOOK_INTERVAL_MS: u64 = 2 * HEARTBEAT_INTERVAL_MS;
+pub(crate) const CHECK_INTERVAL_MS: u64 = 2 * HEARTBEAT_INTERVAL_MS;
 /// The allowed difference between the expected and the actual arrival of a heartbeat, in milliseconds.
 const JITTER_MS: u64 = HEARTBEAT_INTERVAL_MS / 4;
 /// The time, in milliseconds, after which a member does its checks even without a heartbeat.
-pub(crate) const LOOK_INTERVAL_MS_MAX: u64 = LOOK_INTERVAL_MS + JITTER_MS;
+pub(crate) const CHECK_INTERVAL_MS_MAX: u64 = CHECK_INTERVAL_MS + JITTER_MS;
 
-pub(crate) struct Looks<R: AsyncRuntime> {
+pub(crate) struct Checks<R: AsyncRuntime> {
     start: R::Instant,
     /// When this member last answered its leader, in milliseconds since `start`.
     leader_ms: AtomicU64,
     /// When this member last did its checks, in milliseconds since `start`.
-    look_ms: AtomicU64,
-    looks: AtomicU64,
+    checked_ms: AtomicU64,
+    checks: AtomicU64,
     due: Notify,
 }
 
-impl<R: AsyncRuntime> Looks<R> {
-    pub(crate) fn from_now() -> Looks<R> {
-        Looks {
+impl<R: AsyncRuntime> Checks<R> {
+    pub(crate) fn from_now() -> Checks<R> {
+        Checks {
             start: R::Instant::now(),
             leader_ms: AtomicU64::new(0),
-            look_ms: AtomicU64::new(0),
-            looks: AtomicU64::new(0),
+            checked_ms: AtomicU64::new(0),
+            checks: AtomicU64::new(0),
             due: Notify::new(),
         }
     }
@@ -67,45 +67,45 @@ impl<R: AsyncRuntime> Looks<R> {
         self.due.notified().await;
     }
 
-    /// Completes [`Looks::next`] for all tasks that wait there, if a check is due.
-    pub(crate) fn look(&self) {
-        self.look_at(self.elapsed_ms());
+    /// Completes [`Checks::next`] for all tasks that wait there, if a check is due.
+    pub(crate) fn check(&self) {
+        self.check_at(self.elapsed_ms());
     }
 
-    fn look_at(&self, now_ms: u64) {
+    fn check_at(&self, now_ms: u64) {
         if self.is_due(now_ms) {
-            self.look_ms.store(now_ms, Relaxed);
-            self.looks.fetch_add(1, Relaxed);
+            self.checked_ms.store(now_ms, Relaxed);
+            self.checks.fetch_add(1, Relaxed);
         }
     }
 
-    /// Runs `step`, and calls [`Looks::look`] when it ends. During a long step, also calls it at the usual interval.
-    pub(crate) async fn look_until<T>(&self, step: impl Future<Output = T>) -> T {
+    /// Runs `step`, and calls [`Checks::check`] when it ends. During a long step, also calls it at the usual interval.
+    pub(crate) async fn check_until<T>(&self, step: impl Future<Output = T>) -> T {
         let mut step = pin!(step);
         let done = loop {
             tokio::select! {
                 biased;
                 done = &mut step => break done,
-                () = R::sleep(Duration::from_millis(LOOK_INTERVAL_MS)) => self.look(),
+                () = R::sleep(Duration::from_millis(CHECK_INTERVAL_MS)) => self.check(),
             }
         };
-        self.look();
+        self.check();
         done
     }
 
     /// Waits for the next check, or for `interval_ms` if that is shorter.
     ///
-    /// Nothing wakes the caller: it has to be part of the task that calls [`Looks::look`], and be polled after it.
+    /// Nothing wakes the caller: it has to be part of the task that calls [`Checks::check`], and be polled after it.
     pub(crate) async fn next(&self, interval_ms: u64) {
-        if interval_ms < LOOK_INTERVAL_MS {
+        if interval_ms < CHECK_INTERVAL_MS {
             return R::sleep(Duration::from_millis(interval_ms)).await;
         }
-        let before = self.looks.load(Relaxed);
-        poll_fn(|_| if self.looks.load(Relaxed) == before { Poll::Pending } else { Poll::Ready(()) }).await;
+        let before = self.checks.load(Relaxed);
+        poll_fn(|_| if self.checks.load(Relaxed) == before { Poll::Pending } else { Poll::Ready(()) }).await;
     }
 
     fn is_due(&self, now_ms: u64) -> bool {
-        now_ms.saturating_sub(self.look_ms.load(Relaxed)) >= LOOK_INTERVAL_MS - JITTER_MS
+        now_ms.saturating_sub(self.checked_ms.load(Relaxed)) >= CHECK_INTERVAL_MS - JITTER_MS
     }
 
     fn elapsed_ms(&self) -> u64 {
@@ -121,32 +121,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_looks_with_every_second_heartbeat() {
-        let looks = Looks::<TokioRuntime>::from_now();
-        let next = || looks.next(LOOK_INTERVAL_MS).boxed_local();
+    fn a_member_does_its_checks_with_every_second_heartbeat() {
+        let checks = Checks::<TokioRuntime>::from_now();
+        let next = || checks.next(CHECK_INTERVAL_MS).boxed_local();
         let mut waiting = next();
-        let mut looked_ms = Vec::new();
+        let mut checked_ms = Vec::new();
         // The fourth heartbeat is late.
         for heartbeat_ms in [160, 320, 480, 679, 800, 960, 1_120] {
-            looks.on_leader_message_at(heartbeat_ms);
+            checks.on_leader_message_at(heartbeat_ms);
             assert!(waiting.as_mut().now_or_never().is_none(), "nothing has called `look`");
-            if looks.due().now_or_never().is_some() {
-                looks.look_at(heartbeat_ms);
+            if checks.due().now_or_never().is_some() {
+                checks.check_at(heartbeat_ms);
                 assert!(waiting.now_or_never().is_some());
-                looked_ms.push(heartbeat_ms);
+                checked_ms.push(heartbeat_ms);
                 waiting = next();
             }
         }
-        assert_eq!(looked_ms, [320, 679, 960]);
+        assert_eq!(checked_ms, [320, 679, 960]);
     }
 
     #[tokio::test]
-    async fn looks_go_on_while_raft_does_not_answer() {
-        let looks = Looks::<TokioRuntime>::from_now();
+    async fn checks_continue_while_raft_does_not_answer() {
+        let checks = Checks::<TokioRuntime>::from_now();
         tokio::select! {
             biased;
-            () = looks.look_until(std::future::pending()) => {}
-            () = looks.next(LOOK_INTERVAL_MS) => {}
+            () = checks.check_until(std::future::pending()) => {}
+            () = checks.next(CHECK_INTERVAL_MS) => {}
         }
     }
 }

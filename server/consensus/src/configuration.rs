@@ -22,9 +22,9 @@ use zke_wire::{Address, Listen, Role, Server, ServerId, Zxid};
 
 use crate::addresses::Addresses;
 use crate::admin_error::{AdminError, precondition};
+use crate::checks::CHECK_INTERVAL_MS;
 use crate::core::Core;
 use crate::leadership::Leadership;
-use crate::looks::LOOK_INTERVAL_MS;
 use crate::membership::config_index;
 use crate::options::Configured;
 use crate::sync_tracker::SAMPLE_INTERVAL_MS;
@@ -68,8 +68,8 @@ impl<R: AsyncRuntime> Reconciler<R> {
                     }
                 }
             }
-            for _ in 0..SAMPLE_INTERVAL_MS / LOOK_INTERVAL_MS {
-                self.core.looks.next(LOOK_INTERVAL_MS).await;
+            for _ in 0..SAMPLE_INTERVAL_MS / CHECK_INTERVAL_MS {
+                self.core.checks.next(CHECK_INTERVAL_MS).await;
             }
         }
     }
@@ -103,7 +103,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
     async fn follow_clients(&self, first: &[Server]) -> Result<(), AdminError> {
         // This is repeated, because other servers may have joined since the last check.
         self.start_serving_if_wanted();
-        let Some(configuration) = self.core.replica.look::<R, _>(State::configuration).await else {
+        let Some(configuration) = self.core.replica.peek::<R, _>(State::configuration).await else {
             return self.configure(Zxid(0), file::lines(first)).await;
         };
         // If clients may change the configuration, their changes have priority over a file that may be
@@ -143,7 +143,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
             membership.nodes().filter_map(|(id, node)| shown(node, voters.contains(id), client_port));
         let lines: String = servers.map(|server| format!("{server}\n")).collect();
         let seen = |state: &State| (state.serving(), state.configuration());
-        let (serving, current) = self.core.replica.look::<R, _>(seen).await;
+        let (serving, current) = self.core.replica.peek::<R, _>(seen).await;
         let is_shown = current.as_ref().is_some_and(|current| same_lines(&current.lines(), &lines));
         if !serving || lines.is_empty() || is_shown {
             return Ok(());
@@ -176,7 +176,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
     }
 
     async fn carry_out(&self, change: Change) -> Result<(), AdminError> {
-        let control_epoch = self.core.replica.look::<R, _>(State::control_epoch).await;
+        let control_epoch = self.core.replica.peek::<R, _>(State::control_epoch).await;
         let membership = self.core.membership();
         let config = config_index(&membership);
         match change {
@@ -211,7 +211,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
             )));
         }
         let seen = |state: &State| (state.is_retired(answer.member), state.control_epoch());
-        let (is_retired, control_epoch) = self.core.replica.look::<R, _>(seen).await;
+        let (is_retired, control_epoch) = self.core.replica.peek::<R, _>(seen).await;
         if is_retired {
             // The probe has told the server that it may join again, and it restarts with a blank disk.
             return Ok(());
@@ -236,7 +236,7 @@ pub(crate) async fn settled<R: AsyncRuntime>(core: &Core<R>, patience: Duration)
 }
 
 async fn is_settled<R: AsyncRuntime>(core: &Core<R>) -> bool {
-    let Some(configuration) = core.replica.look::<R, _>(State::configuration).await else { return true };
+    let Some(configuration) = core.replica.peek::<R, _>(State::configuration).await else { return true };
     let membership = core.membership();
     let [voters] = membership.get_joint_config().as_slice() else { return false };
     let members = membership.nodes().map(|(id, node)| (node.name.as_str(), voters.contains(id)));

@@ -11,8 +11,8 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{AsyncRuntime, LinearizerOption, Raft, ReadPolicy};
 use tokio::sync::Notify;
 
+use crate::checks::Checks;
 use crate::clock::Clock;
-use crate::looks::Looks;
 use crate::member::Member;
 use crate::options::Options;
 use crate::proposals::Proposals;
@@ -30,7 +30,7 @@ pub(crate) struct Core<R: AsyncRuntime> {
     pub(crate) replica: Arc<Replica>,
     pub(crate) proposals: Arc<Proposals>,
     pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) looks: Looks<R>,
+    pub(crate) checks: Checks<R>,
     pub(crate) options: Options,
     /// Notified when the process must restart because its disk now belongs to a different member.
     pub(crate) restart: Notify,
@@ -52,7 +52,7 @@ impl<R: AsyncRuntime> Core<R> {
             replica,
             proposals,
             clock,
-            looks: Looks::from_now(),
+            checks: Checks::from_now(),
             options,
             restart: Notify::new(),
             stopping: AtomicBool::new(false),

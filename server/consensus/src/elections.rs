@@ -17,8 +17,8 @@ use openraft::async_runtime::Instant;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{AsyncRuntime, ServerState};
 
+use crate::checks::{CHECK_INTERVAL_MS, CHECK_INTERVAL_MS_MAX, HEARTBEAT_INTERVAL_MS};
 use crate::core::Core;
-use crate::looks::{HEARTBEAT_INTERVAL_MS, LOOK_INTERVAL_MS, LOOK_INTERVAL_MS_MAX};
 
 /// The silence of a leader, in milliseconds, after which another member may lead. A leader that hangs has to be
 /// replaced before the serving leases of the members end, 1 s after it hangs at the earliest.
@@ -82,7 +82,7 @@ struct Timer {
 
 impl Timer {
     /// Does one check after a sleep of `slept_ms`. Returns the next action and the maximum time to sleep.
-    fn look(&mut self, slept_ms: u64, seen: Seen) -> (Advice, u64) {
+    fn check(&mut self, slept_ms: u64, seen: Seen) -> (Advice, u64) {
         if std::mem::discriminant(&self.role) != std::mem::discriminant(&seen.role) {
             *self = Timer { role: seen.role, ..Timer::default() };
         }
@@ -93,7 +93,7 @@ impl Timer {
                 let may_send = unheard_ms.is_none_or(|unheard_ms| (unheard_ms / PHASE_MS) % 2 == 1);
                 (if may_send { Advice::SendHeartbeat } else { Advice::Nothing }, HEARTBEAT_INTERVAL_MS)
             }
-            Role::Alone => (Advice::AskForVotes, LOOK_INTERVAL_MS),
+            Role::Alone => (Advice::AskForVotes, CHECK_INTERVAL_MS),
             Role::Follower { leader_known, turn } => {
                 let silence_ms = if leader_known { LEADER_SILENCE_MS_MAX } else { VOTE_SILENCE_MS_MAX };
                 let turn_ms = turn * TURN_MS;
@@ -112,24 +112,28 @@ impl Timer {
                 };
                 (advice, self.sleep_ms())
             }
-            Role::Other => (Advice::Nothing, LOOK_INTERVAL_MS_MAX),
+            Role::Other => (Advice::Nothing, CHECK_INTERVAL_MS_MAX),
         }
     }
 
     /// Returns how long a follower sleeps before the next check.
     fn sleep_ms(&self) -> u64 {
         let left_ms = self.ask_again_ms - self.silent_ms;
-        if left_ms <= 2 * LAST_SLEEP_MS { left_ms } else { LOOK_INTERVAL_MS_MAX.min(left_ms - LAST_SLEEP_MS) }
+        if left_ms <= 2 * LAST_SLEEP_MS {
+            left_ms
+        } else {
+            CHECK_INTERVAL_MS_MAX.min(left_ms - LAST_SLEEP_MS)
+        }
     }
 }
 
 impl<R: AsyncRuntime> Core<R> {
-    /// Runs the only timer of an idle process, which also calls [`Looks::look`]. Never returns.
+    /// Runs the only timer of an idle process, which also calls [`Checks::check`]. Never returns.
     pub(crate) async fn run_elections(&self) {
         self.keep_a_leader().await;
         loop {
-            R::sleep(Duration::from_millis(LOOK_INTERVAL_MS)).await;
-            self.looks.look();
+            R::sleep(Duration::from_millis(CHECK_INTERVAL_MS)).await;
+            self.checks.check();
         }
     }
 
@@ -141,7 +145,7 @@ impl<R: AsyncRuntime> Core<R> {
         let mut metrics = self.raft.server_metrics();
         while !self.is_stopping() && !self.member.is_retired() {
             let step = async {
-                let (advice, sleep_ms) = timer.look(slept_ms, self.look_at_raft().await?);
+                let (advice, sleep_ms) = timer.check(slept_ms, self.read_raft().await?);
                 let raft = self.raft.trigger();
                 let done = match advice {
                     Advice::Nothing => Ok(()),
@@ -152,7 +156,7 @@ impl<R: AsyncRuntime> Core<R> {
             };
             // Raft answers late if it waits for a disk that hangs. The other checks continue meanwhile and detect the
             // hang.
-            let Some(sleep_ms) = self.looks.look_until(step).await else { return };
+            let Some(sleep_ms) = self.checks.check_until(step).await else { return };
             let begun = R::Instant::now();
             let end = begun + Duration::from_millis(sleep_ms);
             let woken = async {
@@ -160,7 +164,7 @@ impl<R: AsyncRuntime> Core<R> {
                     biased;
                     // A member that begins to lead sends heartbeats at once.
                     changed = metrics.changed() => changed.is_ok(),
-                    () = self.looks.due() => true,
+                    () = self.checks.due() => true,
                 }
             };
             let raft_runs = R::timeout_at(end, woken).await.unwrap_or(true);
@@ -173,7 +177,7 @@ impl<R: AsyncRuntime> Core<R> {
     }
 
     /// Returns the state of this member as a leader, or `None` if it does not lead.
-    fn look_as_leader(&self) -> Option<Seen> {
+    fn read_as_leader(&self) -> Option<Seen> {
         // After a restart the vote still names this member as the leader, but it does not lead.
         if !self.raft.is_leader() {
             return None;
@@ -185,21 +189,21 @@ impl<R: AsyncRuntime> Core<R> {
     }
 
     /// Returns the state of Raft, or `None` if it has stopped.
-    async fn look_at_raft(&self) -> Option<Seen> {
-        if let Some(seen) = self.look_as_leader() {
+    async fn read_raft(&self) -> Option<Seen> {
+        if let Some(seen) = self.read_as_leader() {
             return Some(seen);
         }
         let begins_to_lead = self.raft.server_metrics().borrow_watched().state == ServerState::Leader;
         if begins_to_lead {
-            // These metrics change a moment before those that `look_as_leader` reads. Raft answers after both.
+            // These metrics change a moment before those that `read_as_leader` reads. Raft answers after both.
             self.raft.with_raft_state(|_| ()).await.ok()?;
-            if let Some(seen) = self.look_as_leader() {
+            if let Some(seen) = self.read_as_leader() {
                 return Some(seen);
             }
         }
         let ms_ago = |moment: R::Instant| to_ms(moment.elapsed());
         let role = self.role();
-        let since_leader_ms = self.looks.since_leader_ms();
+        let since_leader_ms = self.checks.since_leader_ms();
         if matches!(role, Role::Follower { leader_known: true, .. })
             && since_leader_ms < LEADER_SILENCE_MS_MAX
         {
@@ -244,7 +248,7 @@ mod tests {
         let (mut timer, mut now_ms, mut slept_ms) = (Timer::default(), 0, 0);
         let mut advised = Vec::new();
         while now_ms <= ms {
-            let (advice, next_ms) = timer.look(slept_ms, seen_at(now_ms));
+            let (advice, next_ms) = timer.check(slept_ms, seen_at(now_ms));
             if advice != Advice::Nothing {
                 advised.push((now_ms, advice));
             }
@@ -280,16 +284,16 @@ mod tests {
         let late = advice(3_000, 200, |now_ms| follower(0, now_ms % 800));
         assert_eq!(late, []);
         let mut timer = Timer::default();
-        timer.look(0, follower(0, 0));
-        assert_eq!(timer.look(100, follower(0, 60_000)).0, Advice::Nothing);
+        timer.check(0, follower(0, 0));
+        assert_eq!(timer.check(100, follower(0, 60_000)).0, Advice::Nothing);
     }
 
     #[test]
     fn a_member_that_got_to_run_late_reads_before_it_asks() {
         for heard_ms in 0..HEARTBEAT_INTERVAL_MS {
             let mut timer = Timer::default();
-            let (_, sleep_ms) = timer.look(heard_ms, follower(0, heard_ms));
-            let (advice, last_ms) = timer.look(sleep_ms, follower(0, 60_000));
+            let (_, sleep_ms) = timer.check(heard_ms, follower(0, heard_ms));
+            let (advice, last_ms) = timer.check(sleep_ms, follower(0, 60_000));
             assert!(
                 advice == Advice::Nothing && last_ms >= LAST_SLEEP_MS,
                 "{heard_ms}: {advice:?}, {last_ms}"
@@ -314,9 +318,9 @@ mod tests {
             heard_ms_ago: Some(heard_ms),
         };
         let mut timer = Timer::default();
-        assert_eq!(timer.look(600_000, seen(600_000)), (Advice::AskForVotes, 150));
-        assert_eq!(timer.look(150, seen(180)), (Advice::Nothing, 150));
-        assert_eq!(timer.look(150, seen(330)), (Advice::AskForVotes, 150));
+        assert_eq!(timer.check(600_000, seen(600_000)), (Advice::AskForVotes, 150));
+        assert_eq!(timer.check(150, seen(180)), (Advice::Nothing, 150));
+        assert_eq!(timer.check(150, seen(330)), (Advice::AskForVotes, 150));
     }
 
     #[test]

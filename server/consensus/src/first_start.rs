@@ -23,13 +23,13 @@ use crate::handle::{MemberHandle, Parts};
 use crate::types::PeerNode;
 
 /// The time between two checks of the other servers.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A server that stays outside of an ensemble, or cannot find its own, asks the others only at every tenth check. It
 /// can do nothing but log the reason.
-const LOOKS_PER_QUESTION: u32 = 10;
+const CHECKS_PER_QUESTION: u32 = 10;
 /// The number of checks that a server waits before it creates the ensemble, for each server whose turn is earlier.
 /// These checks take two seconds, which is far longer than the creation.
-const LOOKS_PER_TURN: usize = 4;
+const CHECKS_PER_TURN: usize = 4;
 
 impl<R: AsyncRuntime> MemberHandle<R> {
     /// Brings a blank disk into an ensemble, and returns when the disk belongs to one. The only participant creates its
@@ -67,11 +67,11 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                 }
                 // The leader of the ensemble has added this disk.
                 Some(_) => {
-                    R::sleep(LOOK_INTERVAL).await;
+                    R::sleep(CHECK_INTERVAL).await;
                     continue;
                 }
             }
-            let answers = self.ask_all(listed, &Question::Look).await?;
+            let answers = self.ask_all(listed, &Question::Status).await?;
             let present =
                 listed.iter().zip(&answers).filter(|(server, answer)| server.votes && answer.is_ok());
             if is_majority(present.count(), participants(listed)) {
@@ -82,7 +82,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             let has_waited = since.is_some_and(|since| since.elapsed() >= patience);
             let decision = founding::decide(listed, parts.core.member.name(), &answers, has_waited);
             let why = match decision {
-                Decision::Found { turn } if turns >= turn * LOOKS_PER_TURN => {
+                Decision::Found { turn } if turns >= turn * CHECKS_PER_TURN => {
                     match self.found(random, listed, &answers, has_waited).await? {
                         None => continue,
                         Some(why) => why,
@@ -90,13 +90,13 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                 }
                 Decision::Found { .. } => {
                     turns += 1;
-                    R::sleep(LOOK_INTERVAL).await;
+                    R::sleep(CHECK_INTERVAL).await;
                     continue;
                 }
                 Decision::Outside { ensemble, why } => {
                     parts.promises.meet(ensemble).map_err(failed)?;
                     if why == told {
-                        R::sleep(LOOK_INTERVAL * LOOKS_PER_QUESTION).await;
+                        R::sleep(CHECK_INTERVAL * CHECKS_PER_QUESTION).await;
                     }
                     why
                 }
@@ -108,7 +108,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                 told.clone_from(&why);
             }
             before = why;
-            R::sleep(LOOK_INTERVAL).await;
+            R::sleep(CHECK_INTERVAL).await;
         }
     }
 
@@ -162,7 +162,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         question: &Question,
     ) -> Result<Vec<Result<Answer, String>>, AdminError> {
         let Parts { core, promises, addresses, .. } = &*self.parts;
-        let question = |server: &Listed| if server.votes { question.clone() } else { Question::Look };
+        let question = |server: &Listed| if server.votes { question.clone() } else { Question::Status };
         let me = core.member.name();
         let own = listed
             .iter()
@@ -205,16 +205,16 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     pub async fn find_ensemble(&self, listed: &[Listed]) {
         let parts = &self.parts;
         let mut told = String::new();
-        for looks in 1_u32.. {
+        for checks in 1_u32.. {
             if parts.serving.has_caught_up() || parts.core.is_stopping() || parts.core.member.is_retired() {
                 return;
             }
-            R::sleep(LOOK_INTERVAL).await;
-            if !looks.is_multiple_of(LOOKS_PER_QUESTION) {
+            R::sleep(CHECK_INTERVAL).await;
+            if !checks.is_multiple_of(CHECKS_PER_QUESTION) {
                 continue;
             }
             let Some(own) = parts.core.member.identity().ensemble else { continue };
-            let Ok(answers) = self.ask_all(listed, &Question::Look).await else { continue };
+            let Ok(answers) = self.ask_all(listed, &Question::Status).await else { continue };
             let others = listed.iter().zip(&answers);
             let mut others =
                 others.filter_map(|(server, answer)| Some((server, answer.as_ref().ok()?.disk.ensemble?)));

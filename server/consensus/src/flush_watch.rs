@@ -17,11 +17,11 @@ use openraft::AsyncRuntime;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::checks::CHECK_INTERVAL_MS;
 use crate::clock::Clock;
 use crate::core::Core;
 use crate::leadership::Leadership;
 use crate::log_room::LogRoom;
-use crate::looks::LOOK_INTERVAL_MS;
 use crate::stall::{Seen, StallWatch, Stalled, UNDER_WAY_MS_MAX, count_ms};
 
 /// The longest flush that a leader tolerates, in milliseconds. Ordinary disks stall for a few hundred milliseconds
@@ -98,7 +98,7 @@ struct FlushWatch {
 impl FlushWatch {
     /// Does one check, `elapsed_ms` after the last one. `flush_ms` is [`Flushes::without_progress_ms`]. If
     /// `restart_helps` is false, the advice is never [`Advice::End`].
-    fn look(&mut self, elapsed_ms: u64, flush_ms: u64, leads: bool, restart_helps: bool) -> Advice {
+    fn check(&mut self, elapsed_ms: u64, flush_ms: u64, leads: bool, restart_helps: bool) -> Advice {
         let before_ms = self.hung_ms;
         self.hung_ms = if leads { count_ms(before_ms, elapsed_ms, flush_ms) } else { 0 };
         if !restart_helps {
@@ -170,7 +170,7 @@ pub(crate) async fn run<R: AsyncRuntime>(
     let (mut watch, mut stall_watch) = (FlushWatch::default(), StallWatch::default());
     let mut before_ms = core.clock.boot_ms();
     while !core.is_stopping() {
-        core.looks.next(LOOK_INTERVAL_MS).await;
+        core.checks.next(CHECK_INTERVAL_MS).await;
         let now_ms = core.clock.boot_ms();
         let elapsed_ms = now_ms.saturating_sub(before_ms);
         before_ms = now_ms;
@@ -178,10 +178,10 @@ pub(crate) async fn run<R: AsyncRuntime>(
         let full = is_full();
         let lacks_room = full || log_room.is_wanted();
         let seen = Seen { writes: core.proposals.outstanding(), lacks_room, flush_ms };
-        let is_new = stalls.note(stall_watch.look(elapsed_ms, &seen));
+        let is_new = stalls.note(stall_watch.check(elapsed_ms, &seen));
         // A restart does not help if the volume is full, or if no other voter can lead.
         let restart_helps = !full && !core.is_its_own_quorum();
-        match watch.look(elapsed_ms, flush_ms, core.raft.is_leader(), restart_helps) {
+        match watch.check(elapsed_ms, flush_ms, core.raft.is_leader(), restart_helps) {
             Advice::GoOn if is_new => leadership.request_transfer().await,
             Advice::GoOn => {}
             Advice::HandOver => {
@@ -200,14 +200,14 @@ pub(crate) async fn run<R: AsyncRuntime>(
 mod tests {
     use super::*;
 
-    /// Returns the advice of a series of checks as (milliseconds, advice), without [`Advice::GoOn`]. `looks` returns
+    /// Returns the advice of a series of checks as (milliseconds, advice), without [`Advice::GoOn`]. `checks` returns
     /// `flush_ms` and whether this member leads at that time.
-    fn advice(looks: impl Fn(u64) -> (u64, bool)) -> Vec<(u64, Advice)> {
+    fn advice(checks: impl Fn(u64) -> (u64, bool)) -> Vec<(u64, Advice)> {
         let mut watch = FlushWatch::default();
-        let times = (0..50).map(|look| look * LOOK_INTERVAL_MS);
+        let times = (0..50).map(|check| check * CHECK_INTERVAL_MS);
         let advised = times.map(|now_ms| {
-            let (flush_ms, leads) = looks(now_ms);
-            (now_ms, watch.look(LOOK_INTERVAL_MS, flush_ms, leads, true))
+            let (flush_ms, leads) = checks(now_ms);
+            (now_ms, watch.check(CHECK_INTERVAL_MS, flush_ms, leads, true))
         });
         advised.filter(|(_, advice)| *advice != Advice::GoOn).collect()
     }
@@ -238,15 +238,16 @@ mod tests {
     #[test]
     fn a_process_that_slept_does_not_blame_its_disk() {
         let mut watch = FlushWatch::default();
-        assert_eq!(watch.look(LOOK_INTERVAL_MS, 100, true, true), Advice::GoOn);
-        assert_eq!(watch.look(60_000, 60_100, true, true), Advice::GoOn);
+        assert_eq!(watch.check(CHECK_INTERVAL_MS, 100, true, true), Advice::GoOn);
+        assert_eq!(watch.check(60_000, 60_100, true, true), Advice::GoOn);
     }
 
     #[test]
     fn a_leader_that_a_restart_does_not_help_never_ends() {
         let mut watch = FlushWatch::default();
-        let looks = (0..100).map(|look| watch.look(LOOK_INTERVAL_MS, look * LOOK_INTERVAL_MS, true, false));
-        let advised: Vec<_> = looks.filter(|advice| *advice != Advice::GoOn).collect();
+        let checks =
+            (0..100).map(|check| watch.check(CHECK_INTERVAL_MS, check * CHECK_INTERVAL_MS, true, false));
+        let advised: Vec<_> = checks.filter(|advice| *advice != Advice::GoOn).collect();
         assert_eq!(advised, [Advice::HandOver]);
     }
 

@@ -56,7 +56,7 @@ pub(crate) struct Record {
 /// A request from one server to the disk of another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Question {
-    Look,
+    Status,
     Promise(Ballot),
     Agree(Ballot, Charter),
 }
@@ -94,7 +94,7 @@ impl Record {
                 self.promised = *ballot;
                 self.agreed = Some((*ballot, charter.clone()));
             }
-            Question::Look | Question::Promise(_) | Question::Agree(..) => {}
+            Question::Status | Question::Promise(_) | Question::Agree(..) => {}
         }
     }
 

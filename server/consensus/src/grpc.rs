@@ -48,7 +48,7 @@ use v1::{Frame, Nothing};
 /// The metadata key for the hello of a stream.
 const HELLO: &str = "zke-hello-bin";
 /// The time between two checks whether the certificate with which a stream was opened is still accepted.
-const ISSUE_LOOK_INTERVAL: Duration = Duration::from_secs(5);
+const ISSUE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of streams per connection. A member has one link, and at most one vote and one snapshot for
 /// each other member.
 const STREAMS_MAX: u32 = 64;
@@ -126,7 +126,7 @@ impl Credentials {
     /// Completes when the certificate of a connected member is no longer accepted.
     async fn refused(&self, caller: &PeerInfo) {
         loop {
-            tokio::time::sleep(ISSUE_LOOK_INTERVAL).await;
+            tokio::time::sleep(ISSUE_CHECK_INTERVAL).await;
             if self.refuses(caller.issue) || self.distrusts(caller) {
                 return;
             }

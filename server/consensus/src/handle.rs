@@ -119,7 +119,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         let looking = parts.clone();
         detach::<R>(async move {
             let Parts { core, leadership, serving, stalls, .. } = &*looking;
-            let looks = async {
+            let checks = async {
                 futures::join!(
                     leader::run(core, leadership, &reconciler),
                     link.run_leases(),
@@ -128,11 +128,11 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                     volume_watch.run(core, leadership),
                 )
             };
-            // These must be polled in this order and in one task: see `Looks::next`.
+            // These must be polled in this order and in one task: see `Checks::next`.
             tokio::select! {
                 biased;
                 () = core.run_elections() => {}
-                _ = looks => {}
+                _ = checks => {}
             }
         });
         MemberHandle { parts }
@@ -190,7 +190,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
 
     /// The last applied index, and the content of `/zookeeper/config` at it. Never blocks the thread.
     pub async fn configuration(&self) -> (LogIndex, Option<Configuration>) {
-        self.parts.core.replica.look::<R, _>(|state: &State| (state.applied().0, state.configuration())).await
+        self.parts.core.replica.peek::<R, _>(|state: &State| (state.applied().0, state.configuration())).await
     }
 
     /// Logs once how this server's file differs from the configuration of the ensemble. Call this when the

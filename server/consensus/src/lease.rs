@@ -11,7 +11,7 @@
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::looks::LOOK_INTERVAL_MS;
+use crate::checks::CHECK_INTERVAL_MS;
 
 /// Maximum number of pending lease requests of one member. The lease ends before the member can send more.
 const REQUESTS_WAITING_MAX: usize = 8;
@@ -19,7 +19,7 @@ const REQUESTS_WAITING_MAX: usize = 8;
 /// Returns the time between two requests for a lease, in milliseconds. Three of them may be lost before the lease ends.
 /// There are at least several per second, because they also report the sessions whose clients have sent something.
 pub fn renew_interval_ms(lease_ms: u64) -> u64 {
-    (lease_ms / 4).clamp(10, LOOK_INTERVAL_MS)
+    (lease_ms / 4).clamp(10, CHECK_INTERVAL_MS)
 }
 
 /// The requests of one member that the leader has not granted yet.

@@ -119,7 +119,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
     /// Makes the link request the next lease whenever it is time, until the process ends.
     pub(crate) async fn run_leases(&self) {
         while !self.core.is_stopping() {
-            self.core.looks.next(renew_interval_ms(self.core.options.lease_ms())).await;
+            self.core.checks.next(renew_interval_ms(self.core.options.lease_ms())).await;
             self.lease_due.notify_one();
         }
     }

@@ -40,7 +40,7 @@ impl<R: AsyncRuntime> Core<R> {
 
     pub(crate) async fn expect_control(&self, control_epoch: u64) -> Result<(), AdminError> {
         self.expect_leader()?;
-        let current = self.replica.look::<R, _>(State::control_epoch).await;
+        let current = self.replica.peek::<R, _>(State::control_epoch).await;
         if current == control_epoch {
             return Ok(());
         }
@@ -72,7 +72,7 @@ impl<R: AsyncRuntime> Core<R> {
         node: PeerNode,
     ) -> Result<LogIndex, AdminError> {
         self.expect_control(control_epoch).await?;
-        if self.replica.look::<R, _>(|state| state.is_retired(learner)).await {
+        if self.replica.peek::<R, _>(|state| state.is_retired(learner)).await {
             return Err(precondition(format!("member {learner} is retired; its disk needs a new id")));
         }
         let membership = self.membership();
@@ -97,7 +97,7 @@ impl<R: AsyncRuntime> Core<R> {
         }
         let wanted: BTreeSet<u64> = voters.iter().map(|id| id.0).collect();
         let retired = |state: &State| voters.iter().copied().find(|id| state.is_retired(*id));
-        if let Some(gone) = self.replica.look::<R, _>(retired).await {
+        if let Some(gone) = self.replica.peek::<R, _>(retired).await {
             return Err(precondition(format!("member {gone} is retired")));
         }
         let expected = self.expect_config(expect_config).await?;

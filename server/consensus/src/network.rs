@@ -24,9 +24,9 @@ use tokio::sync::OwnedMutexGuard;
 use zke_tree::MemberId;
 
 use crate::addresses::Addresses;
+use crate::checks::HEARTBEAT_INTERVAL_MS;
 use crate::codec;
 use crate::core::detach;
-use crate::looks::HEARTBEAT_INTERVAL_MS;
 use crate::member::Member;
 use crate::peer::{self, FrameStream, Hello, StreamKind, Transport as _};
 use crate::snapshots::SnapshotHandle;

@@ -9,7 +9,7 @@ use zke_tree::Outlived;
 
 /// Maximum number of removals that are proposed at one check. With a check every 320 ms, that is 7,700 a minute.
 /// ZooKeeper's limit is 10,000.
-const REMOVALS_PER_LOOK_MAX: usize = 41;
+const REMOVALS_PER_CHECK_MAX: usize = 41;
 
 /// The search for expired nodes during one term of leadership.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ impl Reaper {
 
     /// Returns what to remove now, `elapsed_ms` after the last check. `search` does one step of a search. It returns
     /// `None` while the state is busy, and is called again at the next check.
-    pub fn look(
+    pub fn check(
         &mut self,
         elapsed_ms: u64,
         search: impl FnOnce(u32) -> Option<Outlived>,
@@ -41,13 +41,13 @@ impl Reaper {
             // The new search finds the remaining nodes again.
             self.due.clear();
         }
-        if self.due.len() < REMOVALS_PER_LOOK_MAX
+        if self.due.len() < REMOVALS_PER_CHECK_MAX
             && let Some(found) = self.next.and_then(search)
         {
             self.next = found.next;
             self.due.extend(found.paths);
         }
-        self.due.drain(..self.due.len().min(REMOVALS_PER_LOOK_MAX))
+        self.due.drain(..self.due.len().min(REMOVALS_PER_CHECK_MAX))
     }
 }
 
@@ -67,7 +67,7 @@ mod tests {
 
     /// Returns what is removed at a check a tenth of a second after the last one.
     fn removed(reaper: &mut Reaper, search: impl FnOnce(u32) -> Option<Outlived>) -> Vec<String> {
-        reaper.look(100, search).collect()
+        reaper.check(100, search).collect()
     }
 
     #[test]
@@ -85,7 +85,7 @@ mod tests {
     fn many_go_little_by_little_in_order_and_once() {
         let mut reaper = Reaper::new(100);
         let mut gone = removed(&mut reaper, |from| found(0..100, Some(from + 7)));
-        assert_eq!(gone.len(), REMOVALS_PER_LOOK_MAX);
+        assert_eq!(gone.len(), REMOVALS_PER_CHECK_MAX);
         gone.extend(removed(&mut reaper, |_| panic!("enough are waiting")));
         // The search continues where it stopped, although the next one should have started.
         gone.extend(removed(&mut reaper, |from| found(100..100 + from as usize, None)));

@@ -27,7 +27,7 @@ use crate::types::{RaftEntry, RaftLogId, RaftStoredMembership};
 /// heartbeats.
 const STATE_PATIENCE: Duration = Duration::from_millis(10);
 /// The pause before the task tries again, in which the other tasks of its thread can run.
-const LOOK_PAUSE: Duration = Duration::from_millis(10);
+const CHECK_PAUSE: Duration = Duration::from_millis(10);
 
 /// The daemon's reaction to applied commands.
 ///
@@ -103,17 +103,17 @@ impl Replica {
     }
 
     /// Reads the state on a task of Raft, whose thread must not wait for the lock for as long as a large entry takes.
-    pub async fn look<R: AsyncRuntime, T>(&self, read: impl Fn(&State) -> T) -> T {
+    pub async fn peek<R: AsyncRuntime, T>(&self, read: impl Fn(&State) -> T) -> T {
         loop {
-            if let Some(seen) = self.look_now(&read) {
+            if let Some(seen) = self.try_peek(&read) {
                 return seen;
             }
-            R::sleep(LOOK_PAUSE).await;
+            R::sleep(CHECK_PAUSE).await;
         }
     }
 
-    /// Like `look`, but returns `None` if apply holds the lock.
-    pub fn look_now<T>(&self, read: impl FnOnce(&State) -> T) -> Option<T> {
+    /// Like `peek`, but returns `None` if apply holds the lock.
+    pub fn try_peek<T>(&self, read: impl FnOnce(&State) -> T) -> Option<T> {
         self.state.try_read_for(STATE_PATIENCE).map(|state| read(&state))
     }
 

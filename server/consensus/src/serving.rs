@@ -9,10 +9,10 @@ use zke_tree::LogIndex;
 
 use crate::agreement::Divergence;
 use crate::barriers::Barriers;
+use crate::checks::{CHECK_INTERVAL_MS, CHECK_INTERVAL_MS_MAX};
 use crate::core::Core;
 use crate::latest::Latest;
 use crate::lease::ServingLease;
-use crate::looks::{LOOK_INTERVAL_MS, LOOK_INTERVAL_MS_MAX};
 
 /// The time between two checks of a member that waits to serve clients, in milliseconds.
 const WAITING_REVIEW_MS: u64 = 25;
@@ -170,9 +170,9 @@ impl<R: AsyncRuntime> ServingState<R> {
         let serving = self.serving.get();
         let sleep_ms = match (serving, self.lease.left_ms(self.core.clock.boot_ms())) {
             (Serving::No(_), _) => WAITING_REVIEW_MS,
-            (Serving::Yes, left_ms @ 1..=LOOK_INTERVAL_MS_MAX) => left_ms,
+            (Serving::Yes, left_ms @ 1..=CHECK_INTERVAL_MS_MAX) => left_ms,
             // A member that is its own quorum serves without a lease.
-            (Serving::Yes, _) => return self.core.looks.next(LOOK_INTERVAL_MS).await,
+            (Serving::Yes, _) => return self.core.checks.next(CHECK_INTERVAL_MS).await,
         };
         R::sleep(Duration::from_millis(sleep_ms)).await;
     }

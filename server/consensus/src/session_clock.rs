@@ -186,9 +186,9 @@ mod tests {
     fn a_session_with_many_nodes_ends_although_others_end_all_the_time() {
         let mut clock = SessionClock::new(0);
         let large = Timed { ephemerals: ENDINGS_MAX, ..session(1_000, 500, 0) };
-        let ended = (0..100).position(|look| {
+        let ended = (0..100).position(|check| {
             // The first of them ends at this advance, the second one at the next.
-            let sessions = [session(look, 500, 0), session(look + 1, 500, 0), large];
+            let sessions = [session(check, 500, 0), session(check + 1, 500, 0), large];
             clock.advance(500, 500, sessions).contains(&(large.id, 0))
         });
         assert_eq!(ended, Some(2));

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use crate::looks::LOOK_INTERVAL_MS;
+use crate::checks::CHECK_INTERVAL_MS;
 
 /// The longest time for a write, in milliseconds. Longer than an election and a slow flush together, shorter than the
 /// session timeouts that clients ask for.
@@ -55,7 +55,7 @@ pub(crate) struct StallWatch {
 
 impl StallWatch {
     /// Does one check, `elapsed_ms` after the last one. Returns the reason if writes do not complete.
-    pub(crate) fn look(&mut self, elapsed_ms: u64, seen: &Seen) -> Option<Stalled> {
+    pub(crate) fn check(&mut self, elapsed_ms: u64, seen: &Seen) -> Option<Stalled> {
         self.now_ms = count_ms(self.now_ms, elapsed_ms, u64::MAX);
         self.lacks_room_ms =
             count_ms(self.lacks_room_ms, elapsed_ms, if seen.lacks_room { u64::MAX } else { 0 });
@@ -79,7 +79,7 @@ impl StallWatch {
 /// Returns how long something has lasted, counting only the time in which this process ran. `before_ms` is the result
 /// of the last check, which was `elapsed_ms` ago, and `lasts_ms` is the duration by the clock.
 pub(crate) fn count_ms(before_ms: u64, elapsed_ms: u64, lasts_ms: u64) -> u64 {
-    (before_ms + elapsed_ms.min(2 * LOOK_INTERVAL_MS)).min(lasts_ms)
+    (before_ms + elapsed_ms.min(2 * CHECK_INTERVAL_MS)).min(lasts_ms)
 }
 
 fn is_over(since_ms: u64, now_ms: u64) -> bool {
@@ -95,16 +95,17 @@ mod tests {
     /// Returns the first check that reports a stall, and its reason.
     fn first(seen: impl Fn(u64) -> Seen) -> Option<(u64, Stalled)> {
         let mut watch = StallWatch::default();
-        (0..200).find_map(|look| watch.look(LOOK_INTERVAL_MS, &seen(look)).map(|stalled| (look, stalled)))
+        (0..200)
+            .find_map(|check| watch.check(CHECK_INTERVAL_MS, &seen(check)).map(|stalled| (check, stalled)))
     }
 
     #[test]
     fn an_idle_member_and_one_that_is_busy_are_not_stalled() {
         assert_eq!(first(|_| IDLE), None);
         assert_eq!(
-            first(|look| Seen {
-                writes: look * 10..look * 10 + 90,
-                flush_ms: look % 10 * LOOK_INTERVAL_MS,
+            first(|check| Seen {
+                writes: check * 10..check * 10 + 90,
+                flush_ms: check % 10 * CHECK_INTERVAL_MS,
                 ..IDLE
             }),
             None
@@ -115,7 +116,7 @@ mod tests {
     fn a_write_that_takes_more_than_three_seconds_is_noticed_although_others_end() {
         assert_eq!(first(|_| Seen { writes: 7..8, ..IDLE }), Some((10, Stalled::Ensemble)));
         // Ten writes for each check, each of which takes four seconds.
-        let queue = |look: u64| Seen { writes: (look * 10).saturating_sub(130)..look * 10, ..IDLE };
+        let queue = |check: u64| Seen { writes: (check * 10).saturating_sub(130)..check * 10, ..IDLE };
         assert!(matches!(first(queue), Some((10..=12, Stalled::Ensemble))));
     }
 
@@ -123,19 +124,19 @@ mod tests {
     fn the_reason_is_named() {
         let writes = 7..8;
         assert_eq!(
-            first(|look| Seen { writes: writes.clone(), flush_ms: look * LOOK_INTERVAL_MS, ..IDLE }),
+            first(|check| Seen { writes: writes.clone(), flush_ms: check * CHECK_INTERVAL_MS, ..IDLE }),
             Some((10, Stalled::Disk))
         );
         let full =
-            |look| Seen { writes: writes.clone(), flush_ms: look * LOOK_INTERVAL_MS, lacks_room: true };
+            |check| Seen { writes: writes.clone(), flush_ms: check * CHECK_INTERVAL_MS, lacks_room: true };
         assert_eq!(first(full), Some((9, Stalled::Full)));
-        assert_eq!(first(|look| Seen { lacks_room: look % 10 != 0, ..IDLE }), None);
+        assert_eq!(first(|check| Seen { lacks_room: check % 10 != 0, ..IDLE }), None);
     }
 
     #[test]
     fn a_process_that_slept_does_not_find_its_writes_late() {
         let mut watch = StallWatch::default();
-        assert_eq!(watch.look(250, &Seen { writes: 7..8, flush_ms: 100, lacks_room: true }), None);
-        assert_eq!(watch.look(60_000, &Seen { writes: 7..8, flush_ms: 60_100, lacks_room: true }), None);
+        assert_eq!(watch.check(250, &Seen { writes: 7..8, flush_ms: 100, lacks_room: true }), None);
+        assert_eq!(watch.check(60_000, &Seen { writes: 7..8, flush_ms: 60_100, lacks_room: true }), None);
     }
 }

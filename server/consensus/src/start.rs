@@ -140,7 +140,7 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Op
     let volumes = Volumes { disk, log_disk, segment_bytes, snapshot_after_bytes_max };
     let volume_watch = VolumeWatch {
         space: Arc::new(Space::new(volumes.shares()?)),
-        look: volume_watch::look_at(volumes, log.reserve()),
+        measure: volume_watch::measure_with(volumes, log.reserve()),
         worker: space_worker,
         log_room: Arc::new(LogRoom::new(log.reader(), log.reserve())),
         flushes: flushes.clone(),

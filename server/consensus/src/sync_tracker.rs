@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::looks::LOOK_INTERVAL_MS;
+use crate::checks::CHECK_INTERVAL_MS;
 
 /// The time between two samples, in milliseconds.
-pub const SAMPLE_INTERVAL_MS: u64 = 2 * LOOK_INTERVAL_MS;
+pub const SAMPLE_INTERVAL_MS: u64 = 2 * CHECK_INTERVAL_MS;
 /// The number of samples in a row at which a member must have kept up: 5 s.
 const SAMPLES_IN_SYNC: u32 = 8;
 

@@ -37,9 +37,9 @@ const STALL_DEADLINE: Duration = Duration::from_secs(10);
 /// Interval between the receiver's reports that it is working. Some of these reports may arrive late.
 const WORKING_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between checks of the volume while the receiver has no room for a snapshot.
-const ROOM_LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum number of checks for room: one minute. After that, the leader has a newer snapshot, which may be smaller.
-const ROOM_LOOKS_MAX: u32 = 120;
+const ROOM_CHECKS_MAX: u32 = 120;
 
 /// Sends the bytes that the receiver does not have yet. Returns the receiver's vote. If that vote is later than the one
 /// in the header, the receiver has refused the snapshot.
@@ -133,9 +133,9 @@ pub(crate) async fn receive<R: AsyncRuntime>(
 
 /// Waits for room on the volume, then starts to receive. A refusal would only make the leader try again at once.
 async fn begin<R: AsyncRuntime>(snapshots: &Snapshots, header: &Header) -> io::Result<Incoming> {
-    for _ in 0..ROOM_LOOKS_MAX {
+    for _ in 0..ROOM_CHECKS_MAX {
         match snapshots.receive(header).await {
-            Err(error) if is_full(&error) => R::sleep(ROOM_LOOK_INTERVAL).await,
+            Err(error) if is_full(&error) => R::sleep(ROOM_CHECK_INTERVAL).await,
             begun => return begun,
         }
     }

@@ -5,26 +5,26 @@ use std::sync::Arc;
 use openraft::AsyncRuntime;
 use zke_storage::{Disk, Reserve, StorageError, delete_set_aside};
 
+use crate::checks::CHECK_INTERVAL_MS;
 use crate::core::Core;
 use crate::flush_watch::Flushes;
 use crate::leadership::Leadership;
 use crate::log_room::LogRoom;
-use crate::looks::LOOK_INTERVAL_MS;
 use crate::shares::{self, Shares};
 use crate::space::Space;
 use crate::worker::Worker;
 
 /// The number of intervals between two checks of the volumes while nothing is written. The checks continue because
 /// other programs may fill the volumes.
-const LOOKS_WHILE_IDLE: u32 = 6;
+const CHECKS_WHILE_IDLE: u32 = 6;
 /// A leader without room tries to hand over again after this many checks: ten seconds. Writes are held back while it
 /// tries.
-const LOOKS_PER_HAND_OVER: u32 = 32;
+const CHECKS_PER_HAND_OVER: u32 = 32;
 
 /// Checks the volumes for a tree of this many bytes, and restores the reserve of the log.
-pub(crate) type Look = Arc<dyn Fn(u64) -> Result<Shares, StorageError> + Send + Sync>;
+pub(crate) type Measure = Arc<dyn Fn(u64) -> Result<Shares, StorageError> + Send + Sync>;
 
-pub(crate) fn look_at<D: Disk>(volumes: Volumes<D>, reserve: Reserve<D>) -> Look {
+pub(crate) fn measure_with<D: Disk>(volumes: Volumes<D>, reserve: Reserve<D>) -> Measure {
     Arc::new(move |tree_bytes| {
         volumes.reclaim(tree_bytes)?;
         reserve.fill()?;
@@ -65,8 +65,8 @@ impl<D: Disk> Volumes<D> {
 }
 
 pub(crate) struct VolumeWatch {
-    pub(crate) look: Look,
-    /// Runs `look`, which may wait for the disk.
+    pub(crate) measure: Measure,
+    /// Runs `measure`, which may wait for the disk.
     pub(crate) worker: Worker,
     pub(crate) space: Arc<Space>,
     pub(crate) log_room: Arc<LogRoom>,
@@ -76,20 +76,20 @@ pub(crate) struct VolumeWatch {
 impl VolumeWatch {
     /// Checks the volumes until the process ends.
     pub(crate) async fn run<R: AsyncRuntime>(&self, core: &Core<R>, leadership: &Leadership<R>) {
-        let (mut failed, mut low_looks) = (false, 0_u32);
+        let (mut failed, mut low_checks) = (false, 0_u32);
         while !core.is_stopping() {
             let written = self.flushes.begun();
-            let looking = self.look.clone();
+            let measure = self.measure.clone();
             let bytes = core.replica.glance().snapshot_bytes;
-            let looked = self.worker.run(move || looking(bytes)).await;
-            match looked {
+            let measured = self.worker.run(move || measure(bytes)).await;
+            match measured {
                 Ok(Ok(shares)) => {
                     failed = false;
                     if self.space.note(shares, bytes) {
                         say_low(self.space.is_low(), shares, bytes);
                     }
-                    low_looks = if self.space.is_low() { low_looks.wrapping_add(1) } else { 0 };
-                    if low_looks % LOOKS_PER_HAND_OVER == 1 {
+                    low_checks = if self.space.is_low() { low_checks.wrapping_add(1) } else { 0 };
+                    if low_checks % CHECKS_PER_HAND_OVER == 1 {
                         leave_low_volume(leadership).await;
                     }
                 }
@@ -113,11 +113,11 @@ impl VolumeWatch {
     ///
     /// The log is also reviewed after the first interval without writes, which is the best moment for a snapshot.
     async fn wait_written<R: AsyncRuntime>(&self, core: &Core<R>, written: u64) {
-        for look in 1..=LOOKS_WHILE_IDLE {
-            core.looks.next(LOOK_INTERVAL_MS).await;
+        for check in 1..=CHECKS_WHILE_IDLE {
+            core.checks.next(CHECK_INTERVAL_MS).await;
             let writes = self.flushes.begun() != written || self.log_room.is_wanted();
-            let is_due = writes || self.space.is_low() || core.is_stopping() || look == LOOKS_WHILE_IDLE;
-            if is_due || look == 1 {
+            let is_due = writes || self.space.is_low() || core.is_stopping() || check == CHECKS_WHILE_IDLE;
+            if is_due || check == 1 {
                 self.log_room.review();
             }
             if is_due {

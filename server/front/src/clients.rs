@@ -35,7 +35,7 @@ const READ_ONLY_DELAY_MIN: Duration = Duration::from_secs(2);
 /// per second is never closed.
 const UNREAD_PATIENCE: Duration = Duration::from_secs(3);
 /// The time between two checks for pending verdicts and for a shortage of memory.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause between closing two connections during a shortage of memory.
 const UNREAD_CLOSE_INTERVAL: Duration = Duration::from_millis(200);
 /// Limit on the unwritten bytes of all clients. At this limit, clients that do not read are disconnected even if no
@@ -111,14 +111,14 @@ impl<R: AsyncRuntime> Clients<R> {
 
     /// Does the periodic checks. They share one timer, because waking a thread costs more than they do.
     async fn look(&self) {
-        let mut interval = LOOK_INTERVAL;
+        let mut interval = CHECK_INTERVAL;
         let mut before = self.uptime();
         loop {
             R::sleep(interval).await;
             let now = self.uptime();
             self.give_verdicts(now, now.saturating_sub(before + interval));
             before = now;
-            interval = LOOK_INTERVAL;
+            interval = CHECK_INTERVAL;
             if self.stats.answers_waiting.get() > 0 || self.stats.unwritten_bytes.get() >= UNREAD_MAX_BYTES {
                 interval = UNREAD_CLOSE_INTERVAL;
                 self.close_unread();

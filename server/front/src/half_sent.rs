@@ -17,7 +17,7 @@ const SHARE_BYTES: usize = 16 << 10;
 const ALL_MAX_BYTES: u64 = 64 << 20;
 /// Time limit for a request to arrive while others need the room. A megabyte takes a tenth of that at 16 Mbit/s.
 const PATIENCE: Duration = Duration::from_secs(5);
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The request that one connection is sending.
 pub struct HalfSent<'a, R: AsyncRuntime> {
@@ -56,7 +56,7 @@ impl<'a, R: AsyncRuntime> HalfSent<'a, R> {
             } else if self.begun.elapsed() >= self.patience {
                 return false;
             } else {
-                Box::pin(R::sleep(LOOK_INTERVAL)).await;
+                Box::pin(R::sleep(CHECK_INTERVAL)).await;
             }
         }
         true
@@ -71,7 +71,7 @@ impl<'a, R: AsyncRuntime> HalfSent<'a, R> {
         Box::pin(async {
             R::sleep_until(self.begun + self.patience).await;
             while !self.is_full() {
-                R::sleep(LOOK_INTERVAL).await;
+                R::sleep(CHECK_INTERVAL).await;
             }
         })
         .await;
@@ -149,7 +149,7 @@ mod tests {
         slow.set(&start_of(1 << 20, 100_000), false);
         tokio::select! {
             () = slow.overdue() => panic!("there is room"),
-            () = sleep(LOOK_INTERVAL * 3) => {}
+            () = sleep(CHECK_INTERVAL * 3) => {}
         }
         assert!(slow.has_room().await);
     }

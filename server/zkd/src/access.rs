@@ -23,7 +23,7 @@ use crate::jaas::{self, JaasError};
 use crate::tls::{ClientTls, TlsError};
 
 /// Interval between reads of the files. Kubernetes itself needs up to a minute to show a changed Secret.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 pub struct Access {
     security: Security,
@@ -72,7 +72,7 @@ impl Access {
     /// Reloads the files periodically, for as long as it is polled.
     pub async fn follow_files(self: &Arc<Self>) {
         loop {
-            sleep(LOOK_INTERVAL).await;
+            sleep(CHECK_INTERVAL).await;
             let access = Arc::clone(self);
             // A mounted file may be slow. If it hangs, only this loop stops.
             if let Err(error) = tokio::task::spawn_blocking(move || access.reload()).await {

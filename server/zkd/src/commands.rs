@@ -116,10 +116,10 @@ pub fn run(command: Command) -> ExitCode {
 
 fn look(inspect: &inspect::Inspect) -> ExitCode {
     let mut out = BufWriter::new(io::stdout().lock());
-    let looked = inspect.run(&mut out);
+    let inspected = inspect.run(&mut out);
     // A reader that stopped early, such as head, is no error.
     let _ = out.flush();
-    match looked {
+    match inspected {
         Ok(()) => ExitCode::SUCCESS,
         Err(inspect::Flaw::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         Err(flaw) => {

@@ -80,10 +80,10 @@ type Answer = (StatusCode, String);
 
 /// Reports whether the process runs and its apply thread is not stuck.
 async fn livez(State(daemon): State<Arc<Daemon>>) -> Answer {
-    let looked = tokio::task::spawn_blocking(move || {
+    let answered = tokio::task::spawn_blocking(move || {
         daemon.clients.ensemble.state().try_read_for(LIVE_TIMEOUT).is_some()
     });
-    match looked.await {
+    match answered.await {
         Ok(true) => (StatusCode::OK, "ok\n".to_owned()),
         _ => (StatusCode::SERVICE_UNAVAILABLE, "the thread that applies the log is stuck\n".to_owned()),
     }

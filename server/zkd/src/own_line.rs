@@ -18,7 +18,7 @@ use crate::daemon::Daemon;
 use crate::peer_port;
 
 /// The configuration is read at most this often, however many entries are applied.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Follows the line of `my_id` as long as it is polled. `peers` is the peer address from the file. That port stays
 /// open, because the files of the other servers name it.
@@ -46,7 +46,7 @@ pub(crate) async fn follow(daemon: Arc<Daemon>, my_id: ServerId, peers: Listen, 
                 }
             }
         }
-        sleep(LOOK_INTERVAL).await;
+        sleep(CHECK_INTERVAL).await;
     }
 }
 

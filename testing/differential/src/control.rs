@@ -17,7 +17,7 @@ use zke_wire::{Acl, ConnectResponse, ErrorCode, ReplyHeader, Request, Response, 
 const TIMEOUT_MS: i32 = 60_000;
 /// Time limit for a session to expire on a busy machine: about ten times the usual time.
 const EXPIRY: Duration = Duration::from_secs(40);
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The parent of all quotas.
 const QUOTA: &str = "/zookeeper/quota";
 
@@ -79,7 +79,7 @@ impl Control {
                     EXPIRY.as_secs()
                 );
             }
-            sleep(LOOK_INTERVAL);
+            sleep(POLL_INTERVAL);
         }
         Ok(())
     }

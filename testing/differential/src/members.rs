@@ -11,7 +11,7 @@ use crate::control::Control;
 
 /// Time limit for a member to apply a committed write on a busy machine.
 const CATCH_UP: Duration = Duration::from_secs(30);
-const LOOK_INTERVAL: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The members of an ensemble. There is at least one.
 pub struct Members(Vec<(SocketAddr, Control)>);
@@ -50,7 +50,7 @@ impl Members {
         for ((address, control), applied) in self.0.iter_mut().zip(applied) {
             while applied < newest && control.zxid()? < newest {
                 ensure!(begun.elapsed() < CATCH_UP, "{address} has not applied zxid {newest} in time");
-                sleep(LOOK_INTERVAL);
+                sleep(POLL_INTERVAL);
             }
         }
         Ok(())

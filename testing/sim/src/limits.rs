@@ -20,7 +20,7 @@ const SESSION_TIMEOUT_MS: i32 = 2_000;
 /// Time limit for the answer to a read, or to all requests of the client that sends too many.
 const DEADLINE: Duration = Duration::from_secs(5);
 /// The polling interval. It is shorter than the round trip that every `sync` needs.
-const LOOK_INTERVAL: Duration = Duration::from_micros(50);
+const POLL_INTERVAL: Duration = Duration::from_micros(50);
 
 /// Tests the three limits. Call this while all members serve and no fault is active. No other client may use `client`
 /// or the next two numbers.
@@ -80,7 +80,7 @@ async fn send_too_many(world: &World, client: usize, member: usize) {
                 most <= Some(MAX_OUTSTANDING),
                 "COST: member {member} keeps {most:?} requests of one client"
             );
-            if let Ok(chunk) = SimRuntime::timeout(LOOK_INTERVAL, near.incoming.recv()).await {
+            if let Ok(chunk) = SimRuntime::timeout(POLL_INTERVAL, near.incoming.recv()).await {
                 buffer.extend_from_slice(&chunk?);
             }
             while frames.next(&mut buffer).ok()?.is_some() {

@@ -21,7 +21,7 @@ const DIGEST_INTERVAL: usize = 128;
 /// Time limit for sessions that were not closed to expire, and for their ephemeral nodes to be
 /// deleted.
 const EQUAL_LIMIT: Duration = Duration::from_secs(40);
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The result of the checker.
 #[derive(Debug, Default)]
@@ -83,7 +83,7 @@ fn equal_tree(runtime: &Runtime, members: &[SocketAddr]) -> Result<(Tree, i64), 
         if begun.elapsed() > EQUAL_LIMIT {
             return Err(format!("EQ: {differs}"));
         }
-        sleep(LOOK_INTERVAL);
+        sleep(POLL_INTERVAL);
     }
 }
 

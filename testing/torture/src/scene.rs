@@ -24,7 +24,7 @@ const SERVE_AGAIN_LIMIT: Duration = Duration::from_secs(15);
 /// Time limit for each client to get a write acknowledged after everything is repaired. A client
 /// may deliberately be silent for nine seconds.
 const ALL_WRITE_LIMIT: Duration = Duration::from_secs(40);
-const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 pub struct Scene {
     pub ensemble: Ensemble,
@@ -120,7 +120,7 @@ impl Scene {
                 "LIVE: no write was acknowledged within {} s after {after}",
                 SERVE_AGAIN_LIMIT.as_secs()
             );
-            sleep(LOOK_INTERVAL);
+            sleep(POLL_INTERVAL);
         }
         let took = begun.elapsed();
         self.slowest = self.slowest.max(took);
@@ -145,7 +145,7 @@ impl Scene {
                 "LIVE: all members serve, but a client had no write acknowledged within {} s",
                 ALL_WRITE_LIMIT.as_secs()
             );
-            sleep(LOOK_INTERVAL);
+            sleep(POLL_INTERVAL);
         }
         self.note("every client has written");
         Ok(())

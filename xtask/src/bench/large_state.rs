@@ -23,7 +23,7 @@ use crate::gaps::writers::Writers;
 const ZOO_CFG: &str = "snapCount=20000\n";
 /// Time limit for each event: several times what a tree of 5 GiB takes on two cores.
 const EVENT_LIMIT: Duration = Duration::from_secs(600);
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The measurements of one event.
 #[derive(Debug, Serialize)]
@@ -164,7 +164,7 @@ fn wait(server: &mut Server, look: impl Fn(&Server) -> Result<Option<Duration>>)
         }
         ensure!(server.is_running()?, "the server has ended");
         ensure!(begun.elapsed() < EVENT_LIMIT, "it has not finished after {} s", EVENT_LIMIT.as_secs());
-        sleep(LOOK_INTERVAL);
+        sleep(POLL_INTERVAL);
     }
 }
 

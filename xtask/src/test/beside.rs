@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs `work` for each job in a thread of its own, and calls `ended` with its duration and result.
 ///
@@ -38,7 +38,7 @@ pub fn run<T: Clone + Send + Sync>(
                     let outcome = outcome.unwrap_or_else(|_| Err(anyhow!("the thread of the job panicked")));
                     ended(&running.remove(at), started.elapsed(), outcome);
                 }
-                None => thread::sleep(LOOK_INTERVAL),
+                None => thread::sleep(POLL_INTERVAL),
             }
         }
     });

@@ -24,11 +24,12 @@ pub struct Report {
 }
 
 impl Report {
-    pub fn new(files: &Files, problems: Vec<String>, ensemble: &Ensemble, look: &Observation) -> Self {
+    pub fn new(files: &Files, problems: Vec<String>, ensemble: &Ensemble, observation: &Observation) -> Self {
         let revision = files.users.revision.clone();
-        let lacks_tls =
-            |ordinal| ensemble.client_tls().is_some() && !look.pods.get(ordinal).is_some_and(serves_tls);
-        let serving = look.answers.iter().filter(|(_, answer)| answer.ready);
+        let lacks_tls = |ordinal| {
+            ensemble.client_tls().is_some() && !observation.pods.get(ordinal).is_some_and(serves_tls)
+        };
+        let serving = observation.answers.iter().filter(|(_, answer)| answer.ready);
         let late =
             serving.filter(|(ordinal, answer)| answer.users_revision != revision || lacks_tls(*ordinal));
         let waiting_for = late.map(|(ordinal, _)| ensemble.names.pod(*ordinal)).collect();

@@ -17,7 +17,7 @@ impl Actor<'_> {
     pub(super) async fn discard(&self, discard: &Discard) -> Result<(), Error> {
         let Discard { ordinal, claim_uid, volume, pod_uid, force } = discard;
         if *volume == ClaimRetention::Retain
-            && let Some(name) = self.look.claims.get(ordinal).and_then(volume_name)
+            && let Some(name) = self.observation.claims.get(ordinal).and_then(volume_name)
         {
             let patch = Patch::Merge(json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}}));
             let kept =
@@ -27,7 +27,9 @@ impl Actor<'_> {
             )))?;
         }
         self.delete_claim(*ordinal, claim_uid).await?;
-        let Some(pod) = self.look.pods.get(ordinal).filter(|_| pod_uid.is_some()) else { return Ok(()) };
+        let Some(pod) = self.observation.pods.get(ordinal).filter(|_| pod_uid.is_some()) else {
+            return Ok(());
+        };
         let name = self.ensemble.names.pod(*ordinal);
         // Only a finalizer keeps this pod from being deleted. The error delays the next attempt.
         if pod.metadata.deletion_grace_period_seconds == Some(0) {

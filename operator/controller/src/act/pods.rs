@@ -26,7 +26,7 @@ impl Actor<'_> {
     /// Deletes a pod if it still has the observed version. A pod whose process has started since then is therefore not
     /// deleted.
     pub(super) async fn delete_pod(&self, ordinal: u32, uid: &str) -> Result<(), Error> {
-        let seen = self.look.pods.get(&ordinal).and_then(ResourceExt::resource_version);
+        let seen = self.observation.pods.get(&ordinal).and_then(ResourceExt::resource_version);
         let params = DeleteParams::default()
             .preconditions(Preconditions { uid: Some(uid.to_owned()), resource_version: seen });
         self.pods()
@@ -62,12 +62,12 @@ impl Actor<'_> {
     }
 
     pub(super) async fn resize_pod(&self, ordinal: u32) -> Result<(), Error> {
-        let Some(pod) = self.look.pods.get(&ordinal) else { return Ok(()) };
+        let Some(pod) = self.observation.pods.get(&ordinal) else { return Ok(()) };
         resize::begin(&self.pods(), pod, &self.template.pods).await
     }
 
     pub(super) async fn mark_resized(&self, ordinal: u32, revision: &Revision) -> Result<(), Error> {
-        let Some(pod) = self.look.pods.get(&ordinal) else { return Ok(()) };
+        let Some(pod) = self.observation.pods.get(&ordinal) else { return Ok(()) };
         resize::finish(&self.pods(), pod, revision).await
     }
 

@@ -31,19 +31,19 @@ pub struct Observation {
 impl Observation {
     pub async fn take(client: &Client, request: &Request) -> Result<Self, Error> {
         let job = job(client, &request.namespace, &request.job()).await?;
-        let mut look = Self::of(job, Vec::new());
-        if let Some(job) = look.own_job(request).cloned() {
-            look.pods = pods(client, &request.namespace, &job.uid().unwrap_or_default()).await?;
+        let mut observation = Self::of(job, Vec::new());
+        if let Some(job) = observation.own_job(request).cloned() {
+            observation.pods = pods(client, &request.namespace, &job.uid().unwrap_or_default()).await?;
             if outcome::state(&job) == JobState::Active {
-                look.obstacle = obstacle::read(client, &job, &look.pods).await;
+                observation.obstacle = obstacle::read(client, &job, &observation.pods).await;
             }
-            return Ok(look);
+            return Ok(observation);
         }
-        look.ensemble = ensemble(client, request).await?;
-        if look.ensemble.is_some() {
-            look.rivals = rivals(client, request).await?;
+        observation.ensemble = ensemble(client, request).await?;
+        if observation.ensemble.is_some() {
+            observation.rivals = rivals(client, request).await?;
         }
-        Ok(look)
+        Ok(observation)
     }
 
     pub fn of(job: Option<Job>, pods: Vec<Pod>) -> Self {

@@ -16,10 +16,15 @@ use crate::events::event;
 use crate::job::CONTAINER;
 use crate::job::outcome::{self, JobFailure};
 
-pub fn next(request: &Request, look: &Observation, verdict: &Verdict<'_>, now: Timestamp) -> ZkBackupStatus {
+pub fn next(
+    request: &Request,
+    observation: &Observation,
+    verdict: &Verdict<'_>,
+    now: Timestamp,
+) -> ZkBackupStatus {
     let mut status = request.status.clone();
     status.observed_generation = Some(request.generation);
-    recall_job(&mut status, request, look);
+    recall_job(&mut status, request, observation);
     let mut report = Report { request, status, now };
     match verdict {
         Verdict::Wait(waiting) => report.goes_on(BackupPhase::Pending, waiting.name(), waiting.to_string()),
@@ -27,18 +32,18 @@ pub fn next(request: &Request, look: &Observation, verdict: &Verdict<'_>, now: T
         Verdict::Start(_) => {}
         Verdict::Running => {
             let member = report.status.member.as_deref().unwrap_or("a member");
-            let message = outcome::hindrance(&look.pods, look.obstacle.as_deref())
+            let message = outcome::hindrance(&observation.pods, observation.obstacle.as_deref())
                 .unwrap_or_else(|| format!("a snapshot is being taken from {member}"));
             report.goes_on(BackupPhase::Running, "Running", message);
         }
         Verdict::Succeeded => {
             let ensemble_id = report.status.ensemble_id.clone().unwrap_or_default();
-            match outcome::artifact(&look.pods, &request.archive_path(&ensemble_id), &ensemble_id) {
+            match outcome::artifact(&observation.pods, &request.archive_path(&ensemble_id), &ensemble_id) {
                 Ok(artifact) => report.succeeded(artifact),
                 Err(complaint) => report.failed(&complaint),
             }
         }
-        Verdict::Failed(failure) => report.failed(&complaint(request, look, *failure)),
+        Verdict::Failed(failure) => report.failed(&complaint(request, observation, *failure)),
     }
     report.status
 }
@@ -64,8 +69,8 @@ pub fn news(before: &ZkBackupStatus, after: &ZkBackupStatus) -> Option<Event> {
 }
 
 /// Fills in the status fields about the start from the Job, because the Job is created before the status is written.
-fn recall_job(status: &mut ZkBackupStatus, request: &Request, look: &Observation) {
-    let Some(job) = look.own_job(request) else { return };
+fn recall_job(status: &mut ZkBackupStatus, request: &Request, observation: &Observation) {
+    let Some(job) = observation.own_job(request) else { return };
     let annotation = |key: &str| job.annotations().get(key).cloned();
     status.job = Some(request.job());
     status.member = annotation(MEMBER_ANNOTATION);
@@ -76,9 +81,9 @@ fn recall_job(status: &mut ZkBackupStatus, request: &Request, look: &Observation
     status.image = containers.find(|container| container.name == CONTAINER).and_then(|it| it.image.clone());
 }
 
-fn complaint(request: &Request, look: &Observation, failure: Failure) -> JobFailure {
+fn complaint(request: &Request, observation: &Observation, failure: Failure) -> JobFailure {
     let failed = match failure {
-        Failure::Job => look.own_job(request).map(|job| outcome::complaint_of(job, &look.pods)),
+        Failure::Job => observation.own_job(request).map(|job| outcome::complaint_of(job, &observation.pods)),
         Failure::Lost => Some(JobFailure {
             reason: "Lost".to_owned(),
             message: format!("Job {} was removed before its result was read", request.job()),

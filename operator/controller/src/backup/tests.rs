@@ -117,9 +117,9 @@ fn path() -> String {
 
 /// Returns the status after this Job and these pods were observed.
 fn seen(request: &Request, job: Option<Job>, pods: Vec<Pod>, second: i64) -> ZkBackupStatus {
-    let look = Observation::of(job, pods);
-    let verdict = judge(&look.attempt(request, &[]), at(second));
-    status::next(request, &look, &verdict, at(second))
+    let observation = Observation::of(job, pods);
+    let verdict = judge(&observation.attempt(request, &[]), at(second));
+    status::next(request, &observation, &verdict, at(second))
 }
 
 fn ready(status: &ZkBackupStatus) -> (&str, &str) {
@@ -263,9 +263,9 @@ fn a_deadline_says_what_was_waited_for() {
 fn what_events_tell_is_said_as_long_as_no_container_runs() {
     let request = request();
     let said = |pods| {
-        let mut look = Observation::of(Some(made()), pods);
-        look.obstacle = Some("told".to_owned());
-        let status = status::next(&request, &look, &Verdict::Running, at(60));
+        let mut observation = Observation::of(Some(made()), pods);
+        observation.obstacle = Some("told".to_owned());
+        let status = status::next(&request, &observation, &Verdict::Running, at(60));
         ready(&status).1.to_owned()
     };
     let pod = |state: serde_json::Value| -> Pod {

@@ -77,14 +77,14 @@ pub fn next(
     ensemble: &Ensemble,
     template: &WantedTemplate,
     replicas: u32,
-    look: &Observation,
+    observation: &Observation,
 ) -> StatefulSet {
-    let mut set = stateful_set(ensemble, template, replicas, look.stateful_set.as_ref());
+    let mut set = stateful_set(ensemble, template, replicas, observation.stateful_set.as_ref());
     let restarted_at =
         |metadata: &ObjectMeta| metadata.annotations.as_ref()?.get(ROLLOUT_ANNOTATION).cloned();
-    let kept = match &look.stateful_set {
+    let kept = match &observation.stateful_set {
         Some(live) => live.spec.as_ref().and_then(|spec| restarted_at(spec.template.metadata.as_ref()?)),
-        None => look.pods.values().filter_map(|pod| restarted_at(&pod.metadata)).max(),
+        None => observation.pods.values().filter_map(|pod| restarted_at(&pod.metadata)).max(),
     };
     if let Some((spec, time)) = set.spec.as_mut().zip(kept) {
         let annotations = spec.template.metadata.get_or_insert_default().annotations.get_or_insert_default();

@@ -40,11 +40,12 @@ enum NodeKey<'a> {
 }
 
 impl Volumes {
-    pub async fn read(client: &Client, ensemble: &Ensemble, look: &Observation) -> Self {
+    pub async fn read(client: &Client, ensemble: &Ensemble, observation: &Observation) -> Self {
         let (api, storage) = (&Api::<PersistentVolume>::all(client.clone()), &ensemble.spec.storage);
-        let is_silent =
-            |ordinal: &u32| Some(*ordinal) < look.replicas() && !look.answers.contains_key(ordinal);
-        let claims = look
+        let is_silent = |ordinal: &u32| {
+            Some(*ordinal) < observation.replicas() && !observation.answers.contains_key(ordinal)
+        };
+        let claims = observation
             .claims
             .iter()
             .filter(|(ordinal, claim)| is_silent(ordinal) || may_be_replaced(storage, claim));
@@ -53,7 +54,7 @@ impl Volumes {
             let node = match &volume {
                 Ok(volume) if is_silent(ordinal) => {
                     let of_pod =
-                        look.pods.get(ordinal).and_then(|pod| pod.spec.as_ref()?.node_name.as_deref());
+                        observation.pods.get(ordinal).and_then(|pod| pod.spec.as_ref()?.node_name.as_deref());
                     read_node(client, bound_node(volume, claim), of_pod).await
                 }
                 _ => None,
@@ -64,8 +65,10 @@ impl Volumes {
             matches!(api.get_metadata_opt(name).await, Ok(None)).then(|| name.clone())
         });
         let has_static_volume = |class: &String| {
-            let mut bound =
-                look.claims.values().filter(|claim| volume_name(claim).is_some() && !is_provisioned(claim));
+            let mut bound = observation
+                .claims
+                .values()
+                .filter(|claim| volume_name(claim).is_some() && !is_provisioned(claim));
             bound.any(|claim| {
                 claim.spec.as_ref().is_some_and(|spec| spec.storage_class_name.as_ref() == Some(class))
             })

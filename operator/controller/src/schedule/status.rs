@@ -16,7 +16,7 @@ use crate::schedule::observe::Observation;
 /// Returns the status after `turn` was carried out. `next` is the next slot.
 pub fn next(
     schedule: &ZkBackupSchedule,
-    look: &Observation,
+    observation: &Observation,
     turn: Turn,
     next: Option<Timestamp>,
     now: Timestamp,
@@ -36,17 +36,17 @@ pub fn next(
         Turn::Pass(slot) => status.settled_time = Some(Time(slot)),
         Turn::Hold(_) | Turn::Rest => {}
     }
-    status.active = look.active().map(|backup| ActiveBackup { name: backup.name_any() });
-    let success = look.newest_success();
+    status.active = observation.active().map(|backup| ActiveBackup { name: backup.name_any() });
+    let success = observation.newest_success();
     status.last_successful_backup = success.map(ResourceExt::name_any);
     if let Some(time) = success.and_then(completion) {
         status.last_successful_time = Some(time);
     }
     let mut report = Report { schedule, status, now };
-    report.failing(look, turn);
+    report.failing(observation, turn);
     let (reason, message) = if schedule.spec.suspend {
         ("Suspended", "spec.suspend is set: no backups are made")
-    } else if look.hibernates {
+    } else if observation.hibernates {
         ("EnsembleHibernates", "the ensemble hibernates: no backups are made until it wakes")
     } else {
         ("Scheduled", "backups are made as scheduled")
@@ -106,14 +106,14 @@ struct Report<'a> {
 
 impl Report<'_> {
     /// Sets the condition Failing. It stays until a backup succeeds, even if the failed one is deleted before that.
-    fn failing(&mut self, look: &Observation, turn: Turn) {
+    fn failing(&mut self, observation: &Observation, turn: Turn) {
         if let Turn::Miss(slot) = turn {
             let message = format!("the backup of {slot} could not begin in time");
             return self.set(condition::FAILING, true, "SlotMissed", message);
         }
         let known = self.status.conditions.iter().find(|condition| condition.type_ == condition::FAILING);
         let since = known.map(|condition| condition.last_transition_time.0);
-        match look.newest_ended() {
+        match observation.newest_ended() {
             Some((backup, Outcome::Failed { .. })) => {
                 let message = format!("{} failed: {}", backup.name_any(), why(backup));
                 self.set(condition::FAILING, true, "LastBackupFailed", message);
@@ -189,7 +189,7 @@ status:
         .unwrap()
     }
 
-    fn look(backups: Vec<ZkBackup>) -> Observation {
+    fn observation(backups: Vec<ZkBackup>) -> Observation {
         Observation { backups, referenced: BTreeSet::new(), hibernates: false }
     }
 
@@ -204,7 +204,7 @@ status:
         let mut schedule = schedule();
         let step = |schedule: &mut ZkBackupSchedule, backups, turn, now| {
             let before = schedule.status.clone().unwrap_or_default();
-            let after = next(schedule, &look(backups), turn, None, at(now));
+            let after = next(schedule, &observation(backups), turn, None, at(now));
             schedule.status = Some(after.clone());
             let news: Vec<_> = news(&before, &after).into_iter().map(|event| event.reason).collect();
             (failing(&after).map(str::to_owned), news)
@@ -232,7 +232,7 @@ status:
     #[test]
     fn a_slot_is_settled_once_and_shows_what_runs() {
         let running = backup("nightly-1", "Running", 0);
-        let status = next(&schedule(), &look(vec![running]), Turn::Start(at(5)), Some(at(99)), at(6));
+        let status = next(&schedule(), &observation(vec![running]), Turn::Start(at(5)), Some(at(99)), at(6));
         assert_eq!(status.active.unwrap().name, "nightly-1");
         assert_eq!(status.settled_time, Some(Time(at(5))));
         assert_eq!(status.next_schedule_time, Some(Time(at(99))));
@@ -246,7 +246,7 @@ status:
         assert!(condition::is_true(&status.conditions, condition::STALLED));
         assert!(!condition::is_true(&status.conditions, condition::READY));
         schedule.status = Some(status);
-        let status = next(&schedule, &look(Vec::new()), Turn::Rest, None, at(2));
+        let status = next(&schedule, &observation(Vec::new()), Turn::Rest, None, at(2));
         assert!(condition::is_true(&status.conditions, condition::READY));
         assert!(!condition::is_true(&status.conditions, condition::STALLED));
     }

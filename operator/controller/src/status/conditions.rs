@@ -21,7 +21,7 @@ pub(super) const OVERDUE: &str = "ProgressDeadlineExceeded";
 
 pub(super) struct Report<'a> {
     pub ensemble: &'a Ensemble,
-    pub look: &'a Observation,
+    pub observation: &'a Observation,
     pub decision: &'a Decision,
     pub members: &'a [MemberStatus],
     /// Members whose pods are Ready but do not answer the operator.
@@ -75,12 +75,12 @@ impl Report<'_> {
 
     /// Whether the spec asks to hibernate and the StatefulSet has no pods, except those that are ending.
     fn hibernates(&self) -> bool {
-        self.ensemble.spec.hibernate && self.look.replicas().unwrap_or(0) == 0
+        self.ensemble.spec.hibernate && self.observation.replicas().unwrap_or(0) == 0
     }
 
     /// Whether it hibernates as the spec asks, with no pod left. This is also true while it is suspended.
     fn is_asleep(&self) -> bool {
-        self.hibernates() && self.look.pods.is_empty()
+        self.hibernates() && self.observation.pods.is_empty()
     }
 
     /// Returns the members that do not accept clients, except the one that the operator restarts.
@@ -114,7 +114,7 @@ impl Report<'_> {
     /// The members whose volume is deleted as soon as their pod ends.
     fn leaving_claims(&self) -> impl Iterator<Item = u32> {
         let leaving = |claim: &PersistentVolumeClaim| claim.metadata.deletion_timestamp.is_some();
-        let claims = self.look.claims.iter().filter(move |(_, claim)| leaving(claim));
+        let claims = self.observation.claims.iter().filter(move |(_, claim)| leaving(claim));
         // The operator itself deletes the claims of members that have left the membership.
         let is_member = |ordinal: u32| {
             let pod = self.ensemble.names.pod(ordinal);
@@ -122,7 +122,7 @@ impl Report<'_> {
         };
         claims
             .map(|(ordinal, _)| *ordinal)
-            .filter(move |ordinal| self.look.pods.contains_key(ordinal) && is_member(*ordinal))
+            .filter(move |ordinal| self.observation.pods.contains_key(ordinal) && is_member(*ordinal))
     }
 
     fn available(&self, status: &mut ZkEnsembleStatus, initialized: bool) -> Holds {
@@ -130,10 +130,10 @@ impl Report<'_> {
         let well = self.members.iter().filter(|member| accepts_clients(member, self.cut_off)).count();
         // Count only the members that have answered the operator.
         let sure = self.members.iter().filter(|member| accepts_clients(member, &[])).count();
-        let answers = self.look.answers.len();
+        let answers = self.observation.answers.len();
         let all = status.replicas.unwrap_or(0) as usize;
         let operation = status.operation.as_ref();
-        let (serving, reason, message) = match &self.look.leader {
+        let (serving, reason, message) = match &self.observation.leader {
             None if self.hibernates() => {
                 (Holds::No, Reason::Hibernated.name(), "spec.hibernate is set, so no member runs".to_owned())
             }
@@ -275,7 +275,7 @@ impl Report<'_> {
         let more = match reason {
             Reason::CanaryFailed => status.rejected.as_ref().map(|rejected| rejected.message.clone()),
             Reason::ArchivePending | Reason::ArchiveRefused | Reason::Restoring | Reason::RestoreFailed => {
-                self.look.restoration.message.clone()
+                self.observation.restoration.message.clone()
             }
             Reason::VolumesInTheWay { .. } => {
                 let name = &self.ensemble.names.name;
@@ -292,14 +292,15 @@ impl Report<'_> {
             )),
             Reason::PodsPending { ordinals }
                 if self.ensemble.is_initialized()
-                    && let Some(ordinal) =
-                        ordinals.iter().find(|ordinal| self.look.volumes.forbidden.contains(ordinal)) =>
+                    && let Some(ordinal) = ordinals
+                        .iter()
+                        .find(|ordinal| self.observation.volumes.forbidden.contains(ordinal)) =>
             {
                 let advice = "The operator has no permission to check whether a node is lost. If it is";
                 Some(format!("{}{advice}: {}", self.troubles_first(), self.replace_command(*ordinal)))
             }
             Reason::VolumesChanging { .. } => {
-                self.look.claims_in_use().find_map(claims::progress).map(|said| shortened(&said))
+                self.observation.claims_in_use().find_map(claims::progress).map(|said| shortened(&said))
             }
             reason if !reason.needs_help() || matches!(reason, Reason::DisksLost { .. }) => {
                 Some(self.troubles())

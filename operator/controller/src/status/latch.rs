@@ -61,13 +61,13 @@ pub(super) fn follow_spec(status: &mut ZkEnsembleStatus, ensemble: &Ensemble, no
 pub(super) fn latch(
     status: &mut ZkEnsembleStatus,
     ensemble: &Ensemble,
-    look: &Observation,
+    observation: &Observation,
     template: &WantedTemplate,
     decision: &Decision,
     now: Timestamp,
 ) {
     let Decision::Act(step) = decision else { return };
-    record_lasting_effect(status, ensemble, look, step, now);
+    record_lasting_effect(status, ensemble, observation, step, now);
     match step {
         Step::Begin(operation) => {
             status.ensemble_id = Some(operation.ensemble_id.to_string());
@@ -113,7 +113,7 @@ pub(super) fn latch(
                     template: template.rendered.clone(),
                     revision: failed.0.clone(),
                     good_revision: good.0.clone(),
-                    message: trouble::of_template(ensemble, look, failed),
+                    message: trouble::of_template(ensemble, observation, failed),
                     progress_deadline_seconds: Some(ensemble.spec.progress_deadline_seconds),
                     since: Time(now),
                 });
@@ -146,7 +146,7 @@ pub(super) fn latch(
 fn record_lasting_effect(
     status: &mut ZkEnsembleStatus,
     ensemble: &Ensemble,
-    look: &Observation,
+    observation: &Observation,
     step: &Step,
     now: Timestamp,
 ) {
@@ -154,12 +154,12 @@ fn record_lasting_effect(
         Step::Discard(discard) if discard.volume == ClaimRetention::Retain => {
             append(
                 &mut status.kept_volumes,
-                look.claims.get(&discard.ordinal).and_then(volume_name).map(str::to_owned),
+                observation.claims.get(&discard.ordinal).and_then(volume_name).map(str::to_owned),
             );
         }
         Step::RaiseApplyLevel { .. } => finalize(status, ensemble),
         Step::Begin(Operation { kind: OperationKind::Recover, seed: Some(seed), .. }) => {
-            let recovered = recovered(&ensemble.status, look, *seed, now);
+            let recovered = recovered(&ensemble.status, observation, *seed, now);
             append(&mut status.recoveries, recovered);
             // The log of the new ensemble begins again at 1.
             status.config_index = None;
@@ -174,13 +174,13 @@ fn record_lasting_effect(
 
 fn recovered(
     status: &ZkEnsembleStatus,
-    look: &Observation,
+    observation: &Observation,
     seed: MemberId,
     now: Timestamp,
 ) -> Option<Recovered> {
-    let survivor = look.answers.values().find(|answer| answer.member_id == seed.0)?;
+    let survivor = observation.answers.values().find(|answer| answer.member_id == seed.0)?;
     let committed =
-        look.answers.values().map(|answer| answer.commit_index).chain(status.commit_index).max()?;
+        observation.answers.values().map(|answer| answer.commit_index).chain(status.commit_index).max()?;
     Some(Recovered {
         time: Time(now),
         previous_ensemble_id: status.ensemble_id.clone()?,

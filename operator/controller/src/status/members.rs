@@ -16,14 +16,14 @@ use crate::status::trouble;
 /// Writes the numbers and the leader. `cut_off` are members whose pods are Ready but do not answer the operator.
 pub(super) fn report_members(
     status: &mut ZkEnsembleStatus,
-    look: &Observation,
+    observation: &Observation,
     members: &[MemberStatus],
     cut_off: &[String],
 ) {
     let voters = || members.iter().filter(|member| member.role == MemberRole::Voter);
     status.ready_replicas = Some(count(members.iter().filter(|member| accepts_clients(member, cut_off))));
     // Without a leader, the last known values stay.
-    if let Some((_, answer)) = &look.leader
+    if let Some((_, answer)) = &observation.leader
         && let Some(leader) = &answer.status
     {
         status.leader = Some(leader.pod.clone());
@@ -35,29 +35,29 @@ pub(super) fn report_members(
     } else {
         status.leader = None;
     }
-    let mut versions = look.answers.values().map(|answer| &answer.version);
+    let mut versions = observation.answers.values().map(|answer| &answer.version);
     let first = versions.next().cloned();
     if first.is_some() {
         status.current_version = first.filter(|first| versions.all(|version| version == first));
     }
 }
 
-pub(super) fn members(ensemble: &Ensemble, look: &Observation, now: Timestamp) -> Vec<MemberStatus> {
-    let view = look.leader.as_ref().map(|(_, answer)| answer);
+pub(super) fn members(ensemble: &Ensemble, observation: &Observation, now: Timestamp) -> Vec<MemberStatus> {
+    let view = observation.leader.as_ref().map(|(_, answer)| answer);
     let in_view =
         view.and_then(|answer| answer.status.as_ref()).into_iter().flat_map(|status| &status.members);
     let mut ordinals: Vec<u32> =
         in_view.filter_map(|member| ensemble.names.pod_ordinal(&member.pod)).collect();
-    ordinals.extend(look.pods.keys());
+    ordinals.extend(observation.pods.keys());
     // This includes members whose pod the API server refuses.
-    ordinals.extend(0..look.replicas().unwrap_or(0));
+    ordinals.extend(0..observation.replicas().unwrap_or(0));
     ordinals.sort_unstable();
     ordinals.dedup();
     ordinals
         .into_iter()
         .map(|ordinal| {
             let name = ensemble.names.pod(ordinal);
-            let answer = look.answers.get(&ordinal);
+            let answer = observation.answers.get(&ordinal);
             let role = role(view, &name);
             let (state, lag_entries) = state(view, answer, role);
             MemberStatus {
@@ -68,14 +68,14 @@ pub(super) fn members(ensemble: &Ensemble, look: &Observation, now: Timestamp) -
                     .map(|answer| MemberId(answer.member_id).to_string()),
                 role,
                 state,
-                pod_uid: look.pods.get(&ordinal).and_then(uid::<Pod>),
-                pvc_uid: look.claims.get(&ordinal).and_then(uid::<PersistentVolumeClaim>),
+                pod_uid: observation.pods.get(&ordinal).and_then(uid::<Pod>),
+                pvc_uid: observation.claims.get(&ordinal).and_then(uid::<PersistentVolumeClaim>),
                 version: answer.map(|answer| answer.version.clone()),
                 config_hash: answer.map(|answer| answer.config_hash.clone()),
                 lag_entries,
                 // Without a majority the log does not grow, so this value triggers no further reconciliation.
                 log: answer.filter(|answer| view.is_none() && !answer.ready).and_then(log_end),
-                message: trouble::of_member(look, ordinal, now),
+                message: trouble::of_member(observation, ordinal, now),
             }
         })
         .collect()

@@ -36,8 +36,13 @@ fn ensemble() -> Ensemble {
 }
 
 /// Returns the next status if the StatefulSet has the spec's own template.
-fn next(ensemble: &Ensemble, look: &Observation, decision: &Decision, now: Timestamp) -> ZkEnsembleStatus {
-    super::next(ensemble, look, &WantedTemplate::of_spec(ensemble), decision, Chosen::Taken, &[], now)
+fn next(
+    ensemble: &Ensemble,
+    observation: &Observation,
+    decision: &Decision,
+    now: Timestamp,
+) -> ZkEnsembleStatus {
+    super::next(ensemble, observation, &WantedTemplate::of_spec(ensemble), decision, Chosen::Taken, &[], now)
 }
 
 fn now() -> Timestamp {
@@ -71,7 +76,7 @@ fn answer(ordinal: u32, role: Role) -> StatusResponse {
 }
 
 /// An ensemble of three members. Those in `up` answer and are in sync, and member 1 leads.
-fn look(up: &[u32]) -> Observation {
+fn observation(up: &[u32]) -> Observation {
     let answers: BTreeMap<_, _> = up
         .iter()
         .map(|ordinal| {
@@ -103,10 +108,10 @@ fn conditions(status: &ZkEnsembleStatus) -> Vec<(&str, &str, &str)> {
 
 #[test]
 fn a_broken_sidecar_degrades_an_ensemble() {
-    let mut look = look(&[0, 1, 2]);
+    let mut observation = observation(&[0, 1, 2]);
     let pod = "status: {containerStatuses: [{name: agent, state: {waiting: {reason: ErrImagePull}}}]}";
-    look.pods.insert(2, serde_saphyr::from_str(pod).unwrap());
-    let status = next(&ensemble(), &look, &Decision::Done, now());
+    observation.pods.insert(2, serde_saphyr::from_str(pod).unwrap());
+    let status = next(&ensemble(), &observation, &Decision::Done, now());
     assert!(conditions(&status).contains(&("Ready", "False", "MembersNotReady")), "{status:?}");
     let degraded = status.conditions.iter().find(|condition| condition.type_ == "Degraded").unwrap();
     assert!(degraded.message.ends_with("container agent is not ready: ErrImagePull"), "{degraded:?}");
@@ -114,7 +119,7 @@ fn a_broken_sidecar_degrades_an_ensemble() {
 
 #[test]
 fn a_running_ensemble_shows_no_abnormal_condition() {
-    let status = next(&ensemble(), &look(&[0, 1, 2]), &Decision::Done, now());
+    let status = next(&ensemble(), &observation(&[0, 1, 2]), &Decision::Done, now());
     assert_eq!(
         conditions(&status),
         [
@@ -137,7 +142,7 @@ fn a_running_ensemble_shows_no_abnormal_condition() {
 #[test]
 fn a_lost_member_degrades_but_stays_available() {
     let wait = Decision::Wait(Reason::PodsPending { ordinals: vec![2] });
-    let status = next(&ensemble(), &look(&[0, 1]), &wait, now());
+    let status = next(&ensemble(), &observation(&[0, 1]), &wait, now());
     assert_eq!(
         conditions(&status),
         [
@@ -153,7 +158,7 @@ fn a_lost_member_degrades_but_stays_available() {
 
 #[test]
 fn a_lost_quorum_is_unavailable() {
-    let status = next(&ensemble(), &look(&[1]), &Decision::Wait(Reason::NoLeader), now());
+    let status = next(&ensemble(), &observation(&[1]), &Decision::Wait(Reason::NoLeader), now());
     let available = status.conditions.iter().find(|condition| condition.type_ == "Available").unwrap();
     assert_eq!((available.status.as_str(), available.reason.as_str()), ("False", "QuorumLost"));
     assert_eq!(status.leader, None);
@@ -162,7 +167,7 @@ fn a_lost_quorum_is_unavailable() {
 #[test]
 fn what_needs_somebody_is_stalled_and_not_reconciling() {
     let wait = Decision::Wait(Reason::unusable(2, zke_plan::Fault::DiskBlank));
-    let status = next(&ensemble(), &look(&[0, 1, 2]), &wait, now());
+    let status = next(&ensemble(), &observation(&[0, 1, 2]), &wait, now());
     let types: Vec<_> = conditions(&status).into_iter().map(|(type_, ..)| type_).collect();
     assert!(types.contains(&"Stalled") && !types.contains(&"Reconciling"), "{types:?}");
 }
@@ -178,10 +183,10 @@ fn a_latched_operation_is_read_back_as_it_was_written() {
     ] {
         let mut ensemble = ensemble();
         let begin = Decision::Act(Step::Begin(operation.clone()));
-        ensemble.status = next(&ensemble, &look(&[]), &begin, now());
+        ensemble.status = next(&ensemble, &observation(&[]), &begin, now());
         assert_eq!(latched(&ensemble.names, &ensemble.status), Some(operation.clone()));
         let remove = Step::RemovePod { removal: removal.clone(), by: zke_plan::RemovalBy::Eviction };
-        let status = next(&ensemble, &look(&[]), &Decision::Act(remove), now());
+        let status = next(&ensemble, &observation(&[]), &Decision::Act(remove), now());
         let removed = Operation { removal: Some(removal.clone()), ..operation };
         assert_eq!(latched(&ensemble.names, &status), Some(removed));
     }
@@ -194,12 +199,12 @@ fn begin(kind: OperationKind, replicas: u32) -> Decision {
 #[test]
 fn a_member_that_is_renewed_is_no_trouble() {
     let mut ensemble = ensemble();
-    ensemble.status = next(&ensemble, &look(&[0, 1, 2]), &begin(OperationKind::Update, 3), now());
+    ensemble.status = next(&ensemble, &observation(&[0, 1, 2]), &begin(OperationKind::Update, 3), now());
     let removal = Removal { ordinal: 2, pod_uid: "u-2".to_owned(), member_id: MemberId(3), index: 98 };
     let remove = Step::RemovePod { removal, by: zke_plan::RemovalBy::Eviction };
-    ensemble.status = next(&ensemble, &look(&[0, 1, 2]), &Decision::Act(remove), now());
+    ensemble.status = next(&ensemble, &observation(&[0, 1, 2]), &Decision::Act(remove), now());
     let wait = Decision::Wait(Reason::Renewing { ordinal: 2 });
-    let status = next(&ensemble, &look(&[0, 1]), &wait, now());
+    let status = next(&ensemble, &observation(&[0, 1]), &wait, now());
     assert_eq!(
         conditions(&status),
         [
@@ -218,15 +223,15 @@ fn a_template_that_failed_is_said_with_its_reason_until_the_spec_changes() {
     let good = Revision("shop-1".to_owned());
     let update = Operation::new(OperationKind::Update, 3, zke_plan::EnsembleId(10));
     let update = Operation { good: Some(good.clone()), ..update };
-    ensemble.status = next(&ensemble, &look(&[0, 1, 2]), &Decision::Act(Step::Begin(update)), now());
-    let mut broken = look(&[0, 1]);
+    ensemble.status = next(&ensemble, &observation(&[0, 1, 2]), &Decision::Act(Step::Begin(update)), now());
+    let mut broken = observation(&[0, 1]);
     let pod = "{metadata: {labels: {controller-revision-hash: shop-2}}, status: {phase: Pending, containerStatuses: [{name: zkd, image: i, imageID: '', ready: false, restartCount: 0, state: {waiting: {reason: ImagePullBackOff, message: not found}}}]}}";
     broken.pods.insert(2, serde_saphyr::from_str(pod).unwrap());
     let put_back = Step::PutBack { failed: Revision("shop-2".to_owned()), good };
     ensemble.status = next(&ensemble, &broken, &Decision::Act(put_back), now());
     let wait = Decision::Wait(Reason::CanaryFailed);
     ensemble.status.operation = None;
-    let status = next(&ensemble, &look(&[0, 1, 2]), &wait, now());
+    let status = next(&ensemble, &observation(&[0, 1, 2]), &wait, now());
     let stalled = status.conditions.iter().find(|c| c.type_ == "Stalled").unwrap();
     assert_eq!(stalled.reason, "CanaryFailed");
     assert!(stalled.message.ends_with("shop-2: ImagePullBackOff: not found"), "{}", stalled.message);
@@ -234,13 +239,13 @@ fn a_template_that_failed_is_said_with_its_reason_until_the_spec_changes() {
     // A different spec gets a new attempt.
     ensemble.spec.version = Some("9.9.9".to_owned());
     ensemble.version = "9.9.9".to_owned();
-    assert_eq!(next(&ensemble, &look(&[0, 1, 2]), &Decision::Done, now()).rejected, None);
+    assert_eq!(next(&ensemble, &observation(&[0, 1, 2]), &Decision::Done, now()).rejected, None);
 }
 
 /// The pod was never created, so only the event contains the cause.
 #[test]
 fn a_template_whose_pods_are_refused_is_said_with_the_reason() {
-    let mut refused = look(&[0, 1]);
+    let mut refused = observation(&[0, 1]);
     refused.pods.remove(&2);
     refused.complaints.pods = Some("pods \"shop-2\" is forbidden: exceeded quota: few".to_owned());
     let put_back =
@@ -255,11 +260,11 @@ fn an_operation_past_its_deadline_is_stalled() {
     let mut ensemble = ensemble();
     ensemble.spec.progress_deadline_seconds = 50;
     let begin = begin(OperationKind::ScaleUp, 5);
-    ensemble.status = next(&ensemble, &look(&[0, 1, 2]), &begin, now());
+    ensemble.status = next(&ensemble, &observation(&[0, 1, 2]), &begin, now());
     let wait = Decision::Wait(Reason::PodsPending { ordinals: vec![3, 4] });
     let reason = |seconds| {
         let later = Timestamp::from_second(now().as_second() + seconds).unwrap();
-        let status = next(&ensemble, &look(&[0, 1, 2]), &wait, later);
+        let status = next(&ensemble, &observation(&[0, 1, 2]), &wait, later);
         status.conditions.iter().find(|c| c.type_ == "Stalled").map(|c| c.reason.clone())
     };
     assert_eq!(reason(49), None);
@@ -270,12 +275,12 @@ fn an_operation_past_its_deadline_is_stalled() {
 fn a_changed_spec_has_its_full_time() {
     let mut ensemble = ensemble();
     ensemble.spec.progress_deadline_seconds = 50;
-    ensemble.status = next(&ensemble, &look(&[0, 1, 2]), &begin(OperationKind::ScaleUp, 5), now());
+    ensemble.status = next(&ensemble, &observation(&[0, 1, 2]), &begin(OperationKind::ScaleUp, 5), now());
     let wait = Decision::Wait(Reason::PodsPending { ordinals: vec![3, 4] });
     let mut is_stalled = |generation, seconds| {
         ensemble.generation = generation;
         let later = Timestamp::from_second(now().as_second() + seconds).unwrap();
-        ensemble.status = next(&ensemble, &look(&[0, 1, 2]), &wait, later);
+        ensemble.status = next(&ensemble, &observation(&[0, 1, 2]), &wait, later);
         condition::is_true(&ensemble.status.conditions, condition::STALLED)
     };
     assert!(is_stalled(4, 3_600));
@@ -289,14 +294,14 @@ fn a_changed_spec_has_its_full_time() {
 fn a_renewed_member_has_its_grace_period_and_its_deadline_and_no_more_for_asking_again() {
     let mut ensemble = ensemble();
     ensemble.spec.update_policy.min_ready_seconds = 3_000;
-    ensemble.status = next(&ensemble, &look(&[0, 1, 2]), &begin(OperationKind::Update, 3), now());
+    ensemble.status = next(&ensemble, &observation(&[0, 1, 2]), &begin(OperationKind::Update, 3), now());
     let remove = |uid: &str| {
         let removal = Removal { ordinal: 2, pod_uid: uid.to_owned(), member_id: MemberId(3), index: 98 };
         Decision::Act(Step::RemovePod { removal, by: zke_plan::RemovalBy::Eviction })
     };
     let mut deadline = |uid, seconds| {
         let at = Timestamp::from_second(now().as_second() + seconds).unwrap();
-        ensemble.status = next(&ensemble, &look(&[0, 1, 2]), &remove(uid), at);
+        ensemble.status = next(&ensemble, &observation(&[0, 1, 2]), &remove(uid), at);
         ensemble.status.operation.as_ref().unwrap().deadline.0.as_second() - now().as_second()
     };
     assert_eq!(deadline("u-2", 100), 3_730);
@@ -307,7 +312,7 @@ fn a_renewed_member_has_its_grace_period_and_its_deadline_and_no_more_for_asking
 #[test]
 fn figures_that_move_with_every_write_are_no_news() {
     let ensemble = ensemble();
-    let status = next(&ensemble, &look(&[0, 1, 2]), &Decision::Done, now());
+    let status = next(&ensemble, &observation(&[0, 1, 2]), &Decision::Done, now());
     let mut later = status.clone();
     later.commit_index = Some(5_000);
     later.last_zxid = Some("0x300000000".to_owned());
@@ -317,17 +322,17 @@ fn figures_that_move_with_every_write_are_no_news() {
 }
 
 fn after_an_election() -> (Observation, Decision) {
-    let mut look = look(&[0, 1, 2]);
-    for progress in look.leader.iter_mut().flat_map(|(_, answer)| &mut answer.progress) {
+    let mut observation = observation(&[0, 1, 2]);
+    for progress in observation.leader.iter_mut().flat_map(|(_, answer)| &mut answer.progress) {
         progress.in_sync = false;
     }
-    (look, Decision::Wait(Reason::CatchingUp { ordinals: vec![0, 1, 2] }))
+    (observation, Decision::Wait(Reason::CatchingUp { ordinals: vec![0, 1, 2] }))
 }
 
 #[test]
 fn an_election_takes_nobody_out_of_service() {
-    let (look, wait) = after_an_election();
-    let status = next(&ensemble(), &look, &wait, now());
+    let (observation, wait) = after_an_election();
+    let status = next(&ensemble(), &observation, &wait, now());
     assert_eq!(
         conditions(&status),
         [
@@ -342,8 +347,8 @@ fn an_election_takes_nobody_out_of_service() {
 
 #[test]
 fn a_leader_that_does_not_answer_one_call_takes_nobody_out_of_service() {
-    let look = Observation { leader: None, ..look(&[0, 1, 2]) };
-    let status = next(&ensemble(), &look, &Decision::Wait(Reason::NoLeader), now());
+    let observation = Observation { leader: None, ..observation(&[0, 1, 2]) };
+    let status = next(&ensemble(), &observation, &Decision::Wait(Reason::NoLeader), now());
     let [available, _, _, ready] = conditions(&status)[..] else { panic!("{:?}", conditions(&status)) };
     assert_eq!(available, ("Available", "True", "QuorumHealthy"));
     assert_eq!(ready, ("Ready", "True", "AsSpecified"));
@@ -353,15 +358,15 @@ fn a_leader_that_does_not_answer_one_call_takes_nobody_out_of_service() {
 fn a_spec_that_is_new_is_not_ready_before_the_plan_says_so() {
     let mut ensemble = ensemble();
     ensemble.generation = 5;
-    let (look, wait) = after_an_election();
-    let status = next(&ensemble, &look, &wait, now());
+    let (observation, wait) = after_an_election();
+    let status = next(&ensemble, &observation, &wait, now());
     assert!(!condition::is_true(&status.conditions, condition::READY), "{:?}", conditions(&status));
 }
 
 #[test]
 fn one_missed_answer_of_a_ready_pod_is_not_told_yet() {
     let ready = "{metadata: {name: p}, status: {conditions: [{type: Ready, status: 'True'}]}}";
-    let mut seen = look(&[0, 1]);
+    let mut seen = observation(&[0, 1]);
     seen.pods.insert(2, serde_saphyr::from_str(ready).unwrap());
     let mut ensemble = ensemble();
     assert!(is_doubtful(&ensemble, &seen, &[2]));
@@ -374,13 +379,13 @@ fn one_missed_answer_of_a_ready_pod_is_not_told_yet() {
 #[test]
 fn older_versions_are_refused_after_all_members_of_a_new_ensemble_run_its_version() {
     let oldest = |settled: Option<&str>, newest_level, decision: Decision| {
-        let (mut ensemble, mut look) = (ensemble(), look(&[0, 1, 2]));
+        let (mut ensemble, mut observation) = (ensemble(), observation(&[0, 1, 2]));
         (ensemble.version, ensemble.status.settled_version) =
             ("0.3.1".to_owned(), settled.map(str::to_owned));
-        for answer in look.answers.values_mut() {
+        for answer in observation.answers.values_mut() {
             (answer.apply_level, answer.newest_apply_level) = (5, newest_level);
         }
-        next(&ensemble, &look, &decision, now()).oldest_version
+        next(&ensemble, &observation, &decision, now()).oldest_version
     };
     assert_eq!(oldest(None, 5, Decision::Done).as_deref(), Some("0.3"));
     assert_eq!(oldest(None, 5, Decision::Wait(Reason::CanaryFailed)), None, "a mistake can be reverted");

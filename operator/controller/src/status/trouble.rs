@@ -59,38 +59,38 @@ pub fn is_ready(pod: &Pod) -> bool {
 }
 
 /// Returns why this member does not accept clients, or why that is unknown.
-pub(super) fn of_member(look: &Observation, ordinal: u32, now: Timestamp) -> Option<String> {
-    if let Some(answer) = look.answers.get(&ordinal) {
+pub(super) fn of_member(observation: &Observation, ordinal: u32, now: Timestamp) -> Option<String> {
+    if let Some(answer) = observation.answers.get(&ordinal) {
         let said = match answer.disk_state() {
             DiskState::Corrupt => format!("the disk is corrupt: {}", answer.disk_detail),
-            _ if answer.ready => of_sidecar(look.pods.get(&ordinal)?)?,
+            _ if answer.ready => of_sidecar(observation.pods.get(&ordinal)?)?,
             _ => answer.not_ready_reason.clone(),
         };
         return Some(shortened(&said));
     }
-    let Some(pod) = look.pods.get(&ordinal) else {
-        let refused = look.complaints.pods.as_ref();
+    let Some(pod) = observation.pods.get(&ordinal) else {
+        let refused = observation.complaints.pods.as_ref();
         return refused.map(|said| shortened(&format!("there is no pod: {said}")));
     };
     if let Some(end) = &pod.metadata.deletion_timestamp {
         return Some(ending(pod, end.0, now));
     }
-    let said = match (of_pod(pod), look.complaints.members.get(&ordinal)) {
+    let said = match (of_pod(pod), observation.complaints.members.get(&ordinal)) {
         // The event has the cause, and the pod only the effect.
         (Some(pod), Some(event)) => Some(format!("{event}; {pod}")),
         (pod, event) => pod.or_else(|| event.cloned()),
     };
-    said.map(|said| shortened(&said)).or_else(|| unreachable(look, ordinal, pod, now))
+    said.map(|said| shortened(&said)).or_else(|| unreachable(observation, ordinal, pod, now))
 }
 
 /// Returns what is wrong with the pods of this template, or why there are none.
-pub(super) fn of_template(ensemble: &Ensemble, look: &Observation, revision: &Revision) -> String {
-    let pods = look.pods.iter().filter(|(_, pod)| pod_state::revision(pod).as_ref() == Some(revision));
+pub(super) fn of_template(ensemble: &Ensemble, observation: &Observation, revision: &Revision) -> String {
+    let pods = observation.pods.iter().filter(|(_, pod)| pod_state::revision(pod).as_ref() == Some(revision));
     let troubles = pods.map(|(ordinal, pod)| {
         let silent = || "its process runs, but the pod does not become ready".to_owned();
         format!("{}: {}", ensemble.names.pod(*ordinal), of_pod(pod).unwrap_or_else(silent))
     });
-    let refused = look.complaints.pods.clone();
+    let refused = observation.complaints.pods.clone();
     troubles.chain(refused).map(|said| shortened(&said)).collect::<Vec<_>>().join("; ")
 }
 
@@ -105,10 +105,11 @@ fn ending(pod: &Pod, end: Timestamp, now: Timestamp) -> String {
     }
 }
 
-fn unreachable(look: &Observation, ordinal: u32, pod: &Pod, now: Timestamp) -> Option<String> {
+fn unreachable(observation: &Observation, ordinal: u32, pod: &Pod, now: Timestamp) -> Option<String> {
     let port = ADMIN_PORT.1;
-    let cause = look.silent.get(&ordinal).map(|cause| format!(" ({})", shortened(cause))).unwrap_or_default();
-    let advice = match shortened(&look.policies.selecting(pod.labels()).join(", ")).as_str() {
+    let cause =
+        observation.silent.get(&ordinal).map(|cause| format!(" ({})", shortened(cause))).unwrap_or_default();
+    let advice = match shortened(&observation.policies.selecting(pod.labels()).join(", ")).as_str() {
         "" => format!("if there is a NetworkPolicy, allow TCP {port} from the operator"),
         names => format!(
             "check that the NetworkPolicies that select it ({names}) and egress policies in the operator's namespace allow TCP {port} from the operator"
@@ -196,8 +197,8 @@ fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
 }
 
 /// Returns the members that serve according to their pods, but that the operator cannot reach.
-pub(super) fn cut_off(ensemble: &Ensemble, look: &Observation) -> Vec<String> {
-    let silent = look.pods.iter().filter(|(ordinal, _)| !look.answers.contains_key(ordinal));
+pub(super) fn cut_off(ensemble: &Ensemble, observation: &Observation) -> Vec<String> {
+    let silent = observation.pods.iter().filter(|(ordinal, _)| !observation.answers.contains_key(ordinal));
     silent.filter(|(_, pod)| is_ready(pod)).map(|(ordinal, _)| ensemble.names.pod(*ordinal)).collect()
 }
 

@@ -11,25 +11,26 @@ use crate::ensemble::Ensemble;
 use crate::observe::Observation;
 
 /// Returns the next apply level if its waiting time has passed.
-pub fn due_apply_level(ensemble: &Ensemble, look: &Observation, now: Timestamp) -> Option<u32> {
-    let upgrade = current(ensemble, look)?;
+pub fn due_apply_level(ensemble: &Ensemble, observation: &Observation, now: Timestamp) -> Option<u32> {
+    let upgrade = current(ensemble, observation)?;
     (end(ensemble, upgrade.since.0) <= now).then_some(upgrade.apply_level)
 }
 
 pub(super) fn report_upgrade(
     status: &mut ZkEnsembleStatus,
     ensemble: &Ensemble,
-    look: &Observation,
+    observation: &Observation,
     decision: &Decision,
     now: Timestamp,
 ) {
-    status.apply_level = look.answers.values().map(|answer| answer.apply_level).max().max(status.apply_level);
+    status.apply_level =
+        observation.answers.values().map(|answer| answer.apply_level).max().max(status.apply_level);
     // The waiting time begins when every member is updated and healthy.
-    let common = look.answers.values().map(|answer| answer.newest_apply_level).min();
+    let common = observation.answers.values().map(|answer| answer.newest_apply_level).min();
     let new = common
         .filter(|_| *decision == Decision::Done && common > status.apply_level)
         .map(|level| (level, now));
-    let known = current(ensemble, look).map(|known| (known.apply_level, known.since.0));
+    let known = current(ensemble, observation).map(|known| (known.apply_level, known.since.0));
     status.upgrade = known.or(new).map(|(apply_level, since)| UpgradeStatus {
         version: ensemble.version.clone(),
         apply_level,
@@ -50,9 +51,9 @@ pub(super) fn finalize(status: &mut ZkEnsembleStatus, ensemble: &Ensemble) {
 }
 
 /// Returns the upgrade in the status, unless it was reverted, replaced or finalized, or no member tries it.
-fn current<'a>(ensemble: &'a Ensemble, look: &Observation) -> Option<&'a UpgradeStatus> {
+fn current<'a>(ensemble: &'a Ensemble, observation: &Observation) -> Option<&'a UpgradeStatus> {
     let upgrade = ensemble.status.upgrade.as_ref()?;
-    let mut answers = look.answers.values().filter(|answer| answer.member_id != 0);
+    let mut answers = observation.answers.values().filter(|answer| answer.member_id != 0);
     let is_next = answers.all(|answer| {
         answer.apply_level < upgrade.apply_level && upgrade.apply_level <= answer.newest_apply_level
     });

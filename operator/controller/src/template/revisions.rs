@@ -144,19 +144,20 @@ impl Revisions {
         &self,
         names: &Names,
         in_use: &[Kept],
-        look: &Observation,
+        observation: &Observation,
     ) -> (Vec<&ControllerRevision>, Vec<&ConfigMap>) {
         let has_noticed = |set: &StatefulSet| {
             set.status.as_ref().and_then(|status| status.observed_generation) >= set.metadata.generation
         };
-        if !look.stateful_set.as_ref().is_none_or(has_noticed) {
+        if !observation.stateful_set.as_ref().is_none_or(has_noticed) {
             return (Vec::new(), Vec::new());
         }
         let prefix = names.template_prefix();
         let revisions = self.revisions.iter().filter(|(name, _)| {
             name.starts_with(&prefix) && !in_use.iter().any(|kept| kept.status.revision == **name)
         });
-        let volumes = look.pods.values().filter_map(|pod| pod.spec.as_ref()?.volumes.as_ref()).flatten();
+        let volumes =
+            observation.pods.values().filter_map(|pod| pod.spec.as_ref()?.volumes.as_ref()).flatten();
         let mounted: BTreeSet<&str> =
             volumes.filter_map(|volume| Some(volume.config_map.as_ref()?.name.as_str())).collect();
         let config_maps = self.config_maps.iter().filter(|(hash, config_map)| {

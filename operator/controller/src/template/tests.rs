@@ -54,7 +54,7 @@ impl Cluster {
         Ensemble::resolve(ZkEnsemble { status: Some(self.status.clone()), ..object })
     }
 
-    fn look(&self) -> Observation {
+    fn observation(&self) -> Observation {
         let pod = |revision: &String| {
             let label = ("controller-revision-hash".to_owned(), revision.clone());
             let metadata = ObjectMeta { labels: Some([label].into()), ..ObjectMeta::default() };
@@ -74,10 +74,10 @@ impl Cluster {
     /// Runs one reconciliation, as far as templates are concerned. Returns the revision for new pods.
     fn reconcile(&mut self, spec: &str, release: Release) -> String {
         let ensemble = self.ensemble(spec);
-        let look = self.look();
+        let observation = self.observation();
         let revisions = self.revisions(&ensemble);
-        let wanted = WantedTemplate::choose(&ensemble, release(&ensemble), &revisions, &look);
-        let (unused, unused_config_maps) = revisions.unused(&ensemble.names, &wanted.in_use, &look);
+        let wanted = WantedTemplate::choose(&ensemble, release(&ensemble), &revisions, &observation);
+        let (unused, unused_config_maps) = revisions.unused(&ensemble.names, &wanted.in_use, &observation);
         self.revisions.retain(|revision| !unused.contains(&revision));
         self.config_maps.retain(|config_map| !unused_config_maps.contains(&config_map));
         for Kept { status, template } in &wanted.in_use {
@@ -88,7 +88,7 @@ impl Cluster {
                 self.config_maps.push(config_map(&ensemble, &template.zoo_cfg));
             }
         }
-        wanted.latch(&mut self.status, look.update_revision(&wanted));
+        wanted.latch(&mut self.status, observation.update_revision(&wanted));
         self.apply(stateful_set::stateful_set(&ensemble, &wanted, 3, None))
     }
 
@@ -228,22 +228,22 @@ fn live_settings_restart_only_members_of_a_release_that_cannot_apply_them() {
 #[test]
 fn a_restart_annotation_that_is_removed_restarts_nobody_again() {
     let (cluster, _) = running("", this_release);
-    let mut look = cluster.look();
-    let restarted = |look: &mut Observation, ordinal| {
-        let annotations = look.pods.get_mut(&ordinal).unwrap().annotations_mut();
+    let mut observation = cluster.observation();
+    let restarted = |observation: &mut Observation, ordinal| {
+        let annotations = observation.pods.get_mut(&ordinal).unwrap().annotations_mut();
         annotations.insert(RESTARTED_AT_ANNOTATION.to_owned(), "noon".to_owned());
     };
-    restarted(&mut look, 0);
-    restarted(&mut look, 1);
+    restarted(&mut observation, 0);
+    restarted(&mut observation, 1);
     let mut ensemble = cluster.ensemble("");
-    let asked = |ensemble: &Ensemble, look: &Observation| {
-        asked_of_pods(ensemble, look, &cluster.revisions(ensemble)).restarted_at
+    let asked = |ensemble: &Ensemble, observation: &Observation| {
+        asked_of_pods(ensemble, observation, &cluster.revisions(ensemble)).restarted_at
     };
-    assert_eq!(asked(&ensemble, &look), None, "one member has not restarted");
-    restarted(&mut look, 2);
-    assert_eq!(asked(&ensemble, &look).as_deref(), Some("noon"));
+    assert_eq!(asked(&ensemble, &observation), None, "one member has not restarted");
+    restarted(&mut observation, 2);
+    assert_eq!(asked(&ensemble, &observation).as_deref(), Some("noon"));
     ensemble.restarted_at = Some("midnight".to_owned());
-    assert_eq!(asked(&ensemble, &look).as_deref(), Some("midnight"));
+    assert_eq!(asked(&ensemble, &observation).as_deref(), Some("midnight"));
 }
 
 #[test]
@@ -254,7 +254,7 @@ fn a_deleted_stateful_set_comes_back_as_it_was_also_after_the_restart_annotation
     let revision = controller_revision(&ensemble, &kept.status.revision, &kept.template);
     let revisions = Revisions::of(&ensemble, None, vec![revision], Vec::new());
     (ensemble.restarted_at, ensemble.status.templates) = (None, vec![kept.status]);
-    let asked = asked_of_pods(&ensemble, &Cluster::default().look(), &revisions);
+    let asked = asked_of_pods(&ensemble, &Cluster::default().observation(), &revisions);
     assert_eq!(asked.restarted_at.as_deref(), Some("noon"));
 }
 
@@ -342,9 +342,9 @@ fn the_upgrade_from_release_0_1_restarts_nobody() {
     for spec in ["", "resources: {requests: {memory: 1Gi}}", CHANGED] {
         let (mut cluster, before) = running_0_1(spec);
         let ensemble = cluster.ensemble(spec);
-        let (look, rendered) = (cluster.look(), Template::render(&ensemble));
-        let wanted = WantedTemplate::choose(&ensemble, rendered, &cluster.revisions(&ensemble), &look);
-        assert_eq!(look.update_revision(&wanted).map(|revision| revision.0), Some(before.clone()));
+        let (observation, rendered) = (cluster.observation(), Template::render(&ensemble));
+        let wanted = WantedTemplate::choose(&ensemble, rendered, &cluster.revisions(&ensemble), &observation);
+        assert_eq!(observation.update_revision(&wanted).map(|revision| revision.0), Some(before.clone()));
         // Later releases do not change the pods either, although they cannot know what 0.1 has rendered.
         assert_eq!(cluster.reconcile(spec, this_release), before, "{spec}");
         assert_eq!(cluster.reconcile(spec, next_release), before, "{spec}");
@@ -463,7 +463,7 @@ fn what_is_not_in_use_is_deleted_however_often_the_spec_changes() {
     cluster.set.as_mut().unwrap().metadata.generation = Some(7);
     let ensemble = cluster.ensemble("");
     let revisions = cluster.revisions(&ensemble);
-    assert_eq!(revisions.unused(&names, &[], &cluster.look()), (vec![], vec![]));
+    assert_eq!(revisions.unused(&names, &[], &cluster.observation()), (vec![], vec![]));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use super::{Ballot, Charter, Question, Record};
 use crate::codec::{Decoded, Decoder, put_blob, put_ensemble, put_nodes};
 use crate::probe::ProbeAnswer;
 
-const LOOK: u8 = 1;
+const STATUS: u8 = 1;
 const PROMISE: u8 = 2;
 const AGREE: u8 = 3;
 
@@ -29,7 +29,7 @@ impl Question {
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
         match self {
-            Question::Look => out.put_u8(LOOK),
+            Question::Status => out.put_u8(STATUS),
             Question::Promise(ballot) => {
                 out.put_u8(PROMISE);
                 put_ballot(&mut out, *ballot);
@@ -46,7 +46,7 @@ impl Question {
     pub fn decode(bytes: Bytes) -> Decoded<Question> {
         let mut decoder = Decoder::new(bytes, "a first-start request");
         let question = match decoder.u8()? {
-            LOOK => Question::Look,
+            STATUS => Question::Status,
             PROMISE => Question::Promise(ballot(&mut decoder)?),
             AGREE => Question::Agree(ballot(&mut decoder)?, charter(&mut decoder)?),
             _ => return Err(decoder.wrong()),

@@ -35,7 +35,7 @@ fn a_disk_keeps_its_promises_and_says_so() {
 fn questions_survive_their_encoding() {
     let ballot = Ballot { round: 3, by: member(1) };
     let charter = Charter { ensemble: RANDOM, voters: BTreeMap::from([(member(1), node(1))]) };
-    for question in [Question::Look, Question::Promise(ballot), Question::Agree(ballot, charter)] {
+    for question in [Question::Status, Question::Promise(ballot), Question::Agree(ballot, charter)] {
         assert_eq!(Question::decode(question.encode()).expect("own encoding"), question);
     }
 }

@@ -131,7 +131,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         let grows = |state: &State| {
             proposal.commands.iter().map(|command| state.would_grow(command)).collect::<Vec<_>>()
         };
-        let grows = self.core.replica.look::<R, _>(grows).await;
+        let grows = self.core.replica.peek::<R, _>(grows).await;
         let refused = space::refuse(&mut proposal, &grows);
         Ok((if refused == 0 { batch } else { proposal.encode() }, refused))
     }

@@ -8,7 +8,7 @@ use zke_tree::MemberId;
 
 use super::Leadership;
 use crate::admin_error::{AdminError, failed, precondition};
-use crate::looks::LOOK_INTERVAL_MS;
+use crate::checks::CHECK_INTERVAL_MS;
 
 /// The longest time for which proposals are held back before a hand-over, so that a voter can receive the leader's last
 /// entry.
@@ -103,7 +103,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         };
         tracing::warn!(to = %MemberId(to), "handing leadership over");
         let raft = self.core.raft.trigger();
-        let asked = R::timeout(Duration::from_millis(LOOK_INTERVAL_MS), raft.transfer_leader(to));
+        let asked = R::timeout(Duration::from_millis(CHECK_INTERVAL_MS), raft.transfer_leader(to));
         if !matches!(asked.await, Ok(Ok(()))) {
             tracing::warn!("Raft refused the request to transfer leadership");
         }

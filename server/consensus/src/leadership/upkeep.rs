@@ -31,7 +31,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         let mut proposed_age = Age::ZERO;
         while self.core.leads(term) {
             self.solitude.set(self.is_alone());
-            self.core.looks.next(interval_ms).await;
+            self.core.checks.next(interval_ms).await;
             let now_ms = self.core.clock.boot_ms();
             // Another member may have become leader since `before`, but no session expires too early: a serving lease
             // lasts four intervals.
@@ -62,7 +62,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             return;
         }
         // If the state is locked now, sessions expire a little later.
-        let sessions = self.core.replica.look_now(|state| state.sessions().map(timed).collect::<Vec<_>>());
+        let sessions = self.core.replica.try_peek(|state| state.sessions().map(timed).collect::<Vec<_>>());
         let Some(sessions) = sessions else { return };
         #[cfg(feature = "fault")]
         let step_ms_max = if zke_tree::fault::is_on("hasty-expiry") { u64::MAX } else { step_ms_max };
@@ -89,14 +89,14 @@ impl<R: AsyncRuntime> Leadership<R> {
 
     fn remove_outlived(&self, reaper: &mut Reaper, elapsed_ms: u64) {
         let search = |from| {
-            self.core.replica.look_now(|state| {
+            self.core.replica.try_peek(|state| {
                 let now = self.now();
                 // Before apply level 2, apply compares with a wall clock that never runs backwards.
                 let wall_ms = now.wall_ms.max(state.now().wall_ms);
                 state.outlived(Now { wall_ms, ..now }, from)
             })
         };
-        for path in reaper.look(elapsed_ms, search) {
+        for path in reaper.check(elapsed_ms, search) {
             if self.core.proposals.propose(Command::DeleteContainer { path }).is_err() {
                 // Clients have priority. The next search finds the node again.
                 return;

@@ -7,7 +7,7 @@ use zke_wire::{Acl, ErrorCode, EventKind, MultiResult, OpCode, Request, Response
 use crate::server::Server;
 
 /// Makes the leader check often for containers and TTL nodes to delete.
-const LOOKS_OFTEN: (&str, &str) = ("znode.container.checkIntervalMs", "100");
+const CHECKS_OFTEN: (&str, &str) = ("znode.container.checkIntervalMs", "100");
 
 fn container(path: &str) -> Request {
     Request::CreateContainer { path: path.to_owned(), data: None, acl: vec![Acl::open()], flags: 4 }
@@ -27,7 +27,7 @@ fn stat_of_new(response: Result<Response, ErrorCode>) -> Stat {
 
 #[test]
 fn a_container_goes_after_its_last_child_and_a_ttl_node_in_time() {
-    let server = Server::start_with(&[LOOKS_OFTEN]);
+    let server = Server::start_with(&[CHECKS_OFTEN]);
     let (mut client, _) = Raw::connect(server.address);
     assert_eq!(stat_of_new(client.call(container("/locks"))).ephemeral_owner, 0);
     client.call(container("/unused")).unwrap();

@@ -36,7 +36,7 @@ const CALM_EARLIEST: Duration = Duration::from_secs(1);
 /// Time limit until all writers write, at the start and after the fault. ZooKeeper waits ten seconds for a leader that
 /// hangs, and a single server with gigabytes of nodes may need minutes to start.
 const CALM_LIMIT: Duration = Duration::from_secs(300);
-const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Time limit for the last replies and for closing the sessions.
 const END_LIMIT: Duration = Duration::from_secs(10);
 /// The capacity of the channel for input lines. The driver sends one line at a time.
@@ -128,7 +128,7 @@ async fn calm(tallies: &[Rc<RefCell<Tally>>], earliest: Duration) -> Result<()> 
             let limit = CALM_LIMIT.as_secs();
             anyhow::bail!("waited {limit} s for all to write; their last errors: {}", errors.join("; "));
         }
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

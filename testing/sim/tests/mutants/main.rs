@@ -94,7 +94,7 @@ const ORACLES: [&str; 12] =
 /// The limit for a run in real time. A run takes a few seconds, and detects hangs in virtual time itself. This limit is
 /// for runs in which virtual time does not advance.
 const RUN_MAX: Duration = Duration::from_secs(240);
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The test machine has two cores.
 const THREADS: usize = 2;
 
@@ -199,7 +199,7 @@ fn run(mutant: &str, part: &[String], seed: u64) -> BTreeSet<String> {
             process.wait().expect("a process ends");
             return BTreeSet::from(["LIVE".to_owned()]);
         }
-        thread::sleep(LOOK_INTERVAL);
+        thread::sleep(POLL_INTERVAL);
     }
     let said = fs::read_to_string(&told).expect("what it said can be read");
     fs::remove_file(&told).expect("a file can be removed");

@@ -25,7 +25,7 @@ const MEMBERS: usize = 3;
 const CLIENTS: usize = 3;
 const START_DEADLINE: Duration = Duration::from_secs(10);
 /// The interval for noticing a machine that lost power, and starting it again.
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time limit for one step of the operator, before it checks the state again.
 const STEP_DEADLINE: Duration = Duration::from_secs(2);
 /// Maximum number of steps of the operator.
@@ -155,7 +155,7 @@ async fn watch_power(world: World, over: Arc<AtomicBool>) {
                 world.found(member);
             }
         }
-        world.sleep(LOOK_INTERVAL).await;
+        world.sleep(POLL_INTERVAL).await;
     }
 }
 

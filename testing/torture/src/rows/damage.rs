@@ -19,7 +19,7 @@ const KINDS: [&str; 3] = ["log-", "snapshot-", "identity"];
 const WATCHED: Duration = Duration::from_secs(2);
 /// Time limit for a new member to get its vote. It votes after it was in sync for five seconds.
 const VOTE_LIMIT: Duration = Duration::from_secs(60);
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// After this offset, the first segment of a log may contain only preallocated zeros.
 const WRITTEN_BYTES: u64 = 20_000;
 
@@ -91,7 +91,7 @@ fn ends_or_serves(scene: &mut Scene, member: usize) -> Result<Start> {
             return Ok(Start::Serves);
         }
         ensure!(begun.elapsed() < SERVE_LIMIT, "member {member} neither ends nor serves");
-        sleep(LOOK_INTERVAL);
+        sleep(POLL_INTERVAL);
     }
 }
 
@@ -172,7 +172,7 @@ fn expect_not_serving(scene: &mut Scene, member: usize) -> Result<()> {
             scene.note(&format!("member {member} ended: {status}"));
             return Ok(());
         }
-        sleep(LOOK_INTERVAL);
+        sleep(POLL_INTERVAL);
     }
     Ok(())
 }
@@ -203,7 +203,7 @@ fn replace(scene: &mut Scene, member: usize) -> Result<()> {
     let begun = Instant::now();
     while !has_final_vote(scene, member)? {
         ensure!(begun.elapsed() < VOTE_LIMIT, "member {member} has a new disk, but got no vote");
-        sleep(LOOK_INTERVAL);
+        sleep(POLL_INTERVAL);
     }
     scene.note(&format!("member {member} votes again after {:.1} s", begun.elapsed().as_secs_f64()));
     Ok(())

@@ -18,7 +18,7 @@ pub const VOLUME_MIB: u32 = 512;
 /// Time limit for noticing a change. A member checks its volume twice a second and reports to the
 /// leader at once.
 const NOTICE_LIMIT: Duration = Duration::from_secs(10);
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A node that the load does not use.
 const NODE: &str = "/zookeeper/full";
 /// The number of deletes of a missing node. Each uses space in the log.
@@ -134,6 +134,6 @@ fn wait_create(scene: &mut Scene, expected: Option<ErrorCode>) -> Result<()> {
             return admin.close();
         }
         ensure!(begun.elapsed() < NOTICE_LIMIT, "a create is answered {answered:?} instead of {expected:?}");
-        sleep(LOOK_INTERVAL);
+        sleep(POLL_INTERVAL);
     }
 }

@@ -12,7 +12,7 @@ use crate::scene::Scene;
 /// Time limit for raising the apply level. The leader checks twice a second whether all members
 /// support the next one.
 const RAISE_LIMIT: Duration = Duration::from_secs(20);
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// T2: kills the leader.
 pub fn the_leader(scene: &mut Scene) -> Result<()> {
@@ -95,7 +95,7 @@ pub fn rolling(scene: &mut Scene) -> Result<()> {
     for member in members {
         while apply_level(scene, member)? != new {
             ensure!(begun.elapsed() < RAISE_LIMIT, "member {member} is not at apply level {new}");
-            sleep(LOOK_INTERVAL);
+            sleep(POLL_INTERVAL);
         }
     }
     scene.note(&format!("apply level {new} after {:.1} s", begun.elapsed().as_secs_f64()));

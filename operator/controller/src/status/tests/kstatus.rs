@@ -64,7 +64,7 @@ fn every_state_is_judged_by_what_it_is() {
     ] {
         let mut ensemble = ensemble();
         ensemble.spec.suspend = decision == wait(Reason::Suspended);
-        let status = next(&ensemble, &look(up), &decision, now());
+        let status = next(&ensemble, &observation(up), &decision, now());
         assert_eq!(kstatus(4, &status), expected, "{state}: {:?}", conditions(&status));
         assert_eq!(status.observed_generation, Some(4), "{state}");
         let both = ["Reconciling", "Stalled"].map(|type_| condition::is_true(&status.conditions, type_));
@@ -76,11 +76,11 @@ fn every_state_is_judged_by_what_it_is() {
 fn an_operation_is_waited_for_until_its_deadline() {
     let mut ensemble = ensemble();
     let grow = Operation::new(OperationKind::ScaleUp, 5, zke_plan::EnsembleId(10));
-    ensemble.status = next(&ensemble, &look(&[0, 1, 2]), &Decision::Act(Step::Begin(grow)), now());
+    ensemble.status = next(&ensemble, &observation(&[0, 1, 2]), &Decision::Act(Step::Begin(grow)), now());
     let wait = Decision::Wait(Reason::PodsPending { ordinals: vec![3, 4] });
     for (seconds, expected) in [(599, Verdict::InProgress), (601, Verdict::Failed)] {
         let later = Timestamp::from_second(now().as_second() + seconds).unwrap();
-        let status = next(&ensemble, &look(&[0, 1, 2]), &wait, later);
+        let status = next(&ensemble, &observation(&[0, 1, 2]), &wait, later);
         assert_eq!(kstatus(4, &status), expected, "after {seconds} s: {:?}", conditions(&status));
     }
 }
@@ -88,7 +88,7 @@ fn an_operation_is_waited_for_until_its_deadline() {
 #[test]
 fn members_that_nobody_can_reach_are_waited_for() {
     let ready = "{metadata: {name: p}, status: {conditions: [{type: Ready, status: 'True'}]}}";
-    let mut seen = look(&[]);
+    let mut seen = observation(&[]);
     seen.pods = (0..3).map(|ordinal| (ordinal, serde_saphyr::from_str(ready).unwrap())).collect();
     let wait = Decision::Wait(Reason::PodsPending { ordinals: vec![0, 1, 2] });
     let status = next(&ensemble(), &seen, &wait, now());
@@ -100,13 +100,13 @@ fn paused_before_it_has_begun_is_failed_and_not_waited_for() {
     let mut ensemble = ensemble();
     ensemble.spec.suspend = true;
     ensemble.status.conditions.clear();
-    let status = next(&ensemble, &look(&[]), &Decision::Wait(Reason::Suspended), now());
+    let status = next(&ensemble, &observation(&[]), &Decision::Wait(Reason::Suspended), now());
     assert_eq!(kstatus(4, &status), Verdict::Failed);
 }
 
 #[test]
 fn a_failure_is_judged_by_its_kind() {
-    let at_rest = next(&ensemble(), &look(&[0, 1, 2]), &Decision::Done, now());
+    let at_rest = next(&ensemble(), &observation(&[0, 1, 2]), &Decision::Done, now());
     for (error, generation, seconds, expected) in [
         (answer(500), 4, 1, Verdict::Current),
         (answer(500), 4, 100, Verdict::InProgress),
@@ -130,7 +130,7 @@ fn the_same_look_gives_the_same_status() {
             let later = Timestamp::from_second(now().as_second() + seconds).unwrap();
             let wait = Decision::Wait(Reason::TemplatePending);
             let template = WantedTemplate::of_spec(&ensemble);
-            let seen = look(&[0, 1, 2]);
+            let seen = observation(&[0, 1, 2]);
             let next =
                 super::super::next(&ensemble, &seen, &template, &wait, Chosen::Taken, &failures, later);
             let is_news = is_news(&ensemble.status, &next);

@@ -18,13 +18,13 @@ fn new_ensemble() -> Ensemble {
     let mut ensemble = ensemble();
     ensemble.status.conditions.clear();
     let bootstrap = Operation::new(OperationKind::Bootstrap, 3, zke_plan::EnsembleId(10));
-    ensemble.status = next(&ensemble, &look(&[]), &Decision::Act(Step::Begin(bootstrap)), now());
+    ensemble.status = next(&ensemble, &observation(&[]), &Decision::Act(Step::Begin(bootstrap)), now());
     ensemble
 }
 
 #[test]
 fn no_volume_can_be_had() {
-    let mut seen = look(&[]);
+    let mut seen = observation(&[]);
     let unscheduled = "{phase: Pending, conditions: [{type: PodScheduled, status: 'False', reason: Unschedulable, \
                        message: '0/3 nodes are available: pod has unbound immediate PersistentVolumeClaims.'}]}";
     seen.pods = (0..3).map(|ordinal| (ordinal, pod(unscheduled))).collect();
@@ -48,7 +48,7 @@ fn no_volume_can_be_had() {
 
 #[test]
 fn the_api_server_refuses_the_pod_of_a_member() {
-    let mut seen = look(&[0, 1]);
+    let mut seen = observation(&[0, 1]);
     seen.pods.remove(&2);
     let refused = "create Pod shop-2 in StatefulSet shop failed error: pods \"shop-2\" is forbidden: maximum memory usage \
                    per Container is 512Mi, but limit is 600Mi";
@@ -71,7 +71,7 @@ const READY: &str = "{phase: Running, conditions: [{type: Ready, status: 'True'}
 
 #[test]
 fn what_the_operator_cannot_reach_is_not_lost() {
-    let mut seen = look(&[]);
+    let mut seen = observation(&[]);
     seen.pods = (0..3).map(|ordinal| (ordinal, pod(READY))).collect();
     seen.silent = (0..3).map(|ordinal| (ordinal, "no answer within 2s".to_owned())).collect();
     let wait = Decision::Wait(Reason::PodsPending { ordinals: vec![0, 1, 2] });
@@ -104,7 +104,7 @@ fn what_the_operator_cannot_reach_is_not_lost() {
 
 #[test]
 fn a_new_ensemble_that_the_operator_cannot_reach_says_so() {
-    let mut seen = look(&[]);
+    let mut seen = observation(&[]);
     let running = "{phase: Running, containerStatuses: [{name: zkd, image: i, imageID: i, ready: false, restartCount: 0, \
                    state: {running: {startedAt: '2027-01-15T07:59:00Z'}}}]}";
     seen.pods = BTreeMap::from([(0, pod(running))]);
@@ -120,7 +120,7 @@ fn a_new_ensemble_that_the_operator_cannot_reach_says_so() {
 
 #[test]
 fn a_corrupt_disk_is_called_corrupt_with_file_and_offset() {
-    let mut seen = look(&[0, 1, 2]);
+    let mut seen = observation(&[0, 1, 2]);
     let detail = "log/00000001.seg: bad checksum at offset 4096";
     let corrupt = StatusResponse {
         disk_state: DiskState::Corrupt.into(),
@@ -148,8 +148,9 @@ fn a_hibernated_ensemble_says_how_it_wakes() {
     let mut ensemble = ensemble();
     ensemble.spec.hibernate = true;
     let hibernate = Operation::new(OperationKind::Hibernate, 3, zke_plan::EnsembleId(10));
-    ensemble.status = next(&ensemble, &look(&[0, 1, 2]), &Decision::Act(Step::Begin(hibernate)), now());
-    let mut seen = look(&[]);
+    ensemble.status =
+        next(&ensemble, &observation(&[0, 1, 2]), &Decision::Act(Step::Begin(hibernate)), now());
+    let mut seen = observation(&[]);
     let status = next(&ensemble, &seen, &Decision::Wait(Reason::PodsEnding), now());
     assert_eq!(
         said(&status),
@@ -178,7 +179,7 @@ fn a_hibernated_ensemble_says_how_it_wakes() {
 fn a_paused_ensemble_says_that_it_is_paused() {
     let mut ensemble = ensemble();
     ensemble.spec.suspend = true;
-    let status = next(&ensemble, &look(&[0, 1, 2]), &Decision::Wait(Reason::Suspended), now());
+    let status = next(&ensemble, &observation(&[0, 1, 2]), &Decision::Wait(Reason::Suspended), now());
     assert_eq!(
         said(&status),
         "Available=True QuorumHealthy: 3 of 3 voters accept clients\n\
