@@ -77,6 +77,8 @@ pub(crate) fn followers(node: NodeNumber) -> [Component; 3] {
         format!("--cert-dir={folder}/kubelet/pki"),
         format!("--hostname-override={name}"),
         format!("--node-ip={}", node.address()),
+        // Nothing reads the statistics of containers.
+        "--housekeeping-interval=2m".to_owned(),
     ];
     let kube_proxy = vec![format!("--config={folder}/kube-proxy.json")];
     let volumes = vec![
@@ -185,7 +187,7 @@ fn kube_proxy_config(node: NodeNumber) -> Value {
         "oomScoreAdj": 0,
         // Do not change these limits, because they apply to the whole machine.
         "conntrack": {"maxPerCore": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s"},
-        "iptables": {"minSyncPeriod": "100ms", "syncPeriod": "30s"},
+        "iptables": {"minSyncPeriod": "1s", "syncPeriod": "30s"},
         "healthzBindAddress": "127.0.0.1:10256",
         "metricsBindAddress": "127.0.0.1:10249",
     })
