@@ -298,7 +298,7 @@ impl fmt::Display for Outcome {
         }
         write!(
             f,
-            "again: ZKE_SIM_FIRST={} ZKE_SIM_SEEDS=1 cargo test -p zke-sim --test random -- --nocapture",
+            "again: ZKE_SIM_FIRST={} ZKE_SIM_SEEDS=1 cargo test -p zke-sim no_seed -- --nocapture",
             self.seed
         )
     }

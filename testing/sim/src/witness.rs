@@ -11,6 +11,9 @@ use zke_wire::SessionId;
 
 use crate::chronicle::Chronicle;
 
+/// Longer commands are not written into the chronicle, because formatting them would take most of the time of a run.
+const SHOWN_BYTES_MAX: usize = 4 << 10;
+
 /// Records the commands that a member applies, and passes them on to the member's clients.
 pub struct Witness {
     pub member: usize,
@@ -24,8 +27,11 @@ impl Observer for Witness {
     fn applied(&self, state: &State, applied: &Applied<'_>, own: bool) {
         let who = if own { "its own" } else { "another's" };
         let (member, sequence, zxid) = (self.member, applied.sequence, applied.zxid);
-        self.chronicle
-            .note(format!("member {member} applied {who} {sequence} at {zxid}: {:?}", applied.command));
+        let command = match applied.command.size_hint() {
+            bytes if bytes > SHOWN_BYTES_MAX => format!("a command of {bytes} bytes"),
+            _ => format!("{:?}", applied.command),
+        };
+        self.chronicle.note(format!("member {member} applied {who} {sequence} at {zxid}: {command}"));
         self.hub.applied(state, applied, own);
     }
 

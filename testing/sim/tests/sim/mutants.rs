@@ -8,12 +8,12 @@ mod scripts;
 mod sources;
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::fs;
+use std::os::unix::process::ExitStatusExt as _;
+use std::path::Path;
+use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread;
-use std::time::{Duration, Instant};
 
 use zke_sim::random;
 use zke_tree::fault::MUTANTS;
@@ -91,10 +91,11 @@ const FINDS: [Find; 21] = [
 /// allows.
 const ORACLES: [&str; 12] =
     ["LIN", "SEQ", "ZX", "SES", "WAT", "DUR", "EQ", "LIVE", "START", "TTL", "ASSERTION", "COST"];
-/// The limit for a run in real time. A run takes a few seconds, and detects hangs in virtual time itself. This limit is
+/// The CPU time of one run, in seconds. A run takes a few seconds, and detects hangs in virtual time itself. This limit is
 /// for runs in which virtual time does not advance.
-const RUN_MAX: Duration = Duration::from_secs(240);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const CPU_S_MAX: u32 = 240;
+/// The signal that ends a process at its limit of CPU time.
+const SIGKILL: i32 = 9;
 /// The test machine has two cores.
 const THREADS: usize = 2;
 
@@ -172,44 +173,30 @@ fn row(line: &str) -> Option<[String; 4]> {
 /// The checks that find a mutant.
 fn found(mutant: &str, by: By) -> BTreeSet<String> {
     match by {
-        By::Seed(seed) => run(mutant, &["one_seed".to_owned(), "--ignored".to_owned()], seed),
-        By::Script(name) => run(mutant, &[format!("scripts::{name}")], 0),
+        By::Seed(seed) => run(mutant, &["mutants::one_seed".to_owned(), "--ignored".to_owned()], seed),
+        By::Script(name) => run(mutant, &[format!("mutants::scripts::{name}")], 0),
     }
 }
 
 /// Runs a part of this test with the mutant enabled.
 fn run(mutant: &str, part: &[String], seed: u64) -> BTreeSet<String> {
-    let told = told_in(mutant, seed);
-    let out = File::create(&told).expect("a file can be made");
-    let mut process = Command::new(std::env::current_exe().expect("a test runs from a file"))
+    // The limit is on CPU time, because the simulation may get little of it beside other tests.
+    let output = Command::new("sh")
+        .args(["-c", &format!("ulimit -t {CPU_S_MAX} && exec \"$@\" 2>&1"), "sh"])
+        .arg(std::env::current_exe().expect("a test runs from a file"))
         .args(["--exact", "--nocapture"])
         .args(part)
         .env("ZKE_MUTANT", mutant)
         .env("ZKE_SIM_FIRST", seed.to_string())
         .env("RUST_BACKTRACE", "0")
-        .stdin(Stdio::null())
-        .stderr(out.try_clone().expect("a file can be shared"))
-        .stdout(out)
-        .spawn()
+        .output()
         .expect("this test can be run again");
-    let begun = Instant::now();
-    while process.try_wait().expect("a process can be looked after").is_none() {
-        if begun.elapsed() > RUN_MAX {
-            process.kill().expect("a process can be ended");
-            process.wait().expect("a process ends");
-            return BTreeSet::from(["LIVE".to_owned()]);
-        }
-        thread::sleep(POLL_INTERVAL);
+    if output.status.signal() == Some(SIGKILL) {
+        return BTreeSet::from(["LIVE".to_owned()]);
     }
-    let said = fs::read_to_string(&told).expect("what it said can be read");
-    fs::remove_file(&told).expect("a file can be removed");
+    let said = String::from_utf8_lossy(&output.stdout);
     let oracle = |line: &str| line.split_once(':').map(|(oracle, _)| oracle.to_owned());
     said.lines().filter_map(oracle).filter(|oracle| ORACLES.contains(&oracle.as_str())).collect()
-}
-
-fn told_in(mutant: &str, seed: u64) -> PathBuf {
-    let process = std::process::id();
-    Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("mutant-{mutant}-{seed}-{process}"))
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::io::Write;
 use bytes::Bytes;
 use zke_storage::{Disk, LogId, SimDisk, SnapshotFingerprint, SnapshotMeta, SnapshotStore, SnapshotWriter};
 
-use crate::cut::{Failed, Life};
+use crate::points::cut::{Failed, Life};
 
 const KEEP: usize = 2;
 /// The size of a snapshot: more than a block, so that a block is written before the snapshot is finished.

@@ -7,7 +7,7 @@ mod start;
 
 use std::collections::BTreeSet;
 
-use crate::cut::Hits;
+use crate::points::cut::Hits;
 
 /// Runs all scenarios. Returns the points at which the power was cut.
 pub fn cut_all() -> BTreeSet<String> {

@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 use zke_storage::disk::{Fault, SimFile};
 use zke_storage::{Disk, DiskFile, Entry, Log, LogId, LogOptions, Payload, SimDisk};
 
-use crate::cut::{Failed, Life};
-use crate::model::{Op, Random, State, give, small};
+use crate::points::cut::{Failed, Life};
+use crate::points::model::{Op, Random, State, give, small};
 
 /// Enough batches for segments to be created, filled, truncated, purged and reused.
 const BATCHES: usize = 30;

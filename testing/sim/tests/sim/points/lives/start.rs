@@ -10,7 +10,7 @@ use zke_storage::{
 };
 use zke_tree::EnsembleId;
 
-use crate::cut::Life;
+use crate::points::cut::Life;
 
 const SEGMENT_BYTES: u64 = 4096;
 const RESTORED: LogId = LogId { term: 65_540, index: 1 };

@@ -7,7 +7,7 @@ use zke_storage::{ArchiveHeader, LogId, SimDisk};
 use zke_tree::{EnsembleId, MemberId};
 use zke_wire::Zxid;
 
-use crate::cut::{Failed, Life};
+use crate::points::cut::{Failed, Life};
 
 const NAME: &str = "daily";
 const SMALL_BYTES: usize = 300_000;

@@ -23,9 +23,12 @@ fn a_crash_at_every_point_of_persistence_is_survived_and_every_point_is_crashed_
     let missing = listed(known.difference(&cut).collect());
     assert!(
         missing.is_empty(),
-        "no test lets the power go off at these points; give the life in tests/points/lives that they belong to what \
+        "no test lets the power go off at these points; give the life in tests/sim/points/lives that they belong to what \
          reaches them:\n{missing}"
     );
     let unknown = listed(cut.difference(&known).collect());
-    assert!(unknown.is_empty(), "a disk was changed where tests/points/sources.rs sees no point:\n{unknown}");
+    assert!(
+        unknown.is_empty(),
+        "a disk was changed where tests/sim/points/sources.rs sees no point:\n{unknown}"
+    );
 }

@@ -1,0 +1,19 @@
+//! The tests of the simulation. They are one program, because each program compiles its own copy of a whole member.
+
+mod agreement;
+mod archive;
+mod clocks;
+mod elections;
+mod first_start;
+mod flipped_bits;
+mod full;
+mod levels;
+mod log_size;
+mod mutants;
+mod points;
+mod random;
+mod simulation;
+mod slow_disks;
+mod small_volumes;
+mod transfer;
+mod verdicts;
