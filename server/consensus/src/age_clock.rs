@@ -1,11 +1,12 @@
 //! The age of the ensemble (see [`zke_tree::Age`]), also between the log entries that contain it.
 //!
 //! Each member starts from the last age that it applied and continues with its own monotonic clock. So a new leader
-//! continues where the last one ended, and the age also rises while nobody writes. The age of a member is never ahead
-//! of the leader that measured it, because an entry is stamped before it is applied.
+//! continues where the last one ended, and the age also rises while nobody writes. Each entry of another leader sets
+//! the clock, also back: a leader that has restarted continues from the log, and is behind members that kept running.
+//! An entry is stamped before it is applied, so a member is then never ahead of that leader.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 
 use zke_tree::Age;
 
@@ -18,11 +19,13 @@ pub(crate) struct AgeClock {
     clock: Arc<dyn Clock>,
     /// The offset of the age from [`Clock::boot_ms`]: positive if the age is ahead.
     ahead_ms: AtomicI64,
+    /// The last term in which this process has stamped entries. 0 if there is none.
+    own_term: AtomicU64,
 }
 
 impl AgeClock {
     pub fn new(clock: Arc<dyn Clock>) -> AgeClock {
-        AgeClock { clock, ahead_ms: AtomicI64::new(UNKNOWN) }
+        AgeClock { clock, ahead_ms: AtomicI64::new(UNKNOWN), own_term: AtomicU64::new(0) }
     }
 
     pub fn now(&self) -> Option<Age> {
@@ -31,10 +34,30 @@ impl AgeClock {
         (ahead_ms != UNKNOWN).then(|| Age::from_ms(u64::try_from(age_ms).unwrap_or(0)))
     }
 
-    /// Continues from the age that the replicated state has now. An entry that arrived late changes nothing.
-    pub fn hear(&self, age: Option<Age>) {
-        let Some(age_ms) = age.and_then(|age| i64::try_from(age.ms()).ok()) else { return };
-        self.ahead_ms.fetch_max(age_ms.saturating_sub(self.own_ms()), Relaxed);
+    /// Records that this process stamps the entries of `term`.
+    pub fn lead(&self, term: u64) {
+        self.own_term.store(term, Relaxed);
+    }
+
+    /// Continues from the age of a state that was loaded.
+    pub fn set(&self, age: Option<Age>) {
+        if let Some(ahead_ms) = self.offset_of(age) {
+            self.ahead_ms.store(ahead_ms, Relaxed);
+        }
+    }
+
+    /// Continues from the age after a stamped entry of `term`. Own entries do not set the clock back, because it would
+    /// lose the time that each of them takes to commit.
+    pub fn follow(&self, age: Option<Age>, term: u64) {
+        if term != self.own_term.load(Relaxed) {
+            self.set(age);
+        } else if let Some(ahead_ms) = self.offset_of(age) {
+            self.ahead_ms.fetch_max(ahead_ms, Relaxed);
+        }
+    }
+
+    fn offset_of(&self, age: Option<Age>) -> Option<i64> {
+        Some(i64::try_from(age?.ms()).ok()?.saturating_sub(self.own_ms()))
     }
 
     fn own_ms(&self) -> i64 {
@@ -48,8 +71,6 @@ impl AgeClock {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::AtomicU64;
-
     use super::*;
 
     /// A clock whose wall time is always wrong.
@@ -67,21 +88,23 @@ mod tests {
     }
 
     #[test]
-    fn the_age_continues_by_the_monotonic_clock_and_never_falls() {
+    fn the_age_continues_by_the_monotonic_clock_and_only_other_leaders_set_it_back() {
         let machine = Arc::new(Set::default());
         let age = AgeClock::new(machine.clone());
-        let (hear, now) = (|ms| age.hear(Some(Age::from_ms(ms))), || age.now().map(Age::ms));
+        let (follow, now) = (|ms, term| age.follow(Some(Age::from_ms(ms)), term), || age.now().map(Age::ms));
         machine.0.store(5_000, Relaxed);
-        age.hear(None);
+        age.set(None);
         assert_eq!(now(), None);
-        hear(0);
+        age.lead(1);
+        follow(0, 1);
         assert_eq!(now(), Some(0));
         machine.0.store(5_300, Relaxed);
         assert_eq!(now(), Some(300));
-        // Stamped 100 ms ago by this member itself, or by a leader whose entries arrive late.
-        hear(200);
+        follow(200, 1);
         assert_eq!(now(), Some(300));
-        hear(9_000);
+        follow(250, 2);
+        assert_eq!(now(), Some(250));
+        follow(9_000, 2);
         machine.0.store(5_301, Relaxed);
         assert_eq!(now(), Some(9_001));
     }

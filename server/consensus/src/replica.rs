@@ -79,7 +79,7 @@ impl Replica {
         proposals: Arc<Proposals>,
         observer: Arc<dyn Observer>,
     ) -> Replica {
-        age.hear(state.now().age);
+        age.set(state.now().age);
         let applied_index = AtomicU64::new(state.applied().0.0);
         Replica {
             glance: Mutex::new(Glance::of(&state)),
@@ -145,6 +145,11 @@ impl Replica {
         self.age.now()
     }
 
+    /// Records that this process stamps the entries of `term` with its age.
+    pub(crate) fn lead(&self, term: u64) {
+        self.age.lead(term);
+    }
+
     pub fn applied_index(&self) -> u64 {
         self.applied_index.load(Ordering::Acquire)
     }
@@ -197,6 +202,7 @@ impl Replica {
         if let Some(proposal) = proposal {
             self.apply_proposal(&mut state, &proposal);
             self.glance.lock().follow(&state, &proposal);
+            self.age.follow(state.now().age, term_of(&entry.log_id));
         } else {
             self.glance.lock().last_zxid = state.last_zxid();
         }
@@ -204,7 +210,6 @@ impl Replica {
         if zke_tree::fault::damage_at() == Some(index.0) {
             state.damage();
         }
-        self.age.hear(state.now().age);
         self.reports.applied(&state);
         self.observer.entry_done(&state, index);
         // The index is stored before the lock is released, so that a reader of the state finds an applied index that is
@@ -253,7 +258,7 @@ impl Replica {
         assert!(index >= state.applied().0, "Raft installs only snapshots that are ahead of what is applied");
         // Dropped after the lock is released, because freeing millions of nodes takes seconds.
         let _old = std::mem::replace(&mut *state, installed);
-        self.age.hear(state.now().age);
+        self.age.set(state.now().age);
         *self.glance.lock() = Glance::of(&state);
         *self.applied.lock() = applied;
         self.installs.fetch_add(1, Ordering::AcqRel);

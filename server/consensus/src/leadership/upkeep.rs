@@ -24,6 +24,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// Expires sessions, deletes containers and TTL nodes, and samples which members are in sync, until the term ends.
     /// A session expires at most one interval late.
     pub(crate) async fn keep_time(&self, term: u64) {
+        self.core.replica.lead(term);
         let interval_ms = renew_interval_ms(self.core.options.lease_ms());
         let (mut before, mut before_ms) = (R::Instant::now(), self.core.clock.boot_ms());
         let mut sampled_ms = before_ms;

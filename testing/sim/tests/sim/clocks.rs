@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use zke_consensus::Options;
 use zke_sim::commands::{begin, create};
+use zke_sim::world::End;
 use zke_sim::{World, ttl, world};
 
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -70,6 +71,34 @@ fn a_ttl_ends_although_leaders_change_and_all_members_restart_before_its_time() 
             assert!(!world.exists(0, SIX_SECONDS.0), "all restarted: {all}");
         });
     }
+}
+
+#[test]
+fn a_member_that_kept_running_during_an_outage_deletes_no_ttl_node_early() {
+    world::run_with(4, options(), |world| async move {
+        start(&world).await;
+        world.cut_off(0);
+        world.end(1, End::Kill).await;
+        world.end(2, End::Kill).await;
+        world.sleep(2 * SIX_SECONDS.1).await;
+        for member in [1, 2] {
+            world.boot(member).await;
+            world.found(member);
+        }
+        world.wait_serving(1, DEADLINE).await;
+        world.heal();
+        world.wait_all_serving(DEADLINE).await;
+        world.propose_and_wait(0, ttl::create(SIX_SECONDS)).await;
+        let leader = world.member(world.leader().expect("it serves"));
+        let (epoch, next) =
+            (leader.take_control().await.expect("it leads"), world.member(0).status().identity.member);
+        leader
+            .transfer_leadership(epoch, leader.status().term, Some(next))
+            .await
+            .expect("member 0 is in sync");
+        world.sleep(Duration::from_secs(2)).await;
+        assert!(world.leader() == Some(0) && world.exists(0, SIX_SECONDS.0));
+    });
 }
 
 /// Before apply level 2, a single entry from a leader whose clock was ahead changed the time of all members
