@@ -162,11 +162,12 @@ async fn requests<R: AsyncRuntime>(
                     let stop = match handle(clients, connection, frame.clone(), received) {
                         Ok(stop) => stop,
                         Err(wait) => {
-                            Box::pin(
-                                connection
-                                    .hold_back(wait_and_handle(wait, clients, connection, frame, received)),
-                            )
-                            .await
+                            let handled = wait_and_handle(wait, clients, connection, frame, received);
+                            let stop = Box::pin(connection.hold_back(handled)).await;
+                            // The requests in the buffer can take longer than the session's timeout, and no ping is
+                            // read meanwhile.
+                            clients.hub.touch(connection);
+                            stop
                         }
                     };
                     if let Some(stop) = stop {

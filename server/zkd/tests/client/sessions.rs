@@ -156,6 +156,20 @@ fn the_session_of_a_silent_client_expires_and_pings_keep_it() {
 }
 
 #[test]
+fn a_session_does_not_expire_while_its_client_reads_many_long_replies() {
+    let server = Server::start_with(&[("zookeeper.minSessionTimeout", "2000")]);
+    let mut client = Raw::dial(server.address);
+    client.ask_session(&ConnectRequest { timeout_ms: 2_000, ..new_session() });
+    client.call(raw::create("/mine", &"x".repeat(1_000_000), 1)).unwrap();
+    client.send_all(&(0..200).map(|xid| (xid, raw::get("/mine"))).collect::<Vec<_>>());
+    for _ in 0..200 {
+        assert_eq!(client.reply(OpCode::GetData).0.err, None);
+        sleep(Duration::from_millis(25));
+    }
+    assert!(client.call(raw::exists("/mine")).is_ok());
+}
+
+#[test]
 fn a_stop_answers_what_was_read_and_then_hangs_up() {
     let mut server = Server::start();
     let (mut client, granted) = Raw::connect(server.address);
