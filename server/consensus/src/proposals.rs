@@ -86,7 +86,15 @@ impl Proposals {
     }
 
     pub fn next_batch(&self) -> Option<Batch> {
-        self.proposer.lock().next_batch()
+        let mut proposer = self.proposer.lock();
+        let had_room = proposer.has_room();
+        let batch = proposer.next_batch();
+        drop(proposer);
+        // Commands leave the backlog only when they become a batch.
+        if !had_room {
+            self.room.notify_waiters();
+        }
+        batch
     }
 
     /// Completes when there may be something to send.
@@ -105,14 +113,7 @@ impl Proposals {
 
     /// Records that all commands of this process up to `sequence` were applied.
     pub fn applied(&self, sequence: u64) {
-        let had_room = self.change(|proposer| {
-            let had_room = proposer.has_room();
-            proposer.applied(sequence);
-            had_room
-        });
-        if !had_room {
-            self.room.notify_waiters();
-        }
+        self.change(|proposer| proposer.applied(sequence));
     }
 
     /// Changes the proposer, and wakes the link only if there is something to send. Under load, most commands are just
@@ -126,5 +127,26 @@ impl Proposals {
             self.more_to_send.notify_one();
         }
         changed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures::FutureExt as _;
+    use zke_tree::MemberId;
+
+    use super::*;
+
+    #[test]
+    fn a_writer_that_waits_for_room_continues_when_a_batch_is_sent() {
+        let proposals = Proposals::new(Origin { member: MemberId(7), incarnation: 3 });
+        while proposals.propose(Command::KeepTime {}).is_ok() {}
+        let mut room = pin!(proposals.room());
+        assert!(room.as_mut().now_or_never().is_none());
+        proposals.resume(1);
+        assert!(proposals.next_batch().is_some());
+        assert!(room.now_or_never().is_some());
     }
 }
