@@ -37,6 +37,11 @@ impl Proposals {
         self.change(|proposer| proposer.propose(command))
     }
 
+    /// See [`Proposer::propose_urgent`].
+    pub fn propose_urgent(&self, command: Command) -> Result<u64, Busy> {
+        self.change(|proposer| proposer.propose_urgent(command))
+    }
+
     /// Proposes a command together with one that must be applied before it, so that one entry can contain
     /// both. Returns the sequence number of the second. If there is room only for the first, it stays
     /// proposed.

@@ -18,6 +18,8 @@ use zke_tree::{Command, Now, Origin, Proposal, Settings};
 /// from their sockets. 16,384 commands of 1 KiB take 16 MiB, and at 100,000 writes per second they take 160
 /// ms.
 pub const BACKLOG_COMMANDS_MAX: usize = 16_384;
+/// The room above that limit for urgent commands: enough for all sessions that expire at one check.
+const URGENT_COMMANDS_MAX: usize = 4_096;
 /// Size of the waiting commands at which new ones are refused, for few but large writes. One more command,
 /// limited by jute.maxbuffer, can exceed it.
 pub const BACKLOG_BYTES_MAX: usize = 64 << 20;
@@ -80,13 +82,20 @@ impl Proposer {
 
     /// Accepts a command and returns its sequence number, which is one higher than the last one.
     pub fn propose(&mut self, command: Command) -> Result<u64, Busy> {
-        if !self.has_room() {
-            return Err(Busy);
-        }
+        if self.has_room() { Ok(self.accept(command)) } else { Err(Busy) }
+    }
+
+    /// Like [`propose`](Self::propose), for a small command of the leader that clients must not crowd out.
+    pub fn propose_urgent(&mut self, command: Command) -> Result<u64, Busy> {
+        let has_room = self.waiting.len() < BACKLOG_COMMANDS_MAX + URGENT_COMMANDS_MAX;
+        if has_room { Ok(self.accept(command)) } else { Err(Busy) }
+    }
+
+    fn accept(&mut self, command: Command) -> u64 {
         self.waiting_bytes += command.size_hint();
         self.waiting.push_back(command);
         self.next_sequence += 1;
-        Ok(self.next_sequence - 1)
+        self.next_sequence - 1
     }
 
     pub fn has_room(&self) -> bool {
@@ -200,6 +209,15 @@ mod tests {
             batch
         };
         std::iter::from_fn(next).map(|b| (b.first_sequence, b.last_sequence)).collect()
+    }
+
+    #[test]
+    fn urgent_commands_have_room_in_a_full_backlog() {
+        let mut proposer = proposer();
+        propose(&mut proposer, BACKLOG_COMMANDS_MAX);
+        assert_eq!(proposer.propose(Command::KeepTime {}), Err(Busy));
+        let accepted = std::iter::from_fn(|| proposer.propose_urgent(Command::KeepTime {}).ok());
+        assert_eq!(accepted.count(), URGENT_COMMANDS_MAX);
     }
 
     #[test]

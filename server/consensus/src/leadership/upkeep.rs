@@ -41,7 +41,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             let was_confirmed_leader = was_confirmed_leader || zke_tree::fault::is_on("hasty-expiry");
             if was_confirmed_leader {
                 let elapsed_ms = now_ms.saturating_sub(before_ms);
-                self.expire_sessions(term, elapsed_ms, 2 * interval_ms);
+                self.expire_sessions(term, elapsed_ms, 2 * interval_ms).await;
                 self.remove_outlived(&mut reaper, elapsed_ms);
                 self.keep_age(&mut proposed_age);
             }
@@ -57,14 +57,14 @@ impl<R: AsyncRuntime> Leadership<R> {
 
     /// Expires silent sessions. At most `step_ms_max` of the elapsed time counts: enough for a late wake-up, but not
     /// for a suspension of the process.
-    fn expire_sessions(&self, term: u64, elapsed_ms: u64, step_ms_max: u64) {
+    async fn expire_sessions(&self, term: u64, elapsed_ms: u64, step_ms_max: u64) {
         // Clients cannot connect again before they are admitted. From then on, their sessions have the full timeout.
         if !self.core.replica.glance().serving {
             return;
         }
-        // If the state is locked now, sessions expire a little later.
-        let sessions = self.core.replica.try_peek(|state| state.sessions().map(timed).collect::<Vec<_>>());
-        let Some(sessions) = sessions else { return };
+        // A skipped check would lose its time, and large writes would then extend all timeouts.
+        let sessions =
+            self.core.replica.peek::<R, _>(|state| state.sessions().map(timed).collect::<Vec<_>>()).await;
         #[cfg(feature = "fault")]
         let step_ms_max = if zke_tree::fault::is_on("hasty-expiry") { u64::MAX } else { step_ms_max };
         let expired = self.in_term(term, |state| state.sessions.advance(elapsed_ms, step_ms_max, sessions));
@@ -81,7 +81,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             if let Some((reporter, reporting)) = reports {
                 self.core.replica.observer().expiring(session, reporter, &reporting);
             }
-            if self.core.proposals.propose(Command::CloseSession { session, attach_epoch }).is_err() {
+            if self.core.proposals.propose_urgent(Command::CloseSession { session, attach_epoch }).is_err() {
                 // The clock has given the session a full timeout again, and will report it again.
                 return;
             }
