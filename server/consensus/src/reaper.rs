@@ -7,9 +7,9 @@ use std::collections::VecDeque;
 
 use zke_tree::Outlived;
 
-/// Maximum number of removals that are proposed at one check. With a check every 320 ms, that is 7,700 a minute.
-/// ZooKeeper's limit is 10,000.
-const REMOVALS_PER_CHECK_MAX: usize = 41;
+/// Maximum number of removals that are proposed at one check. With a check every 320 ms, that is 96,000 a minute,
+/// in one log entry for each check. ZooKeeper's default is 10,000.
+const REMOVALS_PER_CHECK_MAX: usize = 512;
 
 /// The search for expired nodes during one term of leadership.
 #[derive(Debug)]
@@ -84,11 +84,11 @@ mod tests {
     #[test]
     fn many_go_little_by_little_in_order_and_once() {
         let mut reaper = Reaper::new(100);
-        let mut gone = removed(&mut reaper, |from| found(0..100, Some(from + 7)));
+        let mut gone = removed(&mut reaper, |from| found(0..1_100, Some(from + 7)));
         assert_eq!(gone.len(), REMOVALS_PER_CHECK_MAX);
         gone.extend(removed(&mut reaper, |_| panic!("enough are waiting")));
         // The search continues where it stopped, although the next one should have started.
-        gone.extend(removed(&mut reaper, |from| found(100..100 + from as usize, None)));
-        assert_eq!(gone, paths(0..107));
+        gone.extend(removed(&mut reaper, |from| found(1_100..1_100 + from as usize, None)));
+        assert_eq!(gone, paths(0..1_107));
     }
 }

@@ -134,7 +134,7 @@ pub const KEYS: &[(&str, Effect)] = &[
     ("znode.container.checkIntervalMs", Honoured),
     (
         "znode.container.maxPerMinute",
-        NotNeeded("all expired nodes are deleted, in steps that do not delay writes"),
+        NotNeeded("up to 96,000 expired nodes are deleted per minute, in steps that do not delay writes"),
     ),
     (
         "znode.container.maxNeverUsedIntervalMs",
