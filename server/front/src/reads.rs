@@ -4,10 +4,11 @@
 use bytes::{Bytes, BytesMut};
 use zke_tree::{Children, Missed, Reads, State};
 use zke_wire::{
-    ChildrenReply, ClientInfo, ErrorCode, Id, MultiResult, Response, SessionId, Zxid, encode_event, xid,
+    ChildrenReply, ClientInfo, ErrorCode, Id, MultiResult, Response, SessionId, Stat, Zxid, encode_event, xid,
 };
 
 use crate::connection::{ChildrenText, ConnectionId, Watches};
+use crate::fifo::CHEAP_COST_MAX;
 use crate::requests::{Read, ReadOp, SetWatches};
 use crate::stats::{Amounts, Namespaces};
 
@@ -15,6 +16,9 @@ use crate::stats::{Amounts, Namespaces};
 /// thousands of times. Beyond it, the answer is MarshallingError. ZooKeeper's clients accept 1 MiB unless configured
 /// otherwise.
 const MULTI_READ_MAX_BYTES: usize = 16 << 20;
+/// Maximum length of the names in the answer to a getChildren, for a node with fewer than 10,000 children. Beyond it,
+/// the answer is MarshallingError. The names of wider nodes are not copied.
+const COPIED_NAMES_MAX_BYTES: usize = 16 << 20;
 /// The number of watches that are set in one step, which takes less than a millisecond. Writes may be applied between
 /// two steps. Nothing is missed, because each path is compared with the state at the moment when its watch is armed.
 const WATCHES_AT_A_TIME: usize = 500;
@@ -87,7 +91,7 @@ pub fn cost(read: &Read, state: &State) -> usize {
         | Read::CheckWatches { .. }
         | Read::RemoveWatches { .. } => 0,
         Read::GetData { path, .. } => state.extent(path).data_bytes,
-        Read::GetChildren { path, .. } => state.extent(path).children.saturating_mul(COST_OF_CHILD),
+        Read::GetChildren { path, .. } => cost_of_children(path, state),
         Read::GetAllChildrenNumber { .. } => 0,
         // Pending writes may add thousands of ephemeral nodes, and each path has to be built.
         Read::GetEphemerals { .. } => usize::MAX,
@@ -96,13 +100,22 @@ pub fn cost(read: &Read, state: &State) -> usize {
         Read::WhoAmI => COST_OF_IDENTITIES,
         Read::MultiRead { ops } if ops.len() > FEW_READS => usize::MAX,
         Read::MultiRead { ops } => ops.iter().fold(0, |sum: usize, op| {
-            let (ReadOp::GetData { path } | ReadOp::GetChildren { path }) = op;
-            let extent = state.extent(path);
-            let more = extent.children.saturating_mul(COST_OF_CHILD).saturating_add(extent.data_bytes);
+            let more = match op {
+                ReadOp::GetData { path } => state.extent(path).data_bytes,
+                ReadOp::GetChildren { path } => cost_of_children(path, state),
+            };
             sum.saturating_add(more).saturating_add(COST_OF_PATH)
         }),
     };
     more.saturating_add(COST_MIN)
+}
+
+fn cost_of_children(path: &str, state: &State) -> usize {
+    match state.extent(path).children.saturating_mul(COST_OF_CHILD) {
+        // Adding up the lengths would be expensive itself.
+        cost if cost > CHEAP_COST_MAX => cost,
+        cost => cost + state.copied_names_bytes(path),
+    }
 }
 
 /// Appends the reply to `out`, after the events that belong to it. It has at most `max_bytes`. A very long list of
@@ -173,8 +186,9 @@ pub fn answer(
             Ok((acl, stat)) => Response::Acl { acl, stat },
             Err(code) => Response::Error(code),
         },
-        Read::GetChildren { path, watch, with_stat } => match state.children(path, asker.identities) {
-            Ok((Children::Many(names), stat)) => {
+        Read::GetChildren { path, watch, with_stat } => match children(state, asker, path, max_bytes) {
+            Ok(None) => return Answered::TooLong,
+            Ok(Some((Children::Many(names), stat))) => {
                 let stat = with_stat.then_some(stat);
                 let (count, name_bytes) = (names.num_children(), names.bytes());
                 let reply = ChildrenReply { xid, zxid, count, name_bytes, stat };
@@ -191,7 +205,7 @@ pub fn answer(
                 }
                 Response::Error(ErrorCode::MarshallingError)
             }
-            Ok((Children::Few(children), stat)) => {
+            Ok(Some((Children::Few(children), stat))) => {
                 let bytes: usize = children.iter().map(|name| size_of::<i32>() + name.len()).sum();
                 if bytes > max_bytes {
                     return Answered::TooLong;
@@ -247,6 +261,23 @@ pub fn answer(
         return Answered::TooLong;
     }
     Answered::Whole(1)
+}
+
+/// Checks the length of the names before they are copied, because writes wait meanwhile. Returns `None` if they have more
+/// than `max_bytes`.
+fn children(
+    state: &State,
+    asker: &Asker<'_>,
+    path: &str,
+    max_bytes: usize,
+) -> Result<Option<(Children, Stat)>, ErrorCode> {
+    match state.copied_names_bytes(path) {
+        bytes if bytes > COPIED_NAMES_MAX_BYTES => {
+            state.data(path, asker.identities).and(Err(ErrorCode::MarshallingError))
+        }
+        bytes if bytes > max_bytes => Ok(None),
+        _ => state.children(path, asker.identities).map(Some),
+    }
 }
 
 fn sets_watches(read: &Read) -> bool {
@@ -346,7 +377,6 @@ fn who_am_i(identities: &[Id]) -> Response {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fifo::CHEAP_COST_MAX;
     use crate::stats::Stats;
 
     #[test]

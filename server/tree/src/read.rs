@@ -146,6 +146,16 @@ impl State {
         })
     }
 
+    /// The length of the names that [`children`](Self::children) would copy, without a permission check. It copies
+    /// nothing for a node with very many children.
+    pub fn copied_names_bytes(&self, path: &str) -> usize {
+        let Some(place) = self.tree.find(path).filter(|place| !self.tree.has_many_children(place.slot))
+        else {
+            return 0;
+        };
+        self.tree.children(place.slot).map(|slot| self.tree.nodes[slot].name_bytes().len()).sum()
+    }
+
     /// The paths of a session's ephemeral nodes that begin with the text `prefix`, in order. Access
     /// control lists are not checked, because the nodes belong to the session.
     pub fn ephemerals(&self, session: SessionId, prefix: &str) -> Vec<String> {

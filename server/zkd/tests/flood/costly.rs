@@ -60,3 +60,15 @@ fn a_client_is_disconnected_if_its_watches_cannot_be_set_again() {
     client.send(-8, &Request::SetWatches { relative_zxid: Zxid(0), data, exist: vec![], child: vec![] });
     assert!(client.hung_up());
 }
+
+#[test]
+fn a_few_children_with_very_long_names_are_not_copied() {
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let dir = TempDir::new().unwrap();
+    let server = start(&dir, "");
+    let mut client = connect(&server);
+    for number in 0..17 {
+        client.call(raw::create(&format!("/{number}{}", "x".repeat(1_000_000)), "", 0)).unwrap();
+    }
+    assert_eq!(client.call(raw::children("/")).err(), Some(ErrorCode::MarshallingError));
+}
