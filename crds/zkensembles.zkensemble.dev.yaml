@@ -187,7 +187,7 @@ spec:
                     - servers
                     type: object
                     x-kubernetes-validations:
-                    - message: "persistentVolumeClaims must be those of all servers or of a majority: the others alone may lack writes that clients were told of"
+                    - message: "persistentVolumeClaims must be those of all servers or of a majority: a minority may lack acknowledged writes"
                       rule: >-
                         size(self.persistentVolumeClaims) <= self.servers &&
                         size(self.persistentVolumeClaims) * 2 > self.servers
@@ -2024,7 +2024,7 @@ spec:
           rule: >-
             size(self.metadata.name) <= 40 &&
             self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
-        - message: "bootstrap says how the ensemble began, and it has begun: to restore, create another ZkEnsemble"
+        - message: "bootstrap cannot change after the ensemble has begun: to restore, create another ZkEnsemble"
           rule: "!has(self.spec.bootstrap) || (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap) || !has(self.status) || !has(self.status.ensembleID)"
         - message: "the data that bootstrap names is being copied: remove bootstrap once the ensemble is Ready, or delete this ZkEnsemble"
           rule: >-

@@ -121,7 +121,7 @@ fn a_backup_under_load_is_the_tree_at_its_zxid_and_restores_it() -> Result<()> {
     // The restore source cannot be changed any more, but it can be removed from the spec.
     let other = scenario.apply(&restoring("copy", 3, &json!({"backupRef": {"name": "second"}})));
     let said = format!("{:#}", other.expect_err("another source must be refused"));
-    ensure!(said.contains("it has begun"), "{said}");
+    ensure!(said.contains("the ensemble has begun"), "{said}");
 
     // A claim that is marked later, as after a replacement, names the same source.
     scenario.run("annotate pvc data-copy-2 zkensemble.dev/restored-from- zkensemble.dev/initialized-")?;

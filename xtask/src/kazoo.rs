@@ -116,7 +116,7 @@ fn logged(
         bail!("{}\n{}\nsee {}", summary.tests.join("\n"), summary.closing, log.display());
     }
     if let Some(test) = summary.tests.iter().find(|test| is_unexpected_skip(test)) {
-        bail!("a test was skipped that no ZooKeeper skips: {test}; see {}", log.display());
+        bail!("a test was skipped unexpectedly: {test}; see {}", log.display());
     }
     Ok(summary.closing.to_owned())
 }

@@ -48,6 +48,6 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
         .env("OLD_ZOOKEEPER_JARS", &old)
         .within(LIMIT)
         .shown()?;
-    ensure!(came_over, "the data of ZooKeeper {} did not come over and back", options.from);
+    ensure!(came_over, "the data of ZooKeeper {} failed the import and export test", options.from);
     Ok(())
 }

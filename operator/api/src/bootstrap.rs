@@ -67,7 +67,7 @@ pub struct ArchiveOnClaim {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("size(self.persistentVolumeClaims) <= self.servers && size(self.persistentVolumeClaims) * 2 > self.servers")
-    .message("persistentVolumeClaims must be those of all servers or of a majority: the others alone may lack writes that clients were told of"))]
+    .message("persistentVolumeClaims must be those of all servers or of a majority: a minority may lack acknowledged writes"))]
 pub struct Import {
     /// Number of servers in the ZooKeeper ensemble, not counting observers.
     #[schemars(range(min = 1, max = 15))]

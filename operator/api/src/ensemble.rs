@@ -34,7 +34,7 @@ const VERSION_CAN_RUN: &str = "!has(self.spec.version) || !has(self.status) || !
     validation = Rule::new("size(self.metadata.name) <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
         .message("metadata.name becomes part of host names: use at most 40 lower-case letters, digits and '-', starting with a letter"),
     validation = Rule::new("!has(self.spec.bootstrap) || (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap) || !has(self.status) || !has(self.status.ensembleID)")
-        .message("bootstrap says how the ensemble began, and it has begun: to restore, create another ZkEnsemble"),
+        .message("bootstrap cannot change after the ensemble has begun: to restore, create another ZkEnsemble"),
     validation = Rule::new("has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(self.status) || !has(self.status.ensembleID) || has(self.status.replicas)")
         .message("the data that bootstrap names is being copied: remove bootstrap once the ensemble is Ready, or delete this ZkEnsemble"),
     validation = Rule::new(SIZE_GROWS)

@@ -71,7 +71,7 @@ pub enum Error {
     #[error("the bootstrap data of {ensemble} has just been deleted: checking again")]
     ArchiveGone { ensemble: String },
     #[error(
-        "this operator lost its Lease before the step {step}; the operator that holds it now takes the step"
+        "this operator lost its Lease and skipped the step {step}; the new holder of the Lease continues"
     )]
     LeaseLost { step: &'static str },
 }

@@ -73,7 +73,7 @@ pub fn of_change(before: &ZkEnsembleStatus, after: &ZkEnsembleStatus) -> Vec<Eve
     {
         let note = match new {
             CaPhase::TrustingBoth => {
-                "the CA of the members' certificates is replaced: members begin to trust the new one"
+                "the CA of the members' certificates is being replaced: the members begin to trust the new CA"
             }
             CaPhase::IssuingNew => "every member trusts the new CA: they get certificates signed by it",
             CaPhase::ForgettingOld => {

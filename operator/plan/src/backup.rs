@@ -192,7 +192,7 @@ impl fmt::Display for Waiting<'_> {
                 "the operator cannot reach the ensemble's members, so it does not know from which one to take the backup: see the condition Available of the ZkEnsemble",
             ),
             Self::NoSource => formatter.write_str("no member of the ensemble is in sync"),
-            Self::Turn { ahead } => write!(formatter, "backup {ahead} comes first on the same claim"),
+            Self::Turn { ahead } => write!(formatter, "waiting for backup {ahead}, which uses the same claim"),
             Self::JobNameTaken => formatter
                 .write_str("a Job of the same name has another owner: waiting until it is deleted"),
         }

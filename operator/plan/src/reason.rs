@@ -227,11 +227,11 @@ impl fmt::Display for Reason {
                 Pods(ordinals)
             ),
             Self::NoSurvivor => formatter.write_str(
-                "the recovery finds no member with data to begin with: create a ZkRecovery without spec.survivor, or create the ensemble again from a backup",
+                "no member has data from which to recover: create a ZkRecovery without spec.survivor, or create the ensemble again from a backup",
             ),
             Self::VersionTooOld { ordinal } => write!(
                 formatter,
-                "member {ordinal} has data, but its version cannot recover: set spec.version to that of the operator, and delete the pod"
+                "member {ordinal} has data, but its version does not support recovery: set spec.version to that of the operator, and delete the pod"
             ),
             Self::MajorityIntact => formatter.write_str(
                 "nothing is recovered, because a majority of the members has its data: check that they reach each other on port 2888",
@@ -256,7 +256,7 @@ impl fmt::Display for Reason {
             ),
             Self::VolumesInTheWay { ordinals } => write!(
                 formatter,
-                "spec.bootstrap names data to begin with, but the claims of {} were kept and hold other data, so nothing was started: delete these claims to begin with the data of spec.bootstrap, or remove spec.bootstrap to keep the data of the claims",
+                "spec.bootstrap names initial data, but the claims of {} were kept and hold other data, so nothing was started: delete these claims to begin with the data of spec.bootstrap, or remove spec.bootstrap to keep the data of the claims",
                 Pods(ordinals)
             ),
             Self::VolumesChanging { ordinals } => write!(

@@ -260,7 +260,7 @@ impl Places {
                 open,
                 newest = %address,
                 closed_since_the_last_line = more,
-                "too many connections to this port: each new one closes the oldest of the network that has the most"
+                "too many connections to this port: closing the oldest connection of the network with the most connections"
             );
         }
         Place { places: self.clone(), name, held: Some(held) }

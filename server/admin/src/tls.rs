@@ -293,7 +293,10 @@ impl ServerCertVerifier for PeerVerifier {
                 return Ok(ServerCertVerified::assertion());
             }
             Some(uri) if uri == self.expected_uri => {
-                format!("its certificate is of issue {issue}, and {} is the oldest in use", self.lowest_issue)
+                format!(
+                    "its certificate is outdated: it has issue number {issue}, but at least {} is required",
+                    self.lowest_issue
+                )
             }
             Some(uri) => format!("expected {}, found {uri}", self.expected_uri),
             None => format!("expected {}, found no single zkensemble:// identity", self.expected_uri),

@@ -194,7 +194,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
         answer_and_end::<R>(stream, ProbeAnswer::of(&identity, self.core.member.name()).encode()).await;
         if self.core.member.is_wanted_again(hello) {
             tracing::warn!(
-                "this server was removed and is added again: it restarts empty, and sets its old data aside"
+                "this server was removed and added again: restarting empty; the old data is kept in set-aside-*"
             );
             self.core.member.renew().map_err(io::Error::other)?;
             self.core.restart.notify_one();

@@ -112,14 +112,16 @@ impl<R: AsyncRuntime> Reconciler<R> {
             && let Some(lines) =
                 file::moved_lines(first, &configuration, |server| self.is_there(server, first))
         {
-            tracing::info!("servers have moved: /zookeeper/config follows this server's file");
+            tracing::info!(
+                "server addresses have changed: updating /zookeeper/config from this server's configuration file"
+            );
             return self.configure(configuration.version(), lines).await;
         }
         let members = self.known_members();
         let unfinished = self.core.membership().get_joint_config().get(1).cloned();
         let plan = plan::next(&configuration, &members, unfinished.as_ref(), self.core.member.id().0);
         if let Some(change) = plan.change {
-            tracing::info!(?change, version = %configuration.version(), "the membership follows the configuration");
+            tracing::info!(?change, version = %configuration.version(), "changing the membership to match /zookeeper/config");
             self.carry_out(change).await?;
         }
         let invitations = plan.invite.into_iter().map(|server| self.invite(server));
@@ -251,7 +253,7 @@ pub(crate) async fn compare_with_file<R: AsyncRuntime>(core: &Core<R>) {
         if let Some(configuration) = configuration {
             if let Some(differences) = file::differences(first, &configuration) {
                 tracing::warn!(
-                    "the ensemble differs from this server's file, and is not changed: {differences}"
+                    "this server's configuration file differs from the membership, which stays unchanged: {differences}"
                 );
             }
             return;

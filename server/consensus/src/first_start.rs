@@ -220,8 +220,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                 others.filter_map(|(server, answer)| Some((server, answer.as_ref().ok()?.disk.ensemble?)));
             let Some((server, other)) = others.find(|(_, ensemble)| *ensemble != own) else { continue };
             let why = format!(
-                "the data of this server belongs to ensemble {own}, and {} is in ensemble {other}: nothing is served from it, and \
-                 nothing of it is deleted. If the other ensemble is the right one, move this server's dataDir away and start \
+                "the data of this server belongs to ensemble {own}, and {} is in ensemble {other}: this server serves no clients and keeps its data. If the other ensemble is the right one, move this server's dataDir away and start \
                  it with an empty one",
                 server.node.name
             );

@@ -188,7 +188,7 @@ pub(crate) fn decide(
     if let Some((other, answer)) = present.iter().find(|(_, answer)| answer.participants != own.participants)
     {
         return wait(format!(
-            "the file of {} lists the participants {:?}, and the one of {me} {:?}: make them the same",
+            "the participants differ: {} lists {:?}, but {me} lists {:?}; use the same server.N lines on all servers",
             other.node.name, answer.participants, own.participants
         ));
     }
@@ -223,7 +223,7 @@ fn outside(me: &str, own: Option<MemberId>, name: &str, known: Option<MemberId>)
             format!("this disk belongs to the ensemble of {name}: waiting for its leader")
         }
         Some(known) => format!(
-            "this disk is blank, and the ensemble of {name} knows {me} by another disk, {known}: mount that disk again; or, if \
+            "this disk is blank, and the ensemble of {name} has another disk for {me}: {known}: mount that disk again; or, if \
              it is lost, run `reconfig -remove {number}` and then `reconfig -add` with the line of {me}"
         ),
         None => format!(

@@ -386,7 +386,7 @@ struct Service {
 }
 
 impl Service {
-    /// The name of the pod in the caller's certificate, or `None` without certificates.
+    /// The member's name in the caller's certificate, or `None` without certificates.
     fn certified_name(&self, caller: &PeerInfo) -> Result<Option<String>, Status> {
         let Some(credentials) = &self.credentials else { return Ok(None) };
         let Some(name) = caller.uri.as_deref().and_then(|uri| credentials.identities.pod(uri)) else {
@@ -399,7 +399,7 @@ impl Service {
             // This must not be "denied", so that a member with its previous certificate connects again with
             // its current one.
             return Err(Status::unauthenticated(format!(
-                "the certificate of {name} is of issue {}, which was replaced",
+                "the certificate of {name} is outdated (issue number {})",
                 caller.issue
             )));
         }

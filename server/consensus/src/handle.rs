@@ -230,7 +230,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         self.parts.serving.latest()
     }
 
-    /// Checks a stream that another member opened. `certified_name` is the name of the pod in its certificate,
+    /// Checks a stream that another member opened. `certified_name` is the member's name in its certificate,
     /// if it has one. Returns the future that serves the stream.
     pub fn accept(
         &self,

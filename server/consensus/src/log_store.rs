@@ -159,7 +159,7 @@ impl<R: AsyncRuntime, L: LogDriver> RaftLogReader<TypeConfig<R>> for LogView<L> 
 
     async fn read_vote(&mut self) -> io::Result<Option<RaftVote>> {
         let Some(vote) = self.reader.vote() else { return Ok(None) };
-        let member = vote.member.ok_or_else(|| io::Error::other("the log holds a vote for nobody"))?;
+        let member = vote.member.ok_or_else(|| io::Error::other("the stored vote has no member id"))?;
         Ok(Some(match vote.committed {
             true => RaftVote::new_committed(vote.term, member),
             false => RaftVote::new(vote.term, member),

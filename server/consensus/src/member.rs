@@ -1,7 +1,7 @@
 //! The identity of this member, and the rules for streams from others.
 //!
 //! One pure function, [`judge`], decides whether a stream from another member is accepted. It refuses a wrong
-//! ensemble, a wrong receiver, a retired id, and a pod name that contradicts the membership. A member with an
+//! ensemble, a wrong receiver, a retired id, and a name that contradicts the membership. A member with an
 //! unknown id may request votes and lead, because Raft's term and log decide about that. Otherwise a member
 //! that missed a replacement could never catch up. It may do nothing else: see the table in
 //! [`Role::may_open`].
@@ -108,7 +108,7 @@ impl Member {
             return;
         }
         match self.retire() {
-            Ok(()) => tracing::warn!("this disk was retired from its ensemble, as a member reports"),
+            Ok(()) => tracing::warn!("another member reports that this disk was retired from the ensemble"),
             Err(error) => tracing::error!(%error, "cannot record that this disk was retired"),
         }
     }
@@ -190,9 +190,9 @@ pub enum Refusal {
     NotMe,
     #[error("its id was retired: its disk has to be replaced under a new id")]
     Retired,
-    #[error("its pod name contradicts the member known under its id")]
+    #[error("its name differs from the name that the membership has for its id")]
     WrongPod,
-    #[error("its certificate names another pod")]
+    #[error("its certificate names another member")]
     WrongCertificate,
     #[error("its id is not in the membership that this member knows")]
     NotAMember,
@@ -217,7 +217,7 @@ impl From<Refusal> for io::Error {
 pub struct Known<'a> {
     /// Whether the id was removed forever, according to the replicated state.
     pub retired: bool,
-    /// The pod that has this id in the membership, or `None` if the membership does not contain the id.
+    /// The name that has this id in the membership, or `None` if the membership does not contain the id.
     pub name: Option<&'a str>,
     /// The apply level of the ensemble.
     pub apply_level: u32,

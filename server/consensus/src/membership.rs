@@ -61,7 +61,7 @@ impl<R: AsyncRuntime> Core<R> {
         if found == expect {
             return Ok(*membership.log_id());
         }
-        Err(precondition(format!("the membership is that of index {found}")))
+        Err(precondition(format!("the membership has changed: its log index is now {found}")))
     }
 
     pub(crate) async fn add_learner(

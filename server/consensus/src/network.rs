@@ -121,7 +121,7 @@ impl<R: AsyncRuntime> PeerClient<R> {
         self.member.hello(kind, self.target)
     }
 
-    /// Returns the pod and the addresses of the member, for the log.
+    /// Returns the name and the addresses of the member, for the log.
     fn places(&self) -> String {
         let places = self.addresses.places(&self.node).into_iter().map(|place| place.address);
         format!("{} at {}", self.node.name, places.collect::<Vec<_>>().join(" or "))

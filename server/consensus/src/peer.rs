@@ -121,7 +121,7 @@ pub(crate) fn closed() -> io::Error {
 /// Opens streams to other members.
 pub trait Transport: Send + Sync + 'static {
     /// Opens a stream and sends the hello. If the other member has a certificate, it must contain the name
-    /// `to.pod`. A member that refuses the hello closes the stream.
+    /// `to.name`. A member that refuses the hello closes the stream.
     fn open(&self, to: PeerNode, hello: Hello) -> BoxFuture<'static, io::Result<FrameStream>>;
 }
 

@@ -155,7 +155,7 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<TypeConfig<R>> for Builder {
                         continue;
                     }
                     if !std::mem::replace(&mut waits, true) {
-                        tracing::warn!(%error, "no room for a snapshot on the volume: it waits until there is some");
+                        tracing::warn!(%error, "the snapshot is delayed until the volume has enough free space");
                     }
                     R::sleep(FULL_INTERVAL).await;
                 }

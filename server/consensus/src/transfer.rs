@@ -61,7 +61,7 @@ pub(crate) async fn send<R: AsyncRuntime>(
     while offset < header.file_bytes {
         let piece = in_time::<R, _>(file.piece(offset)).await??;
         if piece.is_empty() {
-            return Err(io::Error::other("the file of the snapshot is shorter than it was"));
+            return Err(io::Error::other("the snapshot file was truncated during the transfer"));
         }
         offset += piece.len() as u64;
         hand_over::<R>(&outgoing, &mut incoming, piece).await?;

@@ -95,7 +95,7 @@ impl VolumeWatch {
                 }
                 Ok(Err(error)) if !failed => {
                     failed = true;
-                    tracing::warn!(%error, "cannot see how much room the volumes have");
+                    tracing::warn!(%error, "cannot read the free space of the volumes");
                 }
                 Ok(Err(_)) => {}
                 Err(error) => {
@@ -141,8 +141,7 @@ fn say_low(low: bool, shares: Shares, tree_bytes: u64) {
         tracing::error!(
             tree_bytes,
             tree_bytes_max = shares.snapshot_bytes_max,
-            "the tree is too large for the volume: the leader refuses writes that make it grow if this member leads or a \
-             majority is in the same state; enlarge the volume, remove other files from it, or delete znodes"
+            "the tree is too large for the volume: writes that grow the tree are refused while the leader or a majority is short of space; enlarge the volume, remove other files from it, or delete znodes"
         );
     } else {
         tracing::info!("the volume has room for the tree again");

@@ -163,7 +163,7 @@ impl<R: AsyncRuntime> Clients<R> {
         {
             tracing::warn!(
                 peer = %connection.peer(),
-                "closing a connection: its client does not read, and others need the memory of its answers"
+                "closing a connection: its client does not read, and the memory limit for unsent replies is reached"
             );
             self.stats.unread_closed.add(1);
             connection.blame(Cause::Unread);

@@ -190,7 +190,7 @@ impl Hub {
         let mut local = self.local.lock();
         if !local.serving {
             local.read_only = true;
-            tracing::warn!("no quorum: serving reads to clients that ask for it");
+            tracing::warn!("no quorum: serving only clients that allow read-only mode");
         }
         drop(local);
         self.opened.notify_waiters();

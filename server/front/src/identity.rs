@@ -44,7 +44,7 @@ pub enum AuthError {
     DigestOff,
     #[error("cannot authenticate by x509: the client has shown no certificate")]
     NoCertificate,
-    #[error("the client looks for an ensemble that ensembleAuthName does not name")]
+    #[error("the client's ensemble name is not in ensembleAuthName")]
     OtherEnsemble,
     #[error(
         "cannot authenticate by this scheme yet: upgrade all members, and wait until the upgrade is finalized"

@@ -45,7 +45,7 @@ pub enum SaslError {
     #[error("cannot authenticate by SASL: the response is malformed or lacks {0}")]
     Malformed(&'static str),
     #[error(
-        "cannot authenticate by SASL: the response answers another challenge or asks for what is not offered: {0}"
+        "cannot authenticate by SASL: the response answers another challenge or requests an unsupported option: {0}"
     )]
     Mismatch(&'static str),
     #[error("cannot authenticate by SASL: unknown user or wrong password")]

@@ -263,7 +263,7 @@ fn too_slow(connection: &Connection) -> Stop {
     connection.blame(Cause::Member(Objection::HalfSent));
     tracing::warn!(
         peer = %connection.peer(),
-        "closing a connection: it does not send the rest of a long request, and others need the memory"
+        "closing a connection: a long request is incomplete, and the memory limit for incomplete requests is reached"
     );
     Stop::HungUp
 }

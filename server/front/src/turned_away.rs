@@ -69,7 +69,7 @@ pub enum Reason {
     /// A password was ignored. The client is not refused, because the current password may follow.
     #[error("it is wrong or outdated, or its user was removed")]
     IgnoredPassword,
-    #[error("no client of ZooKeeper sends such a request")]
+    #[error("it sent an invalid request")]
     Foreign,
 }
 

@@ -28,7 +28,7 @@ pub struct StateBuilder {
 /// Why a node cannot be part of a state.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidNode {
-    #[error("{path:?} comes before its parent, twice, or has no name")]
+    #[error("{path:?} is a duplicate, has an empty name, or precedes its parent")]
     Place { path: String },
     #[error(
         "the access control list of {path:?} names {scheme:?}, which is no scheme of zkd: give the node another \

@@ -105,7 +105,7 @@ impl Service {
             return Ok(());
         }
         let asked = credentials.identities.uri("");
-        Err(Status::permission_denied(format!("{caller} may not call {method:?} of a member of {asked}")))
+        Err(Status::permission_denied(format!("{caller} may not call {method:?} in ensemble {asked}")))
     }
 
     /// Returns the ensemble, if the caller is allowed to use `method`.
@@ -279,7 +279,7 @@ impl Admin for Service {
         let asked = request.get_ref();
         let own_pod = ensemble.status().name;
         if asked.pod != own_pod {
-            return Err(Status::failed_precondition(format!("this is pod {own_pod}")));
+            return Err(Status::failed_precondition(format!("this is member {own_pod}")));
         }
         let id = ensemble_id(&asked.ensemble_id)?;
         let expect = MemberId(asked.expect_member_id);

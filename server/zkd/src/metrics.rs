@@ -158,7 +158,7 @@ impl Families {
             metric.set_counter(counter(stats.sessions_ended[reason as usize].get()));
             metric
         });
-        let help = "Sessions that have ended, by the reason in this member's verdict";
+        let help = "Sessions that have ended, by reason";
         self.push("zkd_sessions_ended", help, MetricType::COUNTER, reasons.into());
     }
 

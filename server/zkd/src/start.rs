@@ -51,7 +51,7 @@ const FRONT_THREADS: usize = 1;
 pub(crate) const LOG_SEGMENT_BYTES: u64 = 64 << 20;
 /// The pod name of a standalone server.
 pub(crate) const ALONE_NAME: &str = "server";
-/// Socket of the admin API if there is no operator. Every user that may write to this file may use it.
+/// The socket of the admin API without an operator. Write permission on the file grants access.
 const ADMIN_SOCKET: &str = "admin.sock";
 /// Limit for the handover of leadership during a shutdown. It takes a few milliseconds, or fails.
 const HAND_OVER_DEADLINE: Duration = Duration::from_millis(1_500);
@@ -412,7 +412,7 @@ impl Membership {
         match (self, known.get(&disk).map(|node| node.name.as_str())) {
             (Membership::Servers { my_id, .. }, Some(ALONE_NAME)) => bail!(
                 "the disk of server.{my_id} contains the data of a standalone server, but the configuration describes an \
-                 ensemble. Start it without server.N lines and standaloneEnabled=false; or write its data with zkd export, \
+                 ensemble. Remove the server.N lines and the line standaloneEnabled=false; or write its data with zkd export, \
                  and create a new dataDir from them with zkd import --myid {my_id}"
             ),
             (Membership::Servers { my_id, .. }, Some(name)) if name != self.own_node().name => bail!(

@@ -194,7 +194,13 @@ async fn say_goodbye(
             let why = format!("{}{detail}", why.explain());
             let note = format!("{file}{doubt} stays on claim {claim}: {why}; remove it by hand");
             // The event is also logged, because a namespace that is being deleted accepts no events.
-            tracing::warn!(backup = request.name, file, claim, why, "a file is left behind");
+            tracing::warn!(
+                backup = request.name,
+                file,
+                claim,
+                why,
+                "cannot delete the archive of a deleted ZkBackup"
+            );
             event(EventType::Warning, "ArchiveLeftBehind", note)
         }
     };

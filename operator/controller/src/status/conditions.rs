@@ -105,7 +105,7 @@ impl Report<'_> {
         let corrupt = out.iter().any(|member| member.state == MemberState::Corrupt);
         let reason = if corrupt { "DiskCorrupt" } else { "MembersNotReady" };
         let troubles = out.iter().map(|member| {
-            (member.name.as_str(), member.message.as_deref().unwrap_or("not a member in sync"))
+            (member.name.as_str(), member.message.as_deref().unwrap_or("not in sync with the leader"))
         });
         let message = format!("not every member accepts clients. {}", together(troubles));
         self.set(status, condition::DEGRADED, true, reason, &message);
@@ -183,7 +183,9 @@ impl Report<'_> {
                 let message = format!("waiting until every member accepts clients. {}", self.away());
                 ("MembersNotReady", message.trim_end().to_owned())
             }
-            (None, None) => ("Reconciling", "the operator changes the ensemble to match its spec".to_owned()),
+            (None, None) => {
+                ("Reconciling", "the operator is changing the ensemble to match its spec".to_owned())
+            }
         };
         self.write(status, condition::READY, holds, reason, &message);
     }
@@ -204,7 +206,7 @@ impl Report<'_> {
             (reason, Some(operation)) => {
                 let why = reason.as_ref().map(|reason| format!(": {}", self.explain(reason, status).1));
                 let message = format!(
-                    "{} takes longer than spec.progressDeadlineSeconds ({} s), and the operator still tries{}",
+                    "{} takes longer than spec.progressDeadlineSeconds ({} s), and the operator keeps trying{}",
                     describe_operation(operation),
                     self.ensemble.spec.progress_deadline_seconds,
                     why.unwrap_or_default()
@@ -228,7 +230,9 @@ impl Report<'_> {
             }
             (Some(operation), None) => (kind_reason(operation), describe_operation(operation)),
             (None, Some(wait)) => self.explain(wait, status),
-            (None, None) => ("Reconciling", "the operator changes the ensemble to match its spec".to_owned()),
+            (None, None) => {
+                ("Reconciling", "the operator is changing the ensemble to match its spec".to_owned())
+            }
         };
         self.set(status, condition::RECONCILING, true, reason, &message);
     }
@@ -247,9 +251,11 @@ impl Report<'_> {
                 let (name, message) = self.explain(&reason, status);
                 (false, name, message)
             }
-            _ if serving != Holds::Yes => {
-                (false, "NotAvailable", "no majority of the members is known to serve".to_owned())
-            }
+            _ if serving != Holds::Yes => (
+                false,
+                "NotAvailable",
+                "the operator cannot confirm that a majority serves clients".to_owned(),
+            ),
             _ if !behind.is_empty() => {
                 (false, "NotInSync", format!("not in sync with the leader: {}", behind.join(", ")))
             }

@@ -105,7 +105,7 @@ impl Failure {
         };
         let mut message = shortened(&self.message);
         if self.patience > Duration::ZERO {
-            message += &format!(". The operator has tried this since {:.0} and tries it again", self.since);
+            message += &format!(". This has failed since {:.0}; the operator keeps retrying", self.since);
         }
         // The ensemble was Ready for this spec, so it still is.
         let is_ready = is_known

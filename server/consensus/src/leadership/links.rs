@@ -164,7 +164,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             Verdict::Unclear => {
                 self.disagreements.fetch_add(1, Relaxed);
                 let told = &state.agreement.told[&seen.index];
-                tracing::error!(?told, "the members' states differ, and no majority agrees on one so far");
+                tracing::error!(?told, "the members' state digests differ, and no digest has a majority yet");
                 Vec::new()
             }
             Verdict::Wrong(members) => {

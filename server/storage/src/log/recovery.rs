@@ -101,7 +101,7 @@ pub(super) fn read_back<D: Disk>(
     };
     let gap = index.gap();
     if !gap.is_empty() {
-        let what = format!("entries {} to {} are in no segment that is left", gap.start, gap.end - 1);
+        let what = format!("entries {} to {} are missing from the log", gap.start, gap.end - 1);
         return Err(StorageError::corrupt(&segment::name(segments[0].first_seq), 0, what));
     }
 
@@ -135,7 +135,7 @@ impl Replay {
         let mut last_index = segment.last_index;
         let mut window = Window::new(segment);
         if segment.first_seq != self.next_seq {
-            let what = format!("the segment that holds record {} is missing before it", self.next_seq);
+            let what = format!("the previous segment, with record {}, is missing", self.next_seq);
             return Err(StorageError::corrupt(window.name(), 0, what));
         }
         let mut tail = Tail { offset: segment::HEADER_BYTES as u64, ..Tail::default() };

@@ -178,5 +178,5 @@ fn remove_if_there(disk: &impl Disk, name: &str) -> Result<(), StorageError> {
 }
 
 fn died() -> StorageError {
-    StorageError::io("allocate", SPARE, io::Error::other("the thread that did it panicked"))
+    StorageError::io("allocate", SPARE, io::Error::other("the allocation thread panicked"))
 }

@@ -83,7 +83,7 @@ impl<D: Disk> SnapshotReceiver<D> {
         self.check_turn(*current)?;
         let (at, end) = (self.offset, self.offset.saturating_add(bytes.len() as u64));
         if end > self.of.file_bytes {
-            let what = "what a peer sends of a snapshot";
+            let what = "a received snapshot";
             return Err(StorageError::TooLarge { what, bytes: end, limit: self.of.file_bytes });
         }
         if end - at > UNSYNCED_BYTES_MAX {

@@ -112,7 +112,7 @@ pub(super) async fn restore(
     };
     let own_pod = ensemble.status().name;
     if asked.pod != own_pod {
-        return Err(Status::failed_precondition(format!("this is pod {own_pod}")));
+        return Err(Status::failed_precondition(format!("this is member {own_pod}")));
     }
     let restoration = Restoration {
         ensemble: ensemble_id(&asked.ensemble_id)?,

@@ -11,8 +11,7 @@ use super::{ConfigError, properties, read_dynamic_file, read_myid, read_text, zo
 
 /// The explanation for a key that needs other lines to have an effect, or that only shares a prefix with a known key.
 const NOT_ASKED_FOR: &str = "nothing in this configuration uses it";
-const PREFIXED: &str =
-    "it has an effect here; ZooKeeper ignores a line of its file that begins with zookeeper.";
+const PREFIXED: &str = "zkd uses this key, but ZooKeeper ignores keys in zoo.cfg that begin with zookeeper.";
 
 /// The settings of a file and of its dynamic configuration file, each with its effect.
 #[derive(Debug, PartialEq, Eq)]

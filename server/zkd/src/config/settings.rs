@@ -252,7 +252,7 @@ impl Settings {
                 format!("{origin}: {key} has no effect here: {why}")
             }
             Some(Effect::Honoured | Effect::Differs(_)) => format!("{origin}: {key} has no effect here"),
-            None => format!("{origin}: {key} has no effect here: it is no key of ZooKeeper 3.9 or of zkd"),
+            None => format!("{origin}: {key} has no effect here: it is not a key of ZooKeeper 3.9 or of zkd"),
         };
         self.left.into_iter().map(warning).collect()
     }

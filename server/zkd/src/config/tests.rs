@@ -146,7 +146,7 @@ fn what_has_no_effect_is_a_warning_with_its_line_and_the_reason() {
     let text = "dataDir=DATA\n# purge\nautopurge.purgeInterval=1\nclientPort=2181\ntickTyme=5\n";
     let expected = [
         "zoo.cfg:3: autopurge.purgeInterval has no effect here: old snapshots and logs are deleted automatically",
-        "zoo.cfg:5: tickTyme has no effect here: it is no key of ZooKeeper 3.9 or of zkd",
+        "zoo.cfg:5: tickTyme has no effect here: it is not a key of ZooKeeper 3.9 or of zkd",
     ];
     assert_eq!(load(text, &[], None, None).expect("valid").warnings, expected);
 }
@@ -209,7 +209,7 @@ fn the_environment_goes_before_the_file() {
     assert_eq!(settings.take("tickTime").map(|setting| setting.value), Some("4000".to_owned()));
     assert_eq!(settings.take("maxClientCnxns").map(|setting| setting.value), Some("5".to_owned()));
     let expected = [
-        "ZKD_TICKTYME in the environment: TICKTYME has no effect here: it is no key of ZooKeeper 3.9 or of zkd",
+        "ZKD_TICKTYME in the environment: TICKTYME has no effect here: it is not a key of ZooKeeper 3.9 or of zkd",
     ];
     assert_eq!(settings.into_warnings(), expected);
 }
@@ -275,7 +275,7 @@ fn bad_values_are_refused_with_what_to_do() {
         (
             "minSessionTimeout=70000",
             "the smallest session timeout (70000 ms) is above the largest (60000 ms): \
-             set minSessionTimeout and maxSessionTimeout in order",
+             lower minSessionTimeout or raise maxSessionTimeout",
         ),
     ] {
         assert_eq!(refusal(line), format!("zoo.cfg:3: {line}: {problem}"));

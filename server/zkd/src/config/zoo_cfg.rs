@@ -116,7 +116,7 @@ fn described_ensemble(
     let own = own.ok_or_else(|| {
         let myid = myid.trim();
         last.refused(format!(
-            "this is the last server, and none has the N {myid:?} of the file myid: correct the file or the lines"
+            "myid contains {myid:?}, but no server.N line has this number: correct myid, or add the line"
         ))
     })?;
     let (my_id, clients) = (own.id, own.clients.clone());
@@ -287,7 +287,7 @@ fn take_session_timeout(settings: &mut Settings, tick_ms: i32) -> Result<Session
     match max.or(min) {
         Some(setting) if min_ms > max_ms => Err(setting.refused(format!(
             "the smallest session timeout ({min_ms} ms) is above the largest ({max_ms} ms): \
-             set minSessionTimeout and maxSessionTimeout in order"
+             lower minSessionTimeout or raise maxSessionTimeout"
         ))),
         _ => Ok(SessionTimeoutBounds { min_ms, max_ms }),
     }

@@ -1,8 +1,8 @@
 //! TLS between the servers of a `zoo.cfg`, with the certificates that `ssl.quorum.keyStore` and `ssl.quorum.trustStore`
 //! name.
 //!
-//! Both sides show a certificate. As in ZooKeeper, the owner of a certificate is a member if the trust store contains
-//! it, or a CA that has signed it: so each ensemble needs a trust store of its own. The connecting side also checks the
+//! Both sides show a certificate. As in ZooKeeper, every certificate that the trust store accepts counts as a member.
+//! Each ensemble therefore needs its own trust store. The connecting side also checks the
 //! host's name.
 //!
 //! The files are read for each connection, and used if they are consistent. So certificates are renewed without a
@@ -142,7 +142,7 @@ impl ServerCertVerifier for MemberVerifier {
             return Ok(ServerCertVerified::assertion());
         }
         let mismatch = format!(
-            "its certificate does not name {host}: write one that does, or ssl.quorum.hostnameVerification=false"
+            "its certificate does not name {host}: issue a certificate for this host, or set ssl.quorum.hostnameVerification=false"
         );
         Err(CertificateError::Other(OtherError(Arc::new(io::Error::other(mismatch)))).into())
     }

@@ -177,7 +177,7 @@ fn a_job_fills_a_blank_disk_and_each_identity_does_its_own() {
     restore(&for_backup, &ensemble, &member_id, "prod-0").failed("MemberRefused", "may not call Restore");
     restore(&for_restore, &ensemble, &"1".repeat(16), "prod-0")
         .failed("MemberRefused", "the member's disk has the id");
-    restore(&for_restore, &ensemble, &member_id, "prod-1").failed("MemberRefused", "this is pod prod-0");
+    restore(&for_restore, &ensemble, &member_id, "prod-1").failed("MemberRefused", "this is member prod-0");
     assert_eq!(operator.status().disk_state(), DiskState::Blank);
 
     let restored = restore(&for_restore, &ensemble, &member_id, "prod-0");

@@ -96,7 +96,7 @@ fn each_role_may_do_what_the_table_says_and_nothing_else() {
         let mut link = open(&own, &member, StreamKind::Link, member_id, member_id).await.unwrap();
         fs::write(temp.path().join("prod-0").join(LOWEST_ISSUE_FILE), "2").unwrap();
         let refused = vote(&old).await.map(drop).unwrap_err();
-        assert!(refused.to_string().contains("of issue 1, which was replaced"), "{refused}");
+        assert!(refused.to_string().contains("is outdated (issue number 1)"), "{refused}");
         // Not permanent: the caller connects again, perhaps with a newer certificate.
         assert_ne!(refused.kind(), io::ErrorKind::PermissionDenied);
         vote(&new).await.unwrap();
