@@ -93,14 +93,11 @@ impl Ensemble {
         members.iter().try_for_each(|member| self.platters[*member].lose_power())
     }
 
-    /// Makes a member run a version that supports apply levels up to this one, from its next start.
-    pub fn install(&mut self, member: usize, apply_level: u32) {
+    /// Makes a member run a version that supports apply levels up to this one, or all, from its next start.
+    pub fn install(&mut self, member: usize, apply_level: Option<u32>) {
         let mut command = self.network.inside(member).to_vec();
-        command.extend([
-            "env".to_owned(),
-            format!("ZKE_APPLY_LEVEL={apply_level}"),
-            format!("ZKE_FIRST_COUNTER={}", self.first_counter),
-        ]);
+        command.extend(["env".to_owned(), format!("ZKE_FIRST_COUNTER={}", self.first_counter)]);
+        command.extend(apply_level.map(|level| format!("ZKE_APPLY_LEVEL={level}")));
         command.extend(self.clocks.get(member).into_iter().flat_map(WallClock::environment));
         command.extend(server::zkd(&self.zkd));
         self.servers[member].command = command;

@@ -33,8 +33,8 @@ pub struct Row {
     pub loses_power: bool,
     /// Whether the wall clock of each member can be set.
     pub own_clocks: bool,
-    /// The highest apply level of the members' first version.
-    pub apply_level: u32,
+    /// The highest apply level of the members' first version. `None` for the newest.
+    pub apply_level: Option<u32>,
     /// The first value of the zxid counter in each epoch.
     pub first_counter: u32,
     /// The number of runs that the test plan requires.
@@ -96,7 +96,7 @@ impl Row {
             volumes_mib: &[],
             loses_power: false,
             own_clocks: false,
-            apply_level: APPLY_LEVELS[1],
+            apply_level: None,
             first_counter: 0,
             stated_runs,
             play,
@@ -112,7 +112,7 @@ impl Row {
     }
 
     const fn with_old_version(self) -> Row {
-        Row { apply_level: APPLY_LEVELS[0], ..self }
+        Row { apply_level: Some(APPLY_LEVELS[0]), ..self }
     }
 
     const fn with_own_clocks(self) -> Row {

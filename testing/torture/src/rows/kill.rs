@@ -84,7 +84,7 @@ pub fn rolling(scene: &mut Scene) -> Result<()> {
             );
             scene.survives(&format!("restart of member {member} with apply level {version}"), |scene| {
                 scene.ensemble[member].shut_down()?;
-                scene.ensemble.install(member, version);
+                scene.ensemble.install(member, Some(version));
                 scene.ensemble[member].launch()
             })?;
             scene.ensemble[member].wait_serving()?;
@@ -103,7 +103,7 @@ pub fn rolling(scene: &mut Scene) -> Result<()> {
     let name = format!("member {back} is downgraded to apply level {old}");
     scene.survives(&name, |scene| {
         scene.ensemble[back].shut_down()?;
-        scene.ensemble.install(back, old);
+        scene.ensemble.install(back, Some(old));
         scene.ensemble[back].launch()?;
         let status = scene.ensemble[back].wait_end()?;
         let said = scene.ensemble[back].log();
@@ -115,7 +115,7 @@ pub fn rolling(scene: &mut Scene) -> Result<()> {
         Ok(())
     })?;
     scene.mends(&name, |scene| {
-        scene.ensemble.install(back, new);
+        scene.ensemble.install(back, Some(new));
         scene.ensemble[back].start()
     })
 }
