@@ -79,6 +79,13 @@ pub enum DirectoryError {
     )]
     NoLog { path: PathBuf },
     #[error(
+        "{} contains newer transaction logs than {}: name the dataDir alone, or with the dataLogDir that its server \
+         used last",
+        data_dir.display(),
+        log_dir.display()
+    )]
+    StaleLogDir { data_dir: PathBuf, log_dir: PathBuf },
+    #[error(
         "{} does not begin with the first transaction, and there is no snapshot: name both the dataDir and the \
          dataLogDir, with a comma between them",
         path.display()
@@ -101,7 +108,7 @@ impl Directory {
     /// Finds the files of a server. `log_dir` is its `dataLogDir`, if it has one.
     ///
     /// # Errors
-    /// [`DirectoryError`], if there are no such files.
+    /// [`DirectoryError`], if there are no such files, or if `data_dir` has newer logs than `log_dir`.
     pub fn open(data_dir: &Path, log_dir: Option<&Path>) -> Result<Directory, DirectoryError> {
         let (folder, mut snapshots, own_logs) = match find(data_dir) {
             // ZooKeeper 3.4 starts without a snapshot, so there may be only logs.
@@ -111,12 +118,9 @@ impl Directory {
             found => found?,
         };
         let mut logs = match log_dir {
-            Some(log_dir) => find(log_dir)?.2,
+            Some(log_dir) => separate_logs(data_dir, &own_logs, log_dir)?,
             None => own_logs,
         };
-        if let (Some(log_dir), true) = (log_dir, logs.is_empty()) {
-            return Err(DirectoryError::NoLog { path: log_dir.to_owned() });
-        }
         snapshots.sort_by_key(|file| std::cmp::Reverse(file.zxid));
         logs.sort_by_key(|file| file.zxid);
         let current_epoch = epoch(&folder.join("currentEpoch"))?;
@@ -166,6 +170,39 @@ impl Directory {
 
 fn epoch_of(zxid: i64) -> i64 {
     zxid >> 32
+}
+
+/// Returns the logs in `log_dir`, unless `own_logs`, which are in `data_dir`, have later transactions.
+fn separate_logs(
+    data_dir: &Path,
+    own_logs: &[Numbered],
+    log_dir: &Path,
+) -> Result<Vec<Numbered>, DirectoryError> {
+    // Read first, because both may be the same folder of a running server.
+    let own_end = end_of(own_logs)?;
+    let (_, _, logs) = find(log_dir)?;
+    if logs.is_empty() {
+        return Err(DirectoryError::NoLog { path: log_dir.to_owned() });
+    }
+    if own_end.is_some() && own_end > end_of(&logs)? {
+        return Err(DirectoryError::StaleLogDir {
+            data_dir: data_dir.to_owned(),
+            log_dir: log_dir.to_owned(),
+        });
+    }
+    Ok(logs)
+}
+
+/// Returns the highest zxid in the name or in the intact part of the newest log.
+fn end_of(logs: &[Numbered]) -> Result<Option<i64>, DirectoryError> {
+    let Some(newest) = logs.iter().max_by_key(|file| file.zxid) else { return Ok(None) };
+    let mut end = newest.zxid;
+    if let Ok(Some(mut log)) = Log::open(read(&newest.path, &mut |_| {})?) {
+        while let Ok(Some((_, transaction))) = log.next() {
+            end = end.max(transaction.zxid);
+        }
+    }
+    Ok(Some(end))
 }
 
 /// Returns the folder that contains the files, with its snapshots and logs.

@@ -195,6 +195,12 @@ fn expect_all(restored: &Restored, on_loss: OnLoss) -> Outcome<()> {
     for damage in &restored.passed_over {
         eprintln!("used an older snapshot and the log after it, because this one is damaged: {damage}");
     }
+    if let Some(damage) = &restored.short_log {
+        eprintln!(
+            "warning: later writes may be missing, unless this server had just received a snapshot from its leader: \
+             {damage}"
+        );
+    }
     let Some(loss) = &restored.loss else { return Ok(()) };
     let intact = Zxid(restored.zxid);
     let what = format!(
@@ -268,6 +274,7 @@ fn unreadable(error: &DirectoryError) -> Box<Failure> {
         DirectoryError::Nothing { .. } | DirectoryError::NoLog { .. } | DirectoryError::NoSnapshot { .. } => {
             Failure::new(Reason::NotFound, error.to_string())
         }
+        DirectoryError::StaleLogDir { .. } => Failure::new(Reason::InvalidRequest, error.to_string()),
         DirectoryError::NoState { .. } | DirectoryError::NoPosition { .. } => {
             Failure::new(Reason::Corrupt, error.to_string())
         }

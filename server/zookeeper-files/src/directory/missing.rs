@@ -53,6 +53,12 @@ impl Directory {
             let (last, highest) = (Zxid(replay.last), Zxid(replay.highest));
             return wrong(format!("the log ends with {last}, but the snapshot has changes up to {highest}"));
         }
+        // Only a standalone server writes in epoch 0 and has no file `currentEpoch`. It has no leader that could send
+        // it a snapshot, so it has logged every transaction of its snapshots.
+        let is_standalone = self.current_epoch.is_none() && epoch_of(replay.begun) == 0;
+        if is_standalone && let Some(damage) = self.short_log(replay) {
+            return Some(damage);
+        }
         if replay.tree.lacks_lists() {
             return wrong(
                 "the log ends before the access control lists of all nodes in the snapshot".to_owned(),
@@ -65,6 +71,24 @@ impl Directory {
             ),
             _ => None,
         }
+    }
+
+    /// Reports that the newest log ends before the snapshot.
+    pub(super) fn short_log(&self, replay: &Replay) -> Option<FileDamage> {
+        let newest = self.logs.last().filter(|_| replay.last == replay.begun)?;
+        // The name counts, because an export has an empty log with the zxid of its snapshot.
+        let end = newest.zxid.max(replay.skipped);
+        // No transaction has the counter 0.
+        let needed = if replay.begun as u32 == 0 { replay.highest } else { replay.begun };
+        (end < needed).then(|| {
+            let what = format!(
+                "the log ends with {}, before the snapshot of {}. Check that the newest log was copied, and that the \
+                 dataLogDir is the one in zoo.cfg",
+                Zxid(end),
+                Zxid(replay.begun)
+            );
+            FileDamage { path: newest.path.clone(), damage: Damage { offset: None, what: what.into() } }
+        })
     }
 
     /// The highest zxid in the name of a file.

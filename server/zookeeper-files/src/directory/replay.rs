@@ -28,6 +28,9 @@ pub struct Restored {
     /// Snapshots that could not be read. If `loss` is `None`, they were not needed.
     pub passed_over: Vec<FileDamage>,
     pub loss: Option<Loss>,
+    /// A log that ends before the snapshot, if `loss` is `None`. Either the server received the snapshot from its
+    /// leader, or a newer log is missing: the files do not show which.
+    pub short_log: Option<FileDamage>,
 }
 
 impl Directory {
@@ -67,10 +70,11 @@ impl Directory {
             let end = self.position().map_or(0, |position| position.zxid);
             Loss { damage, known_zxid: self.known_zxid().max(replay.highest).max(replay.last).max(end) }
         });
+        let short_log = self.short_log(&replay).filter(|_| loss.is_none());
         let Replay { mut tree, last: zxid, .. } = replay;
         let epoch = self.current_epoch.filter(|_| loss.is_none()).unwrap_or_else(|| epoch_of(zxid));
         tree.close_lists();
-        Ok(Restored { tree, zxid, epoch, passed_over, loss })
+        Ok(Restored { tree, zxid, epoch, passed_over, loss, short_log })
     }
 
     /// Applies the log. Returns the damage at which it stopped, if any.
@@ -91,7 +95,9 @@ impl Directory {
             loop {
                 match log.next() {
                     Ok(None) => break,
-                    Ok(Some((_, transaction))) if transaction.zxid <= replay.begun => {}
+                    Ok(Some((_, transaction))) if transaction.zxid <= replay.begun => {
+                        replay.skipped = replay.skipped.max(transaction.zxid);
+                    }
                     Ok(Some((_, transaction)))
                         if replay.is_next(transaction.zxid)
                             && !self.has_snapshot_between(replay.last, transaction.zxid) =>
@@ -117,7 +123,9 @@ impl Directory {
 pub(super) struct Replay {
     pub tree: DataTree,
     /// The zxid in the name of the snapshot.
-    begun: i64,
+    pub begun: i64,
+    /// The highest zxid in the log that was not applied, because the snapshot contains it.
+    pub skipped: i64,
     pub last: i64,
     /// The highest zxid of any node in the snapshot. The snapshot may contain changes that are also in the log after
     /// it.
@@ -130,7 +138,7 @@ impl Replay {
     fn new(Snapshot { tree, digest }: Snapshot, zxid: i64) -> Replay {
         let stats = tree.nodes().map(|(_, Node { stat, .. })| stat.czxid.max(stat.mzxid).max(stat.pzxid));
         let highest = stats.max().unwrap_or_default();
-        Replay { tree, begun: zxid, last: zxid, highest, digest }
+        Replay { tree, begun: zxid, skipped: 0, last: zxid, highest, digest }
     }
 
     /// Whether no transaction is missing before `zxid`. Transactions are numbered without gaps, from 1 in each epoch. A

@@ -149,3 +149,40 @@ fn a_new_epoch_begins_with_its_first_transaction() {
     fs::write(files.path("log.500000003"), [1; 100]).unwrap();
     assert!(matches!(position(), Err(DirectoryError::NoPosition { .. })));
 }
+
+#[test]
+fn a_log_directory_with_older_logs_is_refused() {
+    let (files, logs) = (Files::new(), Files::new());
+    let open = || Directory::open(files.0.path(), Some(logs.0.path()));
+    files.log(1..=20);
+    logs.log(1..=10);
+    assert!(matches!(open(), Err(DirectoryError::StaleLogDir { .. })));
+    assert!(Directory::open(files.0.path(), Some(files.0.path())).is_ok(), "one folder for both");
+    // The logs in the dataDir are from the time before the server had a dataLogDir.
+    logs.log(11..=30);
+    assert_eq!(open().unwrap().restore(&mut |_| {}).unwrap().zxid, 30);
+}
+
+#[test]
+fn a_log_that_ends_before_the_snapshot_is_noticed() {
+    let files = Files::new();
+    let has_warning = || {
+        let restored = Directory::open(files.0.path(), None).unwrap().restore(&mut |_| {}).unwrap();
+        assert_eq!(restored.loss, None);
+        restored.short_log.is_some()
+    };
+    files.log(1..=10);
+    files.snapshot(12);
+    assert_eq!(files.restored(), (12, 12, Some("log.1".to_owned())), "a standalone server");
+    fs::write(files.path("currentEpoch"), "1").unwrap();
+    assert!(has_warning(), "a follower may have received the snapshot");
+    fs::write(files.path("log.c"), crate::log::header()).unwrap();
+    assert!(!has_warning(), "an export");
+    fs::remove_file(files.path("log.c")).unwrap();
+    files.log(11..=12);
+    assert!(!has_warning(), "the log ends with the snapshot");
+    fs::copy(files.path("snapshot.c"), files.path("snapshot.100000000")).unwrap();
+    assert!(!has_warning(), "a snapshot before the first transaction of an epoch");
+    fs::remove_file(files.path("log.b")).unwrap();
+    assert!(has_warning(), "that snapshot has changes that the log lacks");
+}
