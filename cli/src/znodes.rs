@@ -88,6 +88,14 @@ fn path(text: &str) -> Result<String, &'static str> {
     Ok(path.to_owned())
 }
 
+/// Parses a path strictly: `/app/$NAME` with an empty variable must not overwrite or delete `/app`.
+fn path_to_change(text: &str) -> Result<String, &'static str> {
+    if text != "/" && text.ends_with('/') {
+        return Err("a name may be missing after the last slash: add the name, or remove the slash");
+    }
+    path(text)
+}
+
 /// Returns the rest of `path` after `root`: empty for `root` itself, and `None` for a path outside it.
 fn below<'a>(root: &str, path: &'a str) -> Option<&'a str> {
     let rest = path.trim_end_matches('/').strip_prefix(root.trim_end_matches('/'))?;

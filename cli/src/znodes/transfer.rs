@@ -16,7 +16,7 @@ use zke_wire::{Acl, ErrorCode, Id, Request, Response, perms};
 use super::document::{Document, Node, acl_text, parse_acl};
 use super::walk::{tree_order, walk};
 use super::write::{ANY_VERSION, create, create_parents, restrict_readers, set_acl, write_all};
-use super::{below, in_session, input, path, wrong_answer};
+use super::{below, in_session, input, path, path_to_change, wrong_answer};
 use crate::exit::Exit;
 use crate::output::{self, Format, counted};
 use crate::reach::Target;
@@ -40,7 +40,7 @@ pub struct Import {
     /// The file, or - for standard input
     file: PathBuf,
     /// The new root of the subtree [default: the path that was exported]
-    #[arg(long, value_name = "PATH", value_parser = path)]
+    #[arg(long, value_name = "PATH", value_parser = path_to_change)]
     to: Option<String>,
     #[command(flatten)]
     rules: Rules,
@@ -52,7 +52,7 @@ pub struct Cp {
     #[arg(value_parser = path)]
     from: String,
     /// The path of the copy
-    #[arg(value_parser = path)]
+    #[arg(value_parser = path_to_change)]
     to: String,
     /// Also copy everything below it
     #[arg(short, short_alias = 'R', long)]
@@ -163,6 +163,7 @@ impl Rules {
     fn plan(&self, document: &Document, to: &str) -> Result<Vec<Wanted>> {
         let mut seen = BTreeSet::new();
         let mut check = |node: &Node| {
+            path_to_change(&node.path).map_err(|_| anyhow!("its path is not valid"))?;
             let rest = below(&document.root, &node.path)
                 .with_context(|| format!("it is outside {}", document.root))?;
             let path = path(&format!("{}{rest}/", to.trim_end_matches('/')))
@@ -177,6 +178,10 @@ impl Rules {
             .map(|node| check(node).with_context(|| format!("cannot import {}", node.path)));
         let mut wanted = wanted.collect::<Result<Vec<_>>>()?;
         wanted.retain(|node| node.path != "/");
+        if wanted.is_empty() && !document.nodes.is_empty() && document.root != "/" {
+            return Err(Exit::Usage
+                .because("nothing was written, because / cannot be replaced: name a path below it"));
+        }
         wanted.sort_by_cached_key(|node| tree_order(&node.path));
         let is_missing =
             |path: &&str| below(to, path).is_some_and(|rest| !rest.is_empty()) && !seen.contains(*path);

@@ -10,7 +10,7 @@ use zke_wire::{Acl, ErrorCode, Request, Response, perms};
 
 use super::document::parse_acl;
 use super::walk::walk;
-use super::{in_session, input, path, wrong_answer};
+use super::{in_session, input, path_to_change, wrong_answer};
 use crate::exit::Exit;
 use crate::output::{self, Format, counted};
 use crate::reach::Target;
@@ -21,7 +21,7 @@ pub const ANY_VERSION: i32 = -1;
 #[derive(Args)]
 pub struct Set {
     /// The znode
-    #[arg(value_parser = path)]
+    #[arg(value_parser = path_to_change)]
     path: String,
     /// Its new data
     #[arg(required_unless_present = "file", allow_negative_numbers = true)]
@@ -43,7 +43,7 @@ pub struct Set {
 #[derive(Args)]
 pub struct Rm {
     /// The znode
-    #[arg(value_parser = path_to_delete)]
+    #[arg(value_parser = path_to_change)]
     path: String,
     /// Also delete everything below it
     #[arg(short, short_alias = 'R', long)]
@@ -57,14 +57,6 @@ pub struct Rm {
     /// Only count the znodes
     #[arg(long, requires = "recursive")]
     dry_run: bool,
-}
-
-/// Parses a path strictly: `/app/$NAME` with an empty variable must not delete `/app`.
-fn path_to_delete(text: &str) -> Result<String, &'static str> {
-    if text != "/" && text.ends_with('/') {
-        return Err("a name may be missing after the last slash: add the name, or remove the slash");
-    }
-    path(text)
 }
 
 impl Set {
