@@ -6,8 +6,8 @@
 //! out, because they are as good as passwords.
 //!
 //! A separate thread writes the lines, since the apply thread must not wait for a log. If it is slower than the writes,
-//! lines are lost, and the log itself reports how many. While the queue is full, lines are not even formatted: one
-//! command therefore costs no more than a full queue, however many operations and identities it has.
+//! lines are lost, and the log itself reports how many. After a line of a command was refused, its other lines are not
+//! even formatted: one command therefore costs no more than a full queue, however many operations and identities it has.
 
 use std::fmt::Write as _;
 use std::io;
@@ -29,6 +29,9 @@ const QUEUE_LINES: usize = 16_384;
 /// The number of bytes that the queue can hold: enough for `QUEUE_LINES` lines of ordinary length. A name can be as
 /// long as a message, so a limit on the number of lines alone would not limit the memory.
 const QUEUE_BYTES: usize = 8 << 20;
+/// The number of bytes of names in the field `user`, before they are escaped. Each line of a multi repeats the field.
+/// With the maximum of 64 identities, 32 bytes of each name remain.
+const USER_BYTES: usize = 2048;
 
 #[derive(Debug)]
 pub struct Audit {
@@ -77,16 +80,17 @@ impl Audit {
 
     /// Logs a command of a client of this member. `ip` is the address of the client.
     pub fn client(&self, applied: &Applied<'_>, identities: &[Id], ip: IpAddr) {
-        lines(applied.command, &applied.result, identities, ip, &mut |line| self.put(line));
+        lines(applied.command, &applied.result, identities, ip, &mut self.until_refused());
     }
 
     /// Logs the ephemeral nodes that were deleted with a session. This process closed the session.
     pub fn session_closed(&self, session: SessionId, applied: &Applied<'_>) {
         let deleted = applied.events.iter().filter(|event| event.kind == EventKind::NodeDeleted);
+        let mut put = self.until_refused();
         for event in deleted {
             let operation = "ephemeralZNodeDeletionOnSessionCloseOrExpire";
             let session = session.0;
-            self.put(|| {
+            put(&|| {
                 let znode = escaped(&event.path);
                 format!(
                     "session=0x{session:x}\tuser=zkd\toperation={operation}\tznode={znode}\tresult=success"
@@ -102,21 +106,39 @@ impl Audit {
         }
     }
 
-    /// Formats a line and queues it, if there is room.
-    fn put(&self, line: impl FnOnce() -> String) {
-        let Queue { bytes, lines, lost } = &*self.queue;
+    /// Returns a function that queues the lines of one command. After a line was refused, it only counts the others as
+    /// lost: a line must be formatted to find out that it does not fit.
+    fn until_refused(&self) -> impl FnMut(&dyn Fn() -> String) {
+        let mut has_room = true;
+        move |line: &dyn Fn() -> String| {
+            if has_room {
+                has_room = self.put(line);
+            } else {
+                self.count_lost();
+            }
+        }
+    }
+
+    /// Formats a line and queues it, if there is room. Returns whether it was queued.
+    fn put(&self, line: impl FnOnce() -> String) -> bool {
+        let Queue { bytes, lines, .. } = &*self.queue;
         if lines.load(Relaxed) < QUEUE_LINES && bytes.load(Relaxed) < QUEUE_BYTES {
             let line = line();
             let len = line.len();
             lines.fetch_add(1, Relaxed);
             let waiting = bytes.fetch_add(len, Relaxed);
             if waiting.saturating_add(len) <= QUEUE_BYTES && self.lines.try_send(line).is_ok() {
-                return;
+                return true;
             }
             lines.fetch_sub(1, Relaxed);
             bytes.fetch_sub(len, Relaxed);
         }
-        lost.fetch_add(1, Relaxed);
+        self.count_lost();
+        false
+    }
+
+    fn count_lost(&self) {
+        self.queue.lost.fetch_add(1, Relaxed);
         self.stats.audit_lost.add(1);
     }
 }
@@ -191,11 +213,15 @@ fn name_of(mode: CreateMode) -> &'static str {
     }
 }
 
-/// The identities that the client has proven, or its address if there are none.
+/// The identities that the client has proven, or its address if there are none. Each name has an equal share of
+/// `USER_BYTES`, so that a long name cannot hide the others.
 fn user(identities: &[Id], ip: IpAddr) -> String {
-    let shown = identities.iter().filter(|id| id.scheme != "ip").map(|id| match id.scheme.as_str() {
-        "super" => "super".to_owned(),
-        _ => escaped(public(id)),
+    let proven = || identities.iter().filter(|id| id.scheme != "ip");
+    let max_bytes = USER_BYTES / proven().count().max(1);
+    let shown = proven().map(|id| match (id.scheme.as_str(), public(id)) {
+        ("super", _) => "super".to_owned(),
+        (_, name) if name.len() > max_bytes => escaped(&name[..name.floor_char_boundary(max_bytes)]) + "...",
+        (_, name) => escaped(name),
     });
     let shown: Vec<String> = shown.collect();
     if shown.is_empty() { ip.to_string() } else { shown.join(",") }
@@ -302,11 +328,23 @@ mod tests {
         let made = Cell::new(0);
         let line = || {
             made.set(made.get() + 1);
-            "x".repeat(1 << 20)
+            // The size of the queue is not a multiple of this length, so some room always remains.
+            "x".repeat((1 << 20) + 1)
         };
-        (0..20).for_each(|_| audit.put(line));
-        assert_eq!((waiting.try_iter().count(), made.get()), (8, 8));
-        assert_eq!((audit.queue.lost.load(Relaxed), audit.stats.audit_lost.get()), (12, 12));
+        let mut put = audit.until_refused();
+        (0..20).for_each(|_| put(&line));
+        assert_eq!((waiting.try_iter().count(), made.get()), (7, 8));
+        assert_eq!((audit.queue.lost.load(Relaxed), audit.stats.audit_lost.get()), (13, 13));
+    }
+
+    #[test]
+    fn a_long_user_name_is_cut_and_hides_no_other() {
+        let shown = |name: String| {
+            let identities = [Id::new("digest", format!("{name}:x").as_str()), Id::new("sasl", "ann")];
+            user(&identities, [10, 0, 0, 7].into())
+        };
+        assert_eq!(shown("\u{1}".repeat(32_000)), "\\u{1}".repeat(1024) + "...,ann");
+        assert_eq!(shown("€".repeat(10_000)), "€".repeat(341) + "...,ann");
     }
 
     #[test]
