@@ -255,7 +255,7 @@ impl Display for Shown {
     }
 }
 
-/// Formats a command without its data and secrets.
+/// Formats a command without its data, identities, ACLs and passwords.
 struct Short<'a>(&'a Command);
 
 impl Display for Short<'_> {
@@ -269,7 +269,25 @@ impl Display for Short<'_> {
             }
             Command::AttachSession { session, .. } => write!(f, "attach session {session}"),
             Command::CloseSession { session, .. } => write!(f, "close session {session}"),
-            other => write!(f, "{other:?}"),
+            Command::Identify { session, .. } => write!(f, "identify session {session}"),
+            Command::DeleteContainer { path } => write!(f, "delete container {path:?}"),
+            Command::Refused { code } => write!(f, "refused with {code:?}"),
+            Command::SetServing { control_epoch, serving } => {
+                write!(f, "set serving to {serving} in control epoch {control_epoch}")
+            }
+            Command::TakeControl {} => f.write_str("take control"),
+            Command::RetireMember { control_epoch, member } => {
+                write!(f, "retire member {member} in control epoch {control_epoch}")
+            }
+            Command::Configure { expect, servers } => {
+                write!(f, "configure {servers:?} after version {expect}")
+            }
+            Command::ForgetMarks { member, below_incarnation } => {
+                write!(f, "forget marks of member {member} below incarnation {below_incarnation}")
+            }
+            Command::RaiseEpoch { to } => write!(f, "raise epoch to {to}"),
+            Command::RaiseApplyLevel { to } => write!(f, "raise apply level to {to}"),
+            Command::KeepTime {} => f.write_str("keep time"),
         }
     }
 }
@@ -300,5 +318,19 @@ impl Display for ShortOp<'_> {
                 f.write_str(")")
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zke_wire::{Id, SessionId};
+
+    use super::*;
+
+    #[test]
+    fn identities_are_not_printed() {
+        let (session, identities) = (SessionId(7), vec![Id::new("digest", "alice:secret")]);
+        let command = Command::Identify { session, attach_epoch: 1, identities };
+        assert_eq!(Short(&command).to_string(), format!("identify session {session}"));
     }
 }
