@@ -26,7 +26,7 @@ use zke_api::{
     SCHEDULE_LABEL, ZkBackup, ZkBackupSchedule, ZkBackupScheduleSpec, ZkBackupScheduleStatus, ZkBackupSpec,
 };
 use zke_plan::retention::{Retention, superfluous};
-use zke_plan::schedule::{Progress, Timetable, Turn, backup_name, next_slot, turn};
+use zke_plan::schedule::{Progress, Timetable, Turn, backup_name, is_slot, next_slot, slot_of, turn};
 use zke_plan::{Cron, time_zone};
 
 use crate::error::Error;
@@ -37,7 +37,7 @@ use crate::names::FIELD_MANAGER;
 use crate::reconcile::Context;
 use crate::run::CONCURRENCY;
 use crate::schedule::observe::Observation;
-use crate::schedule::tie::is_own;
+use crate::schedule::tie::{follows_template, is_tied};
 use crate::status::Failure;
 use crate::watches::{self, changes};
 
@@ -160,7 +160,7 @@ impl Run<'_> {
         }
         let next = next_slot(&timetable, now);
         self.write(&status::next(schedule, &observation, turn, next, now)).await?;
-        self.remove_superfluous(&observation, now).await?;
+        self.remove_superfluous(&asked, &observation, now).await?;
         Ok(Action::requeue(rest(&asked, turn, now)))
     }
 
@@ -181,7 +181,9 @@ impl Run<'_> {
             Err(kube::Error::Api(refusal)) if refusal.is_already_exists() => {
                 let found =
                     self.backups.get_opt(&name).await.map_err(Error::kubernetes("reading a backup"))?;
-                let found = found.filter(|backup| is_own(backup, &self.schedule));
+                let found = found.filter(|backup| {
+                    is_tied(backup, &self.schedule) && follows_template(backup, &self.schedule)
+                });
                 if found.is_none() {
                     let note =
                         format!("there is a ZkBackup {name} already, and this schedule did not make it");
@@ -206,9 +208,13 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn remove_superfluous(&self, observation: &Observation, now: Timestamp) -> Result<(), Error> {
-        let retention = retention(&self.schedule.spec);
-        for name in superfluous(&observation.kept(), &retention, now) {
+    async fn remove_superfluous(
+        &self,
+        timetable: &Timetable,
+        observation: &Observation,
+        now: Timestamp,
+    ) -> Result<(), Error> {
+        for name in unwanted(&self.schedule, timetable, observation, now) {
             let Some(backup) = observation.backups.iter().find(|backup| backup.name_any() == name) else {
                 continue;
             };
@@ -283,6 +289,29 @@ fn retention(spec: &ZkBackupScheduleSpec) -> Retention {
         keep_within_s: within.map(|within| i64::try_from(within.as_ms() / 1000).unwrap_or(i64::MAX)),
         failed_history_limit: spec.retention.failed_history_limit,
     }
+}
+
+/// Returns the names of the backups to delete. A regular backup, which has a slot of the timetable and the destination
+/// of the template, is replaced only by other regular backups. The others are from an earlier spec or from a user, and
+/// these two cannot be told apart.
+fn unwanted(
+    schedule: &ZkBackupSchedule,
+    timetable: &Timetable,
+    observation: &Observation,
+    now: Timestamp,
+) -> Vec<String> {
+    let retention = retention(&schedule.spec);
+    let mut names = superfluous(&observation.kept(|_| true), &retention, now);
+    if names.is_empty() {
+        return names;
+    }
+    let regular = observation.kept(|backup| {
+        follows_template(backup, schedule)
+            && slot_of(&backup.name_any()).is_some_and(|slot| is_slot(timetable, slot))
+    });
+    let replaced = superfluous(&regular, &retention, now);
+    names.retain(|name| replaced.contains(name) || regular.iter().all(|backup| backup.name != *name));
+    names
 }
 
 fn backup_of(schedule: &ZkBackupSchedule, slot: Timestamp) -> ZkBackup {
@@ -388,6 +417,36 @@ spec:
         assert!(rest(&asked, Turn::Pass(now), now) <= Duration::from_secs(61));
         asked.suspend = true;
         assert_eq!(rest(&asked, Turn::Pass(now), now), LONGEST_REST);
+    }
+
+    #[test]
+    fn backups_that_a_user_adds_neither_replace_nor_hold_those_of_the_schedule() {
+        let schedule = schedule("  retention: {keepLast: 2}");
+        let hourly = Timetable { cron: "0 * * * *".parse().unwrap(), ..timetable(&schedule.spec).unwrap() };
+        let good = |slot: &str, ended: &str| {
+            let status = serde_json::json!({"phase": "Succeeded", "completionTime": at(ended).to_string()});
+            ZkBackup {
+                status: Some(serde_json::from_value(status).unwrap()),
+                ..backup_of(&schedule, at(slot))
+            }
+        };
+        let with = |added: ZkBackup| Observation {
+            backups: vec![good("03:00:00", "03:01:00"), good("05:00:00", "05:01:00"), added],
+            referenced: Default::default(),
+            hibernates: false,
+        };
+        let deleted = |added: ZkBackup| unwanted(&schedule, &hourly, &with(added), at("05:30:00"));
+        assert_eq!(deleted(good("04:00:00", "04:01:00")), ["nightly-20260601-0300"]);
+
+        let late = good("01:00:00", "05:20:00");
+        assert_eq!(with(late.clone()).newest_success().unwrap().name_any(), "nightly-20260601-0500");
+        assert_eq!(deleted(late), ["nightly-20260601-0100"]);
+        assert!(deleted(good("04:59:00", "05:20:00")).is_empty());
+        let mut elsewhere = good("04:00:00", "05:20:00");
+        elsewhere.spec.destination.persistent_volume_claim.claim_name = "scratch".to_owned();
+        assert!(deleted(elsewhere).is_empty());
+
+        assert!(with(backup_of(&schedule, at("04:00:00"))).active().is_none());
     }
 
     #[test]

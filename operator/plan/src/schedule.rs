@@ -5,10 +5,14 @@
 //! skipped: resuming the schedule starts no backup by itself. If the clock was ahead and is set back, later slots still
 //! take place.
 
-use jiff::Timestamp;
+use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
+use jiff::{SignedDuration, Timestamp};
 
 use crate::Cron;
+
+/// The format of the slot in the name of a backup, in UTC.
+const SLOT_FORMAT: &str = "%Y%m%d-%H%M";
 
 /// The settings of a schedule, from its spec.
 #[derive(Clone, Debug)]
@@ -78,9 +82,22 @@ pub fn next_slot(timetable: &Timetable, now: Timestamp) -> Option<Timestamp> {
     if timetable.suspend { None } else { timetable.cron.next_after(now, &timetable.zone) }
 }
 
+/// Returns whether the timetable has a slot at this moment.
+pub fn is_slot(timetable: &Timetable, moment: Timestamp) -> bool {
+    let before = moment.checked_sub(SignedDuration::from_secs(1));
+    before.is_ok_and(|before| timetable.cron.next_after(before, &timetable.zone) == Some(moment))
+}
+
 /// Returns the name of the backup of a slot. It depends only on the slot, so that each backup is created once.
 pub fn backup_name(schedule: &str, slot: Timestamp) -> String {
-    format!("{schedule}-{}", slot.strftime("%Y%m%d-%H%M"))
+    format!("{schedule}-{}", slot.strftime(SLOT_FORMAT))
+}
+
+/// Returns the slot at the end of a backup's name, without its seconds. `None` if the name does not end in a slot.
+pub fn slot_of(backup: &str) -> Option<Timestamp> {
+    let start = backup.len().checked_sub("YYYYMMDD-hhmm".len())?;
+    let time = DateTime::strptime(SLOT_FORMAT, backup.get(start..)?).ok()?;
+    Some(time.to_zoned(TimeZone::UTC).ok()?.timestamp())
 }
 
 #[cfg(test)]
@@ -167,5 +184,9 @@ mod tests {
     fn names_are_made_of_the_slot_alone() {
         assert_eq!(backup_name("nightly", at("03:00:00")), "nightly-20260601-0300");
         assert_eq!(backup_name("nightly", at("03:00:41")), "nightly-20260601-0300");
+        assert_eq!(slot_of("nightly-20260601-0300"), Some(at("03:00:00")));
+        for other in ["", "nightly-1", "nightly-20260601-0300-copy", "nightly-20261301-0300"] {
+            assert_eq!(slot_of(other), None, "{other}");
+        }
     }
 }

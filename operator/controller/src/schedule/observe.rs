@@ -8,6 +8,7 @@ use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
 use zke_api::{BackupPhase, SCHEDULE_LABEL, ZkBackup, ZkBackupSchedule, ZkEnsemble};
 use zke_plan::retention::{Kept, Outcome};
+use zke_plan::schedule::slot_of;
 
 use crate::error::Error;
 use crate::schedule::tie::is_own;
@@ -48,14 +49,14 @@ impl Observation {
         Ok(Self { backups, referenced: referenced.map(str::to_owned).collect(), hibernates })
     }
 
-    /// Returns the oldest backup that has not ended. There is at most one, unless a user has created others with our
-    /// labels.
+    /// Returns the backup of the newest slot, if it has not ended. A slot starts only after the previous backup has
+    /// ended, so an unfinished backup of an earlier slot was created by a user.
     pub fn active(&self) -> Option<&ZkBackup> {
-        let unfinished = self.backups.iter().filter(|backup| outcome(backup) == Outcome::Unfinished);
-        unfinished.min_by_key(|backup| backup.metadata.creation_timestamp.as_ref().map(|time| time.0))
+        let newest = self.backups.iter().max_by_key(|backup| slot_of(&backup.name_any()));
+        newest.filter(|backup| outcome(backup) == Outcome::Unfinished)
     }
 
-    /// Returns the backup that ended last, and its result.
+    /// Returns the newest backup that has ended, and its result.
     pub fn newest_ended(&self) -> Option<(&ZkBackup, Outcome)> {
         self.ended().max_by_key(|(at, _, _)| *at).map(|(_, backup, outcome)| (backup, outcome))
     }
@@ -68,20 +69,32 @@ impl Observation {
     fn ended(&self) -> impl Iterator<Item = (jiff::Timestamp, &ZkBackup, Outcome)> {
         self.backups.iter().filter_map(|backup| match outcome(backup) {
             Outcome::Unfinished => None,
-            ended @ (Outcome::Succeeded { at } | Outcome::Failed { at }) => Some((at, backup, ended)),
+            ended @ (Outcome::Succeeded { at } | Outcome::Failed { at }) => {
+                Some((dated(backup, at), backup, ended))
+            }
         })
     }
 
-    /// Returns the input for the retention rules.
-    pub fn kept(&self) -> Vec<Kept> {
+    /// Returns the input for the retention rules, for the backups that `selects` accepts.
+    pub fn kept(&self, selects: impl Fn(&ZkBackup) -> bool) -> Vec<Kept> {
         let kept = |backup: &ZkBackup| Kept {
             name: backup.name_any(),
-            outcome: outcome(backup),
+            outcome: match outcome(backup) {
+                Outcome::Unfinished => Outcome::Unfinished,
+                Outcome::Succeeded { at } => Outcome::Succeeded { at: dated(backup, at) },
+                Outcome::Failed { at } => Outcome::Failed { at: dated(backup, at) },
+            },
             ensemble_id: backup.status.as_ref().and_then(|status| status.ensemble_id.clone()),
             referenced: self.referenced.contains(&backup.name_any()),
         };
-        self.backups.iter().map(kept).collect()
+        self.backups.iter().filter(|backup| selects(backup)).map(kept).collect()
     }
+}
+
+/// Returns the time from which the age of a backup counts. It is never after its slot, so that a backup that a user
+/// creates for an old slot does not replace newer ones.
+fn dated(backup: &ZkBackup, ended: jiff::Timestamp) -> jiff::Timestamp {
+    slot_of(&backup.name_any()).map_or(ended, |slot| slot.min(ended))
 }
 
 fn outcome(backup: &ZkBackup) -> Outcome {

@@ -1,5 +1,8 @@
 //! The connection between a backup and the schedule that created it: a label with the schedule's uid. The schedule is
 //! also the owner, for Kubernetes' garbage collector, but only if its backups are to be deleted with it. Pure.
+//!
+//! Everybody who creates a ZkBackup can write its labels and owners, and a copy of a manifest has them too. So the name
+//! must also fit the schedule's status, which only the operator writes.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +10,25 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource, ResourceExt};
 use serde_json::json;
 use zke_api::{RetentionPolicy, SCHEDULE_LABEL, SCHEDULE_UID_LABEL, ZkBackup, ZkBackupSchedule};
+use zke_plan::schedule::{backup_name, slot_of};
 
-/// Whether this schedule (by uid) created the backup. Release 0.1 only set the owner.
+/// Whether the backup counts as one of this schedule: it is tied to it, and has the name for a slot up to the last one
+/// that the schedule has started.
 pub fn is_own(backup: &ZkBackup, schedule: &ZkBackupSchedule) -> bool {
+    let name = backup.name_any();
+    let last = schedule.status.as_ref().and_then(|status| status.last_schedule_time.as_ref());
+    let (Some(slot), Some(last)) = (slot_of(&name), last) else { return false };
+    slot <= last.0 && name == backup_name(&schedule.name_any(), slot) && is_tied(backup, schedule)
+}
+
+/// Whether the backup is of the schedule's ensemble, and has the destination that the template has now.
+pub fn follows_template(backup: &ZkBackup, schedule: &ZkBackupSchedule) -> bool {
+    backup.spec.ensemble_ref == schedule.spec.ensemble_ref
+        && backup.spec.destination == schedule.spec.template.destination
+}
+
+/// Whether the label or an owner of the backup has the uid of this schedule. Release 0.1 only set the owner.
+pub fn is_tied(backup: &ZkBackup, schedule: &ZkBackupSchedule) -> bool {
     let uid = schedule.metadata.uid.as_ref();
     uid.is_some() && (backup.labels().get(SCHEDULE_UID_LABEL) == uid || owned_by(backup, schedule))
 }
@@ -64,6 +83,7 @@ spec:
   schedule: "0 3 * * *"
   retention: {when_deleted}
   template: {{destination: {{persistentVolumeClaim: {{claimName: vault}}}}}}
+status: {{lastScheduleTime: "2026-06-01T03:00:20Z"}}
 "#
         ))
         .unwrap()
@@ -76,7 +96,7 @@ spec:
 apiVersion: zkensemble.dev/v1alpha1
 kind: ZkBackup
 metadata:
-  name: nightly-1
+  name: nightly-20260601-0300
   labels: {{zkensemble.dev/schedule: nightly, team: orders}}
   ownerReferences:
   - {{apiVersion: v1, kind: ConfigMap, name: other, uid: other}}
@@ -113,6 +133,19 @@ spec:
         let tied = corrected(&freed, &deletes);
         assert!(owned_by(&tied, &deletes));
         assert_eq!(correction(&tied, &deletes), None);
+    }
+
+    #[test]
+    fn a_copy_under_another_name_is_not_a_backup_of_the_schedule() {
+        let counts = |name: &str| {
+            let mut copy = owned("s");
+            copy.metadata.name = Some(name.to_owned());
+            is_own(&copy, &schedule("s", "{}"))
+        };
+        assert!(counts("nightly-20260601-0300") && counts("nightly-20260531-0300"));
+        for name in ["copy", "nightly-20260601-0300-2", "other-20260601-0300", "nightly-20260602-0300"] {
+            assert!(!counts(name), "{name}");
+        }
     }
 
     #[test]
