@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use zke_storage::{Identity, ReadOnlyDisk, StorageError};
-use zke_tree::{CONFIG_PATH, State, StoredNode, is_session_id};
+use zke_storage::{DiskState, Identity, ReadOnlyDisk, StorageError};
+use zke_tree::{CONFIG_PATH, LogIndex, State, StoredNode, is_session_id};
 use zke_wire::{Acl, SessionId, Zxid};
 use zke_zookeeper_files::{
     DataTree, Directory, Node, Snapshot, Stat, TreeDigest, session_password, write_directory,
@@ -82,7 +82,8 @@ impl Export {
             let message = format!("{} does not contain the data of a server", self.data_dir.display());
             Failure::new(Reason::NotFound, message)
         })?;
-        replayed(&disk, &log_disk, &identity).map_err(|flaw| match flaw {
+        expect_exportable(&self.data_dir, identity.state)?;
+        let state = replayed(&disk, &log_disk, &identity).map_err(|flaw| match flaw {
             Flaw::Storage(StorageError::Missing { .. }) if self.log_dir.is_none() => {
                 let message = format!(
                     "{} contains no log: if the configuration of the server has a dataLogDir, name it with --log-dir",
@@ -92,7 +93,41 @@ impl Export {
             }
             Flaw::Storage(error) => storage(&error),
             flaw => Failure::new(Reason::Corrupt, flaw.to_string()),
-        })
+        })?;
+        // A disk keeps the state `Joining` after it has caught up, so that state alone is no reason to refuse it.
+        if identity.state == DiskState::Joining && state.applied().0 == LogIndex(0) {
+            let message = format!(
+                "{} has not received the data of its ensemble yet: use the directory of the last leader",
+                self.data_dir.display()
+            );
+            return Err(Failure::new(Reason::NotFound, message));
+        }
+        Ok(state)
+    }
+}
+
+/// Refuses a disk whose snapshots and log are not the data of its ensemble. Warns if they may be old.
+fn expect_exportable(data_dir: &Path, state: DiskState) -> Outcome<()> {
+    let dir = data_dir.display();
+    match state {
+        DiskState::Diverged => {
+            let message =
+                format!("the data in {dir} differs from the majority's: use the directory of another server");
+            Err(Failure::new(Reason::Corrupt, message))
+        }
+        DiskState::Restoring => {
+            let message = format!("{dir} contains an unfinished restore: start its server once to finish it");
+            Err(Failure::new(Reason::NotFound, message))
+        }
+        // Not refused, because it may be the only disk that is left.
+        DiskState::Retired | DiskState::Renewing => {
+            eprintln!(
+                "warning: {dir} was removed from its ensemble and lacks all later writes: use the directory of the \
+                 last leader if you have it"
+            );
+            Ok(())
+        }
+        DiskState::Blank | DiskState::Joining | DiskState::Member | DiskState::Recovering => Ok(()),
     }
 }
 

@@ -83,6 +83,8 @@ impl Inspect {
         };
         print_log(out, &log)?;
         check_entries(out, &log, self.entries)?;
+        // Checked last, so that the contents of such a disk can be analysed.
+        identity.expect_agreement()?;
         match log.recovered.purged {
             Some(purged) if newest.is_none_or(|newest| newest < purged) => {
                 Err(Flaw::Gap { purged: purged.index })

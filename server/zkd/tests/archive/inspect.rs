@@ -7,6 +7,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 use zke_client::raw;
+use zke_storage::{DiskState, Identity, Log, LogOptions, RealDisk};
 
 use crate::program::{serve, text, turn, zkd};
 use crate::{backup, fill};
@@ -103,6 +104,42 @@ fn a_disk_is_read_from_end_to_end_and_not_changed() {
     assert!(!succeeded && error.contains("no snapshot contains all entries"), "{error}");
     let (succeeded, printed, _) = inspect(temp.path(), &[]);
     assert!(succeeded && printed.starts_with("this is not the disk of a member"), "{printed}");
+}
+
+fn set_state(directory: &Path, state: DiskState) {
+    let disk = RealDisk::open(directory).unwrap();
+    let identity = Identity::load(&disk).unwrap().unwrap();
+    Identity { state, ..identity }.save(&disk).unwrap();
+}
+
+#[test]
+fn inspect_and_export_report_the_state_of_a_disk() {
+    let _turn = turn();
+    let temp = TempDir::new().unwrap();
+    let [data_dir, empty] = ["data", "empty"].map(|name| temp.path().join(name));
+    let mut server = serve(&data_dir);
+    drop(fill(server.address));
+    server.kill().unwrap();
+    let export = |directory: &Path, state: DiskState| {
+        set_state(directory, state);
+        let to = TempDir::new().unwrap();
+        zkd(&["export", "--data-dir", text(directory), "--to", text(&to.path().join("back"))])
+    };
+
+    export(&data_dir, DiskState::Diverged).failed("Corrupt", "differs from the majority's");
+    let (succeeded, printed, error) = inspect(&data_dir, &[]);
+    assert!(!succeeded && error.contains("differs from the majority's"), "{error}");
+    assert!(printed.contains("vote: ") && !printed.contains("no damage found"), "{printed}");
+    export(&data_dir, DiskState::Restoring).failed("NotFound", "unfinished restore");
+    let retired = export(&data_dir, DiskState::Retired);
+    retired.succeeded_without_artifact();
+    assert!(retired.stderr.contains("was removed from its ensemble"), "{}", retired.stderr);
+    export(&data_dir, DiskState::Joining).succeeded_without_artifact();
+
+    let disk = RealDisk::open(&empty).unwrap();
+    let member = Identity::load_or_create(&disk, || 1).unwrap().member;
+    drop(Log::open(disk, LogOptions { segment_bytes: 4096, ..LogOptions::new(member) }).unwrap());
+    export(&empty, DiskState::Joining).failed("NotFound", "has not received the data");
 }
 
 /// To clients, an empty tree next to the data of another server would look like the loss of everything.

@@ -27,7 +27,7 @@ pub fn text(path: &Path) -> &str {
 pub struct Ended {
     code: Option<i32>,
     pub report: Value,
-    stderr: String,
+    pub stderr: String,
 }
 
 /// Runs a command to its end and reads its report.
