@@ -19,6 +19,8 @@ pub struct Attempt<'a> {
     pub started: bool,
     pub job: JobState,
     pub ensemble: EnsembleState<'a>,
+    /// Whether the destination is the claim of a member of the ensemble.
+    pub to_member_claim: bool,
     /// The backup that comes first on the same claim, from [`ahead_of`].
     pub ahead: Option<&'a str>,
 }
@@ -82,6 +84,8 @@ pub enum Failure {
     /// The Job no longer exists, so its result is unknown.
     Lost,
     DeadlineExceeded,
+    /// The destination is the claim of a member, whose disk the archive could fill.
+    MemberClaim,
     /// The Job has failed, and reports the cause.
     Job,
 }
@@ -100,6 +104,9 @@ pub fn judge<'a>(attempt: &Attempt<'a>, now: Timestamp) -> Verdict<'a> {
         }
         JobState::Absent | JobState::Foreign if attempt.started => return Verdict::Failed(Failure::Lost),
         JobState::Absent | JobState::Foreign => {}
+    }
+    if attempt.to_member_claim {
+        return Verdict::Failed(Failure::MemberClaim);
     }
     if now >= attempt.deadline {
         return Verdict::Failed(Failure::DeadlineExceeded);
@@ -215,7 +222,7 @@ mod tests {
 
     fn attempt(job: JobState, started: bool) -> Attempt<'static> {
         let ensemble = EnsembleState::Available(SOURCES);
-        Attempt { deadline: at(1000), started, job, ensemble, ahead: None }
+        Attempt { deadline: at(1000), started, job, ensemble, to_member_claim: false, ahead: None }
     }
 
     #[test]

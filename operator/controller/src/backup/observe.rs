@@ -91,6 +91,10 @@ impl Observation {
             started: request.status.job.is_some(),
             job: self.job_state(request),
             ensemble: self.ensemble_state(sources),
+            to_member_claim: self
+                .ensemble
+                .as_ref()
+                .is_some_and(|ensemble| ensemble.names.claim_ordinal(request.claim()).is_some()),
             ahead: ahead_of(request.created, &request.name, &rivals),
         }
     }

@@ -88,6 +88,13 @@ fn complaint(request: &Request, observation: &Observation, failure: Failure) -> 
             reason: "Lost".to_owned(),
             message: format!("Job {} was removed before its result was read", request.job()),
         }),
+        Failure::MemberClaim => Some(JobFailure {
+            reason: "DestinationIsMemberClaim".to_owned(),
+            message: format!(
+                "{} is the claim of a member, and a backup could fill its disk: back up to another claim",
+                request.claim()
+            ),
+        }),
         Failure::DeadlineExceeded => None,
     };
     // The Job controller's message about the deadline does not mention what the Job was waiting for.

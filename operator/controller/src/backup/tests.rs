@@ -300,6 +300,21 @@ fn a_job_that_vanished_is_lost_and_another_ones_is_not_ours() {
 }
 
 #[test]
+fn a_backup_to_the_claim_of_a_member_fails_without_a_job() {
+    let status_for = |claim: &str| {
+        let mut request = request();
+        request.spec.destination.persistent_volume_claim.claim_name = claim.to_owned();
+        let mut observation = Observation::of(None, Vec::new());
+        observation.ensemble = Some(ensemble());
+        let verdict = judge(&observation.attempt(&request, &[]), at(1));
+        status::next(&request, &observation, &verdict, at(1))
+    };
+    let status = status_for("data-shop-7");
+    assert_eq!((status.phase, ready(&status).0), (Some(BackupPhase::Failed), "DestinationIsMemberClaim"));
+    assert_eq!(status_for("data-shop-backups").phase, Some(BackupPhase::Pending));
+}
+
+#[test]
 fn each_change_is_one_event() {
     let request = request();
     let nothing = ZkBackupStatus::default();
