@@ -16,6 +16,9 @@ const PERMISSIONS: [(char, i32); 5] = [
     ('a', perms::ADMIN),
 ];
 
+/// The text that YAML aliases may add to a document. Without a bound, a small file can exhaust the memory.
+const ALIAS_BYTES_MAX: usize = 64 << 20;
+
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Document {
@@ -43,8 +46,19 @@ impl Document {
         if bytes.trim_ascii_start().starts_with(b"{") {
             return Ok(serde_json::from_slice(bytes)?);
         }
-        // The default limits refuse the export of a large tree.
-        Ok(serde_saphyr::from_slice_with_options(bytes, serde_saphyr::options! { budget: None })?)
+        // The default counts refuse the export of a large tree. The size of the file bounds them, and the parser has a
+        // separate limit for the events that aliases repeat.
+        let budget = serde_saphyr::budget! {
+            max_events: usize::MAX,
+            max_nodes: usize::MAX,
+            max_aliases: usize::MAX,
+            max_anchors: usize::MAX,
+            max_merge_keys: usize::MAX,
+            enforce_alias_anchor_ratio: false,
+            // An escape such as \L is shorter than its character.
+            max_total_scalar_bytes: bytes.len().saturating_mul(2).saturating_add(ALIAS_BYTES_MAX),
+        };
+        Ok(serde_saphyr::from_slice_with_options(bytes, serde_saphyr::options! { budget: budget })?)
     }
 }
 
@@ -88,6 +102,19 @@ pub fn parse_acl(text: &str) -> Result<Acl> {
 mod tests {
     use super::*;
     use crate::output::Format;
+
+    #[test]
+    fn aliases_cannot_exhaust_the_memory() {
+        let data = "x".repeat(ALIAS_BYTES_MAX / 1000);
+        let parse = |aliases: usize| {
+            let copies = "- path: /b\n  data: *large\n".repeat(aliases);
+            Document::parse(
+                format!("root: /\nnodes:\n- path: /a\n  data: &large {data}\n{copies}").as_bytes(),
+            )
+        };
+        assert_eq!(parse(200).unwrap().nodes.len(), 201);
+        assert!(parse(1100).is_err());
+    }
 
     #[test]
     fn any_data_survives_both_formats() {
