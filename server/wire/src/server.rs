@@ -5,7 +5,7 @@ use std::fmt;
 
 use crate::address::{Address, Host, Listen, parse_port};
 
-/// The N of a `server.N` line. An id in a `myid` file is from 0 to 255.
+/// The N of a `server.N` line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServerId(pub u64);
 

@@ -48,7 +48,7 @@ pub struct Import {
     log_dir: Option<PathBuf>,
     /// The number of the new server in a zoo.cfg with server.N lines. The other servers start with empty directories and
     /// receive the data from it. Without this option, the server runs alone
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(..=255), requires = "data_dir")]
+    #[arg(long, value_name = "N", requires = "data_dir")]
     myid: Option<u64>,
     /// If files are damaged, use their newest intact state, without later changes. With a ZXID: only if that state ends
     /// with this transaction

@@ -92,6 +92,11 @@ mod tests {
     }
 
     #[test]
+    fn an_import_accepts_a_large_server_number() {
+        parse("zkd import --from d --data-dir e --myid 1001").expect("zoo.cfg accepts server.1001");
+    }
+
+    #[test]
     fn properties_are_written_as_for_a_jvm() {
         let arguments =
             parse("zkd -Djute.maxbuffer=0x10 -Dzookeeper.x -Da=b=c --config zoo.cfg").expect("valid");
