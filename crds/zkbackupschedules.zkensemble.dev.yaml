@@ -88,7 +88,7 @@ spec:
                 properties:
                   failedHistoryLimit:
                     default: 3
-                    description: Number of the newest failed backups to keep.
+                    description: Number of the newest failed backups to keep. The last backup is always kept.
                     format: uint32
                     maximum: 100.0
                     minimum: 0.0

@@ -95,7 +95,7 @@ pub struct BackupRetention {
     #[schemars(schema_with = "keep_within_schema")]
     pub keep_within: Option<Duration>,
 
-    /// Number of the newest failed backups to keep.
+    /// Number of the newest failed backups to keep. The last backup is always kept.
     #[serde(default = "failed_history_limit")]
     #[schemars(range(min = 0, max = 100))]
     pub failed_history_limit: u32,

@@ -3,6 +3,8 @@
 //! Only successful backups count: a failed one never replaces a good one. These backups are always kept: the newest
 //! good one of each ensemble id, those that an ensemble is to be restored from, and unfinished ones. An ensemble that
 //! is created again has another id, so its backups never replace the last one of the lost ensemble.
+//!
+//! The newest backup that has ended is also kept if it failed, because the status of the ensemble is computed from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -66,6 +68,7 @@ pub fn superfluous(backups: &[Kept], retention: &Retention, now: Timestamp) -> V
 
     let mut ended: Vec<_> = succeeded.into_iter().chain(failed).collect();
     ended.sort_unstable_by(by_age);
+    wanted.extend(ended.last().map(|&(_, backup)| backup.name.as_str()));
     let unwanted =
         |(_, backup): &(Timestamp, &Kept)| !backup.referenced && !wanted.contains(backup.name.as_str());
     ended.into_iter().filter(unwanted).map(|(_, backup)| backup.name.clone()).collect()
@@ -121,6 +124,19 @@ mod tests {
         let gone = gone(&backups, Some(1), Some(60));
         assert_eq!(gone.len(), 49);
         assert!(gone.iter().all(|name| name != "good" && name != "bad-00"), "{gone:?}");
+    }
+
+    #[test]
+    fn the_newest_failure_stays_until_a_later_backup_has_ended() {
+        let retention = Retention { keep_last: None, keep_within_s: None, failed_history_limit: 0 };
+        let backups = [
+            kept("older", Outcome::Failed { at: at(30) }),
+            kept("newer", Outcome::Failed { at: at(20) }),
+            kept("running", Outcome::Unfinished),
+            kept("good", Outcome::Succeeded { at: at(10) }),
+        ];
+        assert_eq!(superfluous(&backups[..3], &retention, at(0)), ["older"]);
+        assert_eq!(superfluous(&backups, &retention, at(0)), ["older", "newer"]);
     }
 
     #[test]
@@ -220,7 +236,7 @@ mod tests {
             let failures = backups.iter().filter(left).filter(|backup| {
                 matches!(backup.outcome, Outcome::Failed { .. }) && !backup.referenced
             });
-            prop_assert!(failures.count() <= retention.failed_history_limit as usize);
+            prop_assert!(failures.count() <= retention.failed_history_limit.max(1) as usize);
 
             // The order of the list does not matter, and after the deletion nothing more is deleted.
             if !backups.is_empty() {
