@@ -22,7 +22,7 @@ pub use replay::Restored;
 use crate::damage::Damage;
 use crate::log::Log;
 use missing::without_log;
-use progress::read;
+use progress::{open_regular, read};
 
 /// The folders that may contain the files, relative to the path that the user gives. That path can be ZooKeeper's
 /// `dataDir`, the folder `version-2` in it, or the root of a volume. With pravega's operator, the `dataDir` is the
@@ -239,7 +239,7 @@ fn number(name: &str, prefix: &str) -> Option<i64> {
 /// Reads a file with an epoch. Returns `None` if it does not exist or has no number: ZooKeeper 3.4 and standalone
 /// servers do not write it.
 fn epoch(path: &Path) -> Result<Option<i64>, DirectoryError> {
-    match fs::read_to_string(path) {
+    match open_regular(path).and_then(io::read_to_string) {
         Ok(text) => Ok(text.trim().parse().ok()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(unreadable(path)(error)),

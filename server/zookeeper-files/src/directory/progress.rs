@@ -1,6 +1,6 @@
 //! Reads files and reports the progress.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::Path;
 
@@ -25,6 +25,16 @@ pub(super) fn read(path: &Path, progress: &mut dyn FnMut(Progress<'_>)) -> Resul
     Ok(bytes.into())
 }
 
+/// Opens a regular file, or a link to one. A device may have no end, and opening a pipe may block forever.
+pub(super) fn open_regular(path: &Path) -> io::Result<File> {
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other(
+            "it is not a regular file: replace it with the file that ZooKeeper wrote",
+        ));
+    }
+    File::open(path)
+}
+
 /// A file that reports its progress while it is read.
 pub(super) struct Watched<'a> {
     path: &'a Path,
@@ -37,7 +47,7 @@ pub(super) struct Watched<'a> {
 
 impl<'a> Watched<'a> {
     pub fn open(path: &'a Path, progress: &'a mut dyn FnMut(Progress<'_>)) -> Result<Self, DirectoryError> {
-        let file = File::open(path).map_err(unreadable(path))?;
+        let file = open_regular(path).map_err(unreadable(path))?;
         let file_bytes = file.metadata().map_err(unreadable(path))?.len();
         progress(Progress { file: path, read_bytes: 0, file_bytes });
         Ok(Watched { path, file, file_bytes, read_bytes: 0, reported_bytes: 0, progress })

@@ -186,3 +186,15 @@ fn a_log_that_ends_before_the_snapshot_is_noticed() {
     fs::remove_file(files.path("log.b")).unwrap();
     assert!(has_warning(), "that snapshot has changes that the log lacks");
 }
+
+#[test]
+fn only_regular_files_are_read() {
+    for name in ["log.b", "snapshot.a", "currentEpoch"] {
+        let files = Files::new();
+        files.log(1..=10);
+        std::os::unix::fs::symlink("/dev/null", files.path(name)).unwrap();
+        let restored =
+            Directory::open(files.0.path(), None).and_then(|directory| directory.restore(&mut |_| {}));
+        assert!(matches!(restored, Err(DirectoryError::Io { path, .. }) if path.ends_with(name)), "{name}");
+    }
+}
