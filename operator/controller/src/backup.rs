@@ -200,7 +200,7 @@ impl Run<'_> {
         if self.request.phase().is_final() || self.object.metadata.deletion_timestamp.is_some() {
             return;
         }
-        let next = status::hindered(&self.request, error, Timestamp::now());
+        let next = status::observation_failed(&self.request, error, Timestamp::now());
         if let Err(error) = self.write(&next).await {
             tracing::debug!(error = error.chain(), "the failure could not be reported");
         }

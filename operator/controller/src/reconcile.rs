@@ -204,7 +204,8 @@ impl Run<'_> {
             .and(windows)
             .err()
             .or_else(|| keys.complaint());
-        let failures: Vec<_> = self.complain(complaint, now).into_iter().chain(failure.clone()).collect();
+        let failures: Vec<_> =
+            self.record_problem(complaint, now).into_iter().chain(failure.clone()).collect();
         let due = failure.is_none_or(|failure| failure.wait(now).is_zero());
         let recent = begun.elapsed() < OBSERVATION_AGE_MAX;
         let chosen = if prepared.is_ok() && due && recent { Chosen::Taken } else { Chosen::HeldBack };
@@ -224,7 +225,7 @@ impl Run<'_> {
         }
         self.without_step(&observation, now).await;
         let doubtful = status::is_doubtful(ensemble, &observation, &just_silent);
-        if status::is_news(&ensemble.status, &next) && !doubtful {
+        if status::has_relevant_change(&ensemble.status, &next) && !doubtful {
             self.write(&next).await?;
         }
         let arriving = matches!(&prepared, Ok(Some(certificates)) if certificates.is_pending);
@@ -332,7 +333,7 @@ impl Run<'_> {
     }
 
     /// Remembers a problem that does not stop any step.
-    fn complain(&self, error: Option<Error>, now: Timestamp) -> Option<Failure> {
+    fn record_problem(&self, error: Option<Error>, now: Timestamp) -> Option<Failure> {
         if let Some(error) = &error {
             self.context.metrics.errors.with_label_values(&[error.reason()]).inc();
             let name = &self.ensemble.names.name;
@@ -484,7 +485,7 @@ impl Run<'_> {
             let Some(newest) = found.filter(same) else { return Ok(()) };
             let before = newest.status.clone().unwrap_or_default();
             let next = status::with_failure(&before, failure, now);
-            if !status::is_news(&before, &next) {
+            if !status::has_relevant_change(&before, &next) {
                 return Ok(());
             }
             let object = ZkEnsemble { status: Some(next.clone()), ..newest };

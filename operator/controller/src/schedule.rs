@@ -103,7 +103,9 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
                 let failure = Failure::new(known.failure.as_ref(), &error, None, generation, now);
                 known.failure.insert(failure).is_told(now)
             });
-            if is_told && let Err(error) = run.write(&status::hindered(&run.schedule, &error, now)).await {
+            if is_told
+                && let Err(error) = run.write(&status::observation_failed(&run.schedule, &error, now)).await
+            {
                 tracing::debug!(error = error.chain(), "the failure could not be reported");
             }
             Err(error)

@@ -121,7 +121,7 @@ pub fn counted(number: usize, what: &str) -> String {
 
 /// Whether `next` contains a change that users or programs wait for. Numbers that change with every write do not count:
 /// writing them would trigger another reconciliation each time.
-pub fn is_news(now: &ZkEnsembleStatus, next: &ZkEnsembleStatus) -> bool {
+pub fn has_relevant_change(now: &ZkEnsembleStatus, next: &ZkEnsembleStatus) -> bool {
     let still = |status: &ZkEnsembleStatus| {
         let mut status = status.clone();
         status.commit_index = None;

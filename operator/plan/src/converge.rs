@@ -106,8 +106,8 @@ pub(crate) fn converge(
         .or_else(|| remove_lost_learners(observed, leader))
         .or_else(|| correct_address(observed, leader))
         // This comes before new members join, because pods that are not needed may occupy the nodes of new pods.
-        .or_else(|| take_away(observed, desired, replicas, ensemble_id, leader))
-        .or_else(|| bring_in(observed, replicas, ensemble_id, leader))
+        .or_else(|| delete_removed_members(observed, desired, replicas, ensemble_id, leader))
+        .or_else(|| add_members(observed, replicas, ensemble_id, leader))
         .or_else(|| change_voters(observed, desired, replicas, leader))
 }
 
@@ -144,7 +144,7 @@ pub(crate) fn remove_lost_learners(observed: &Observed, leader: &Leader) -> Opti
 }
 
 /// Makes each ordinal below `replicas` a member: a voter or a learner.
-fn bring_in(
+fn add_members(
     observed: &Observed,
     replicas: u32,
     ensemble_id: EnsembleId,
@@ -228,7 +228,7 @@ fn behind(observed: &Observed, leader: &Leader, voters: &BTreeSet<MemberId>) -> 
 }
 
 /// Deletes the pods and claims of members that are no longer in the committed membership.
-fn take_away(
+fn delete_removed_members(
     observed: &Observed,
     desired: &Desired,
     replicas: u32,

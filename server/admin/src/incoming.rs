@@ -25,7 +25,7 @@ use tonic::transport::server::Connected;
 
 use crate::dial::probe_when_idle;
 use crate::handshakes::{Handshake, Handshakes};
-use crate::occasional::Occasional;
+use crate::occasional::LogLimiter;
 use crate::tls::{self, HANDSHAKE_TIMEOUT, PeerInfo, TlsError};
 
 /// Maximum number of connections that have not started HTTP/2 yet. Members and the operator need
@@ -134,7 +134,7 @@ where
     let (ready, incoming) = mpsc::channel(READY_MAX);
     tokio::spawn(async move {
         let (handshakes, connections) = (Places::new(HANDSHAKES_MAX), Places::new(CONNECTIONS_MAX));
-        let refusals = Arc::new(Occasional::default());
+        let refusals = Arc::new(LogLimiter::default());
         loop {
             let accepted = tokio::select! {
                 accepted = listener.accept() => accepted,
@@ -230,7 +230,7 @@ struct Places(Arc<Taken>);
 
 struct Taken {
     connections: Mutex<Handshakes<oneshot::Sender<()>>>,
-    full: Occasional,
+    full: LogLimiter,
 }
 
 /// The permission of one connection to stay open, until it is dropped.
@@ -243,7 +243,7 @@ struct Place {
 
 impl Places {
     fn new(max: usize) -> Places {
-        Places(Arc::new(Taken { connections: Mutex::new(Handshakes::new(max)), full: Occasional::default() }))
+        Places(Arc::new(Taken { connections: Mutex::new(Handshakes::new(max)), full: LogLimiter::default() }))
     }
 
     fn take(&self, address: IpAddr) -> Place {

@@ -9,7 +9,7 @@ const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Decides when the next log line of one kind is due.
 #[derive(Debug, Default)]
-pub(crate) struct Occasional(Mutex<Lines>);
+pub(crate) struct LogLimiter(Mutex<Lines>);
 
 #[derive(Debug, Default)]
 struct Lines {
@@ -17,7 +17,7 @@ struct Lines {
     left_out: u64,
 }
 
-impl Occasional {
+impl LogLimiter {
     /// If a line is due `now`, returns the number of lines that were omitted since the last one.
     pub fn is_due(&self, now: Instant) -> Option<u64> {
         let mut lines = self.0.lock();
@@ -36,7 +36,7 @@ mod tests {
 
     #[test]
     fn one_line_per_interval_has_the_number_of_omitted_lines() {
-        let lines = Occasional::default();
+        let lines = LogLimiter::default();
         let begun = Instant::now();
         let due = (0..100).filter_map(|tenth| lines.is_due(begun + INTERVAL * tenth / 10));
         assert_eq!(due.collect::<Vec<_>>(), [0, 9, 9, 9, 9, 9, 9, 9, 9, 9]);

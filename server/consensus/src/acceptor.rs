@@ -61,7 +61,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
         #[cfg(feature = "fault")]
         let name = name.or_else(|| is_on("proposal-from-a-stranger").then(|| hello.from_name.clone()));
         let (retired, apply_level) = {
-            let known = self.core.replica.glance();
+            let known = self.core.replica.summary();
             (known.is_retired(hello.from), known.apply_level)
         };
         self.core.member.welcome(hello, Known { retired, apply_level, name: name.as_deref() })

@@ -22,7 +22,7 @@ const OPEN_MAX: usize = 64;
 
 /// The state of a member after one entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Seen {
+pub struct DigestReport {
     pub index: LogIndex,
     pub apply_level: u32,
     pub digest: u64,
@@ -31,7 +31,7 @@ pub struct Seen {
 /// The report for the leader. Only the newest is kept, because a link may be lost for a long time.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
-    newest: Mutex<Option<Seen>>,
+    newest: Mutex<Option<DigestReport>>,
     more: Notify,
 }
 
@@ -42,12 +42,12 @@ impl Reports {
         if !index.0.is_multiple_of(INTERVAL) {
             return;
         }
-        let seen = Seen { index, apply_level: state.apply_level(), digest: state.digest() };
+        let seen = DigestReport { index, apply_level: state.apply_level(), digest: state.digest() };
         *self.newest.lock() = Some(seen);
         self.more.notify_one();
     }
 
-    pub(crate) async fn next(&self) -> Seen {
+    pub(crate) async fn next(&self) -> DigestReport {
         loop {
             if let Some(seen) = self.newest.lock().take() {
                 return seen;
@@ -61,7 +61,7 @@ impl Reports {
 #[derive(Debug, Default)]
 pub(crate) struct Agreement {
     /// The reported state of each member, by the index of the entry after which it had that state.
-    pub(crate) told: BTreeMap<LogIndex, BTreeMap<MemberId, Seen>>,
+    pub(crate) told: BTreeMap<LogIndex, BTreeMap<MemberId, DigestReport>>,
 }
 
 /// The result of one more report.
@@ -77,7 +77,12 @@ pub(crate) enum Verdict {
 
 impl Agreement {
     /// Compares the report of a member with those of the others.
-    pub(crate) fn hear(&mut self, voters: &BTreeSet<MemberId>, member: MemberId, seen: Seen) -> Verdict {
+    pub(crate) fn hear(
+        &mut self,
+        voters: &BTreeSet<MemberId>,
+        member: MemberId,
+        seen: DigestReport,
+    ) -> Verdict {
         self.told.entry(seen.index).or_default().insert(member, seen);
         if self.told.len() > OPEN_MAX {
             self.told.pop_first();
@@ -86,7 +91,7 @@ impl Agreement {
         if told.values().all(|other| *other == seen) {
             return Verdict::Alike;
         }
-        let votes_for = |state: &Seen| {
+        let votes_for = |state: &DigestReport| {
             told.iter().filter(|(member, other)| *other == state && voters.contains(member)).count()
         };
         match told.values().find(|state| 2 * votes_for(state) > voters.len()) {
@@ -141,8 +146,8 @@ mod tests {
         ids.iter().copied().map(MemberId).collect()
     }
 
-    fn seen(index: u64, digest: u64) -> Seen {
-        Seen { index: LogIndex(index), apply_level: 1, digest }
+    fn seen(index: u64, digest: u64) -> DigestReport {
+        DigestReport { index: LogIndex(index), apply_level: 1, digest }
     }
 
     /// The verdicts after reports of the members 1, 2, … with these digests, in this order.
@@ -175,7 +180,7 @@ mod tests {
         let mut agreement = Agreement::default();
         let voters = members(&[1]);
         assert_eq!(agreement.hear(&voters, MemberId(1), seen(256, 7)), Verdict::Alike);
-        let raised = Seen { apply_level: 2, ..seen(256, 7) };
+        let raised = DigestReport { apply_level: 2, ..seen(256, 7) };
         assert_eq!(agreement.hear(&voters, MemberId(2), raised), Verdict::Wrong(members(&[2])));
     }
 

@@ -77,7 +77,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
     /// Admits clients as soon as possible if the ensemble has no operator.
     pub(crate) fn start_serving_if_wanted(&self) {
         let (serving, control_epoch) = {
-            let known = self.core.replica.glance();
+            let known = self.core.replica.summary();
             (known.serving, known.control_epoch)
         };
         if self.core.options.serve_at_once && !serving && self.has_majority_of_file() {

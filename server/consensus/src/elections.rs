@@ -42,7 +42,7 @@ const PHASE_MS: u64 = 1_500;
 
 /// The state of Raft at one check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Seen {
+struct RaftObservation {
     role: Role,
     /// The time since a quorum last acknowledged this leader, or since this follower last received a message from a
     /// leader or gave its vote.
@@ -82,7 +82,7 @@ struct Timer {
 
 impl Timer {
     /// Does one check after a sleep of `slept_ms`. Returns the next action and the maximum time to sleep.
-    fn check(&mut self, slept_ms: u64, seen: Seen) -> (Advice, u64) {
+    fn check(&mut self, slept_ms: u64, seen: RaftObservation) -> (Advice, u64) {
         if std::mem::discriminant(&self.role) != std::mem::discriminant(&seen.role) {
             *self = Timer { role: seen.role, ..Timer::default() };
         }
@@ -177,7 +177,7 @@ impl<R: AsyncRuntime> Core<R> {
     }
 
     /// Returns the state of this member as a leader, or `None` if it does not lead.
-    fn read_as_leader(&self) -> Option<Seen> {
+    fn read_as_leader(&self) -> Option<RaftObservation> {
         // After a restart the vote still names this member as the leader, but it does not lead.
         if !self.raft.is_leader() {
             return None;
@@ -185,11 +185,11 @@ impl<R: AsyncRuntime> Core<R> {
         let leader = self.raft.as_leader().ok()?;
         let acked = leader.last_quorum_acked().map(|moment| to_ms(moment.elapsed()));
         let heard_ms_ago = if self.is_its_own_quorum() { Some(0) } else { acked };
-        Some(Seen { role: Role::Leader, heard_ms_ago })
+        Some(RaftObservation { role: Role::Leader, heard_ms_ago })
     }
 
     /// Returns the state of Raft, or `None` if it has stopped.
-    async fn read_raft(&self) -> Option<Seen> {
+    async fn read_raft(&self) -> Option<RaftObservation> {
         if let Some(seen) = self.read_as_leader() {
             return Some(seen);
         }
@@ -209,10 +209,10 @@ impl<R: AsyncRuntime> Core<R> {
         {
             // Raft would return the same, except for the time that a flush took. Querying Raft costs more than the rest
             // of this check.
-            return Some(Seen { role, heard_ms_ago: Some(since_leader_ms) });
+            return Some(RaftObservation { role, heard_ms_ago: Some(since_leader_ms) });
         }
         let heard = self.raft.with_raft_state(|state| state.vote_last_modified()).await.ok()?;
-        Some(Seen { role, heard_ms_ago: heard.map(ms_ago) })
+        Some(RaftObservation { role, heard_ms_ago: heard.map(ms_ago) })
     }
 
     fn role(&self) -> Role {
@@ -244,7 +244,7 @@ mod tests {
     use super::*;
 
     /// Returns what a member does within `ms`, as (when, what), if each sleep lasts `late_ms` longer than requested.
-    fn advice(ms: u64, late_ms: u64, seen_at: impl Fn(u64) -> Seen) -> Vec<(u64, Advice)> {
+    fn advice(ms: u64, late_ms: u64, seen_at: impl Fn(u64) -> RaftObservation) -> Vec<(u64, Advice)> {
         let (mut timer, mut now_ms, mut slept_ms) = (Timer::default(), 0, 0);
         let mut advised = Vec::new();
         while now_ms <= ms {
@@ -258,12 +258,15 @@ mod tests {
         advised
     }
 
-    fn follower(turn: u64, heard_ms_ago: u64) -> Seen {
-        Seen { role: Role::Follower { leader_known: true, turn }, heard_ms_ago: Some(heard_ms_ago) }
+    fn follower(turn: u64, heard_ms_ago: u64) -> RaftObservation {
+        RaftObservation {
+            role: Role::Follower { leader_known: true, turn },
+            heard_ms_ago: Some(heard_ms_ago),
+        }
     }
 
-    fn leader(acked_ms_ago: u64) -> Seen {
-        Seen { role: Role::Leader, heard_ms_ago: Some(acked_ms_ago) }
+    fn leader(acked_ms_ago: u64) -> RaftObservation {
+        RaftObservation { role: Role::Leader, heard_ms_ago: Some(acked_ms_ago) }
     }
 
     #[test]
@@ -303,17 +306,18 @@ mod tests {
 
     #[test]
     fn voters_ask_sooner_where_nobody_leads_and_others_never() {
-        let none = |turn| Seen { role: Role::Follower { leader_known: false, turn }, heard_ms_ago: None };
+        let none =
+            |turn| RaftObservation { role: Role::Follower { leader_known: false, turn }, heard_ms_ago: None };
         assert_eq!(advice(200, 0, |_| none(0)), [(150, Advice::AskForVotes)]);
-        let other = Seen { role: Role::Other, heard_ms_ago: None };
+        let other = RaftObservation { role: Role::Other, heard_ms_ago: None };
         assert_eq!(advice(5_000, 0, |_| other), []);
-        let alone = Seen { role: Role::Alone, heard_ms_ago: None };
+        let alone = RaftObservation { role: Role::Alone, heard_ms_ago: None };
         assert_eq!(advice(0, 0, |_| alone), [(0, Advice::AskForVotes)]);
     }
 
     #[test]
     fn a_member_asks_again_soon_after_a_vote_that_was_saved_slowly() {
-        let seen = |heard_ms| Seen {
+        let seen = |heard_ms| RaftObservation {
             role: Role::Follower { leader_known: false, turn: 0 },
             heard_ms_ago: Some(heard_ms),
         };

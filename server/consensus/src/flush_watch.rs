@@ -22,7 +22,7 @@ use crate::clock::Clock;
 use crate::core::Core;
 use crate::leadership::Leadership;
 use crate::log_room::LogRoom;
-use crate::stall::{Seen, StallWatch, Stalled, UNDER_WAY_MS_MAX, count_ms};
+use crate::stall::{StallObservation, StallWatch, Stalled, UNDER_WAY_MS_MAX, count_ms};
 
 /// The longest flush that a leader tolerates, in milliseconds. Ordinary disks stall for a few hundred milliseconds
 /// under load.
@@ -177,7 +177,7 @@ pub(crate) async fn run<R: AsyncRuntime>(
         let flush_ms = stalls.flushes.without_progress_ms();
         let full = is_full();
         let lacks_room = full || log_room.is_wanted();
-        let seen = Seen { writes: core.proposals.outstanding(), lacks_room, flush_ms };
+        let seen = StallObservation { writes: core.proposals.outstanding(), lacks_room, flush_ms };
         let is_new = stalls.note(stall_watch.check(elapsed_ms, &seen));
         // A restart does not help if the volume is full, or if no other voter can lead.
         let restart_helps = !full && !core.is_its_own_quorum();

@@ -70,10 +70,10 @@ impl<R: AsyncRuntime> MemberHandle<R> {
 
     /// Puts the parts of the member together and starts their tasks.
     fn run(opened: Opened<R>) -> MemberHandle<R> {
-        let Opened { core, addresses, promises, snapshots, solitude, volume_watch, is_full } = opened;
+        let Opened { core, addresses, promises, snapshots, sole_member, volume_watch, is_full } = opened;
         let (space, log_room) = (volume_watch.space.clone(), volume_watch.log_room.clone());
         let (promises, barriers) = (Arc::new(promises), Arc::new(Barriers::default()));
-        let leadership = Leadership::new(core.clone(), space.clone(), log_room.clone(), solitude);
+        let leadership = Leadership::new(core.clone(), space.clone(), log_room.clone(), sole_member);
         let leadership = Arc::new(leadership);
         let acceptor = Arc::new(Acceptor {
             core: core.clone(),

@@ -28,11 +28,11 @@ use crate::log_room::LogRoom;
 use crate::options::LEADER_LEASE_MS;
 use crate::sequencer::Sequencer;
 use crate::session_clock::SessionClock;
-use crate::solitude::Solitude;
+use crate::sole_member::SoleMember;
 use crate::space::Space;
 use crate::sync_tracker::SyncTracker;
 
-use appends::{APPENDS_UNRESOLVED_MAX, Fate};
+use appends::{APPENDS_UNRESOLVED_MAX, AppendResult};
 
 /// The time between two checks whether leadership has ended. No notification is sent if it ends before the leader's
 /// duties have begun.
@@ -43,7 +43,7 @@ pub(crate) struct Leadership<R: AsyncRuntime> {
     core: Arc<Core<R>>,
     space: Arc<Space>,
     log_room: Arc<LogRoom>,
-    solitude: Arc<Solitude>,
+    sole_member: Arc<SoleMember>,
     /// `None` while this member does not lead.
     state: Mutex<Option<TermState<R>>>,
     /// Notified when a term begins or ends.
@@ -59,7 +59,7 @@ struct TermState<R: AsyncRuntime> {
     /// Sorted, because all links are notified in this order when holding ends, and a simulation has to repeat it.
     links: BTreeMap<Origin, mpsc::Sender<Bytes>>,
     /// Gets the result of each append; see [`Leadership::resolve_fates`].
-    fates: mpsc::Sender<(Origin, Fate<R>)>,
+    fates: mpsc::Sender<(Origin, AppendResult<R>)>,
     sync: SyncTracker,
     /// Whether new proposals are held back because leadership is being handed over. The next leader gets them.
     holding: bool,
@@ -99,13 +99,13 @@ impl<R: AsyncRuntime> Leadership<R> {
         core: Arc<Core<R>>,
         space: Arc<Space>,
         log_room: Arc<LogRoom>,
-        solitude: Arc<Solitude>,
+        sole_member: Arc<SoleMember>,
     ) -> Leadership<R> {
         Leadership {
             core,
             space,
             log_room,
-            solitude,
+            sole_member,
             state: Mutex::new(None),
             changed: Notify::new(),
             disagreements: AtomicU64::new(0),
@@ -136,7 +136,7 @@ impl<R: AsyncRuntime> Leadership<R> {
 
     /// Ends the term that [`Leadership::begin`] started.
     pub(crate) fn end(&self) {
-        self.solitude.set(false);
+        self.sole_member.set(false);
         *self.state.lock() = None;
         self.changed.notify_waiters();
     }

@@ -6,7 +6,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use zke_tree::LogIndex;
 use zke_wire::SessionId;
 
-use crate::agreement::Seen;
+use crate::agreement::DigestReport;
 use crate::codec::{DecodeError, Decoder, put_blob};
 
 /// Messages from a member to the leader.
@@ -21,7 +21,7 @@ pub enum ToLeader {
     /// Whether the sender is short of space on its volumes. Not sent by a member that always had enough.
     Space { low: bool },
     /// The digest of the sender's state.
-    State(Seen),
+    State(DigestReport),
 }
 
 /// Messages from the leader to a member.
@@ -70,7 +70,7 @@ impl ToLeader {
                 out.put_u8(3);
                 out.put_u8((*low).into());
             }
-            ToLeader::State(Seen { index, apply_level, digest }) => {
+            ToLeader::State(DigestReport { index, apply_level, digest }) => {
                 out.put_u8(4);
                 out.put_u64(index.0);
                 out.put_u32(*apply_level);
@@ -99,7 +99,7 @@ impl ToLeader {
                 ToLeader::Lease { sent_ms, touched }
             }
             3 => ToLeader::Space { low: decoder.bool()? },
-            4 => ToLeader::State(Seen {
+            4 => ToLeader::State(DigestReport {
                 index: LogIndex(decoder.u64()?),
                 apply_level: decoder.u32()?,
                 digest: decoder.u64()?,
@@ -162,7 +162,7 @@ mod tests {
             ToLeader::Barrier { id: 5 },
             ToLeader::Lease { sent_ms: 77, touched: vec![SessionId(-4), SessionId(9)] },
             ToLeader::Space { low: true },
-            ToLeader::State(Seen { index: LogIndex(512), apply_level: 2, digest: u64::MAX }),
+            ToLeader::State(DigestReport { index: LogIndex(512), apply_level: 2, digest: u64::MAX }),
         ];
         for frame in to_leader {
             assert_eq!(ToLeader::decode(frame.encode()).expect("own encoding"), frame);

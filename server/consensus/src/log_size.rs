@@ -92,7 +92,7 @@ pub(crate) async fn run<R: AsyncRuntime>(
         let is_quiet = is_quiet(applied_index - applied_before, taken_bytes - taken_before);
         (applied_before, taken_before) = (applied_index, taken_bytes);
         let is_due = log_bytes >= limits.after_snapshot
-            || is_quiet && shortens_start(log_bytes, core.replica.glance().snapshot_bytes);
+            || is_quiet && shortens_start(log_bytes, core.replica.summary().snapshot_bytes);
         if is_due && applied > snapshot {
             tracing::debug!("the log has grown: taking a snapshot");
             outcome = outcome.and(raft.snapshot().await);

@@ -18,7 +18,7 @@ use zke_storage::{Done, Entry, LogDriver, LogId, LogReader, Payload, StorageErro
 
 use crate::codec;
 use crate::flush_watch::Flushes;
-use crate::solitude::{self, Solitude};
+use crate::sole_member::{self, SoleMember};
 use crate::types::{self, RaftEntry, RaftLogId, RaftVote, TypeConfig, log_id};
 
 /// Maximum size of the entries in one replication request, except for a single larger entry. A request must
@@ -29,12 +29,12 @@ const REPLICATION_BYTES_MAX: usize = 1 << 20;
 pub struct LogStore<L: LogDriver> {
     driver: Arc<L>,
     flushes: Arc<Flushes>,
-    solitude: Arc<Solitude>,
+    sole_member: Arc<SoleMember>,
 }
 
 impl<L: LogDriver> LogStore<L> {
-    pub(crate) fn new(driver: L, flushes: Arc<Flushes>, solitude: Arc<Solitude>) -> LogStore<L> {
-        LogStore { driver: Arc::new(driver), flushes, solitude }
+    pub(crate) fn new(driver: L, flushes: Arc<Flushes>, sole_member: Arc<SoleMember>) -> LogStore<L> {
+        LogStore { driver: Arc::new(driver), flushes, sole_member }
     }
 
     /// Counts an operation as pending until `report` is called.
@@ -91,8 +91,8 @@ impl<R: AsyncRuntime, L: LogDriver> RaftLogStorage<TypeConfig<R>> for LogStore<L
     {
         let entries: Vec<Entry> = entries.into_iter().map(to_entry).collect();
         let done = self.counted(move |result| callback.io_completed(result.map_err(io::Error::other)));
-        let small = solitude::are_small(entries.iter().map(|entry| entry.payload.bytes().len()));
-        if small && self.solitude.is_alone() {
+        let small = sole_member::are_small(entries.iter().map(|entry| entry.payload.bytes().len()));
+        if small && self.sole_member.is_alone() {
             self.driver.append_here(entries, done);
         } else {
             self.driver.append(entries, done);

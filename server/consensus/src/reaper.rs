@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use zke_tree::Outlived;
+use zke_tree::ExpiredNodes;
 
 /// Maximum number of removals that are proposed at one check. With a check every 320 ms, that is 96,000 a minute,
 /// in one log entry for each check. ZooKeeper's default is 10,000.
@@ -32,7 +32,7 @@ impl Reaper {
     pub fn check(
         &mut self,
         elapsed_ms: u64,
-        search: impl FnOnce(u32) -> Option<Outlived>,
+        search: impl FnOnce(u32) -> Option<ExpiredNodes>,
     ) -> impl Iterator<Item = String> {
         self.since_search_ms += elapsed_ms;
         if self.next.is_none() && self.since_search_ms >= self.interval_ms {
@@ -61,12 +61,12 @@ mod tests {
         numbers.map(|number| format!("/{number}")).collect()
     }
 
-    fn found(numbers: Range<usize>, next: Option<u32>) -> Option<Outlived> {
-        Some(Outlived { paths: paths(numbers), next })
+    fn found(numbers: Range<usize>, next: Option<u32>) -> Option<ExpiredNodes> {
+        Some(ExpiredNodes { paths: paths(numbers), next })
     }
 
     /// Returns what is removed at a check a tenth of a second after the last one.
-    fn removed(reaper: &mut Reaper, search: impl FnOnce(u32) -> Option<Outlived>) -> Vec<String> {
+    fn removed(reaper: &mut Reaper, search: impl FnOnce(u32) -> Option<ExpiredNodes>) -> Vec<String> {
         reaper.check(100, search).collect()
     }
 

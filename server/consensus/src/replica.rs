@@ -19,8 +19,8 @@ use zke_wire::SessionId;
 use crate::age_clock::AgeClock;
 use crate::agreement::Reports;
 use crate::codec::term_of;
-use crate::glance::Glance;
 use crate::proposals::Proposals;
+use crate::summary::StateSummary;
 use crate::types::{RaftEntry, RaftLogId, RaftStoredMembership};
 
 /// The longest time that a task of Raft waits for the state's lock, which apply may hold. A longer wait would delay
@@ -52,7 +52,7 @@ pub trait Observer: Send + Sync + 'static {
 
 pub struct Replica {
     state: RwLock<State>,
-    glance: Mutex<Glance>,
+    summary: Mutex<StateSummary>,
     /// The last applied entry and membership. The first entry of a log has index 0 and term 0, so `State`
     /// alone cannot distinguish it from no entry.
     applied: Mutex<(Option<RaftLogId>, RaftStoredMembership)>,
@@ -82,7 +82,7 @@ impl Replica {
         age.set(state.now().age);
         let applied_index = AtomicU64::new(state.applied().0.0);
         Replica {
-            glance: Mutex::new(Glance::of(&state)),
+            summary: Mutex::new(StateSummary::of(&state)),
             state: RwLock::new(state),
             applied: Mutex::new(applied),
             origin,
@@ -123,8 +123,8 @@ impl Replica {
     }
 
     /// The facts that Raft's tasks read instead of the state, because they must not wait for its lock.
-    pub(crate) fn glance(&self) -> MutexGuard<'_, Glance> {
-        self.glance.lock()
+    pub(crate) fn summary(&self) -> MutexGuard<'_, StateSummary> {
+        self.summary.lock()
     }
 
     pub fn observer(&self) -> &dyn Observer {
@@ -201,10 +201,10 @@ impl Replica {
         }
         if let Some(proposal) = proposal {
             self.apply_proposal(&mut state, &proposal);
-            self.glance.lock().follow(&state, &proposal);
+            self.summary.lock().follow(&state, &proposal);
             self.age.follow(state.now().age, term_of(&entry.log_id));
         } else {
-            self.glance.lock().last_zxid = state.last_zxid();
+            self.summary.lock().last_zxid = state.last_zxid();
         }
         #[cfg(feature = "fault")]
         if zke_tree::fault::damage_at() == Some(index.0) {
@@ -259,7 +259,7 @@ impl Replica {
         // Dropped after the lock is released, because freeing millions of nodes takes seconds.
         let _old = std::mem::replace(&mut *state, installed);
         self.age.set(state.now().age);
-        *self.glance.lock() = Glance::of(&state);
+        *self.summary.lock() = StateSummary::of(&state);
         *self.applied.lock() = applied;
         self.installs.fetch_add(1, Ordering::AcqRel);
         self.observer.replaced(&state);

@@ -99,7 +99,7 @@ impl<R: AsyncRuntime> ServingState<R> {
         if identity.ensemble.is_none() {
             return Some(NotServing::Blank);
         }
-        if !self.core.replica.glance().serving {
+        if !self.core.replica.summary().serving {
             return Some(NotServing::NotYet);
         }
         if !self.has_caught_up() {
@@ -194,7 +194,7 @@ impl<R: AsyncRuntime> ServingState<R> {
             return;
         }
         let member = self.core.member.id();
-        if !self.core.replica.glance().is_retired(member) {
+        if !self.core.replica.summary().is_retired(member) {
             return;
         }
         match self.core.member.retire() {

@@ -83,8 +83,8 @@ impl Snapshots {
     pub(crate) async fn build(&self, replica: Arc<Replica>) -> io::Result<RaftSnapshot> {
         let files = self.files.clone();
         let build = move || {
-            files.make_room(replica.glance().snapshot_bytes)?;
-            let mut begun = Begun::now(&replica)?;
+            files.make_room(replica.summary().snapshot_bytes)?;
+            let mut begun = PendingSnapshot::now(&replica)?;
             let meta = begun.meta.clone();
             let last = from_raft(&meta)?;
             files.write(&last, &mut |out| begun.next(&replica, out))?;
@@ -96,14 +96,14 @@ impl Snapshots {
 
     /// Writes a snapshot of the current state to a file that is deleted when its reader is dropped. Raft does not use
     /// this file.
-    pub(crate) async fn capture(&self, replica: Arc<Replica>) -> io::Result<Captured> {
+    pub(crate) async fn capture(&self, replica: Arc<Replica>) -> io::Result<TemporarySnapshot> {
         let files = self.files.clone();
         let capture = move || {
-            let mut begun = Begun::now(&replica)?;
+            let mut begun = PendingSnapshot::now(&replica)?;
             let (meta, zxid) = (from_raft(&begun.meta)?, begun.zxid);
             let (content, content_bytes) =
                 files.write_nameless(&meta, &mut |out| begun.next(&replica, out))?;
-            Ok(Captured { last: meta.last, zxid, content, content_bytes })
+            Ok(TemporarySnapshot { last: meta.last, zxid, content, content_bytes })
         };
         self.worker.run(capture).await?
     }
@@ -142,20 +142,20 @@ impl Snapshots {
 }
 
 /// A snapshot that is being written.
-struct Begun {
+struct PendingSnapshot {
     snapshot: zke_tree::Snapshot,
     meta: RaftSnapshotMeta,
     zxid: Zxid,
 }
 
-impl Begun {
-    fn now(replica: &Replica) -> io::Result<Begun> {
+impl PendingSnapshot {
+    fn now(replica: &Replica) -> io::Result<PendingSnapshot> {
         let mut state = replica.state().write();
         let (Some(last), last_membership) = replica.applied() else {
             return Err(io::Error::other("nothing is applied yet: there is nothing to take a snapshot of"));
         };
         let meta = RaftSnapshotMeta { last_log_id: Some(last), last_membership };
-        Ok(Begun { snapshot: state.snapshot_begin(), meta, zxid: state.last_zxid() })
+        Ok(PendingSnapshot { snapshot: state.snapshot_begin(), meta, zxid: state.last_zxid() })
     }
 
     fn next(&mut self, replica: &Replica, out: &mut Vec<u8>) -> bool {
@@ -164,7 +164,7 @@ impl Begun {
 }
 
 /// A snapshot that exists only while it is read.
-pub(crate) struct Captured {
+pub(crate) struct TemporarySnapshot {
     pub last: LogId,
     pub zxid: Zxid,
     pub content: Box<dyn Read + Send>,

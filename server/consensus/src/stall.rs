@@ -34,7 +34,7 @@ pub enum Stalled {
 
 /// The facts for one check.
 #[derive(Clone, Debug)]
-pub(crate) struct Seen {
+pub(crate) struct StallObservation {
     /// The sequences of this process's writes that are not applied yet.
     pub writes: Range<u64>,
     /// Whether entries wait for room in the log.
@@ -55,7 +55,7 @@ pub(crate) struct StallWatch {
 
 impl StallWatch {
     /// Does one check, `elapsed_ms` after the last one. Returns the reason if writes do not complete.
-    pub(crate) fn check(&mut self, elapsed_ms: u64, seen: &Seen) -> Option<Stalled> {
+    pub(crate) fn check(&mut self, elapsed_ms: u64, seen: &StallObservation) -> Option<Stalled> {
         self.now_ms = count_ms(self.now_ms, elapsed_ms, u64::MAX);
         self.lacks_room_ms =
             count_ms(self.lacks_room_ms, elapsed_ms, if seen.lacks_room { u64::MAX } else { 0 });
@@ -90,10 +90,10 @@ fn is_over(since_ms: u64, now_ms: u64) -> bool {
 mod tests {
     use super::*;
 
-    const IDLE: Seen = Seen { writes: 7..7, lacks_room: false, flush_ms: 0 };
+    const IDLE: StallObservation = StallObservation { writes: 7..7, lacks_room: false, flush_ms: 0 };
 
     /// Returns the first check that reports a stall, and its reason.
-    fn first(seen: impl Fn(u64) -> Seen) -> Option<(u64, Stalled)> {
+    fn first(seen: impl Fn(u64) -> StallObservation) -> Option<(u64, Stalled)> {
         let mut watch = StallWatch::default();
         (0..200)
             .find_map(|check| watch.check(CHECK_INTERVAL_MS, &seen(check)).map(|stalled| (check, stalled)))
@@ -103,7 +103,7 @@ mod tests {
     fn an_idle_member_and_one_that_is_busy_are_not_stalled() {
         assert_eq!(first(|_| IDLE), None);
         assert_eq!(
-            first(|check| Seen {
+            first(|check| StallObservation {
                 writes: check * 10..check * 10 + 90,
                 flush_ms: check % 10 * CHECK_INTERVAL_MS,
                 ..IDLE
@@ -114,9 +114,10 @@ mod tests {
 
     #[test]
     fn a_write_that_takes_more_than_three_seconds_is_noticed_although_others_end() {
-        assert_eq!(first(|_| Seen { writes: 7..8, ..IDLE }), Some((10, Stalled::Ensemble)));
+        assert_eq!(first(|_| StallObservation { writes: 7..8, ..IDLE }), Some((10, Stalled::Ensemble)));
         // Ten writes for each check, each of which takes four seconds.
-        let queue = |check: u64| Seen { writes: (check * 10).saturating_sub(130)..check * 10, ..IDLE };
+        let queue =
+            |check: u64| StallObservation { writes: (check * 10).saturating_sub(130)..check * 10, ..IDLE };
         assert!(matches!(first(queue), Some((10..=12, Stalled::Ensemble))));
     }
 
@@ -124,19 +125,32 @@ mod tests {
     fn the_reason_is_named() {
         let writes = 7..8;
         assert_eq!(
-            first(|check| Seen { writes: writes.clone(), flush_ms: check * CHECK_INTERVAL_MS, ..IDLE }),
+            first(|check| StallObservation {
+                writes: writes.clone(),
+                flush_ms: check * CHECK_INTERVAL_MS,
+                ..IDLE
+            }),
             Some((10, Stalled::Disk))
         );
-        let full =
-            |check| Seen { writes: writes.clone(), flush_ms: check * CHECK_INTERVAL_MS, lacks_room: true };
+        let full = |check| StallObservation {
+            writes: writes.clone(),
+            flush_ms: check * CHECK_INTERVAL_MS,
+            lacks_room: true,
+        };
         assert_eq!(first(full), Some((9, Stalled::Full)));
-        assert_eq!(first(|check| Seen { lacks_room: check % 10 != 0, ..IDLE }), None);
+        assert_eq!(first(|check| StallObservation { lacks_room: check % 10 != 0, ..IDLE }), None);
     }
 
     #[test]
     fn a_process_that_slept_does_not_find_its_writes_late() {
         let mut watch = StallWatch::default();
-        assert_eq!(watch.check(250, &Seen { writes: 7..8, flush_ms: 100, lacks_room: true }), None);
-        assert_eq!(watch.check(60_000, &Seen { writes: 7..8, flush_ms: 60_100, lacks_room: true }), None);
+        assert_eq!(
+            watch.check(250, &StallObservation { writes: 7..8, flush_ms: 100, lacks_room: true }),
+            None
+        );
+        assert_eq!(
+            watch.check(60_000, &StallObservation { writes: 7..8, flush_ms: 60_100, lacks_room: true }),
+            None
+        );
     }
 }

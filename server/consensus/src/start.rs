@@ -26,7 +26,7 @@ use crate::proposals::Proposals;
 use crate::replica::{Observer, Replica};
 use crate::shares;
 use crate::snapshots::{self, Snapshots};
-use crate::solitude::Solitude;
+use crate::sole_member::SoleMember;
 use crate::space::Space;
 use crate::state_machine::StateMachine;
 use crate::types::RaftLogId;
@@ -81,7 +81,7 @@ pub(crate) struct Opened<R: AsyncRuntime> {
     pub(crate) addresses: Arc<Addresses<R>>,
     pub(crate) promises: Promises,
     pub(crate) snapshots: Arc<Snapshots>,
-    pub(crate) solitude: Arc<Solitude>,
+    pub(crate) sole_member: Arc<SoleMember>,
     pub(crate) volume_watch: VolumeWatch,
     /// Whether the log waits for space on its volume.
     pub(crate) is_full: IsFull,
@@ -122,7 +122,7 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Op
         proposals.clone(),
         setup.observer,
     ));
-    let solitude = Arc::new(Solitude::default());
+    let sole_member = Arc::new(SoleMember::default());
     let apply = worker(&drivers, "apply")?;
 
     let addresses = Arc::new(Addresses::<R>::new(setup.transport, &options.configured));
@@ -147,24 +147,24 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Op
     };
     let log_room = volume_watch.log_room.clone();
     let state_machine =
-        StateMachine::new(replica.clone(), snapshots.clone(), apply, solitude.clone(), log_room);
+        StateMachine::new(replica.clone(), snapshots.clone(), apply, sole_member.clone(), log_room);
     let reader = log.reader();
     let is_full: IsFull = Box::new(move || reader.waits_for_space());
     let raft = match drivers {
         Drivers::Threads => {
             let driver = LogThread::spawn(log).map_err(StartError::Worker)?;
-            let store = LogStore::new(driver, flushes, solitude.clone());
+            let store = LogStore::new(driver, flushes, sole_member.clone());
             Raft::new(id, config, network, store, state_machine).await
         }
         Drivers::Inline(pace) => {
             let driver = LogInline::paced(log, pace);
-            let store = LogStore::new(driver, flushes, solitude.clone());
+            let store = LogStore::new(driver, flushes, sole_member.clone());
             Raft::new(id, config, network, store, state_machine).await
         }
     };
     let raft = raft.map_err(|error| StartError::Raft(Box::new(error)))?;
     let core = Arc::new(Core::new(raft, member, replica, proposals, setup.clock, options));
-    Ok(Opened { core, addresses, promises, snapshots, solitude, volume_watch, is_full })
+    Ok(Opened { core, addresses, promises, snapshots, sole_member, volume_watch, is_full })
 }
 
 /// Finishes the interrupted work of an earlier process on this disk, and begins the next incarnation of its member.

@@ -13,7 +13,7 @@ use zke_storage::StorageError;
 use crate::log_room::LogRoom;
 use crate::replica::Replica;
 use crate::snapshots::{RaftSnapshot, SnapshotHandle, Snapshots};
-use crate::solitude::{self, Solitude};
+use crate::sole_member::{self, SoleMember};
 use crate::types::{RaftEntry, RaftLogId, RaftSnapshotMeta, RaftStoredMembership, TypeConfig};
 use crate::worker::Worker;
 
@@ -32,7 +32,7 @@ pub struct StateMachine {
     replica: Arc<Replica>,
     snapshots: Arc<Snapshots>,
     apply: Worker,
-    solitude: Arc<Solitude>,
+    sole_member: Arc<SoleMember>,
     log_room: Arc<LogRoom>,
 }
 
@@ -41,10 +41,10 @@ impl StateMachine {
         replica: Arc<Replica>,
         snapshots: Arc<Snapshots>,
         apply: Worker,
-        solitude: Arc<Solitude>,
+        sole_member: Arc<SoleMember>,
         log_room: Arc<LogRoom>,
     ) -> StateMachine {
-        StateMachine { replica, snapshots, apply, solitude, log_room }
+        StateMachine { replica, snapshots, apply, sole_member, log_room }
     }
 }
 
@@ -70,8 +70,8 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
             // another thread to wake up. This takes microseconds, and at most 50 ms, at the end of a session with the
             // largest number of ephemeral nodes. A read may hold the lock for longer. That could only affect other
             // members.
-            let here = solitude::are_small(entries.iter().map(bytes_of))
-                && (self.solitude.is_alone() || self.replica.is_free());
+            let here = sole_member::are_small(entries.iter().map(bytes_of))
+                && (self.sole_member.is_alone() || self.replica.is_free());
             let replica = self.replica.clone();
             let apply = move || entries.into_iter().try_for_each(|entry| replica.apply(entry));
             if here {
@@ -150,7 +150,7 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<TypeConfig<R>> for Builder {
                 Err(error) if is_full(&error) => {
                     // A snapshot that is shorter than the reserve of the log frees more of the log than it
                     // takes.
-                    let bytes = self.replica.glance().snapshot_bytes;
+                    let bytes = self.replica.summary().snapshot_bytes;
                     if self.log_room.give_back(bytes).map_err(io::Error::other)? {
                         continue;
                     }

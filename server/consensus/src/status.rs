@@ -86,7 +86,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         };
         let index = |log_id: Option<u64>| LogIndex(log_id.unwrap_or(0));
         let (lets_clients_in, last_zxid, control_epoch, apply_level, snapshot_bytes) = {
-            let known = core.replica.glance();
+            let known = core.replica.summary();
             (known.serving, known.last_zxid, known.control_epoch, known.apply_level, known.snapshot_bytes)
         };
         MemberStatus {

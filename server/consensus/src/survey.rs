@@ -86,7 +86,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
             term: Term(metrics.current_term),
             replication: replication.collect(),
             low_on_space: self.space.is_low(),
-            last_zxid: self.core.replica.glance().last_zxid,
+            last_zxid: self.core.replica.summary().last_zxid,
         }
     }
 }

@@ -80,13 +80,13 @@ impl VolumeWatch {
         while !core.is_stopping() {
             let written = self.flushes.begun();
             let measure = self.measure.clone();
-            let bytes = core.replica.glance().snapshot_bytes;
+            let bytes = core.replica.summary().snapshot_bytes;
             let measured = self.worker.run(move || measure(bytes)).await;
             match measured {
                 Ok(Ok(shares)) => {
                     failed = false;
                     if self.space.note(shares, bytes) {
-                        say_low(self.space.is_low(), shares, bytes);
+                        log_low_space(self.space.is_low(), shares, bytes);
                     }
                     low_checks = if self.space.is_low() { low_checks.wrapping_add(1) } else { 0 };
                     if low_checks % CHECKS_PER_HAND_OVER == 1 {
@@ -136,7 +136,7 @@ async fn leave_low_volume<R: AsyncRuntime>(leadership: &Leadership<R>) {
     }
 }
 
-fn say_low(low: bool, shares: Shares, tree_bytes: u64) {
+fn log_low_space(low: bool, shares: Shares, tree_bytes: u64) {
     if low {
         tracing::error!(
             tree_bytes,

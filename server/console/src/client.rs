@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::time::timeout;
-use zke_front::guest::Guest;
+use zke_front::guest::ClientOrigin;
 use zke_front::login::{Login, Scheme};
 use zke_front::socket;
 use zke_wire::{ConnectRequest, ErrorCode, FrameDecoder, MultiResult, Request, Response, SessionId, Zxid};
@@ -36,7 +36,7 @@ pub async fn send(visit: &Visit, request: Request) -> Result<(), Problem> {
 async fn connect_and_send(visit: Visit, request: Request) -> Result<(), Problem> {
     let (near, far) = tokio::io::duplex(PIPE_BYTES);
     let (from, to) = tokio::io::split(far);
-    let guest = Guest { peer: visit.peer, encrypted: false, subject: None };
+    let guest = ClientOrigin { peer: visit.peer, encrypted: false, subject: None };
     let connect = ConnectRequest {
         protocol_version: 0,
         last_zxid_seen: Zxid(0),

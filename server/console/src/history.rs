@@ -28,7 +28,7 @@ impl Sample {
     pub fn take(clients: &Clients) -> Option<Self> {
         let watches = clients.hub.watches.try_lock_for(LOCK_PATIENCE)?.watches();
         let connections = clients.hub.connection_count();
-        let state = clients.ensemble.state().try_read_for(LOCK_PATIENCE)?;
+        let state = clients.member.state().try_read_for(LOCK_PATIENCE)?;
         Some(Self {
             uptime_s: clients.stats.uptime().as_secs_f64(),
             reads: clients.stats.reads.summary(),

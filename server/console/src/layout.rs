@@ -29,7 +29,7 @@ impl Page {
 pub fn respond(visit: &Visit, page: Result<Page, Problem>) -> Response {
     let page = page.unwrap_or_else(|problem| problem.page(visit));
     let clients = &visit.console.clients;
-    let member = clients.ensemble.status().name;
+    let member = clients.member.status().name;
     let document = html! {
         (DOCTYPE)
         html lang="en" {

@@ -111,14 +111,14 @@ impl Visit {
         if !self.admits(&self.identities) {
             return Err(Problem::LoginNeeded);
         }
-        match clients.ensemble.serving().get() {
+        match clients.member.serving().get() {
             _ if clients.hub.is_read_only() => {}
-            Serving::Yes if clients.ensemble.lease_holds() => {}
+            Serving::Yes if clients.member.lease_holds() => {}
             Serving::Yes => return Err(Problem::NotServing(NotServing::NoLease)),
             Serving::No(reason) => return Err(Problem::NotServing(reason)),
         }
         let identities = if clients.known().skips_acl { &*SKIP_ACL } else { self.identities.as_slice() };
-        Ok(Reader { state: clients.ensemble.state(), identities })
+        Ok(Reader { state: clients.member.state(), identities })
     }
 
     /// Like [`reader`](Self::reader), for the sessions and watches of other clients.

@@ -40,28 +40,28 @@ impl Barriers {
     }
 
     /// Requests barriers from the leader and answers the syncs, as long as it is polled.
-    pub async fn run<R: AsyncRuntime>(&self, ensemble: &MemberHandle<R>, hub: &Hub) {
+    pub async fn run<R: AsyncRuntime>(&self, member: &MemberHandle<R>, hub: &Hub) {
         loop {
             self.asked.notified().await;
             let waiting = mem::take(&mut *self.waiting.lock());
             // An error means that this member no longer serves clients: all connections are being cut, including these.
-            let Ok(index) = ensemble.read_barrier().await else {
+            let Ok(index) = member.read_barrier().await else {
                 for Sync { connection, .. } in &waiting {
                     connection.blame(Cause::NotServing);
                     connection.end(Ending::Cut);
                 }
                 continue;
             };
-            ensemble.wait_applied(index).await;
-            answer(&waiting, ensemble, hub);
+            member.wait_applied(index).await;
+            answer(&waiting, member, hub);
         }
     }
 }
 
 /// Answers the syncs. The lock of the state is taken again for each, so that writes can be applied between them.
-fn answer<R: AsyncRuntime>(waiting: &[Sync], ensemble: &MemberHandle<R>, hub: &Hub) {
+fn answer<R: AsyncRuntime>(waiting: &[Sync], member: &MemberHandle<R>, hub: &Hub) {
     for Sync { connection, number } in waiting {
-        let state = ensemble.state().read();
+        let state = member.state().read();
         connection.barrier_reached(*number, &state, &hub.watches);
     }
 }

@@ -20,11 +20,11 @@ use crate::busy_paths::BusyPaths;
 use crate::connection::{Connection, Ending};
 use crate::endings::{Cause, Sample};
 use crate::hub::Hub;
-use crate::known::{Known, KnownNow};
+use crate::known::{Known, SharedCredentials};
 use crate::options::Options;
+use crate::refusal_log::RefusalLog;
 use crate::stats::Stats;
 use crate::throttle::Bucket;
-use crate::turned_away::TurnedAway;
 use crate::waiting_room::WaitingRoom;
 
 /// The shortest time without a quorum after which a member serves reads without one. An election takes much less.
@@ -47,7 +47,7 @@ pub type Random = Box<dyn Fn(&mut [u8]) + Send + Sync>;
 
 /// The client side of one process.
 pub struct Clients<R: AsyncRuntime = TokioRuntime> {
-    pub ensemble: MemberHandle<R>,
+    pub member: MemberHandle<R>,
     pub hub: Arc<Hub>,
     pub stats: Arc<Stats>,
     pub options: Options,
@@ -56,12 +56,12 @@ pub struct Clients<R: AsyncRuntime = TokioRuntime> {
     /// Cancelled when this process stops taking requests. Requests that were already read are answered, then the
     /// connections close.
     pub stop: CancellationToken,
-    pub turned_away: TurnedAway,
+    pub refusal_log: RefusalLog,
     pub busy_paths: BusyPaths,
     /// Holds clients that connect while this member does not serve.
     pub waiting_room: WaitingRoom,
     pub(crate) random: Random,
-    known: Arc<KnownNow>,
+    known: Arc<SharedCredentials>,
     /// Limits the rate of new connections, if that is configured.
     throttle: Option<Mutex<Bucket>>,
     began: R::Instant,
@@ -69,26 +69,26 @@ pub struct Clients<R: AsyncRuntime = TokioRuntime> {
 
 impl<R: AsyncRuntime> Clients<R> {
     pub fn new(
-        ensemble: MemberHandle<R>,
+        member: MemberHandle<R>,
         hub: Arc<Hub>,
         stats: Arc<Stats>,
         options: Options,
-        known: Arc<KnownNow>,
+        known: Arc<SharedCredentials>,
         random: Random,
     ) -> Arc<Self> {
-        hub.reached(&ensemble.state().read());
+        hub.reached(&member.state().read());
         let began = R::Instant::now();
         hub.clock.get_or_init(|| Box::new(move || began.elapsed()));
         let throttle = options.connection_throttle.map(|throttle| Mutex::new(Bucket::new(throttle)));
         Arc::new(Self {
-            ensemble,
+            member,
             hub,
             stats,
             frames: FrameDecoder::new(options.max_message_len),
             options,
             barriers: Barriers::default(),
             stop: CancellationToken::new(),
-            turned_away: TurnedAway::default(),
+            refusal_log: RefusalLog::default(),
             busy_paths: BusyPaths::default(),
             waiting_room: WaitingRoom::default(),
             random,
@@ -104,7 +104,7 @@ impl<R: AsyncRuntime> Clients<R> {
         tokio::select! {
             biased;
             () = self.follow_serving() => {}
-            () = self.barriers.run(&self.ensemble, &self.hub) => {}
+            () = self.barriers.run(&self.member, &self.hub) => {}
             () = self.look() => {}
         }
     }
@@ -131,12 +131,12 @@ impl<R: AsyncRuntime> Clients<R> {
         let sample = Sample {
             at,
             late,
-            disk: self.ensemble.disk_stall(),
+            disk: self.member.disk_stall(),
             elections: self.stats.elections.get(),
             answers: reads.count + writes.count,
             latency_us: reads.sum_us + writes.sum_us,
         };
-        let members = LazyCell::new(|| self.ensemble.status().members);
+        let members = LazyCell::new(|| self.member.status().members);
         self.hub.endings.check(sample, &self.stats, |id| {
             members.get(&id).map_or_else(|| id.to_string(), |node| node.name.clone())
         });
@@ -146,7 +146,7 @@ impl<R: AsyncRuntime> Clients<R> {
     /// closed first, so that a client that reconnects is not disturbed again.
     pub fn send_away(&self, count: usize) -> usize {
         let sent_away = self.hub.connections().into_iter().filter(|connection| {
-            let state = self.ensemble.state().read();
+            let state = self.member.state().read();
             let session = state.session(connection.session());
             session.is_some_and(|session| session.num_ephemerals() == 0) && connection.send_away()
         });
@@ -172,7 +172,7 @@ impl<R: AsyncRuntime> Clients<R> {
     }
 
     async fn follow_serving(&self) {
-        let serving = self.ensemble.serving();
+        let serving = self.member.serving();
         let mut lost: Option<R::Instant> = None;
         loop {
             let now = serving.get();
@@ -216,7 +216,7 @@ impl<R: AsyncRuntime> Clients<R> {
         if zke_tree::fault::is_on("read-without-lease") {
             return true;
         }
-        let may_read = connection.is_read_only() || self.ensemble.lease_holds();
+        let may_read = connection.is_read_only() || self.member.lease_holds();
         if !may_read {
             connection.blame(Cause::NotServing);
         }

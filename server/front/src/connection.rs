@@ -33,7 +33,7 @@ use zke_wire::{ConnectRequest, ConnectResponse, Id, Response, SessionId, Zxid};
 
 use crate::activity::Activity;
 use crate::fifo::Fifo;
-use crate::guest::Guest;
+use crate::guest::ClientOrigin;
 use crate::identity::Identities;
 use crate::pending::Pending;
 use crate::reads;
@@ -103,10 +103,10 @@ struct Inner {
     ignored_passwords: u8,
     sasl: Exchange,
     /// The answer to a reconfig, held back until the ensemble has changed.
-    held: Option<Box<Held>>,
+    held: Option<Box<DeferredReply>>,
     /// Whether an answer was ever held back.
     has_changed_ensemble: bool,
-    fifo: Fifo<Proposed, Asked>,
+    fifo: Fifo<Proposed, PendingRead>,
     /// Size of the requests in `fifo`.
     outstanding_bytes: usize,
     outbox: Unsent,
@@ -158,13 +158,13 @@ struct Proposed {
 }
 
 #[derive(Debug)]
-struct Asked {
+struct PendingRead {
     arrival: Arrival,
     read: Read,
 }
 
 #[derive(Debug)]
-struct Held {
+struct DeferredReply {
     xid: i32,
     zxid: Zxid,
     response: Response,
@@ -186,7 +186,7 @@ impl From<Busy> for Blocked {
 }
 
 impl Connection {
-    pub fn new(id: ConnectionId, guest: &Guest, access: Access, stats: Arc<Stats>) -> Self {
+    pub fn new(id: ConnectionId, guest: &ClientOrigin, access: Access, stats: Arc<Stats>) -> Self {
         Self {
             id,
             peer: guest.peer,
@@ -340,11 +340,11 @@ impl Connection {
         request: ConnectRequest,
         command: Command,
         pending: &Pending,
-        ensemble: &MemberHandle<R>,
+        member: &MemberHandle<R>,
     ) -> Result<(), Busy> {
         let mut inner = self.inner.lock();
         inner.request = Some(Box::new(request));
-        pending.propose(ensemble, self, None, command)
+        pending.propose(member, self, None, command)
     }
 
     /// Begins or continues a session for reads only. Nothing about it is written to the log.
@@ -402,18 +402,18 @@ impl Connection {
             && inner.outstanding_bytes < OUTSTANDING_MAX_BYTES
             && inner.outbox.len() < OUTBOX_PAUSE_BYTES.min(self.outbox_max_bytes())
             && (!full || inner.fifo.is_empty());
-        inner.room_or_over(room)
+        inner.room_unless_closing(room)
     }
 
     /// Waits until a write may be proposed. Returns false if the connection takes no more.
     pub async fn takes_writes(&self) -> bool {
-        self.until(|inner| inner.room_or_over(inner.fifo.takes_writes())).await
+        self.until(|inner| inner.room_unless_closing(inner.fifo.takes_writes())).await
     }
 
     /// Like `takes_writes`, but returns `None` instead of waiting.
     pub fn takes_writes_now(&self) -> Option<bool> {
         let inner = self.inner.lock();
-        inner.room_or_over(inner.fifo.takes_writes())
+        inner.room_unless_closing(inner.fifo.takes_writes())
     }
 
     /// Proposes a write, or the end of the session if `op` is `None`.
@@ -425,7 +425,7 @@ impl Connection {
         arrival: Arrival,
         op: Option<WriteOp>,
         pending: &Pending,
-        ensemble: &MemberHandle<R>,
+        member: &MemberHandle<R>,
     ) -> Result<(), Blocked> {
         let mut inner = self.inner.lock();
         let Some(Attached { id: session, epoch: attach_epoch, .. }) = inner.session else {
@@ -457,7 +457,7 @@ impl Connection {
         };
         // There are at most 64 identities.
         let identified = identify.as_ref().map(|_| identities.len() as u8);
-        pending.propose(ensemble, self, identify, command)?;
+        pending.propose(member, self, identify, command)?;
         inner.identities_in_log = identified.or(known);
         inner.fifo.push_write(Proposed { arrival, closes });
         inner.waits(arrival, &self.stats);
@@ -480,7 +480,7 @@ impl Connection {
     pub fn release(&self) {
         let mut inner = self.inner.lock();
         if let Some(held) = inner.held.take() {
-            let Held { xid, zxid, response } = *held;
+            let DeferredReply { xid, zxid, response } = *held;
             self.push(&mut inner, 1, |_, out| response.encode(xid, zxid, out));
         }
     }
@@ -488,7 +488,7 @@ impl Connection {
     /// Answers a request from `state`, now or after the session's earlier writes.
     pub fn read(&self, arrival: Arrival, read: Read, state: &State, watches: &Watches) {
         let mut inner = self.inner.lock();
-        let mut asked = Asked { arrival, read };
+        let mut asked = PendingRead { arrival, read };
         if inner.ending >= Ending::Flushing {
             return;
         }
@@ -512,7 +512,7 @@ impl Connection {
             return None;
         }
         inner.waits(arrival, &self.stats);
-        Some(inner.fifo.push_sync(Asked { arrival, read: Read::Sync { path } }))
+        Some(inner.fifo.push_sync(PendingRead { arrival, read: Read::Sync { path } }))
     }
 
     /// Wakes the writer after something was queued or the connection has begun to end.
@@ -565,13 +565,13 @@ impl Inner {
         stats.outstanding_bytes.add(arrival.bytes as u64);
     }
 
-    fn waits_no_more(&mut self, arrival: Arrival, stats: &Stats) {
+    fn release_outstanding(&mut self, arrival: Arrival, stats: &Stats) {
         self.outstanding_bytes -= arrival.bytes;
         stats.outstanding.sub(1);
         stats.outstanding_bytes.sub(arrival.bytes as u64);
     }
 
-    fn room_or_over(&self, room: bool) -> Option<bool> {
+    fn room_unless_closing(&self, room: bool) -> Option<bool> {
         if self.ending > Ending::Open { Some(false) } else { room.then_some(true) }
     }
 

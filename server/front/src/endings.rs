@@ -23,7 +23,7 @@ use crate::stats::Stats;
 use health::Health;
 pub(crate) use health::Sample;
 pub use verdict::Reason;
-pub(crate) use verdict::{Cause, Facts, Objection};
+pub(crate) use verdict::{Cause, CloseReason, Facts};
 
 /// Maximum number of kept verdicts of each [`Kind`], so that many of one kind do not displace the others. Each takes
 /// about 250 bytes.
@@ -64,7 +64,7 @@ pub(crate) enum Evidence {
 
 /// The last attachment of a session.
 #[derive(Debug, Default)]
-struct Home {
+struct LastAttachment {
     /// `None` if this process has only loaded the session from a snapshot.
     origin: Option<Origin>,
     attach_epoch: u32,
@@ -75,7 +75,7 @@ struct Home {
 #[derive(Debug, Default)]
 pub struct Endings {
     /// The last attachment of each session of the ensemble.
-    homes: Mutex<HashMap<SessionId, Home>>,
+    homes: Mutex<HashMap<SessionId, LastAttachment>>,
     waiting: Mutex<Vec<(SystemTime, Kind, SessionId, Evidence)>>,
     health: Mutex<Health>,
     recent: Mutex<[VecDeque<Verdict>; 3]>,
@@ -93,7 +93,7 @@ impl Endings {
         // The client may have given up before this was applied. Then its previous connection shows why.
         let evidence =
             homes.remove(&session).filter(|home| home.is_here && own).and_then(|home| home.evidence);
-        homes.insert(session, Home { origin: Some(origin), attach_epoch, is_here: own, evidence });
+        homes.insert(session, LastAttachment { origin: Some(origin), attach_epoch, is_here: own, evidence });
     }
 
     pub(crate) fn disconnected(&self, session: SessionId, evidence: Evidence) {

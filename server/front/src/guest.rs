@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-pub struct Guest {
+pub struct ClientOrigin {
     pub peer: SocketAddr,
     /// Whether the client uses TLS.
     pub encrypted: bool,

@@ -20,7 +20,7 @@ use zke_wire::{ConnectRequest, FirstBytes, FrameDecoder, SessionId};
 
 use crate::clients::{Clients, Random};
 use crate::connection::{Connection, Ending};
-use crate::turned_away::Reason;
+use crate::refusal_log::Reason;
 
 /// The longest time that a client waits here for the state that it has already seen elsewhere. A member that lags
 /// longer than this is not worth waiting for, and clients give each server at least as long to answer.
@@ -74,7 +74,7 @@ async fn begin<R: AsyncRuntime>(
 ) -> bool {
     if !caught_up(clients, &request).await {
         let reason = Reason::Behind { seen: request.last_zxid_seen };
-        clients.turned_away.log(Some(connection.peer().ip()), &reason);
+        clients.refusal_log.log(Some(connection.peer().ip()), &reason);
         connection.end(Ending::Cut);
         return false;
     }
@@ -82,11 +82,9 @@ async fn begin<R: AsyncRuntime>(
         return begin_read_only(clients, connection, &request);
     }
     let command = command(clients, &request);
-    while connection
-        .attach(request.clone(), command.clone(), &clients.hub.pending, &clients.ensemble)
-        .is_err()
+    while connection.attach(request.clone(), command.clone(), &clients.hub.pending, &clients.member).is_err()
     {
-        clients.ensemble.room().await;
+        clients.member.room().await;
     }
     connection.attached().await
 }
@@ -99,7 +97,7 @@ fn begin_read_only<R: AsyncRuntime>(
     connection: &Connection,
     request: &ConnectRequest,
 ) -> bool {
-    let known = clients.ensemble.state().read().session(request.session_id).map(|session| session.password);
+    let known = clients.member.state().read().session(request.session_id).map(|session| session.password);
     let session = match (request.session_id, known) {
         (SessionId::NONE, _) => Some(fresh_session(&clients.random)),
         (id, Some(password)) => {

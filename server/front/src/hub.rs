@@ -24,8 +24,8 @@ use zke_wire::{EventKind, SessionId, WatcherEvent, Zxid, encode_event};
 use crate::audit::Audit;
 use crate::connection::{Access, Connection, ConnectionId, Ending, SharedEvents, Watches};
 use crate::digest_log::DigestLog;
-use crate::endings::{Cause, Endings, Evidence, Objection};
-use crate::guest::Guest;
+use crate::endings::{Cause, CloseReason, Endings, Evidence};
+use crate::guest::ClientOrigin;
 use crate::pending::Pending;
 use crate::quota_log::QuotaLog;
 use crate::stats::Stats;
@@ -97,7 +97,7 @@ impl Hub {
 
     /// Admits a new connection. Returns `None` if this member does not serve it now. `may_read_only` means that the
     /// client accepts a connection for reads only where there is no quorum.
-    pub fn admit(&self, guest: &Guest, may_read_only: bool) -> Option<Arc<Connection>> {
+    pub fn admit(&self, guest: &ClientOrigin, may_read_only: bool) -> Option<Arc<Connection>> {
         let mut local = self.local.lock();
         if !(local.serving || local.read_only && may_read_only) {
             return None;
@@ -248,7 +248,7 @@ impl Hub {
             (local.serving, local.read_only) = (false, false);
         }
         for connection in self.connections() {
-            connection.blame(Cause::Member(Objection::Shutdown));
+            connection.blame(Cause::Member(CloseReason::Shutdown));
             connection.stop_reading();
         }
     }
@@ -424,7 +424,7 @@ mod tests {
         let hub = Hub::new(Arc::default());
         hub.serve_read_only();
         let peer = ([127, 0, 0, 1], 1).into();
-        let guest = Guest { peer, encrypted: false, subject: None };
+        let guest = ClientOrigin { peer, encrypted: false, subject: None };
         let connection = hub.admit(&guest, true).expect("it is content with reads");
         hub.touch(&connection);
         assert!(hub.touched.lock().is_empty());

@@ -54,7 +54,7 @@ impl Known {
 }
 
 /// The credentials that are accepted now. The daemon replaces them when its files have changed.
-pub type KnownNow = RwLock<Arc<Known>>;
+pub type SharedCredentials = RwLock<Arc<Known>>;
 
 /// Users of SASL by name, with their passwords.
 pub type Users = HashMap<String, Secret>;

@@ -26,15 +26,15 @@ impl Pending {
     /// [`Busy`] if the ensemble has no room.
     pub fn propose<R: AsyncRuntime>(
         &self,
-        ensemble: &MemberHandle<R>,
+        member: &MemberHandle<R>,
         connection: &Arc<Connection>,
         before: Option<Command>,
         command: Command,
     ) -> Result<(), Busy> {
         let mut waiting = self.0.lock();
         let sequence = match before {
-            Some(before) => ensemble.propose_after(before, command)?,
-            None => ensemble.propose(command)?,
+            Some(before) => member.propose_after(before, command)?,
+            None => member.propose(command)?,
         };
         waiting.push_back((sequence, Arc::clone(connection)));
         Ok(())

@@ -48,7 +48,7 @@ const COST_OF_IDENTITIES: usize = 32 << 10;
 const FEW_READS: usize = 64;
 
 /// The client that sent a request: its rights, and the connection to which its watches belong.
-pub struct Asker<'a> {
+pub struct Requester<'a> {
     pub connection: ConnectionId,
     pub session: SessionId,
     pub identities: &'a [Id],
@@ -57,7 +57,7 @@ pub struct Asker<'a> {
     pub reads: &'a Namespaces<Amounts>,
 }
 
-impl Asker<'_> {
+impl Requester<'_> {
     /// Counts a read of one node, with this many bytes of data or of its children's names.
     fn count(&self, path: &str, bytes: usize) {
         /// Size of a Stat: ZooKeeper adds it even if the reply has none (`DataTree.STAT_OVERHEAD_BYTES`).
@@ -126,14 +126,14 @@ pub fn answer(
     read: &mut Read,
     xid: i32,
     state: &State,
-    asker: &Asker<'_>,
+    requester: &Requester<'_>,
     max_bytes: usize,
     out: &mut BytesMut,
     long: &mut Option<ChildrenText>,
 ) -> Answered {
     let before = out.len();
     let zxid = state.last_zxid();
-    if sets_watches(read) && !may_watch(asker) {
+    if sets_watches(read) && !may_watch(requester) {
         if matches!(read, Read::SetWatches(_)) {
             return Answered::WatchesLost;
         }
@@ -153,40 +153,40 @@ pub fn answer(
         Read::Refused(code) => Response::Error(*code),
         Read::Sync { path } => Response::Sync { path: path.clone() },
         Read::Close => Response::Empty,
-        Read::WhoAmI => who_am_i(asker.identities),
+        Read::WhoAmI => who_am_i(requester.identities),
         Read::MultiRead { ops } => {
-            let reads = state.reads_of(asker.identities);
+            let reads = state.reads_of(requester.identities);
             let around_bytes = (ops.len() + 1) * AROUND_BYTES;
             match multi_read_bytes(&reads, ops) {
                 bytes if bytes > MULTI_READ_MAX_BYTES => Response::Error(ErrorCode::MarshallingError),
                 bytes if bytes + around_bytes > max_bytes => return Answered::TooLong,
                 bytes => {
                     out.reserve(bytes + around_bytes);
-                    let results = ops.iter().map(|op| read_one(&reads, op, asker));
+                    let results = ops.iter().map(|op| read_one(&reads, op, requester));
                     Response::encode_results(results, xid, zxid, out);
                     return Answered::Whole(1);
                 }
             }
         }
-        Read::Exists { path, watch } => exists(state, asker, path, *watch),
-        Read::GetData { path, watch } => match state.data(path, asker.identities) {
+        Read::Exists { path, watch } => exists(state, requester, path, *watch),
+        Read::GetData { path, watch } => match state.data(path, requester.identities) {
             Ok((data, _)) if data.map_or(0, <[u8]>::len) > max_bytes => return Answered::TooLong,
             Ok((data, stat)) => {
                 if *watch {
-                    asker.watches.lock().arm_data(path, asker.connection);
+                    requester.watches.lock().arm_data(path, requester.connection);
                 }
-                asker.count(path, data.map_or(0, <[u8]>::len));
+                requester.count(path, data.map_or(0, <[u8]>::len));
                 out.reserve(data.map_or(0, <[u8]>::len) + AROUND_BYTES);
                 Response::encode_data(data, &stat, xid, zxid, out);
                 return Answered::Whole(1);
             }
             Err(code) => Response::Error(code),
         },
-        Read::GetAcl { path } => match state.get_acl(path, asker.identities) {
+        Read::GetAcl { path } => match state.get_acl(path, requester.identities) {
             Ok((acl, stat)) => Response::Acl { acl, stat },
             Err(code) => Response::Error(code),
         },
-        Read::GetChildren { path, watch, with_stat } => match children(state, asker, path, max_bytes) {
+        Read::GetChildren { path, watch, with_stat } => match children(state, requester, path, max_bytes) {
             Ok(None) => return Answered::TooLong,
             Ok(Some((Children::Many(names), stat))) => {
                 let stat = with_stat.then_some(stat);
@@ -197,9 +197,9 @@ pub fn answer(
                 }
                 if reply.fits() {
                     if *watch {
-                        asker.watches.lock().arm_child(path, asker.connection);
+                        requester.watches.lock().arm_child(path, requester.connection);
                     }
-                    asker.count(path, name_bytes);
+                    requester.count(path, name_bytes);
                     *long = Some(ChildrenText::new(reply, names));
                     return Answered::Whole(1);
                 }
@@ -212,9 +212,9 @@ pub fn answer(
                 }
                 out.reserve(bytes + AROUND_BYTES);
                 if *watch {
-                    asker.watches.lock().arm_child(path, asker.connection);
+                    requester.watches.lock().arm_child(path, requester.connection);
                 }
-                asker.count(path, bytes - children.len() * size_of::<i32>());
+                requester.count(path, bytes - children.len() * size_of::<i32>());
                 if *with_stat {
                     Response::Children2 { children, stat }
                 } else {
@@ -223,31 +223,31 @@ pub fn answer(
             }
             Err(code) => Response::Error(code),
         },
-        Read::GetAllChildrenNumber { path } => match state.all_children_number(path, asker.identities) {
+        Read::GetAllChildrenNumber { path } => match state.all_children_number(path, requester.identities) {
             Ok(number) => Response::ChildrenNumber(i32::try_from(number).unwrap_or(i32::MAX)),
             Err(code) => Response::Error(code),
         },
         Read::GetEphemerals { prefix } => {
-            let paths = state.ephemerals(asker.session, prefix.as_deref().unwrap_or_default());
+            let paths = state.ephemerals(requester.session, prefix.as_deref().unwrap_or_default());
             Response::Ephemerals { paths }
         }
         Read::AddWatch { path, recursive } => {
-            let mut watches = asker.watches.lock();
+            let mut watches = requester.watches.lock();
             if *recursive {
-                watches.arm_recursive(path, asker.connection);
+                watches.arm_recursive(path, requester.connection);
             } else {
-                watches.arm_persistent(path, asker.connection);
+                watches.arm_persistent(path, requester.connection);
             }
             Response::AddWatch
         }
         Read::CheckWatches { path, kind } => {
-            watcher_found(asker.watches.lock().is_armed(path, *kind, asker.connection))
+            watcher_found(requester.watches.lock().is_armed(path, *kind, requester.connection))
         }
         Read::RemoveWatches { path, kind } => {
-            watcher_found(asker.watches.lock().disarm(path, *kind, asker.connection))
+            watcher_found(requester.watches.lock().disarm(path, *kind, requester.connection))
         }
         Read::SetWatches(watches) => {
-            let events = set_watches(watches.take(WATCHES_AT_A_TIME), state, asker, out);
+            let events = set_watches(watches.take(WATCHES_AT_A_TIME), state, requester, out);
             if !watches.is_empty() {
                 return Answered::Part(events);
             }
@@ -267,16 +267,16 @@ pub fn answer(
 /// than `max_bytes`.
 fn children(
     state: &State,
-    asker: &Asker<'_>,
+    requester: &Requester<'_>,
     path: &str,
     max_bytes: usize,
 ) -> Result<Option<(Children, Stat)>, ErrorCode> {
     match state.copied_names_bytes(path) {
         bytes if bytes > COPIED_NAMES_MAX_BYTES => {
-            state.data(path, asker.identities).and(Err(ErrorCode::MarshallingError))
+            state.data(path, requester.identities).and(Err(ErrorCode::MarshallingError))
         }
         bytes if bytes > max_bytes => Ok(None),
-        _ => state.children(path, asker.identities).map(Some),
+        _ => state.children(path, requester.identities).map(Some),
     }
 }
 
@@ -288,28 +288,28 @@ fn sets_watches(read: &Read) -> bool {
     }
 }
 
-fn may_watch(asker: &Asker<'_>) -> bool {
-    let watches = asker.watches.lock();
+fn may_watch(requester: &Requester<'_>) -> bool {
+    let watches = requester.watches.lock();
     let all = watches.bytes();
     if all < WATCHES_SHARE_BYTES {
         return true;
     }
     let max = if all < ALL_WATCHES_MAX_BYTES { WATCHES_MAX_BYTES } else { WATCHES_SHARE_BYTES };
-    watches.bytes_of(asker.connection) < max
+    watches.bytes_of(requester.connection) < max
 }
 
 /// Arms the watches, and queues the events that the client has missed. Returns the number of these events.
-fn set_watches(some: SetWatches, state: &State, asker: &Asker<'_>, out: &mut BytesMut) -> u64 {
+fn set_watches(some: SetWatches, state: &State, requester: &Requester<'_>, out: &mut BytesMut) -> u64 {
     let SetWatches { relative_zxid, data, exist, child, persistent, recursive, .. } = some;
-    let missed = Missed::since(state, relative_zxid, data, exist, child, asker.identities);
+    let missed = Missed::since(state, relative_zxid, data, exist, child, requester.identities);
     for event in &missed.events {
         encode_event(Zxid::UNKNOWN, event, out);
     }
-    let mut watches = asker.watches.lock();
-    watches.arm_all(&missed, asker.connection);
+    let mut watches = requester.watches.lock();
+    watches.arm_all(&missed, requester.connection);
     // Missed events of these watches are not reported, as in ZooKeeper.
-    persistent.iter().for_each(|path| watches.arm_persistent(path, asker.connection));
-    recursive.iter().for_each(|path| watches.arm_recursive(path, asker.connection));
+    persistent.iter().for_each(|path| watches.arm_persistent(path, requester.connection));
+    recursive.iter().for_each(|path| watches.arm_recursive(path, requester.connection));
     missed.events.len() as u64
 }
 
@@ -319,13 +319,13 @@ fn watcher_found(found: bool) -> Response {
 
 /// Answers an exists request. It arms the watch whether or not the node exists, since the client waits for either
 /// change.
-fn exists(state: &State, asker: &Asker<'_>, path: &str, watch: bool) -> Response {
-    let found = state.exists(path, asker.identities);
+fn exists(state: &State, requester: &Requester<'_>, path: &str, watch: bool) -> Response {
+    let found = state.exists(path, requester.identities);
     if watch && matches!(found, Ok(_) | Err(ErrorCode::NoNode)) {
-        asker.watches.lock().arm_data(path, asker.connection);
+        requester.watches.lock().arm_data(path, requester.connection);
     }
     if found.is_ok() {
-        asker.count(path, 0);
+        requester.count(path, 0);
     }
     found.map_or_else(Response::Error, Response::Stat)
 }
@@ -348,14 +348,14 @@ fn multi_read_bytes(reads: &Reads<'_>, ops: &[ReadOp]) -> usize {
 }
 
 /// Executes one read of a multiRead. If it fails, its result is the error.
-fn read_one(reads: &Reads<'_>, op: &ReadOp, asker: &Asker<'_>) -> MultiResult {
+fn read_one(reads: &Reads<'_>, op: &ReadOp, requester: &Requester<'_>) -> MultiResult {
     let result = match op {
         ReadOp::GetData { path } => reads.get_data(path).map(|(data, stat)| {
-            asker.count(path, data.as_ref().map_or(0, Bytes::len));
+            requester.count(path, data.as_ref().map_or(0, Bytes::len));
             MultiResult::Data { data, stat }
         }),
         ReadOp::GetChildren { path } => reads.get_children(path).map(|(children, _)| {
-            asker.count(path, children.iter().map(String::len).sum());
+            requester.count(path, children.iter().map(String::len).sum());
             MultiResult::Children { children }
         }),
     };
@@ -388,11 +388,12 @@ mod tests {
     fn a_multi_read_of_empty_nodes_waits_for_room_too() {
         let (watches, stats) = (Watches::new(zke_tree::WatchTable::new()), Stats::default());
         let (connection, reads) = (ConnectionId(1), &stats.reads_by_namespace);
-        let asker = Asker { connection, session: SessionId::NONE, identities: &[], watches: &watches, reads };
+        let requester =
+            Requester { connection, session: SessionId::NONE, identities: &[], watches: &watches, reads };
         let ops = (0..2_000).map(|_| ReadOp::GetData { path: "/".to_owned() }).collect();
         let (mut read, mut out) = (Read::MultiRead { ops }, BytesMut::new());
         let mut within =
-            |max_bytes| answer(&mut read, 1, &State::new(), &asker, max_bytes, &mut out, &mut None);
+            |max_bytes| answer(&mut read, 1, &State::new(), &requester, max_bytes, &mut out, &mut None);
         assert_eq!((within(64 << 10), within(1 << 20)), (Answered::TooLong, Answered::Whole(1)));
     }
 }

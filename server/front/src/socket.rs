@@ -19,13 +19,13 @@ use zke_wire::{ConnectRequest, CreateMode, ErrorCode};
 
 use crate::clients::Clients;
 use crate::connection::{Arrival, Blocked, Connection, Ending, NoRoom, Outbox};
-use crate::endings::{Cause, Objection};
-use crate::guest::Guest;
-use crate::half_sent::HalfSent;
+use crate::endings::{Cause, CloseReason};
+use crate::guest::ClientOrigin;
 use crate::handshake;
 use crate::options::Options;
+use crate::partial_request::PartialRequest;
+use crate::refusal_log::Reason;
 use crate::requests::{self, Action, Read};
-use crate::turned_away::Reason;
 
 /// Time limit for sending the last bytes of a connection, and then again for the peer to disconnect.
 pub const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -51,7 +51,7 @@ enum Stop {
 /// that happen once or rarely allocate their own memory while they run.
 pub fn serve<R: AsyncRuntime>(
     clients: &Clients<R>,
-    guest: Guest,
+    guest: ClientOrigin,
     request: ConnectRequest,
     mut buffer: BytesMut,
     mut from: impl AsyncRead + Unpin + Send,
@@ -81,7 +81,7 @@ pub fn serve<R: AsyncRuntime>(
             }
         };
         clients.hub.forget(&connection);
-        connection.withdraw_identities(&clients.ensemble);
+        connection.withdraw_identities(&clients.member);
         flushed
     }
 }
@@ -90,22 +90,22 @@ pub fn serve<R: AsyncRuntime>(
 /// answer is already queued.
 async fn begin<R: AsyncRuntime>(
     clients: &Clients<R>,
-    guest: Guest,
+    guest: ClientOrigin,
     request: ConnectRequest,
 ) -> Option<(Arc<Connection>, bool)> {
     if !clients.may_connect() {
         clients.stats.connections_rejected.add(1);
-        clients.turned_away.log(Some(guest.peer.ip()), &Reason::Throttled);
+        clients.refusal_log.log(Some(guest.peer.ip()), &Reason::Throttled);
         return None;
     }
     let may_read_only = request.read_only == Some(true);
     let Some(connection) = clients.waiting_room.admit(clients, &guest, may_read_only).await else {
         clients.stats.connections_rejected.add(1);
         // Not logged while this member shuts down: its clients connect to the others.
-        if let Serving::No(reason) = clients.ensemble.serving().get()
+        if let Serving::No(reason) = clients.member.serving().get()
             && !clients.stop.is_cancelled()
         {
-            clients.turned_away.log(Some(guest.peer.ip()), &Reason::NotServing(reason));
+            clients.refusal_log.log(Some(guest.peer.ip()), &Reason::NotServing(reason));
         }
         return None;
     };
@@ -151,7 +151,7 @@ async fn requests<R: AsyncRuntime>(
     buffer: &mut BytesMut,
 ) -> Stop {
     let mut want = READ_MIN_BYTES;
-    let mut half_sent = HalfSent::<R>::new(&clients.stats);
+    let mut partial_request = PartialRequest::<R>::new(&clients.stats);
     loop {
         let received = Instant::now();
         let mut frames = 0;
@@ -176,8 +176,8 @@ async fn requests<R: AsyncRuntime>(
                 }
                 Ok(None) => break,
                 Err(error) => {
-                    clients.turned_away.log(Some(connection.peer().ip()), &error.into());
-                    connection.blame(Cause::Member(Objection::TooLong));
+                    clients.refusal_log.log(Some(connection.peer().ip()), &error.into());
+                    connection.blame(Cause::Member(CloseReason::TooLong));
                     return Stop::HungUp;
                 }
             }
@@ -187,14 +187,14 @@ async fn requests<R: AsyncRuntime>(
             clients.hub.touch(connection);
             connection.output_follows();
         }
-        half_sent.set(buffer, frames > 0);
-        if !half_sent.has_room().await {
+        partial_request.set(buffer, frames > 0);
+        if !partial_request.has_room().await {
             return too_slow(connection);
         }
         let received = {
             let received = pin!(receive(from, buffer, want));
             let stopped = pin!(connection.reading_stopped());
-            let overdue = pin!(half_sent.overdue());
+            let overdue = pin!(partial_request.overdue());
             tokio::select! {
                 biased;
                 received = received => received,
@@ -260,7 +260,7 @@ async fn receive(
 }
 
 fn too_slow(connection: &Connection) -> Stop {
-    connection.blame(Cause::Member(Objection::HalfSent));
+    connection.blame(Cause::Member(CloseReason::PartialRequest));
     tracing::warn!(
         peer = %connection.peer(),
         "closing a connection: a long request is incomplete, and the memory limit for incomplete requests is reached"
@@ -295,7 +295,7 @@ async fn wait_and_handle<R: AsyncRuntime>(
             Wait::Reads => connection.takes_writes().await,
             Wait::Backlog => {
                 connection.output_follows();
-                clients.ensemble.room().await;
+                clients.member.room().await;
                 true
             }
             Wait::Ensemble => {
@@ -328,26 +328,26 @@ fn handle<R: AsyncRuntime>(
     }
     let bytes = frame.len();
     let Ok((xid, action)) = requests::decode(frame) else {
-        connection.blame(Cause::Member(Objection::Invalid));
+        connection.blame(Cause::Member(CloseReason::Invalid));
         return Ok(Some(Stop::HungUp));
     };
     let arrival = Arrival { xid, received, bytes };
     let required = &clients.options.required_schemes;
     let presents = matches!(action, Action::Auth { .. } | Action::Sasl { .. });
     if !required.is_empty() && !presents && !connection.has_proven_itself(xid, required) {
-        clients.turned_away.log(Some(connection.peer().ip()), &Reason::Anonymous);
+        clients.refusal_log.log(Some(connection.peer().ip()), &Reason::Anonymous);
         clients.stats.auth_failures.add(1);
         return Ok(Some(Stop::NoMore));
     }
     clients.busy_paths.note(&action);
     let op = match read_only(connection, served(&clients.options, action)) {
         Action::Read(Read::Close) => {
-            let state = clients.ensemble.state().read();
+            let state = clients.member.state().read();
             connection.close_read_only(arrival, &state, &clients.hub.watches);
             return Ok(Some(Stop::NoMore));
         }
         Action::Read(read) => {
-            let state = clients.ensemble.state().read();
+            let state = clients.member.state().read();
             if !clients.may_read(connection) {
                 return Ok(Some(Stop::HungUp));
             }
@@ -363,11 +363,11 @@ fn handle<R: AsyncRuntime>(
         Action::Sasl { token } => return Ok(sasl(clients, connection, xid, &token)),
         Action::Foreign => {
             let refused = Read::Refused(ErrorCode::Unimplemented);
-            let state = clients.ensemble.state().read();
+            let state = clients.member.state().read();
             connection.read(arrival, refused, &state, &clients.hub.watches);
             drop(state);
-            clients.turned_away.log(Some(connection.peer().ip()), &Reason::Foreign);
-            connection.blame(Cause::Member(Objection::Invalid));
+            clients.refusal_log.log(Some(connection.peer().ip()), &Reason::Foreign);
+            connection.blame(Cause::Member(CloseReason::Invalid));
             connection.end(Ending::Draining);
             return Ok(Some(Stop::NoMore));
         }
@@ -384,7 +384,7 @@ fn handle<R: AsyncRuntime>(
     }
     let last = op.is_none();
     let changes_ensemble = matches!(op, Some(WriteOp::Reconfig(_)));
-    match connection.propose(arrival, op, &clients.hub.pending, &clients.ensemble) {
+    match connection.propose(arrival, op, &clients.hub.pending, &clients.member) {
         Ok(()) if changes_ensemble => Err(Wait::Ensemble),
         Ok(()) => Ok(last.then_some(Stop::NoMore)),
         Err(Blocked::Over) => Ok(Some(Stop::NoMore)),
@@ -403,7 +403,7 @@ async fn wait_for_ensemble<R: AsyncRuntime>(clients: &Clients<R>, connection: &C
         let patience = PATIENCE_MAX.min(session_timeout / 2);
         tokio::select! {
             biased;
-            () = clients.ensemble.settled(patience) => {}
+            () = clients.member.settled(patience) => {}
             () = connection.reading_stopped() => {}
         }
         connection.release();
@@ -471,19 +471,19 @@ fn authenticate<R: AsyncRuntime>(
 ) -> Option<Stop> {
     let known = clients.known();
     let error = if scheme == "key" && known.has_key_scheme {
-        let state = clients.ensemble.state().read();
+        let state = clients.member.state().read();
         if !clients.may_read(connection) {
             return Some(Stop::HungUp);
         }
         connection.authenticate_by_key(xid, auth, &state).err()?
     } else if let ("k8s", Some(tokens)) = (scheme, &known.tokens) {
-        connection.authenticate_by_token(xid, auth, tokens, &clients.ensemble).err()?
+        connection.authenticate_by_token(xid, auth, tokens, &clients.member).err()?
     } else {
         connection.authenticate(xid, scheme, auth, &known).err()?
     };
     let may_stay = connection.is_open();
     let reason = if may_stay { Reason::IgnoredPassword } else { Reason::Credentials(error) };
-    clients.turned_away.log(Some(connection.peer().ip()), &reason);
+    clients.refusal_log.log(Some(connection.peer().ip()), &reason);
     clients.stats.auth_failures.add(1);
     (!may_stay).then_some(Stop::NoMore)
 }
@@ -505,7 +505,7 @@ fn sasl<R: AsyncRuntime>(
     let error = connection.sasl(xid, token, sasl, &known, refusal, &clients.random).err()?;
     let may_stay = connection.is_open();
     let reason = if may_stay { Reason::SaslOfOneWhoStays(error) } else { Reason::Sasl(error) };
-    clients.turned_away.log(Some(connection.peer().ip()), &reason);
+    clients.refusal_log.log(Some(connection.peer().ip()), &reason);
     clients.stats.auth_failures.add(1);
     (!may_stay).then_some(Stop::NoMore)
 }
@@ -516,7 +516,7 @@ async fn answer_expensive<R: AsyncRuntime>(clients: &Clients<R>, connection: &Co
     loop {
         connection.expensive_read_due().await;
         let answered = {
-            let state = clients.ensemble.state().read();
+            let state = clients.member.state().read();
             if !clients.may_read(connection) {
                 return;
             }
@@ -554,7 +554,7 @@ async fn write<R: AsyncRuntime>(
                         Ok(len) => rest = &rest[len..],
                     }
                     if !rest.is_empty() {
-                        connection.has_taken_some(clients.uptime());
+                        connection.record_partial_write(clients.uptime());
                     }
                 }
                 // TLS buffers the bytes that the socket did not accept, until it is flushed. TCP has nothing to flush.

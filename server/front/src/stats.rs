@@ -191,9 +191,9 @@ pub struct Gauge(AtomicU64);
 
 impl Gauge {
     /// Adds one until the returned value is dropped.
-    pub fn hold(&self) -> Held<'_> {
+    pub fn hold(&self) -> DeferredReply<'_> {
         self.add(1);
-        Held(self)
+        DeferredReply(self)
     }
 
     pub fn add(&self, n: u64) {
@@ -211,9 +211,9 @@ impl Gauge {
 
 /// Adds one to a [`Gauge`] until it is dropped.
 #[derive(Debug)]
-pub struct Held<'a>(&'a Gauge);
+pub struct DeferredReply<'a>(&'a Gauge);
 
-impl Drop for Held<'_> {
+impl Drop for DeferredReply<'_> {
     fn drop(&mut self) {
         self.0.sub(1);
     }

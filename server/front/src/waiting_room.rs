@@ -13,7 +13,7 @@ use zke_consensus::AsyncRuntime;
 
 use crate::clients::Clients;
 use crate::connection::Connection;
-use crate::guest::Guest;
+use crate::guest::ClientOrigin;
 
 /// The longest time that a client may wait. An election after the leader was killed takes half of this time. The
 /// clients' own timeout for each server is longer.
@@ -41,7 +41,7 @@ impl WaitingRoom {
     pub async fn admit<R: AsyncRuntime>(
         &self,
         clients: &Clients<R>,
-        guest: &Guest,
+        guest: &ClientOrigin,
         may_read_only: bool,
     ) -> Option<Arc<Connection>> {
         let admit = || clients.hub.admit(guest, may_read_only);

@@ -34,15 +34,15 @@ pub(crate) struct Group {
     hash: u64,
 }
 
-/// One entry. [`Who::Group`] stands for as many entries as the group has members.
+/// One entry. [`Grantee::Group`] stands for as many entries as the group has members.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Entry {
     pub perms: i32,
-    pub who: Who,
+    pub who: Grantee,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) enum Who {
+pub(crate) enum Grantee {
     Anyone,
     /// The group that belongs to the list.
     Group,
@@ -72,8 +72,8 @@ pub(crate) enum Scheme {
 impl AccessList {
     pub(crate) fn new(entries: Vec<Entry>, group: Arc<Group>) -> Self {
         let named = entries.iter().filter_map(|entry| match &entry.who {
-            Who::One(one) => Some(&**one),
-            Who::Anyone | Who::Group => None,
+            Grantee::One(one) => Some(&**one),
+            Grantee::Anyone | Grantee::Group => None,
         });
         let principals: usize =
             named.chain(&group.members).map(|one| size_of::<Principal>() + one.id.len()).sum();
@@ -88,7 +88,7 @@ impl AccessList {
 
     /// A list that gives `perms` to everyone.
     pub(crate) fn open(perms: i32) -> Self {
-        Self::new(vec![Entry { perms, who: Who::Anyone }], Arc::default())
+        Self::new(vec![Entry { perms, who: Grantee::Anyone }], Arc::default())
     }
 
     pub(crate) fn entries(&self) -> &[Entry] {
@@ -106,7 +106,7 @@ impl AccessList {
 
     /// The number of entries after expansion.
     pub fn len(&self) -> usize {
-        let members = |entry: &Entry| if entry.who == Who::Group { self.group.members.len() } else { 1 };
+        let members = |entry: &Entry| if entry.who == Grantee::Group { self.group.members.len() } else { 1 };
         self.entries.iter().map(members).sum()
     }
 
@@ -119,9 +119,9 @@ impl AccessList {
         let group: usize =
             self.group.members.iter().map(|one| written_bytes(one.scheme.name(), &one.id)).sum();
         let entry = |entry: &Entry| match &entry.who {
-            Who::Anyone => written_bytes(WORLD, ANYONE),
-            Who::Group => group,
-            Who::One(one) => written_bytes(one.scheme.name(), &one.id),
+            Grantee::Anyone => written_bytes(WORLD, ANYONE),
+            Grantee::Group => group,
+            Grantee::One(one) => written_bytes(one.scheme.name(), &one.id),
         };
         varint_len(self.len() as u64) + self.entries.iter().map(entry).sum::<usize>()
     }
@@ -131,9 +131,9 @@ impl AccessList {
     pub(crate) fn written_out(&self) -> impl Iterator<Item = (i32, &str, &str)> {
         self.entries.iter().flat_map(|Entry { perms, who }| {
             let (one, group) = match who {
-                Who::Anyone => (Some((WORLD, ANYONE)), &[][..]),
-                Who::Group => (None, &*self.group.members),
-                Who::One(one) => (Some((one.scheme.name(), &*one.id)), &[][..]),
+                Grantee::Anyone => (Some((WORLD, ANYONE)), &[][..]),
+                Grantee::Group => (None, &*self.group.members),
+                Grantee::One(one) => (Some((one.scheme.name(), &*one.id)), &[][..]),
             };
             let group = group.iter().map(|member| (member.scheme.name(), &*member.id));
             one.into_iter().chain(group).map(|(scheme, id)| (*perms, scheme, id))
@@ -205,13 +205,13 @@ fn written_bytes(scheme: &str, id: &str) -> usize {
     size_of::<i32>() + text(scheme) + text(id)
 }
 
-impl Who {
+impl Grantee {
     /// Returns `None` if no stored list can contain this identity.
-    pub fn of(scheme: &str, id: &str) -> Option<Who> {
+    pub fn of(scheme: &str, id: &str) -> Option<Grantee> {
         if scheme == WORLD {
-            return (id == ANYONE).then_some(Who::Anyone);
+            return (id == ANYONE).then_some(Grantee::Anyone);
         }
-        Principal::of(scheme, id).map(|one| Who::One(one.into()))
+        Principal::of(scheme, id).map(|one| Grantee::One(one.into()))
     }
 }
 
@@ -283,9 +283,14 @@ mod tests {
         let one = |scheme: &str, id: &str| Principal::of(scheme, id).expect("a scheme of lists");
         let group = Group::new(vec![one("digest", "a:1"), one("sasl", &"long".repeat(40))]).into();
         let entry = |perms, who| Entry { perms, who };
-        let who = Who::of("ip", "10.0.0.0/8").expect("a scheme of lists");
+        let who = Grantee::of("ip", "10.0.0.0/8").expect("a scheme of lists");
         AccessList::new(
-            vec![entry(1, Who::Group), entry(2, who), entry(3, Who::Anyone), entry(4, Who::Group)],
+            vec![
+                entry(1, Grantee::Group),
+                entry(2, who),
+                entry(3, Grantee::Anyone),
+                entry(4, Grantee::Group),
+            ],
             group,
         )
     }

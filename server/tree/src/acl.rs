@@ -13,7 +13,7 @@ use foldhash::fast::{FixedState, RandomState};
 use hashbrown::{HashMap, HashSet};
 use zke_wire::{Acl, ErrorCode, Id, perms};
 
-use crate::access_list::{AccessList, Entry, Group, Principal, Scheme, Who};
+use crate::access_list::{AccessList, Entry, Grantee, Group, Principal, Scheme};
 use crate::command::WriteOp;
 use crate::distinguished_name;
 
@@ -102,11 +102,11 @@ impl<'a> Requester<'a> {
                 continue;
             }
             let is_named = match who {
-                Who::Anyone => true,
-                Who::Group => {
+                Grantee::Anyone => true,
+                Grantee::Group => {
                     *in_group.get_or_init(|| acl.group().members().iter().any(|one| self.proved().is(one)))
                 }
-                Who::One(one) => self.proved().is(one),
+                Grantee::One(one) => self.proved().is(one),
             };
             if is_named {
                 granted |= perms & wanted;
@@ -177,7 +177,7 @@ pub(crate) fn stored_form(acl: &[Acl], requester: &Requester<'_>) -> Result<Acce
         }
         let who = if entry.id.scheme == "auth" {
             group = requester.group().clone();
-            (!group.members().is_empty()).then_some(Who::Group)
+            (!group.members().is_empty()).then_some(Grantee::Group)
         } else {
             named(&entry.id)
         };
@@ -220,9 +220,9 @@ impl BoundedLists {
 fn without_duplicates(list: AccessList, requester: &Requester<'_>) -> AccessList {
     let entries = list.entries().iter();
     let of_group: HashSet<i32, RandomState> =
-        entries.filter(|entry| entry.who == Who::Group).map(|entry| entry.perms).collect();
+        entries.filter(|entry| entry.who == Grantee::Group).map(|entry| entry.perms).collect();
     let in_group = |entry: &Entry| match &entry.who {
-        Who::One(one) if of_group.contains(&entry.perms) => {
+        Grantee::One(one) if of_group.contains(&entry.perms) => {
             one.scheme != Scheme::Ip && requester.proved().names.contains(&(one.scheme, &*one.id))
         }
         _ => false,
@@ -274,7 +274,7 @@ fn is_authenticated(identity: &Id) -> bool {
 }
 
 /// The identity that an entry names. Returns `None` if the id is invalid in its scheme.
-fn named(id: &Id) -> Option<Who> {
+fn named(id: &Id) -> Option<Grantee> {
     let is_valid = match id.scheme.as_str() {
         // As in ZooKeeper, the part before the colon may be empty, but the part after it may not.
         "digest" => {
@@ -286,8 +286,8 @@ fn named(id: &Id) -> Option<Who> {
         "x509" => distinguished_name::is_valid(&id.id),
         _ => true,
     };
-    let who = if is_valid { Who::of(&id.scheme, &id.id) } else { None };
-    who.filter(|who| !matches!(who, Who::One(one) if one.scheme == Scheme::Ip && one.network.is_none()))
+    let who = if is_valid { Grantee::of(&id.scheme, &id.id) } else { None };
+    who.filter(|who| !matches!(who, Grantee::One(one) if one.scheme == Scheme::Ip && one.network.is_none()))
 }
 
 /// Whether `name` is a valid Kerberos principal: a service with at most one host, and an optional realm. ZooKeeper

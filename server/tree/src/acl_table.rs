@@ -111,11 +111,11 @@ mod tests {
     use zke_wire::perms;
 
     use super::*;
-    use crate::access_list::{Entry, Principal, Who};
+    use crate::access_list::{Entry, Grantee, Principal};
 
     fn of_group(perms: i32) -> Arc<AccessList> {
         let member = Principal::of("digest", "a:1").expect("a scheme of lists");
-        AccessList::new(vec![Entry { perms, who: Who::Group }], Group::new(vec![member]).into()).into()
+        AccessList::new(vec![Entry { perms, who: Grantee::Group }], Group::new(vec![member]).into()).into()
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use zke_wire::{Acl, SessionId, Zxid};
 
-use crate::access_list::{AccessList, Entry, Who};
+use crate::access_list::{AccessList, Entry, Grantee};
 use crate::age::Now;
 use crate::node::Extra;
 use crate::owner::{Owner, TTL_MS_MAX};
@@ -119,7 +119,7 @@ fn is_fresh(path: &str) -> bool {
 fn list(stored: &StoredNode<'_>) -> Result<AccessList, InvalidNode> {
     let entry = |Acl { perms, id }: &Acl| {
         let unknown = || InvalidNode::Scheme { path: stored.path.to_owned(), scheme: id.scheme.clone() };
-        Ok(Entry { perms: *perms, who: Who::of(&id.scheme, &id.id).ok_or_else(unknown)? })
+        Ok(Entry { perms: *perms, who: Grantee::of(&id.scheme, &id.id).ok_or_else(unknown)? })
     };
     let entries = stored.acl.iter().map(entry).collect::<Result<_, _>>()?;
     Ok(AccessList::new(entries, Arc::default()))

@@ -71,7 +71,7 @@ pub use ids::{EnsembleId, LogIndex, MemberId, Origin, ParseIdError, Term};
 pub use level::{ApplyLevelTooNew, OLDEST_APPLY_LEVEL, expect_apply_level, newest_apply_level};
 pub use new_ensemble::{CannotBegin, EPOCH_MARGIN, FIRST_INDEX};
 pub use notices::{EventList, Notice, Notices};
-pub use outlived::Outlived;
+pub use outlived::ExpiredNodes;
 pub use owner::Owner;
 pub use proposal::{CorruptProposal, Proposal, Settings};
 pub use quota::{Measure, OverQuota};

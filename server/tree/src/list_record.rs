@@ -11,7 +11,7 @@ use bytes::BufMut as _;
 use foldhash::fast::{FixedState, RandomState};
 use hashbrown::{HashMap, HashSet};
 
-use crate::access_list::{AccessList, Entry, Group, Principal, Who};
+use crate::access_list::{AccessList, Entry, Grantee, Group, Principal};
 use crate::codec::{Malformed, Put, Reader};
 
 mod who {
@@ -76,13 +76,13 @@ impl ListWriter {
         for Entry { perms, who } in list.entries() {
             out.put_i32(*perms);
             match who {
-                Who::Anyone => out.put_u8(who::ANYONE),
-                Who::Group => out.put_u8(who::GROUP),
-                Who::One(one) if Arc::strong_count(one) == 1 => {
+                Grantee::Anyone => out.put_u8(who::ANYONE),
+                Grantee::Group => out.put_u8(who::GROUP),
+                Grantee::One(one) if Arc::strong_count(one) == 1 => {
                     out.put_u8(who::ONE);
                     put_principal(out, one);
                 }
-                Who::One(one) => {
+                Grantee::One(one) => {
                     out.put_u8(who::SHARED);
                     self.shared.put(out, one, |out| put_principal(out, one));
                 }
@@ -114,10 +114,10 @@ impl ListReader {
         for _ in 0..count {
             let perms = from.i32("acl perms")?;
             let who = match from.u8("kind of an acl entry")? {
-                who::ANYONE => Who::Anyone,
-                who::GROUP => Who::Group,
-                who::ONE => Who::One(principal(from)?.into()),
-                who::SHARED => Who::One(numbered(&mut self.shared, from, principal)?),
+                who::ANYONE => Grantee::Anyone,
+                who::GROUP => Grantee::Group,
+                who::ONE => Grantee::One(principal(from)?.into()),
+                who::SHARED => Grantee::One(numbered(&mut self.shared, from, principal)?),
                 _ => return Err(from.malformed("kind of an acl entry")),
             };
             entries.push(Entry { perms, who });
@@ -199,8 +199,8 @@ impl WrittenOutReader {
         };
         let perms = from.i32("acl perms")?;
         let (scheme, id) = (from.string("scheme")?, from.string("id")?);
-        let who = match Who::of(&scheme, &id).ok_or_else(|| from.malformed("scheme"))? {
-            Who::One(one) => Who::One(self.known.get_or_insert(one).clone()),
+        let who = match Grantee::of(&scheme, &id).ok_or_else(|| from.malformed("scheme"))? {
+            Grantee::One(one) => Grantee::One(self.known.get_or_insert(one).clone()),
             who => who,
         };
         entries.push(Entry { perms, who });

@@ -12,7 +12,7 @@ const STEP_BYTES: usize = 1 << 20;
 
 /// The result of one step of a search.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Outlived {
+pub struct ExpiredNodes {
     /// The expired nodes. Delete them with [`Command::DeleteContainer`](crate::Command::DeleteContainer).
     pub paths: Vec<String>,
     /// The position at which the next call continues. `None` at the end of the search.
@@ -21,8 +21,8 @@ pub struct Outlived {
 
 impl State {
     /// Searches for nodes that have expired at `now`. Pass 0 as `from` to begin a search.
-    pub fn outlived(&self, now: Now, from: u32) -> Outlived {
-        let mut found = Outlived::default();
+    pub fn outlived(&self, now: Now, from: u32) -> ExpiredNodes {
+        let mut found = ExpiredNodes::default();
         let mut bytes = 0;
         for (seen, slot) in self.tree.transient_from(from).enumerate() {
             if seen == STEP_NODES || bytes >= STEP_BYTES {

@@ -13,7 +13,7 @@ use parking_lot::RwLock;
 use rustls_pki_types::CertificateDer;
 use tokio::time::sleep;
 use zke_admin::users::{SuperUser, UserCertificates, UsersFile};
-use zke_front::known::{Accounts, Known, KnownNow, Users};
+use zke_front::known::{Accounts, Known, SharedCredentials, Users};
 use zke_front::secret::Secret;
 use zke_front::token::Tokens;
 
@@ -28,7 +28,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 pub struct Access {
     security: Security,
     pub tls: Option<ClientTls>,
-    pub known: Arc<KnownNow>,
+    pub known: Arc<SharedCredentials>,
     user_certificates: RwLock<Option<UserCertificates>>,
     files: FollowedFiles<Contents>,
 }
@@ -63,7 +63,7 @@ impl Access {
         Ok(Self {
             security: security.clone(),
             tls: security.tls.as_ref().map(ClientTls::load).transpose()?,
-            known: Arc::new(KnownNow::new(Arc::new(known))),
+            known: Arc::new(SharedCredentials::new(Arc::new(known))),
             user_certificates: RwLock::new(contents.user_certificates()),
             files: FollowedFiles::new("users and super digests", contents),
         })

@@ -110,7 +110,7 @@ impl Service {
 
     /// Returns the ensemble, if the caller is allowed to use `method`.
     fn ensemble<T>(&self, request: &Request<T>, method: Method) -> Result<&MemberHandle, Status> {
-        Ok(&self.front(request, method)?.daemon.clients.ensemble)
+        Ok(&self.front(request, method)?.daemon.clients.member)
     }
 
     fn front<T>(&self, request: &Request<T>, method: Method) -> Result<&Front, Status> {
@@ -129,7 +129,7 @@ impl Service {
     }
 
     fn status(&self, Front { daemon, .. }: &Front) -> api::StatusResponse {
-        let status = daemon.clients.ensemble.status();
+        let status = daemon.clients.member.status();
         let disk_state = disk_state(&status);
         let (ready, not_ready_reason) = match status.serving {
             Serving::Yes => (true, String::new()),
@@ -260,7 +260,7 @@ impl Admin for Service {
         request: Request<api::LeaderStatusRequest>,
     ) -> Result<Response<api::LeaderStatusResponse>, Status> {
         let front = self.front(&request, Method::LeaderStatus)?;
-        let progress = front.daemon.clients.ensemble.progress().await.map_err(refused)?;
+        let progress = front.daemon.clients.member.progress().await.map_err(refused)?;
         let progress = progress.into_iter().map(|(id, progress)| api::Progress {
             member_id: id.0,
             matched_index: progress.matched_index.0,
@@ -418,7 +418,7 @@ impl Admin for Service {
         request: Request<api::RestartRequest>,
     ) -> Result<Response<api::RestartResponse>, Status> {
         let daemon = &self.front(&request, Method::Restart)?.daemon;
-        if daemon.clients.ensemble.origin().incarnation != request.get_ref().expect_incarnation {
+        if daemon.clients.member.origin().incarnation != request.get_ref().expect_incarnation {
             return Err(Status::failed_precondition("this member has restarted already"));
         }
         daemon.restart.notify_one();

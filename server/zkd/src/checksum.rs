@@ -46,19 +46,19 @@ pub struct Changed {
 
 /// A reader that fails at the end with [`Changed`] unless the bytes have the expected checksum. A caller that reads to
 /// the end before it uses the data therefore uses only verified bytes.
-pub struct Expecting<R> {
+pub struct VerifyingReader<R> {
     source: Hashing<R>,
     /// The expected checksum, in hex.
     expected: String,
 }
 
-impl<R> Expecting<R> {
+impl<R> VerifyingReader<R> {
     pub fn new(source: R, sha256: &str) -> Self {
         Self { source: Hashing::new(source), expected: sha256.to_owned() }
     }
 }
 
-impl<R: Read> Read for Expecting<R> {
+impl<R: Read> Read for VerifyingReader<R> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         let len = self.source.read(buf)?;
         if len == 0 && !buf.is_empty() {
@@ -85,10 +85,10 @@ mod tests {
     #[test]
     fn other_bytes_than_expected_fail_at_the_end() {
         let mut text = String::new();
-        Expecting::new(&b"abc"[..], OF_ABC).read_to_string(&mut text).expect("the bytes are right");
+        VerifyingReader::new(&b"abc"[..], OF_ABC).read_to_string(&mut text).expect("the bytes are right");
         assert_eq!(text, "abc");
         for other in ["abd", "ab", "abcd", ""] {
-            let error = Expecting::new(other.as_bytes(), OF_ABC).read_to_string(&mut String::new());
+            let error = VerifyingReader::new(other.as_bytes(), OF_ABC).read_to_string(&mut String::new());
             let error = error.expect_err(other);
             assert!(error.get_ref().is_some_and(|inner| inner.is::<Changed>()), "{other}: {error}");
         }

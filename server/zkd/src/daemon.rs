@@ -16,8 +16,8 @@ use crate::access::Access;
 use crate::config::{Config, Listen, Live};
 use crate::followed_files::FollowedFiles;
 use crate::insight::Insight;
-use crate::seats::Seats;
-use crate::turns::Turns;
+use crate::slots::ConnectionSlots;
+use crate::turns::ListLimiter;
 use crate::view::Findings;
 use crate::{logging, open_files};
 
@@ -34,9 +34,9 @@ pub struct Daemon {
     /// The current live settings, which override those in `config`.
     live: Mutex<Live>,
     pub access: Arc<Access>,
-    pub seats: Arc<Seats>,
+    pub slots: Arc<ConnectionSlots>,
     /// Limits requests for long lists.
-    pub turns: Turns,
+    pub turns: ListLimiter,
     pub findings: Findings,
     pub(crate) insight: Insight,
     /// Notified when an administrator asks for a restart.
@@ -48,25 +48,26 @@ pub struct Daemon {
 
 impl Daemon {
     pub fn new(
-        ensemble: MemberHandle,
+        member: MemberHandle,
         hub: Arc<Hub>,
         stats: Arc<Stats>,
         config: Config,
         access: Access,
     ) -> Arc<Self> {
         let by_files = open_files::raise().saturating_sub(open_files::RESERVED);
-        let seats = Seats::new(by_files, config.max_cnxns, config.max_client_cnxns, Arc::clone(&stats));
+        let slots =
+            ConnectionSlots::new(by_files, config.max_cnxns, config.max_client_cnxns, Arc::clone(&stats));
         let random = Box::new(rand::fill::<[u8]>);
         let options = config.client_options.clone();
-        let clients = Clients::new(ensemble, hub, stats, options, Arc::clone(&access.known), random);
+        let clients = Clients::new(member, hub, stats, options, Arc::clone(&access.known), random);
         Arc::new(Self {
             clients,
             client_address: watch::Sender::new(config.clients.clone()),
             live: Mutex::new(Live::at_start(&config)),
             config,
             access: Arc::new(access),
-            seats,
-            turns: Turns::default(),
+            slots,
+            turns: ListLimiter::default(),
             findings: Findings::default(),
             insight: Insight::default(),
             restart: Notify::new(),
@@ -93,7 +94,7 @@ impl Daemon {
             let Ok(read) = reading.await else { continue };
             let apply = |live: &Live| {
                 logging::set_filter(live.log_filter.as_deref());
-                self.seats.limit_per_address(live.max_client_cnxns);
+                self.slots.limit_per_address(live.max_client_cnxns);
                 self.live.lock().clone_from(live);
                 tracing::debug!(settings = ?live, "applied");
                 Ok(())

@@ -13,14 +13,14 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::server::TlsStream;
-use zke_front::guest::Guest;
+use zke_front::guest::ClientOrigin;
 use zke_front::handshake;
+use zke_front::refusal_log::Reason;
 use zke_front::socket::{self, FLUSH_TIMEOUT};
-use zke_front::turned_away::Reason;
 use zke_wire::{ConnectRequest, FirstBytes};
 
 use crate::daemon::Daemon;
-use crate::seats::Seat;
+use crate::slots::ConnectionSlot;
 use crate::workers::Place;
 use crate::{four_letter, tls};
 
@@ -60,40 +60,40 @@ pub fn serve(
     stream: std::net::TcpStream,
     peer: SocketAddr,
     entrance: Entrance,
-    stay: Stay,
+    stay: ConnectionResources,
 ) -> impl Future<Output = ()> {
     let begun = Box::pin(begin(daemon, stream, peer, entrance, stay));
     async move {
         match begun.await {
-            Some(Begun::Plain(client, greeting)) => talk(client, greeting).await,
-            Some(Begun::Tls(client, greeting)) => Box::pin(talk(client, greeting)).await,
+            Some(AcceptedClient::Plain(client, greeting)) => serve_session(client, greeting).await,
+            Some(AcceptedClient::Tls(client, greeting)) => Box::pin(serve_session(client, greeting)).await,
             None => {}
         }
     }
 }
 
 /// The resources that a connection holds until it is closed.
-pub struct Stay {
-    pub seat: Seat,
+pub struct ConnectionResources {
+    pub seat: ConnectionSlot,
     pub _place: Place,
 }
 
 /// The connection of a client that asks for a session.
 struct Client<S> {
     daemon: Arc<Daemon>,
-    _stay: Stay,
+    _stay: ConnectionResources,
     stream: S,
 }
 
 /// The data and credentials received from a client so far.
 struct Greeting {
-    guest: Guest,
+    guest: ClientOrigin,
     request: ConnectRequest,
     /// The bytes after the request.
     buffer: BytesMut,
 }
 
-enum Begun {
+enum AcceptedClient {
     Plain(Box<Client<TcpStream>>, Box<Greeting>),
     Tls(Box<Client<TlsStream<TcpStream>>>, Box<Greeting>),
 }
@@ -104,8 +104,8 @@ async fn begin(
     stream: std::net::TcpStream,
     peer: SocketAddr,
     entrance: Entrance,
-    stay: Stay,
-) -> Option<Begun> {
+    stay: ConnectionResources,
+) -> Option<AcceptedClient> {
     // Register the socket with the runtime of the client's thread, because that runtime must receive its events.
     let stream = TcpStream::from_std(stream)
         .inspect_err(|error| tracing::warn!(%peer, %error, "cannot read from a client"))
@@ -119,21 +119,21 @@ async fn begin(
     let rejected = &daemon.clients.stats.connections_rejected;
     match accepted {
         Ok(Ok(Accepted::Plain(stream))) => {
-            let guest = Guest { peer, encrypted: false, subject: None };
+            let guest = ClientOrigin { peer, encrypted: false, subject: None };
             listen(daemon, stream, guest, until, stay)
                 .await
-                .map(|(client, greeting)| Begun::Plain(client, greeting))
+                .map(|(client, greeting)| AcceptedClient::Plain(client, greeting))
         }
         Ok(Ok(Accepted::Tls(stream))) => {
-            let guest = Guest { peer, encrypted: true, subject: tls::client_subject(&stream) };
+            let guest = ClientOrigin { peer, encrypted: true, subject: tls::client_subject(&stream) };
             listen(daemon, *stream, guest, until, stay)
                 .await
-                .map(|(client, greeting)| Begun::Tls(client, greeting))
+                .map(|(client, greeting)| AcceptedClient::Tls(client, greeting))
         }
         Ok(Err(error)) => {
             // The health checks of load balancers only connect and disconnect.
             if error.kind() == io::ErrorKind::InvalidData {
-                daemon.clients.turned_away.log(Some(peer.ip()), &Reason::Tls(error));
+                daemon.clients.refusal_log.log(Some(peer.ip()), &Reason::Tls(error));
             }
             rejected.add(1);
             None
@@ -182,9 +182,9 @@ async fn accept(daemon: &Daemon, stream: TcpStream, entrance: Entrance) -> io::R
 async fn listen<S: Transport>(
     daemon: Arc<Daemon>,
     mut stream: S,
-    guest: Guest,
+    guest: ClientOrigin,
     until: Instant,
-    mut stay: Stay,
+    mut stay: ConnectionResources,
 ) -> Option<(Box<Client<S>>, Box<Greeting>)> {
     let mut buffer = BytesMut::new();
     let first = tokio::select! {
@@ -218,7 +218,7 @@ async fn listen<S: Transport>(
 }
 
 /// Serves a client that asks for a session.
-async fn talk<S: Transport>(mut client: Box<Client<S>>, greeting: Box<Greeting>) {
+async fn serve_session<S: Transport>(mut client: Box<Client<S>>, greeting: Box<Greeting>) {
     let Client { daemon, stream, .. } = &mut *client;
     let (from, to) = stream.halves();
     let served = {

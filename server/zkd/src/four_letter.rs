@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use zke_admin::insight::Question;
 use zke_front::clients::Clients;
-use zke_front::guest::Guest;
+use zke_front::guest::ClientOrigin;
 
 use crate::daemon::Daemon;
 use crate::insight::{self, Caller};
@@ -39,7 +39,7 @@ pub const TRACE_MASK_LEN: usize = 8;
 
 /// Returns the answer to `word`, after which the connection is closed; `None` if the word is unknown.
 /// `argument` is the text after the word. `asker` is listed among the clients, as in ZooKeeper.
-pub async fn answer(word: [u8; 4], argument: &[u8], daemon: &Daemon, asker: &Guest) -> Option<String> {
+pub async fn answer(word: [u8; 4], argument: &[u8], daemon: &Daemon, asker: &ClientOrigin) -> Option<String> {
     let clients = &*daemon.clients;
     if let Some(question) = Question::of_word(&word) {
         return Some(insight::answer(daemon, question, Caller::Anonymous).await);
@@ -79,7 +79,7 @@ pub async fn answer(word: [u8; 4], argument: &[u8], daemon: &Daemon, asker: &Gue
         }
         "mntr" => monitor::mntr(&view::server(daemon).await, &clients.stats),
         "conf" => {
-            let configuration = clients.ensemble.state().read().configuration();
+            let configuration = clients.member.state().read().configuration();
             configuration::conf(&daemon.current_config(), &view::server(daemon).await, configuration.as_ref())
         }
         "dirs" => dirs(&view::server(daemon).await),

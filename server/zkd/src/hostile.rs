@@ -8,7 +8,7 @@ use std::path::Path;
 use bytes::BytesMut;
 use sha1::{Digest as _, Sha1};
 use zke_front::connection::{ConnectionId, Watches};
-use zke_front::reads::{self, Answered, Asker};
+use zke_front::reads::{self, Answered, Requester};
 use zke_front::replies;
 use zke_front::requests::{self, Action};
 use zke_front::stats::{Amounts, Namespaces};
@@ -96,7 +96,7 @@ impl Server {
                 return false;
             }
             Action::Read(mut read) => {
-                let asker = Asker {
+                let requester = Requester {
                     connection: CONNECTION,
                     session: SESSION,
                     identities: &self.identities,
@@ -104,7 +104,8 @@ impl Server {
                     reads: &self.reads,
                 };
                 let (state, out) = (&self.state, &mut self.out);
-                let mut answer = || reads::answer(&mut read, xid, state, &asker, usize::MAX, out, &mut None);
+                let mut answer =
+                    || reads::answer(&mut read, xid, state, &requester, usize::MAX, out, &mut None);
                 while let Answered::Part(_) = answer() {}
             }
             Action::Sync { .. } | Action::Auth { .. } | Action::Sasl { .. } => {}

@@ -81,7 +81,7 @@ type Answer = (StatusCode, String);
 /// Reports whether the process runs and its apply thread is not stuck.
 async fn livez(State(daemon): State<Arc<Daemon>>) -> Answer {
     let answered = tokio::task::spawn_blocking(move || {
-        daemon.clients.ensemble.state().try_read_for(LIVE_TIMEOUT).is_some()
+        daemon.clients.member.state().try_read_for(LIVE_TIMEOUT).is_some()
     });
     match answered.await {
         Ok(true) => (StatusCode::OK, "ok\n".to_owned()),
@@ -99,7 +99,7 @@ async fn readyz(State(daemon): State<Arc<Daemon>>) -> Answer {
 
 /// Returns why this member is not ready; `None` if it is.
 pub fn unready(clients: &Clients) -> Option<String> {
-    let status = clients.ensemble.status();
+    let status = clients.member.status();
     if clients.stop.is_cancelled() {
         return Some("this process is stopping".to_owned());
     }

@@ -94,7 +94,7 @@ pub async fn answer(daemon: &Daemon, question: Question, caller: Caller) -> Stri
 }
 
 async fn summary(daemon: &Daemon) -> Summary {
-    let ensemble = &daemon.clients.ensemble;
+    let ensemble = &daemon.clients.member;
     let (view, peers) = tokio::join!(view::server(daemon), daemon.insight.peers.get(peers(ensemble)));
     let status = ensemble.status();
     let problem = match (status.serving, status.stalled) {
@@ -156,7 +156,7 @@ fn sessions(clients: &Clients) -> Sessions {
             idle_ms: Some(millis(connection.silence(now))),
             requests: connection.received.get(),
             queued: connection.outstanding() as u64,
-            ephemerals: clients.ensemble.state().read().session(id).map(|one| one.num_ephemerals() as u64),
+            ephemerals: clients.member.state().read().session(id).map(|one| one.num_ephemerals() as u64),
         })
     });
     let unix_ms = |time: SystemTime| millis(time.duration_since(UNIX_EPOCH).unwrap_or_default());
@@ -168,7 +168,7 @@ fn sessions(clients: &Clients) -> Sessions {
         reason: verdict.reason.name(),
         verdict: verdict.text,
     });
-    let refusals = clients.turned_away.recent().into_iter().map(|refusal| Ending {
+    let refusals = clients.refusal_log.recent().into_iter().map(|refusal| Ending {
         time_ms: unix_ms(refusal.time),
         event: "Refused".to_owned(),
         session: None,

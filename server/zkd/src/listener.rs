@@ -13,11 +13,11 @@ use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use zke_front::turned_away::Reason;
+use zke_front::refusal_log::Reason;
 
 use crate::config::Listen;
 use crate::daemon::Daemon;
-use crate::entrance::{self, Entrance, Stay};
+use crate::entrance::{self, ConnectionResources, Entrance};
 use crate::workers::Workers;
 
 /// Connections that the kernel queues while we are busy: all clients of a failed member connect at once.
@@ -100,7 +100,7 @@ pub async fn run(socket: TcpListener, entrance: Entrance, daemon: Arc<Daemon>, w
             accepted = port.accept() => match accepted {
                 Ok((stream, peer)) => admit(&mut connections, &daemon, &workers, entrance, stream, peer),
                 Err(error) => {
-                    clients.turned_away.log(None, &Reason::System(error));
+                    clients.refusal_log.log(None, &Reason::System(error));
                     sleep(ACCEPT_RETRY).await;
                 }
             },
@@ -166,11 +166,11 @@ fn admit(
 ) {
     // On a dual-stack socket, an IPv4 client is shown, counted and identified by its IPv4 address.
     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-    let seat = match daemon.seats.take(peer.ip()) {
+    let seat = match daemon.slots.take(peer.ip()) {
         Ok(seat) => seat,
         Err(reason) => {
             daemon.clients.stats.connections_rejected.add(1);
-            return daemon.clients.turned_away.log(Some(peer.ip()), &reason);
+            return daemon.clients.refusal_log.log(Some(peer.ip()), &reason);
         }
     };
     // Replies are small and clients wait for them.
@@ -187,7 +187,7 @@ fn admit(
         Err(error) => return tracing::debug!(%peer, %error, "cannot hand a client to its thread"),
     };
     let (worker, place) = workers.place();
-    let stay = Stay { seat, _place: place };
+    let stay = ConnectionResources { seat, _place: place };
     connections.spawn_on(entrance::serve(Arc::clone(daemon), stream, peer, entrance, stay), worker);
 }
 

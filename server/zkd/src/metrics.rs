@@ -28,7 +28,7 @@ pub fn text(
     view: &ServerView,
     by_namespace: Vec<ByNamespace>,
 ) -> prometheus::Result<String> {
-    let (status, stats) = (&daemon.clients.ensemble.status(), &daemon.clients.stats);
+    let (status, stats) = (&daemon.clients.member.status(), &daemon.clients.stats);
     let mut families = Families(ProcessCollector::for_self().collect());
     families.zookeeper(view, stats);
     by_namespace.into_iter().for_each(|figure| families.by_namespace(&figure));

@@ -23,13 +23,13 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Follows the line of `my_id` as long as it is polled. `peers` is the peer address from the file. That port stays
 /// open, because the files of the other servers name it.
 pub(crate) async fn follow(daemon: Arc<Daemon>, my_id: ServerId, peers: Listen, security: Security) {
-    let ensemble = &daemon.clients.ensemble;
-    ensemble.serving().until(|serving| (serving == Serving::Yes).then_some(())).await;
+    let member = &daemon.clients.member;
+    member.serving().until(|serving| (serving == Serving::Yes).then_some(())).await;
     let mut seen = LogIndex(0);
     let mut known = None;
     let mut second_port = JoinSet::new();
     loop {
-        let configuration = next_configuration(ensemble, &mut seen).await;
+        let configuration = next_configuration(member, &mut seen).await;
         if let Some(line) = configuration.servers().find(|server| server.id == my_id)
             && let Some(before) = known.replace(line.clone())
         {
@@ -42,7 +42,7 @@ pub(crate) async fn follow(daemon: Arc<Daemon>, my_id: ServerId, peers: Listen, 
                 second_port.shutdown().await;
                 if line.peer.port != peers.port {
                     let address = Listen { port: line.peer.port, ..peers.clone() };
-                    second_port.spawn(serve_members(address, security.clone(), ensemble.clone()));
+                    second_port.spawn(serve_members(address, security.clone(), member.clone()));
                 }
             }
         }
@@ -51,10 +51,10 @@ pub(crate) async fn follow(daemon: Arc<Daemon>, my_id: ServerId, peers: Listen, 
 }
 
 /// Returns the configuration at an entry after `seen`, and advances `seen` to that entry.
-async fn next_configuration(ensemble: &MemberHandle, seen: &mut LogIndex) -> Configuration {
+async fn next_configuration(member: &MemberHandle, seen: &mut LogIndex) -> Configuration {
     loop {
-        ensemble.wait_applied(LogIndex(seen.0 + 1)).await;
-        let (applied, configuration) = ensemble.configuration().await;
+        member.wait_applied(LogIndex(seen.0 + 1)).await;
+        let (applied, configuration) = member.configuration().await;
         *seen = applied;
         if let Some(configuration) = configuration {
             return configuration;
@@ -71,11 +71,11 @@ fn moved(open: Option<&Listen>, before: Option<&Listen>, now: Option<&Listen>) -
     Some(Listen { host, port: now.port }).filter(|address| address != open)
 }
 
-async fn serve_members(address: Listen, security: Security, ensemble: MemberHandle) {
+async fn serve_members(address: Listen, security: Security, member: MemberHandle) {
     tracing::warn!(%address, "reconfig has moved the port for members: write it into the files of all servers too");
     let serving = async {
         let socket = peer_port::bind(&address, BindRetry::Always).await?;
-        anyhow::Ok(grpc::serve(socket, security, ensemble).await?)
+        anyhow::Ok(grpc::serve(socket, security, member).await?)
     };
     if let Err(error) = serving.await {
         tracing::error!("cannot serve members on {address}: {error:#}");

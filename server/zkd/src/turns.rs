@@ -16,15 +16,15 @@ const PATIENCE: Duration = Duration::from_secs(2);
 
 /// The queue of requests. Holds the time when the next list may begin.
 #[derive(Debug)]
-pub struct Turns(Mutex<Instant>);
+pub struct ListLimiter(Mutex<Instant>);
 
-impl Default for Turns {
+impl Default for ListLimiter {
     fn default() -> Self {
         Self(Mutex::new(Instant::now()))
     }
 }
 
-impl Turns {
+impl ListLimiter {
     /// Waits for earlier requests, then runs `work`. Returns `None` if the wait is too long.
     pub async fn take<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
         let turn = timeout(PATIENCE, async {
@@ -49,7 +49,7 @@ mod tests {
 
     #[tokio::test]
     async fn lists_get_a_tenth_of_the_time_and_the_rest_of_a_flood_is_turned_away() {
-        let turns = Turns::default();
+        let turns = ListLimiter::default();
         let begun = Instant::now();
         let work = || turns.take(|| sleep(Duration::from_millis(50)));
         let (first, second, ..) = tokio::join!(work(), work());

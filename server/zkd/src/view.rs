@@ -157,7 +157,7 @@ impl Mode {
 /// Collects the figures.
 pub async fn server(daemon: &Daemon) -> ServerView {
     let clients = &daemon.clients;
-    let status = clients.ensemble.status();
+    let status = clients.member.status();
     let mode = mode(daemon, &status).await;
     let alone = matches!(daemon.config.ensemble, Ensemble::Standalone);
     let latency = clients.stats.latency();
@@ -174,7 +174,7 @@ pub async fn server(daemon: &Daemon) -> ServerView {
         }
     });
     let Files { open: open_files, data_dir_bytes, log_dir_bytes } = files.await;
-    let state = clients.ensemble.state().read();
+    let state = clients.member.state().read();
     ServerView {
         mode,
         latency: LatencyMs { min: latency.min_ms(), avg: latency.avg_ms(), max: latency.max_ms() },
@@ -214,7 +214,7 @@ async fn mode(daemon: &Daemon, status: &MemberStatus) -> Mode {
 }
 
 async fn leader(daemon: &Daemon, status: &MemberStatus) -> LeaderView {
-    let progress = match timeout(PROGRESS_TIMEOUT, daemon.clients.ensemble.progress()).await {
+    let progress = match timeout(PROGRESS_TIMEOUT, daemon.clients.member.progress()).await {
         Ok(Ok(progress)) => progress,
         _ => Default::default(),
     };

@@ -10,7 +10,7 @@ use crate::history::{History, Item, Name, seconds};
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
     #[error("an ephemeral outlived its session: {seen} shows {path}, of session {session:#x}, after {end}")]
-    Outlived { seen: Name, path: String, session: i64, end: String },
+    ExpiredNodes { seen: Name, path: String, session: i64, end: String },
     #[error("the final dump has {path}, an ephemeral of session {session:#x}, after {end}")]
     InDump { path: String, session: i64, end: String },
     #[error(
@@ -168,7 +168,12 @@ fn outlived(history: &History, changes: &Changes) -> Vec<Fault> {
             let session = stat.ephemeral_owner;
             if bounds.get(&session).is_some_and(|end| zxid >= *end) {
                 let end = name_of_end(history, changes, session);
-                faults.push(Fault::Outlived { seen: history.name(index), path: path.clone(), session, end });
+                faults.push(Fault::ExpiredNodes {
+                    seen: history.name(index),
+                    path: path.clone(),
+                    session,
+                    end,
+                });
             }
         }
     }

@@ -14,7 +14,7 @@ use tokio_util::sync::PollSender;
 use zke_consensus::AsyncRuntime;
 use zke_consensus::peer::FrameStream;
 use zke_front::clients::Random;
-use zke_front::guest::Guest;
+use zke_front::guest::ClientOrigin;
 use zke_front::options::{Options, SessionTimeoutBounds};
 use zke_front::{handshake, socket};
 use zke_wire::{ConnectRequest, FirstBytes, FrameDecoder};
@@ -34,7 +34,7 @@ pub async fn serve(process: Process, stream: FrameStream) {
     let first = SimRuntime::timeout(clients.options.sessionless_timeout, first).await;
     let Ok(Some(FirstBytes::Frame(frame))) = first else { return };
     let Ok(request) = ConnectRequest::decode(frame) else { return };
-    let guest = Guest { peer: ([127, 0, 0, 1], 1).into(), encrypted: false, subject: None };
+    let guest = ClientOrigin { peer: ([127, 0, 0, 1], 1).into(), encrypted: false, subject: None };
     socket::serve(clients, guest, request, buffer, from, to).await;
 }
 

@@ -179,7 +179,7 @@ impl World {
 
     /// The administration handle of one member, whose process must be running.
     pub fn member(&self, member: usize) -> Member {
-        self.process(member).expect("this member runs").clients.ensemble.clone()
+        self.process(member).expect("this member runs").clients.member.clone()
     }
 
     /// The numbers of the running members.
@@ -193,7 +193,7 @@ impl World {
     }
 
     pub fn serves(&self, member: usize) -> bool {
-        let serving = |process: Process| process.clients.ensemble.serving().get() == Serving::Yes;
+        let serving = |process: Process| process.clients.member.serving().get() == Serving::Yes;
         self.process(member).is_some_and(serving)
     }
 

@@ -56,8 +56,8 @@ pub async fn leave(context: &Context, object: &ZkBackup) -> Result<Action, Error
             }
         }
         Removal::Start => start(client, &request, archive.as_deref().unwrap_or_default()).await?,
-        Removal::Done(farewell) => {
-            let complaint = match (&remover, farewell) {
+        Removal::Done(outcome_of_removal) => {
+            let complaint = match (&remover, outcome_of_removal) {
                 (Some(job), RemovalOutcome::LeftBehind(LeftBehind::JobFailed)) => {
                     let uid = job.uid().unwrap_or_default();
                     let pods = observe::pods(client, &request.namespace, &uid).await?;
@@ -65,9 +65,9 @@ pub async fn leave(context: &Context, object: &ZkBackup) -> Result<Action, Error
                 }
                 _ => None,
             };
-            say_goodbye(context, object, archive.as_deref(), farewell, complaint).await;
+            report_removal(context, object, archive.as_deref(), outcome_of_removal, complaint).await;
             drop_finalizer(client, object).await?;
-            tracing::info!(backup = request.name, ?farewell, "a backup was deleted");
+            tracing::info!(backup = request.name, ?outcome_of_removal, "a backup was deleted");
             // The Job's pod would prevent the deletion of the claim. A failed Job is kept for a while, so that its log
             // can be read.
             if let Some(job) = remover.filter(|job| outcome::state(job) != JobState::Failed) {
@@ -171,17 +171,17 @@ pub async fn create(jobs: &Api<Job>, job: &Job, what: &'static str) -> Result<()
     }
 }
 
-async fn say_goodbye(
+async fn report_removal(
     context: &Context,
     object: &ZkBackup,
     archive: Option<&str>,
-    farewell: RemovalOutcome,
+    outcome_of_removal: RemovalOutcome,
     complaint: Option<JobFailure>,
 ) {
     let Some(archive) = archive else { return };
     let request = Request::resolve(object.clone());
     let claim = request.claim();
-    let news = match farewell {
+    let news = match outcome_of_removal {
         RemovalOutcome::NothingToRemove => return,
         RemovalOutcome::Removed => {
             event(EventType::Normal, "ArchiveRemoved", format!("{archive} was removed"))

@@ -49,7 +49,7 @@ pub fn next(
 }
 
 /// Returns the status of a backup that could not be observed. Its phase stays the same.
-pub fn hindered(request: &Request, error: &Error, now: Timestamp) -> ZkBackupStatus {
+pub fn observation_failed(request: &Request, error: &Error, now: Timestamp) -> ZkBackupStatus {
     let mut report = Report { request, status: request.status.clone(), now };
     report.goes_on(request.phase(), error.reason(), error.chain());
     report.status

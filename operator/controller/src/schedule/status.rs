@@ -68,7 +68,11 @@ pub fn invalid(schedule: &ZkBackupSchedule, message: &str, now: Timestamp) -> Zk
 }
 
 /// Returns the status of a schedule that could not be observed.
-pub fn hindered(schedule: &ZkBackupSchedule, error: &Error, now: Timestamp) -> ZkBackupScheduleStatus {
+pub fn observation_failed(
+    schedule: &ZkBackupSchedule,
+    error: &Error,
+    now: Timestamp,
+) -> ZkBackupScheduleStatus {
     let status = schedule.status.clone().unwrap_or_default();
     let mut report = Report { schedule, status, now };
     report.set(condition::READY, false, error.reason(), error.chain());

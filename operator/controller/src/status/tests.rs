@@ -316,9 +316,9 @@ fn figures_that_move_with_every_write_are_no_news() {
     let mut later = status.clone();
     later.commit_index = Some(5_000);
     later.last_zxid = Some("0x300000000".to_owned());
-    assert!(!is_news(&status, &later));
+    assert!(!has_relevant_change(&status, &later));
     later.leader = Some("shop-0".to_owned());
-    assert!(is_news(&status, &later));
+    assert!(has_relevant_change(&status, &later));
 }
 
 fn after_an_election() -> (Observation, Decision) {

@@ -29,7 +29,7 @@ pub(super) const REFUSAL_PAUSE: Duration = Duration::from_millis(10);
 const WRONG_BATCH_PAUSE: Duration = Duration::from_millis(500);
 
 /// The result of one append, once it is known.
-pub(super) type Fate<R> = oneshot::Receiver<ClientWriteResult<TypeConfig<R>>>;
+pub(super) type AppendResult<R> = oneshot::Receiver<ClientWriteResult<TypeConfig<R>>>;
 
 impl<R: AsyncRuntime> Leadership<R> {
     /// Appends a batch if it is the next one of its origin. Returns where the origin must continue, if the origin has
@@ -89,14 +89,14 @@ impl<R: AsyncRuntime> Leadership<R> {
     pub(super) async fn resolve_fates(
         self: Arc<Self>,
         term: u64,
-        mut fates: mpsc::Receiver<(Origin, Fate<R>)>,
+        mut fates: mpsc::Receiver<(Origin, AppendResult<R>)>,
     ) {
         while let Some((origin, fate)) = fates.recv().await {
             let appended = matches!(fate.await, Ok(Ok(_)));
             if !appended {
                 R::sleep(REFUSAL_PAUSE).await;
             }
-            let mark = self.core.replica.glance().mark(origin);
+            let mark = self.core.replica.summary().mark(origin);
             let resume = self.in_term(term, |state| {
                 let next_sequence = state.sequencer.resolved(origin, appended, mark)?;
                 let link = state.links.get(&origin)?.clone();
@@ -122,7 +122,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// Returns the batch as it is written into the log, and the number of refused writes. If there is little room,
     /// writes that would grow the tree are replaced by refusals.
     async fn without_growth(&self, term: u64, batch: Bytes) -> Result<(Bytes, usize), CorruptProposal> {
-        let refuses = self.space.is_outgrown(batch.len(), || self.core.replica.glance().snapshot_bytes)
+        let refuses = self.space.is_outgrown(batch.len(), || self.core.replica.summary().snapshot_bytes)
             || self.in_term(term, |state| self.lacks_room(&state.low_on_space)) == Some(true);
         if !refuses {
             return Ok((batch, 0));

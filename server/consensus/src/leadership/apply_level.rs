@@ -28,7 +28,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// so a lost proposal does no harm.
     pub(super) fn raise_apply_level(&self, term: u64) {
         if !matches!(self.core.options.configured, Configured::ByOperator { .. })
-            || !self.core.replica.glance().serving
+            || !self.core.replica.summary().serving
         {
             self.raise_apply_level_to(term, u32::MAX);
         }
@@ -36,7 +36,7 @@ impl<R: AsyncRuntime> Leadership<R> {
 
     /// Raises the level to `highest` at most. Only one attempt runs at a time.
     pub(crate) fn raise_apply_level_to(&self, term: u64, highest: u32) {
-        let current = self.core.replica.glance().apply_level;
+        let current = self.core.replica.summary().apply_level;
         let highest = highest.min(self.core.options.newest_apply_level);
         if highest <= current {
             return;

@@ -16,7 +16,7 @@ use zke_wire::SessionId;
 
 use super::appends::REFUSAL_PAUSE;
 use super::{LEADING_REVIEW, Leadership};
-use crate::agreement::{Seen, Verdict};
+use crate::agreement::{DigestReport, Verdict};
 use crate::core::detach;
 use crate::lease::LeaseRequests;
 use crate::link_frame::{FromLeader, ToLeader};
@@ -52,7 +52,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         mut stream: FrameStream,
     ) -> io::Result<()> {
         let Some(term) = self.wait_begun().await else { return Ok(()) };
-        let mark = self.core.replica.glance().mark(origin);
+        let mark = self.core.replica.summary().mark(origin);
         let next_sequence = self.in_term(term, |state| {
             state.links.insert(origin, stream.outgoing.clone());
             state.apply_levels.insert(origin.member, newest_apply_level);
@@ -157,7 +157,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     }
 
     /// Compares the report of a member with those of the others.
-    fn on_state_report(&self, term: u64, member: MemberId, seen: Seen) {
+    fn on_state_report(&self, term: u64, member: MemberId, seen: DigestReport) {
         let voters = self.core.raft.voter_ids().map(MemberId).collect();
         let wrong = self.in_term(term, |state| match state.agreement.hear(&voters, member, seen) {
             Verdict::Alike => Vec::new(),

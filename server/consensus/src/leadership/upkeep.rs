@@ -23,7 +23,7 @@ const EXPIRED_NAMED_MAX: usize = 100;
 impl<R: AsyncRuntime> Leadership<R> {
     /// Expires sessions, deletes containers and TTL nodes, and samples which members are in sync, until the term ends.
     /// A session expires at most one interval late.
-    pub(crate) async fn keep_time(&self, term: u64) {
+    pub(crate) async fn run_upkeep(&self, term: u64) {
         self.core.replica.lead(term);
         let interval_ms = renew_interval_ms(self.core.options.lease_ms());
         let (mut before, mut before_ms) = (R::Instant::now(), self.core.clock.boot_ms());
@@ -31,7 +31,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         let mut reaper = Reaper::new(self.core.options.container_check_interval_ms);
         let mut proposed_age = Age::ZERO;
         while self.core.leads(term) {
-            self.solitude.set(self.is_alone());
+            self.sole_member.set(self.is_alone());
             self.core.checks.next(interval_ms).await;
             let now_ms = self.core.clock.boot_ms();
             // Another member may have become leader since `before`, but no session expires too early: a serving lease
@@ -42,7 +42,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             if was_confirmed_leader {
                 let elapsed_ms = now_ms.saturating_sub(before_ms);
                 self.expire_sessions(term, elapsed_ms, 2 * interval_ms).await;
-                self.remove_outlived(&mut reaper, elapsed_ms);
+                self.remove_expired(&mut reaper, elapsed_ms);
                 self.keep_age(&mut proposed_age);
             }
             (before, before_ms) = (R::Instant::now(), now_ms);
@@ -59,7 +59,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// for a suspension of the process.
     async fn expire_sessions(&self, term: u64, elapsed_ms: u64, step_ms_max: u64) {
         // Clients cannot connect again before they are admitted. From then on, their sessions have the full timeout.
-        if !self.core.replica.glance().serving {
+        if !self.core.replica.summary().serving {
             return;
         }
         // A skipped check would lose its time, and large writes would then extend all timeouts.
@@ -88,7 +88,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         }
     }
 
-    fn remove_outlived(&self, reaper: &mut Reaper, elapsed_ms: u64) {
+    fn remove_expired(&self, reaper: &mut Reaper, elapsed_ms: u64) {
         let search = |from| {
             self.core.replica.try_peek(|state| {
                 let now = self.now();
@@ -109,7 +109,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// age that this function wrote last.
     fn keep_age(&self, proposed: &mut Age) {
         let (ttl_nodes, written) = {
-            let known = self.core.replica.glance();
+            let known = self.core.replica.summary();
             (known.ttl_nodes, known.age)
         };
         let (Some(now), Some(written)) = (self.core.replica.age(), written) else { return };

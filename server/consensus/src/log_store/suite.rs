@@ -2,8 +2,8 @@
 //! files, fdatasync and threads, as in production, and with the simulated ones.
 //!
 //! The suite starts some logs at entry 1 or later. Our log accepts only entry 0, or the entry after a
-//! snapshot, so [`Begun`] writes the missing entries and hides them. The suite also truncates after the end
-//! of the log, which our log refuses, so [`Begun`] omits it.
+//! snapshot, so [`PendingSnapshot`] writes the missing entries and hides them. The suite also truncates after the end
+//! of the log, which our log refuses, so [`PendingSnapshot`] omits it.
 
 use std::fmt::Debug;
 use std::io;
@@ -60,8 +60,8 @@ struct OnDisk<L> {
     worker: fn() -> Worker,
 }
 
-impl<L: LogDriver> StoreBuilder<Config, Begun<L>, StateMachine, TempDir> for OnDisk<L> {
-    async fn build(&self) -> Result<(TempDir, Begun<L>, StateMachine), StorageError<Config>> {
+impl<L: LogDriver> StoreBuilder<Config, PendingSnapshot<L>, StateMachine, TempDir> for OnDisk<L> {
+    async fn build(&self) -> Result<(TempDir, PendingSnapshot<L>, StateMachine), StorageError<Config>> {
         let folder = TempDir::new().expect("a folder for this test");
         let disk = RealDisk::open(folder.path()).expect("the folder is there");
         let options = LogOptions { segment_bytes: SEGMENT_BYTES, ..LogOptions::new(MEMBER) };
@@ -71,7 +71,7 @@ impl<L: LogDriver> StoreBuilder<Config, Begun<L>, StateMachine, TempDir> for OnD
         let log_room = Arc::new(LogRoom::new(log.reader(), log.reserve()));
         let log =
             LogStore::new((self.drive)(log), Arc::new(Flushes::new(Arc::new(SystemClock))), Arc::default());
-        let log = Begun { log, first: 0 };
+        let log = PendingSnapshot { log, first: 0 };
         let machine =
             StateMachine::new(blank_replica(), snapshots, (self.worker)(), Arc::default(), log_room);
         Ok((folder, log, machine))
@@ -79,7 +79,7 @@ impl<L: LogDriver> StoreBuilder<Config, Begun<L>, StateMachine, TempDir> for OnD
 }
 
 /// A log that was started at `first`. The entries before it are hidden.
-struct Begun<L: LogDriver> {
+struct PendingSnapshot<L: LogDriver> {
     log: LogStore<L>,
     first: u64,
 }
@@ -89,7 +89,7 @@ fn store<L: LogDriver>(log: &mut LogStore<L>) -> &mut impl RaftLogStorage<Config
     log
 }
 
-impl<L: LogDriver> RaftLogStorage<Config> for Begun<L> {
+impl<L: LogDriver> RaftLogStorage<Config> for PendingSnapshot<L> {
     type LogReader = BegunView<L>;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Config>> {
@@ -168,7 +168,7 @@ async fn run_suite<L: LogDriver>(on_disk: OnDisk<L>) {
     macro_rules! run {
         ($($test:ident)*) => {$(
             let (_folder, log, replica) = on_disk.build().await.expect("an empty store");
-            let passed = Suite::<Config, Begun<L>, StateMachine, OnDisk<L>, TempDir>::$test(log, replica).await;
+            let passed = Suite::<Config, PendingSnapshot<L>, StateMachine, OnDisk<L>, TempDir>::$test(log, replica).await;
             passed.expect(stringify!($test));
         )*};
     }

@@ -14,9 +14,9 @@ use crate::visit::Visit;
 use crate::{chart, text};
 
 pub async fn show(visit: Visit) -> Response {
-    let survey = visit.console.clients.ensemble.survey().await;
+    let survey = visit.console.clients.member.survey().await;
     let page = visit.in_turn(move |visit| {
-        let status = visit.console.clients.ensemble.status();
+        let status = visit.console.clients.member.status();
         Ok(render(visit, &status, &members::of(&status, &survey)))
     });
     respond(&visit, page.await)

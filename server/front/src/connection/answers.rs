@@ -8,11 +8,11 @@ use zke_wire::{ConnectResponse, ErrorCode, SessionId, Zxid};
 
 use super::signals::Signal;
 use super::unsent::LongText;
-use super::{Arrival, Asked, Attached, Connection, Ending, Held, Inner, Proposed, Watches};
+use super::{Arrival, Attached, Connection, DeferredReply, Ending, Inner, PendingRead, Proposed, Watches};
 use crate::activity;
-use crate::endings::{Cause, Objection};
+use crate::endings::{Cause, CloseReason};
 use crate::fifo::CHEAP_COST_MAX;
-use crate::reads::{self, Answered, Asker};
+use crate::reads::{self, Answered, Requester};
 use crate::replies;
 
 /// An upper bound on the size of every answer of a fixed length.
@@ -80,7 +80,7 @@ impl Connection {
                 return true;
             }
         };
-        inner.waits_no_more(arrival, &self.stats);
+        inner.release_outstanding(arrival, &self.stats);
         // The session has ended or has moved to another connection.
         if matches!(applied.result, Err(ErrorCode::SessionMoved | ErrorCode::SessionExpired)) {
             inner.end(Ending::Cut, &self.signals, &self.stats);
@@ -93,7 +93,7 @@ impl Connection {
         let response = replies::of_write(applied);
         if matches!(applied.result, Ok(Reply::Reconfigured { .. })) {
             inner.has_changed_ensemble = true;
-            inner.held = Some(Box::new(Held { xid, zxid: applied.zxid, response }));
+            inner.held = Some(Box::new(DeferredReply { xid, zxid: applied.zxid, response }));
         } else {
             self.push(&mut inner, 1, |_, out| response.encode(xid, applied.zxid, out));
         }
@@ -134,7 +134,7 @@ impl Connection {
     pub(super) fn answer_ready(&self, inner: &mut Inner, state: &State, watches: &Watches) {
         let before = inner.unwritten_bytes;
         while let Some(mut asked) = inner.fifo.next_ready() {
-            inner.waits_no_more(asked.arrival, &self.stats);
+            inner.release_outstanding(asked.arrival, &self.stats);
             // The data may have grown since the read was queued. The read cannot wait if a later write is already
             // proposed.
             let left = (before + CHEAP_COST_MAX).saturating_sub(inner.unwritten_bytes);
@@ -153,7 +153,7 @@ impl Connection {
     pub(super) fn answer(
         &self,
         inner: &mut Inner,
-        asked: &mut Asked,
+        asked: &mut PendingRead,
         state: &State,
         watches: &Watches,
         max_bytes: usize,
@@ -162,7 +162,7 @@ impl Connection {
         if inner.ending >= Ending::Flushing {
             return Answered::Whole(0);
         }
-        let Asked { arrival: Arrival { xid, received, .. }, read } = asked;
+        let PendingRead { arrival: Arrival { xid, received, .. }, read } = asked;
         let operation = read.operation();
         let mut answered = Answered::Whole(0);
         let mut long = None;
@@ -170,8 +170,8 @@ impl Connection {
         self.push(inner, 0, |identities, out| {
             let identities = identities.as_slice();
             let reads = &self.stats.reads_by_namespace;
-            let asker = Asker { connection: self.id, session, identities, watches, reads };
-            answered = reads::answer(read, *xid, state, &asker, max_bytes, out, &mut long);
+            let requester = Requester { connection: self.id, session, identities, watches, reads };
+            answered = reads::answer(read, *xid, state, &requester, max_bytes, out, &mut long);
         });
         if let Some(text) = long {
             self.push_text(inner, LongText::Children(text));
@@ -188,7 +188,7 @@ impl Connection {
             Answered::TooLong => {}
             Answered::WatchesLost => {
                 tracing::warn!(peer = %self.peer, "closing a connection: there is no memory for its watches");
-                inner.trace.blame(Cause::Member(Objection::Watches));
+                inner.trace.blame(Cause::Member(CloseReason::Watches));
                 inner.end(Ending::Cut, &self.signals, &self.stats);
                 return Answered::Whole(0);
             }

@@ -7,7 +7,7 @@ use zke_wire::{ErrorCode, Response, Zxid};
 
 use super::{Attached, Connection, Ending, Inner};
 use crate::clients::Random;
-use crate::endings::{Cause, Objection};
+use crate::endings::{Cause, CloseReason};
 use crate::identity::{AuthError, Identities};
 use crate::known::Known;
 use crate::options::SaslOptions;
@@ -37,9 +37,9 @@ impl Connection {
         xid: i32,
         token: &Bytes,
         tokens: &Tokens,
-        ensemble: &MemberHandle<R>,
+        member: &MemberHandle<R>,
     ) -> Result<(), AuthError> {
-        if !ensemble.state().read().has_scheme("k8s") {
+        if !member.state().read().has_scheme("k8s") {
             return self.add_identity(xid, |_| Err(AuthError::SchemeTooNew));
         }
         self.add_identity(xid, |identities| identities.add_by_token(token, tokens))
@@ -67,7 +67,7 @@ impl Connection {
         };
         if matches!(added, Err(AuthError::OtherEnsemble | AuthError::SchemeTooNew)) {
             // As in ZooKeeper: after AuthFailed the client would give up. Without an answer it tries the next server.
-            inner.trace.blame(Cause::Member(Objection::Credentials));
+            inner.trace.blame(Cause::Member(CloseReason::Credentials));
             inner.end(Ending::Cut, &self.signals, &self.stats);
             return added;
         }
@@ -77,7 +77,7 @@ impl Connection {
         };
         self.answer_credentials(&mut inner, xid, &response);
         if added.is_err() {
-            inner.trace.blame(Cause::Member(Objection::Credentials));
+            inner.trace.blame(Cause::Member(CloseReason::Credentials));
             inner.end(Ending::Flushing, &self.signals, &self.stats);
         }
         added
@@ -118,7 +118,7 @@ impl Connection {
             Err(_) if options.failed_clients_stay && refusal == ErrorCode::AuthFailed => None,
             Err(_) => {
                 self.push(inner, 1, |_, out| Response::encode_sasl_error(refusal, xid, out));
-                inner.trace.blame(Cause::Member(Objection::Credentials));
+                inner.trace.blame(Cause::Member(CloseReason::Credentials));
                 inner.end(Ending::Flushing, &self.signals, &self.stats);
                 return step.map(|_| ());
             }
@@ -135,7 +135,7 @@ impl Connection {
             return true;
         }
         self.answer_credentials(&mut inner, xid, &Response::Error(ErrorCode::SessionClosedRequireSaslAuth));
-        inner.trace.blame(Cause::Member(Objection::Credentials));
+        inner.trace.blame(Cause::Member(CloseReason::Credentials));
         inner.end(Ending::Flushing, &self.signals, &self.stats);
         false
     }
@@ -156,7 +156,7 @@ impl Connection {
     /// Removes the identities of a disconnected client from the replicated state, where they would stay until its
     /// session ends. Otherwise a client that connects again and again could fill the memory of all members. The few
     /// bytes that most clients have are not worth a log entry.
-    pub fn withdraw_identities<R: AsyncRuntime>(&self, ensemble: &MemberHandle<R>) {
+    pub fn withdraw_identities<R: AsyncRuntime>(&self, member: &MemberHandle<R>) {
         const FEW_BYTES: usize = 1 << 10;
         let inner = self.inner.lock();
         let Some(Attached { id: session, epoch: attach_epoch, .. }) = inner.session else { return };
@@ -164,7 +164,7 @@ impl Connection {
         if in_log.iter().map(|identity| identity.scheme.len() + identity.id.len()).sum::<usize>() > FEW_BYTES
         {
             // If there is no room for another proposal, the identities stay.
-            let _ = ensemble.propose(Command::Identify { session, attach_epoch, identities: Vec::new() });
+            let _ = member.propose(Command::Identify { session, attach_epoch, identities: Vec::new() });
         }
     }
 

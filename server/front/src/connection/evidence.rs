@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::{Connection, Ending};
-use crate::endings::{Cause, Evidence, Facts, Objection};
+use crate::endings::{Cause, CloseReason, Evidence, Facts};
 
 /// The part of the measurements that is under the connection's lock.
 #[derive(Debug, Default)]
@@ -54,7 +54,7 @@ impl Connection {
         let mut inner = self.inner.lock();
         let is_free = inner.trace.cause.is_none() && !inner.fifo.has_writes() && !inner.trace.has_unanswered;
         if is_free {
-            inner.trace.blame(Cause::Member(Objection::Balance));
+            inner.trace.blame(Cause::Member(CloseReason::Balance));
             self.stop_reading();
         }
         is_free

@@ -60,7 +60,7 @@ impl Connection {
         let mut inner = self.inner.lock();
         let Some(mut asked) = inner.fifo.next_expensive() else { return Ok(()) };
         let arrival = asked.arrival;
-        inner.waits_no_more(arrival, &self.stats);
+        inner.release_outstanding(arrival, &self.stats);
         let max_bytes = room(self.stats.unwritten_bytes.get());
         let answered = self.answer(&mut inner, &mut asked, state, watches, max_bytes);
         if let Answered::Whole(_) = answered {

@@ -178,7 +178,7 @@ impl Connection {
     }
 
     /// Records that the socket has accepted some of the bytes, but not all.
-    pub fn has_taken_some(&self, now: Duration) {
+    pub fn record_partial_write(&self, now: Duration) {
         self.inner.lock().writing_since = Some(now);
     }
 

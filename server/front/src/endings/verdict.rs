@@ -55,18 +55,18 @@ pub enum Cause {
     Unread,
     /// The member's serving lease ended, or the member lagged so much that it needed a snapshot.
     NotServing,
-    Member(Objection),
+    Member(CloseReason),
 }
 
 /// Why a member closes one connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Objection {
+pub enum CloseReason {
     #[error("a request was longer than jute.maxbuffer allows")]
     TooLong,
     #[error("a request was not valid")]
     Invalid,
     #[error("the rest of a long request did not arrive")]
-    HalfSent,
+    PartialRequest,
     #[error("there was no memory for its watches")]
     Watches,
     #[error("the credentials were missing or wrong")]

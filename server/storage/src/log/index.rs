@@ -36,7 +36,7 @@ pub(super) struct Index {
 
 /// The reason why an operation is invalid in the current state of the log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Misfit {
+pub(super) enum InvalidOperation {
     #[error("entry {found:?} does not follow {last:?}")]
     Entry { found: LogId, last: Option<LogId> },
     #[error("vote {found:?} must not follow {before:?}")]
@@ -92,30 +92,30 @@ impl Index {
     }
 
     /// Checks whether all of `ids` can be appended.
-    pub fn check_append(&self, ids: impl Iterator<Item = LogId>) -> Result<(), Misfit> {
+    pub fn check_append(&self, ids: impl Iterator<Item = LogId>) -> Result<(), InvalidOperation> {
         let mut last = self.head.last;
         for found in ids {
             let follows = last.map_or(found.index == 0, |last| {
                 last.index.checked_add(1) == Some(found.index) && found.term >= last.term
             });
             if !follows {
-                return Err(Misfit::Entry { found, last });
+                return Err(InvalidOperation::Entry { found, last });
             }
             last = Some(found);
         }
         Ok(())
     }
 
-    pub fn append(&mut self, id: LogId, slot: Slot) -> Result<(), Misfit> {
+    pub fn append(&mut self, id: LogId, slot: Slot) -> Result<(), InvalidOperation> {
         self.check_append([id].into_iter())?;
         self.slots.push_back(slot);
         self.head.last = Some(id);
         Ok(())
     }
 
-    pub fn save_vote(&mut self, vote: Vote) -> Result<(), Misfit> {
+    pub fn save_vote(&mut self, vote: Vote) -> Result<(), InvalidOperation> {
         match self.head.vote {
-            Some(before) if !vote.may_follow(&before) => Err(Misfit::Vote { found: vote, before }),
+            Some(before) if !vote.may_follow(&before) => Err(InvalidOperation::Vote { found: vote, before }),
             _ => {
                 self.head.vote = Some(vote);
                 Ok(())
@@ -124,11 +124,11 @@ impl Index {
     }
 
     /// Removes all entries after `after`.
-    pub fn truncate_after(&mut self, after: Option<LogId>) -> Result<(), Misfit> {
+    pub fn truncate_after(&mut self, after: Option<LogId>) -> Result<(), InvalidOperation> {
         let next = after.map_or(0, |after| after.index.saturating_add(1));
         let Head { purged, last, .. } = self.head;
         if next > self.next_index() || next < self.head.first_index() {
-            return Err(Misfit::Truncate { after, purged, last });
+            return Err(InvalidOperation::Truncate { after, purged, last });
         }
         match next.checked_sub(self.first) {
             Some(kept) => self.slots.truncate(kept as usize),
@@ -142,11 +142,11 @@ impl Index {
     }
 
     /// Removes all entries up to and including `upto`. If a snapshot was installed, `upto` may be after the last entry.
-    pub fn purge(&mut self, upto: LogId) -> Result<(), Misfit> {
+    pub fn purge(&mut self, upto: LogId) -> Result<(), InvalidOperation> {
         if let Some(from) = self.head.purged
             && upto.index < from.index
         {
-            return Err(Misfit::Purge { from, to: upto });
+            return Err(InvalidOperation::Purge { from, to: upto });
         }
         let first = upto.index.saturating_add(1);
         if first >= self.next_index() {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 
 use super::entry::{Entry, LogId, Vote};
-use super::index::{Index, Misfit, Position, Slot};
+use super::index::{Index, InvalidOperation, Position, Slot};
 use super::record::{self, Head, Record};
 use super::segment::{self, Segment};
 use super::writer::Ticketed;
@@ -341,8 +341,8 @@ fn cost(entry: &Entry) -> usize {
     entry.payload.bytes().len() + ENTRY_BYTES
 }
 
-impl From<Misfit> for StorageError {
-    fn from(misfit: Misfit) -> Self {
+impl From<InvalidOperation> for StorageError {
+    fn from(misfit: InvalidOperation) -> Self {
         StorageError::OutOfOrder { what: misfit.to_string() }
     }
 }

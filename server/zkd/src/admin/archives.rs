@@ -20,7 +20,7 @@ use zke_consensus::{AdminError, Capture, MemberHandle, OldSessions, Restoration}
 use zke_tree::MemberId;
 
 use super::{ensemble_id, refused};
-use crate::checksum::Expecting;
+use crate::checksum::VerifyingReader;
 
 /// Bytes of one message; far below the default limit of gRPC.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -124,7 +124,7 @@ pub(super) async fn restore(
     let archive = Incoming { chunks: incoming, rest: Bytes::new() };
     let archive: Box<dyn Read + Send> = match asked.sha256.as_str() {
         "" => Box::new(archive),
-        sha256 => Box::new(Expecting::new(archive, sha256)),
+        sha256 => Box::new(VerifyingReader::new(archive, sha256)),
     };
     let restoring = ensemble.restore(MemberId(asked.expect_member_id), restoration, archive);
     tokio::pin!(restoring);

@@ -24,7 +24,7 @@ impl Reset {
         resets: &mpsc::Sender<Reset>,
     ) -> Result<(), Status> {
         let status = match disk {
-            Disk::Open(front) => Some(front.daemon.clients.ensemble.status()),
+            Disk::Open(front) => Some(front.daemon.clients.member.status()),
             Disk::Corrupt(_) => None,
         };
         let own = status.as_ref().map_or(0, |status| status.identity.member.0);

@@ -21,7 +21,7 @@ use zke_wire::Zxid;
 use super::ReportTo;
 use super::file::Verified;
 use super::folder::{Folder, storage};
-use super::member::{Door, runtime, status, within};
+use super::member::{MemberTarget, runtime, status, within};
 use super::report::{Failure, Outcome, Reason, Report};
 
 /// The member writes its state to its disk before it sends the first byte.
@@ -35,7 +35,7 @@ const NAME_BYTES_MAX: usize = 200;
 #[derive(Debug, Clone, Args)]
 pub struct Backup {
     #[command(flatten)]
-    door: Door,
+    door: MemberTarget,
     /// The name of the archive. It can contain letters, digits, '-', '_' and '.'
     #[arg(long)]
     name: String,

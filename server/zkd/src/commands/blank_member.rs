@@ -16,7 +16,7 @@ use zke_admin::v1::{DiskState, RestoreChunk, RestoreRequest, StatusResponse};
 use zke_consensus::OldSessions;
 use zke_tree::{EnsembleId, MemberId};
 
-use super::member::{Door, runtime, status, within};
+use super::member::{MemberTarget, runtime, status, within};
 use super::report::{Failure, Outcome, Reason};
 
 /// Bytes of one message; far below the default limit of gRPC.
@@ -32,7 +32,7 @@ const RESTART_POLL: Duration = Duration::from_millis(200);
 #[derive(Debug, Clone, Args)]
 pub struct BlankMember {
     #[command(flatten)]
-    door: Door,
+    door: MemberTarget,
     /// The id of the new ensemble
     #[arg(long, value_name = "HEX32", requires = "member_id", requires = "pod", requires = "peer_address")]
     ensemble_id: Option<EnsembleId>,

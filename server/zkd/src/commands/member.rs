@@ -22,7 +22,7 @@ const STATUS_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Which member is meant, and how it is reached.
 #[derive(Debug, Clone, Args)]
-pub struct Door {
+pub struct MemberTarget {
     /// The identity of the member, such as zkensemble://namespace/ensemble/pod
     #[arg(long, value_name = "URI", requires = "address", requires = "tls_dir")]
     pub member: Option<String>,
@@ -37,7 +37,7 @@ pub struct Door {
     pub socket: Option<PathBuf>,
 }
 
-impl Door {
+impl MemberTarget {
     /// # Errors
     /// `MemberSilent` if there is no answer for half a minute, or if a different member answers.
     pub async fn open(&self) -> Outcome<AdminClient<Channel>> {

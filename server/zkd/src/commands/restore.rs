@@ -21,7 +21,7 @@ use super::file::{Verified, verify};
 use super::folder::storage;
 use super::member::chain;
 use super::report::{Failure, Outcome, Reason, Report};
-use crate::checksum::{Changed, Expecting};
+use crate::checksum::{Changed, VerifyingReader};
 use crate::start::{ALONE_NAME, LOG_SEGMENT_BYTES};
 
 /// Large enough to read a network volume at full speed.
@@ -82,7 +82,7 @@ impl Restore {
             sessions: OldSessions::End,
         };
         let archive = open(&self.file).map_err(|error| Failure::io("open the archive again", &error))?;
-        let archive = Expecting::new(archive, sha256);
+        let archive = VerifyingReader::new(archive, sha256);
         let fresh = rand::random::<u64>().max(1);
         restore_offline(&disk, LOG_SEGMENT_BYTES, ALONE_NAME, fresh, asked, archive)
             .map_err(|error| because(&error))?;

@@ -165,12 +165,12 @@ async fn answer(
         "is_read_only" => answers::is_read_only(&view::server(daemon).await),
         "last_snapshot" => answers::last_snapshot(&daemon.config.data_dir)
             .ok_or("there is no snapshot yet: all data is in the log")?,
-        "leader" => answers::leader(&clients.ensemble.status()).ok_or("server is not initialized")?,
+        "leader" => answers::leader(&clients.member.status()).ok_or("server is not initialized")?,
         "monitor" => {
             let by_namespace = super::by_namespace(daemon);
             answers::monitor(&view::server(daemon).await, &clients.stats, by_namespace)
         }
-        "observers" => answers::observers(&view::server(daemon).await, &clients.ensemble.status()),
+        "observers" => answers::observers(&view::server(daemon).await, &clients.member.status()),
         "server_stats" => answers::server_stats(&view::server(daemon).await, &clients.stats),
         "stats" => {
             let mut answer = answers::server_stats(&view::server(daemon).await, &clients.stats);
@@ -180,8 +180,8 @@ async fn answer(
         }
         "system_properties" => answers::system_properties(),
         "voting_view" => {
-            let configuration = clients.ensemble.state().read().configuration();
-            answers::voting_view(&daemon.config, &clients.ensemble.status(), configuration.as_ref())
+            let configuration = clients.member.state().read().configuration();
+            answers::voting_view(&daemon.config, &clients.member.status(), configuration.as_ref())
         }
         "watch_summary" => {
             turns.take(|| answers::watch_summary(lists::watch_summary(clients))).await.ok_or_else(too_many)?
@@ -193,7 +193,7 @@ async fn answer(
             let made = turns.take(|| answers::watches_by_path(&lists::watches_by_path(clients)));
             made.await.ok_or_else(too_many)?
         }
-        "zabstate" => answers::zabstate(&daemon.current_config(), &clients.ensemble.status()),
+        "zabstate" => answers::zabstate(&daemon.current_config(), &clients.member.status()),
         "connection_stat_reset" => {
             four_letter::reset_connections(clients);
             Map::new()

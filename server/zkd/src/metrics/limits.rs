@@ -9,7 +9,7 @@ use crate::daemon::Daemon;
 
 impl Families {
     pub(super) fn limits(&mut self, daemon: &Daemon, status: &MemberStatus) {
-        let seats = daemon.seats.usage();
+        let slots = daemon.slots.usage();
         let volumes = [&daemon.config.data_dir, &daemon.config.log_dir].map(|folder| volume(folder));
         let fullest = volumes.into_iter().flatten().max_by(|a, b| (a.0 / a.1).total_cmp(&(b.0 / b.1)));
         let (volume_used, volume_size) = fullest.unzip();
@@ -17,14 +17,14 @@ impl Families {
             (
                 "zkd_connections",
                 "Connections to the client ports",
-                Some(seats.total as f64),
-                Some(seats.total_max as f64),
+                Some(slots.total as f64),
+                Some(slots.total_max as f64),
             ),
             (
                 "zkd_address_connections",
                 "Connections of the client address that has the most",
-                Some(seats.of_address.into()),
-                seats.of_address_max.map(|max| max.get().into()),
+                Some(slots.of_address.into()),
+                slots.of_address_max.map(|max| max.get().into()),
             ),
             (
                 "zkd_tree_bytes",

@@ -145,7 +145,7 @@ pub struct Sessions {
 }
 
 pub fn sessions(clients: &Clients) -> Sessions {
-    let state = clients.ensemble.state().read();
+    let state = clients.member.state().read();
     let timeouts = state.sessions().take(MAX_ENTRIES).map(|session| (session.id.0, session.timeout_ms));
     let timeouts: Vec<(i64, i32)> = timeouts.collect();
     let timeouts = Listed { taken: timeouts.len(), entries: timeouts, total: state.session_count() };

@@ -75,7 +75,7 @@ fn skip_acl_opens_every_node() {
 #[test]
 fn each_write_is_done_by_those_who_were_proven_before_it_was_sent() {
     let server = Server::start();
-    let ensemble = &server.clients.ensemble;
+    let ensemble = &server.clients.member;
     while !ensemble.state().read().keeps_identities() {
         sleep(Duration::from_millis(10));
     }
@@ -135,7 +135,7 @@ fn whoever_knows_a_multiple_of_the_key_may_use_what_its_owner_made() {
 #[test]
 fn many_identities_leave_the_state_with_their_connection() {
     let server = Server::start();
-    let state = server.clients.ensemble.state();
+    let state = server.clients.member.state();
     while !state.read().keeps_identities() {
         sleep(Duration::from_millis(10));
     }

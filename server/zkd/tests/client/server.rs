@@ -103,6 +103,6 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         self.stop();
-        self.runtime.block_on(self.clients.ensemble.shutdown());
+        self.runtime.block_on(self.clients.member.shutdown());
     }
 }

@@ -182,7 +182,7 @@ fn a_stop_answers_what_was_read_and_then_hangs_up() {
     assert_eq!(client.reply(OpCode::GetData).0.xid, 3);
     assert!(client.hung_up());
     assert!(std::net::TcpStream::connect(server.address).is_err());
-    assert!(server.clients.ensemble.state().read().session(granted.session_id).is_some());
+    assert!(server.clients.member.state().read().session(granted.session_id).is_some());
 }
 
 #[test]
@@ -255,7 +255,7 @@ fn a_session_taken_up_through_another_member_ends_its_connection_here() {
         password: granted.password,
         timeout_ms: granted.timeout_ms,
     };
-    server.clients.ensemble.propose(elsewhere).unwrap();
+    server.clients.member.propose(elsewhere).unwrap();
     assert!(client.hung_up());
     let (mut other, _) = Raw::connect(server.address);
     assert!(other.call(raw::exists("/kept")).is_ok());
@@ -267,7 +267,7 @@ fn a_write_of_a_session_that_was_closed_elsewhere_has_no_answer() {
     let (mut client, granted) = Raw::connect(server.address);
     let (mut other, _) = Raw::connect(server.address);
     let close = Command::CloseSession { session: granted.session_id, attach_epoch: 0 };
-    server.clients.ensemble.propose(close).unwrap();
+    server.clients.member.propose(close).unwrap();
     client.send(1, &raw::create("/late", "", 0));
     assert!(client.hung_up());
     assert_eq!(other.call(raw::exists("/late")), Err(ErrorCode::NoNode));

@@ -65,7 +65,7 @@ impl Operator {
     }
 
     async fn take_control(&self) -> Option<Control> {
-        let admin = self.world.process(self.world.leader()?)?.clients.ensemble.clone();
+        let admin = self.world.process(self.world.leader()?)?.clients.member.clone();
         let epoch = admin.take_control().await.ok()?;
         let status = admin.status();
         Some(Control { admin, epoch, status })
@@ -183,7 +183,7 @@ impl Operator {
 
     /// Makes the blank disk on a machine a learner.
     async fn add_learner_on(&self, control: &Control, machine: usize) -> Option<(MemberId, LogIndex)> {
-        let blank = self.world.process(machine)?.clients.ensemble.clone();
+        let blank = self.world.process(machine)?.clients.member.clone();
         let id = blank.status().identity.member;
         blank.join(control.status.identity.ensemble?, id).ok()?;
         let node = self.world.node(machine);

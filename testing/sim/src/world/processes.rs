@@ -193,7 +193,7 @@ impl World {
         self.inner.network.listen(
             &address(member).address,
             member,
-            process.clients.ensemble.clone(),
+            process.clients.member.clone(),
             time.clone(),
         );
         self.inner.machines.lock()[member].process = Some(process.clone());
@@ -205,7 +205,7 @@ impl World {
     }
 
     async fn await_failure(self, member: usize, process: Process) {
-        let reason = process.clients.ensemble.failed().await;
+        let reason = process.clients.member.failed().await;
         process.failed.store(true, Relaxed);
         self.note(format!("member {member} cannot go on: {reason}"));
     }
@@ -221,7 +221,7 @@ impl World {
         }
         process.clients.stop.cancel();
         process.clients.hub.serve(false);
-        process.clients.ensemble.shutdown().await;
+        process.clients.member.shutdown().await;
         if how == End::Stop {
             self.inner.network.unplug(member);
             self.reboot_disk(member, End::Kill);

@@ -276,7 +276,7 @@ impl Player {
     }
 
     fn role(&self, member: usize) -> Option<Role> {
-        Some(self.world.process(member)?.clients.ensemble.status().role)
+        Some(self.world.process(member)?.clients.member.status().role)
     }
 
     fn look_at(&self, member: usize, out: &mut String) {
@@ -284,12 +284,12 @@ impl Player {
             _ = writeln!(out, "{} does not run", member + 1);
             return;
         };
-        let does = match process.clients.ensemble.status().role {
+        let does = match process.clients.member.status().role {
             Role::Leader => "leads",
             Role::Follower | Role::Candidate => "does not lead",
             Role::Learner => "has no vote",
         };
-        let serves = match process.clients.ensemble.serving().get() {
+        let serves = match process.clients.member.serving().get() {
             Serving::Yes => "serves".to_owned(),
             Serving::No(reason) => format!("turns clients away: {reason}"),
         };

@@ -133,9 +133,9 @@ fn the_same_look_gives_the_same_status() {
             let seen = observation(&[0, 1, 2]);
             let next =
                 super::super::next(&ensemble, &seen, &template, &wait, Chosen::Taken, &failures, later);
-            let is_news = is_news(&ensemble.status, &next);
+            let has_relevant_change = has_relevant_change(&ensemble.status, &next);
             ensemble.status = next;
-            is_news
+            has_relevant_change
         };
         assert!(look_again(seconds));
         assert!(!look_again(seconds + 1), "{error}: {:?}", ensemble.status.conditions);

@@ -164,7 +164,7 @@ async fn watch_power(world: World, over: Arc<AtomicBool>) {
 async fn renew(world: &World) {
     let leader = world.leader().unwrap_or_default();
     let machine = (leader + 1) % MEMBERS;
-    let Some(old) = world.process(machine).map(|process| process.clients.ensemble.status().identity.member)
+    let Some(old) = world.process(machine).map(|process| process.clients.member.status().identity.member)
     else {
         return;
     };
@@ -181,7 +181,7 @@ async fn renew(world: &World) {
 /// wait.
 async fn step(world: &World, machine: usize, old: MemberId) -> Option<bool> {
     let leader = world.leader()?;
-    let admin = world.process(leader)?.clients.ensemble.clone();
+    let admin = world.process(leader)?.clients.member.clone();
     if leader == machine {
         admin.hand_over().await.ok()?;
         return None;
@@ -190,7 +190,7 @@ async fn step(world: &World, machine: usize, old: MemberId) -> Option<bool> {
     let status = admin.status();
     let ensemble = status.identity.ensemble?;
     let mut voters: BTreeSet<MemberId> = status.voter_sets.last()?.iter().copied().collect();
-    let own = world.process(machine)?.clients.ensemble.clone();
+    let own = world.process(machine)?.clients.member.clone();
     let identity = own.status().identity;
     let config = status.config_index;
     if voters.remove(&old) {

@@ -74,7 +74,7 @@ pub enum Reason {
 }
 
 #[derive(Debug, Default)]
-pub struct TurnedAway {
+pub struct RefusalLog {
     /// The lines of the last minute.
     lines: Mutex<HashMap<Key, Line>>,
     recent: Mutex<VecDeque<Refusal>>,
@@ -97,7 +97,7 @@ struct Line {
     left_out: u64,
 }
 
-impl TurnedAway {
+impl RefusalLog {
     /// Logs that a client was refused, if a line is due. `address` is `None` if it is not known.
     pub fn log(&self, address: Option<IpAddr>, reason: &Reason) {
         let due = self.is_due(address, reason, Instant::now());
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn each_reason_and_address_has_a_line_a_minute() {
-        let (lines, begun) = (TurnedAway::default(), Instant::now());
+        let (lines, begun) = (RefusalLog::default(), Instant::now());
         let frame = |length| Reason::Frame(FrameError::TooLong { length, max_len: 10 });
         assert_eq!(lines.is_due(address(1), &too_many(), begun), Some(0));
         assert_eq!(lines.is_due(address(1), &too_many(), begun), None);
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn a_flood_from_many_addresses_fills_neither_the_memory_nor_the_log() {
-        let (lines, begun) = (TurnedAway::default(), Instant::now());
+        let (lines, begun) = (RefusalLog::default(), Instant::now());
         let written = |now| (0..5_000).filter_map(|n| lines.is_due(address(n), &too_many(), now)).count();
         assert_eq!(written(begun), LINES_MAX + 1);
         assert_eq!(written(begun), 0);

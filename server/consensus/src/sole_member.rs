@@ -14,9 +14,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const SMALL_BYTES: usize = 1 << 10;
 
 #[derive(Debug, Default)]
-pub(crate) struct Solitude(AtomicBool);
+pub(crate) struct SoleMember(AtomicBool);
 
-impl Solitude {
+impl SoleMember {
     /// Called by the leader, which checks the membership several times a second.
     pub(crate) fn set(&self, alone: bool) {
         self.0.store(alone, Ordering::Relaxed);

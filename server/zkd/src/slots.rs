@@ -14,8 +14,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use zke_admin::handshakes::{Handshake, Handshakes};
+use zke_front::refusal_log::Reason;
 use zke_front::stats::Stats;
-use zke_front::turned_away::Reason;
 
 use crate::open_files;
 
@@ -23,7 +23,7 @@ use crate::open_files;
 /// holds about 20 KiB of buffers for TLS and its first message, 80 MiB in total.
 const UNFINISHED_MAX: usize = 4_096;
 
-pub struct Seats {
+pub struct ConnectionSlots {
     /// Connections that the limit on open files allows.
     by_files: usize,
     /// `maxCnxns`.
@@ -56,8 +56,8 @@ pub struct Usage {
 }
 
 /// The slot of one connection. It is released on drop.
-pub struct Seat {
-    seats: Arc<Seats>,
+pub struct ConnectionSlot {
+    slots: Arc<ConnectionSlots>,
     address: IpAddr,
     /// False after this connection was evicted.
     is_kept: bool,
@@ -65,7 +65,7 @@ pub struct Seat {
     unfinished: Option<Box<(Handshake, CancellationToken)>>,
 }
 
-impl Seats {
+impl ConnectionSlots {
     pub fn new(
         by_files: usize,
         in_all_max: Option<NonZeroU32>,
@@ -90,7 +90,7 @@ impl Seats {
     ///
     /// # Errors
     /// The limit that is reached, if finished connections hold all slots.
-    pub fn take(self: &Arc<Self>, address: IpAddr) -> Result<Seat, Reason> {
+    pub fn take(self: &Arc<Self>, address: IpAddr) -> Result<ConnectionSlot, Reason> {
         let mut taken = self.taken.lock();
         let from_there = taken.per_address.get(&address).copied().unwrap_or_default();
         if let Some(max) = taken.per_address_max.filter(|max| from_there >= max.get()) {
@@ -110,7 +110,7 @@ impl Seats {
         *taken.per_address.entry(address).or_default() += 1;
         self.stats.handshakes.add(1);
         let unfinished = Some(Box::new((handshake, closed)));
-        Ok(Seat { seats: Arc::clone(self), address, is_kept: true, unfinished })
+        Ok(ConnectionSlot { slots: Arc::clone(self), address, is_kept: true, unfinished })
     }
 
     pub fn usage(&self) -> Usage {
@@ -155,14 +155,14 @@ impl Taken {
     }
 }
 
-impl Seat {
+impl ConnectionSlot {
     /// Marks the connection as finished, because its first message has arrived. It can no longer be evicted. Returns
     /// false if it was already evicted.
     pub fn finish(&mut self) -> bool {
         if let Some(unfinished) = self.unfinished.take() {
-            self.is_kept = self.seats.taken.lock().unfinished.end(unfinished.0).is_some();
+            self.is_kept = self.slots.taken.lock().unfinished.end(unfinished.0).is_some();
             if self.is_kept {
-                self.seats.stats.handshakes.sub(1);
+                self.slots.stats.handshakes.sub(1);
             }
         }
         self.is_kept
@@ -177,10 +177,10 @@ impl Seat {
     }
 }
 
-impl Drop for Seat {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         if self.finish() {
-            self.seats.taken.lock().give_back(self.address);
+            self.slots.taken.lock().give_back(self.address);
         }
     }
 }
@@ -189,45 +189,45 @@ impl Drop for Seat {
 mod tests {
     use super::*;
 
-    fn seats(by_files: usize, per_address_max: u32) -> Arc<Seats> {
-        Seats::new(by_files, None, NonZeroU32::new(per_address_max), Arc::default())
+    fn slots(by_files: usize, per_address_max: u32) -> Arc<ConnectionSlots> {
+        ConnectionSlots::new(by_files, None, NonZeroU32::new(per_address_max), Arc::default())
     }
 
     fn from(host: u8) -> IpAddr {
         [10, 0, 0, host].into()
     }
 
-    fn is_closed(seat: &Seat) -> bool {
+    fn is_closed(seat: &ConnectionSlot) -> bool {
         !seat.is_kept || seat.unfinished.as_ref().is_some_and(|unfinished| unfinished.1.is_cancelled())
     }
 
     #[test]
     fn silent_connections_of_an_address_give_way_to_its_newcomers() {
-        let seats = seats(100, 2);
-        let silent = seats.take(from(1)).expect("a free place");
-        let mut client = seats.take(from(1)).expect("a free place");
+        let slots = slots(100, 2);
+        let silent = slots.take(from(1)).expect("a free place");
+        let mut client = slots.take(from(1)).expect("a free place");
         client.finish();
-        let mut late = seats.take(from(1)).expect("the place of the silent one");
+        let mut late = slots.take(from(1)).expect("the place of the silent one");
         assert!(is_closed(&silent) && !is_closed(&client));
         late.finish();
         assert!(
-            matches!(seats.take(from(1)), Err(Reason::ConnectionsOfAddress { .. })),
+            matches!(slots.take(from(1)), Err(Reason::ConnectionsOfAddress { .. })),
             "both places are of clients"
         );
         drop(silent);
-        assert!(seats.take(from(1)).is_err(), "its place was given back once");
+        assert!(slots.take(from(1)).is_err(), "its place was given back once");
         drop(client);
-        assert!(seats.take(from(1)).is_ok());
+        assert!(slots.take(from(1)).is_ok());
     }
 
     #[test]
     fn the_limit_that_is_reached_is_named() {
         let take_all = |by_files, in_all| {
-            let seats = Seats::new(by_files, NonZeroU32::new(in_all), None, Arc::default());
-            let clients = (1..=2).map(|host| seats.take(from(host)).expect("a free place"));
+            let slots = ConnectionSlots::new(by_files, NonZeroU32::new(in_all), None, Arc::default());
+            let clients = (1..=2).map(|host| slots.take(from(host)).expect("a free place"));
             let mut clients: Vec<_> = clients.collect();
-            assert!(clients.iter_mut().all(Seat::finish));
-            seats.take(from(3)).err()
+            assert!(clients.iter_mut().all(ConnectionSlot::finish));
+            slots.take(from(3)).err()
         };
         assert!(matches!(take_all(2, 0), Some(Reason::OpenFiles { connections: 2, .. })));
         assert!(matches!(take_all(2, 3), Some(Reason::OpenFiles { .. })));
@@ -237,16 +237,16 @@ mod tests {
 
     #[test]
     fn a_flood_takes_no_place_from_others() {
-        let seats = seats(3, 0);
-        let honest = seats.take(from(1)).expect("a free place");
-        let flood: Vec<_> = (0..10).filter_map(|_| seats.take(from(9)).ok()).collect();
+        let slots = slots(3, 0);
+        let honest = slots.take(from(1)).expect("a free place");
+        let flood: Vec<_> = (0..10).filter_map(|_| slots.take(from(9)).ok()).collect();
         assert_eq!(flood.len(), 10, "each closes one before it");
         assert!(!is_closed(&honest));
-        let late = seats.take(from(2)).expect("a place of the flood");
+        let late = slots.take(from(2)).expect("a place of the flood");
         assert_eq!(flood.iter().filter(|seat| !is_closed(seat)).count(), 1);
         drop((flood, honest, late));
-        let taken = seats.taken.lock();
+        let taken = slots.taken.lock();
         assert_eq!((taken.total, taken.per_address.len(), taken.unfinished.len()), (0, 0, 0));
-        assert_eq!(seats.stats.handshakes.get(), 0);
+        assert_eq!(slots.stats.handshakes.get(), 0);
     }
 }

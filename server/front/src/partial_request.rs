@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The request that one connection is sending.
-pub struct HalfSent<'a, R: AsyncRuntime> {
+pub struct PartialRequest<'a, R: AsyncRuntime> {
     stats: &'a Stats,
     /// The announced length of the request, or 0 until it has used its share.
     bytes: usize,
@@ -29,7 +29,7 @@ pub struct HalfSent<'a, R: AsyncRuntime> {
     patience: Duration,
 }
 
-impl<'a, R: AsyncRuntime> HalfSent<'a, R> {
+impl<'a, R: AsyncRuntime> PartialRequest<'a, R> {
     pub fn new(stats: &'a Stats) -> Self {
         Self { stats, bytes: 0, is_reserved: false, begun: R::Instant::now(), patience: PATIENCE }
     }
@@ -89,7 +89,7 @@ impl<'a, R: AsyncRuntime> HalfSent<'a, R> {
     }
 }
 
-impl<R: AsyncRuntime> Drop for HalfSent<'_, R> {
+impl<R: AsyncRuntime> Drop for PartialRequest<'_, R> {
     fn drop(&mut self) {
         self.release();
     }
@@ -102,7 +102,7 @@ mod tests {
 
     use super::*;
 
-    type HalfSent<'a> = super::HalfSent<'a, TokioRuntime>;
+    type PartialRequest<'a> = super::PartialRequest<'a, TokioRuntime>;
 
     /// Returns the first bytes of a request of this length.
     fn start_of(length: u32, arrived: usize) -> Vec<u8> {
@@ -112,7 +112,7 @@ mod tests {
     #[tokio::test]
     async fn requests_that_fill_the_room_can_still_be_completed() {
         let stats = Stats::default();
-        let mut request = HalfSent { patience: Duration::ZERO, ..HalfSent::new(&stats) };
+        let mut request = PartialRequest { patience: Duration::ZERO, ..PartialRequest::new(&stats) };
         for arrived in [100_000, ALL_MAX_BYTES as usize] {
             request.set(&start_of(ALL_MAX_BYTES as u32, arrived), false);
             assert!(request.has_room().await && request.is_full());
@@ -124,10 +124,11 @@ mod tests {
     #[tokio::test]
     async fn requests_that_never_end_make_room_for_others() {
         let stats = Stats::default();
-        let mut stuck = HalfSent { patience: Duration::from_millis(100), ..HalfSent::new(&stats) };
+        let mut stuck =
+            PartialRequest { patience: Duration::from_millis(100), ..PartialRequest::new(&stats) };
         stuck.set(&start_of(ALL_MAX_BYTES as u32, 100_000), false);
         assert!(stuck.has_room().await);
-        let mut honest = HalfSent::new(&stats);
+        let mut honest = PartialRequest::new(&stats);
         honest.set(&start_of(1 << 20, SHARE_BYTES), false);
         assert!(honest.has_room().await, "short requests need no room");
         honest.set(&start_of(1 << 20, 100_000), false);
@@ -145,7 +146,7 @@ mod tests {
     #[tokio::test]
     async fn a_slow_request_is_read_as_long_as_there_is_room() {
         let stats = Stats::default();
-        let mut slow = HalfSent { patience: Duration::ZERO, ..HalfSent::new(&stats) };
+        let mut slow = PartialRequest { patience: Duration::ZERO, ..PartialRequest::new(&stats) };
         slow.set(&start_of(1 << 20, 100_000), false);
         tokio::select! {
             () = slow.overdue() => panic!("there is room"),

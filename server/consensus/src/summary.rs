@@ -12,7 +12,7 @@ use zke_wire::Zxid;
 use crate::space;
 
 /// Small facts about the state, copied after each entry.
-pub(crate) struct Glance {
+pub(crate) struct StateSummary {
     pub serving: bool,
     pub control_epoch: u64,
     pub apply_level: u32,
@@ -26,7 +26,7 @@ pub(crate) struct Glance {
     marks: BTreeMap<Origin, u64>,
 }
 
-impl Glance {
+impl StateSummary {
     pub fn of(state: &State) -> Self {
         Self {
             serving: state.serving(),
