@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_ends_with_the_last_error() {
+    fn a_wait_that_times_out_reports_the_last_error() {
         let error = wait_for::<()>("the moon", Duration::ZERO, || bail!("cloudy")).unwrap_err();
         assert_eq!(format!("{error:#}"), "waited 0 s for the moon: cloudy");
     }

@@ -83,7 +83,7 @@ fn request_ca(scenario: &Scenario) -> Result<()> {
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
-fn a_ca_from_a_secret_is_waited_for_and_followed() -> Result<()> {
+fn the_operator_waits_for_a_ca_secret_and_applies_its_renewal() -> Result<()> {
     let scenario = Scenario::open("own-ca")?;
     let mut named = manifest("zk", 3);
     named["spec"]["tls"] = json!({"internal": {"caSecretRef": {"name": "quickstart-issuer"}}});

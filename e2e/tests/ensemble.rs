@@ -15,7 +15,7 @@ const OPERATOR: &str = "--namespace zke-system deployment/zke-operator";
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
-fn no_acknowledged_write_is_lost_with_the_leader() -> Result<()> {
+fn no_acknowledged_write_is_lost_when_the_leader_pod_is_deleted() -> Result<()> {
     let scenario = Scenario::open("lost-leader")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
     let mut writer = ensemble.start_fast_writer("/load")?;
@@ -33,7 +33,7 @@ fn no_acknowledged_write_is_lost_with_the_leader() -> Result<()> {
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
-fn clients_see_only_what_a_right_server_shows_while_pods_go() -> Result<()> {
+fn clients_see_only_correct_results_while_leader_pods_are_deleted() -> Result<()> {
     let scenario = Scenario::open("mixed")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
     ensemble.judge_mixed_load(30, || {
@@ -50,7 +50,7 @@ fn clients_see_only_what_a_right_server_shows_while_pods_go() -> Result<()> {
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
-fn everything_is_back_after_all_pods_went_at_once() -> Result<()> {
+fn no_write_is_lost_when_all_pods_are_deleted_at_once() -> Result<()> {
     let scenario = Scenario::open("lost-pods")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
     let mut writer = ensemble.start_writer("/load")?;
@@ -105,7 +105,7 @@ fn live_without_operator(scenario: &Scenario, ensemble: &Ensemble<'_>) -> Result
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
-fn kept_volumes_bring_the_same_data_back() -> Result<()> {
+fn an_ensemble_recreated_on_retained_volumes_has_the_same_data() -> Result<()> {
     let scenario = Scenario::open("kept-volumes")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
     let mut writer = ensemble.start_writer("/load")?;
@@ -182,7 +182,7 @@ fn a_misspelt_storage_class_is_corrected_by_a_new_spec() -> Result<()> {
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
-fn a_quota_that_refuses_pods_is_named_and_a_smaller_ensemble_begins() -> Result<()> {
+fn an_exceeded_pod_quota_is_reported_and_a_smaller_ensemble_starts() -> Result<()> {
     let scenario = Scenario::open("quota")?;
     scenario.apply(&json!({
         "apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "few"}, "spec": {"hard": {"pods": "1"}},
@@ -274,7 +274,7 @@ fn objects_of_others() -> Vec<Value> {
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
-fn objects_of_others_are_named_and_left_alone() -> Result<()> {
+fn foreign_objects_with_conflicting_names_are_reported_and_not_changed() -> Result<()> {
     let scenario = Scenario::open("name-taken")?;
     let mut others = Vec::new();
     for object in objects_of_others() {

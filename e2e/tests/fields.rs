@@ -19,7 +19,7 @@ fn try_to_apply(scenario: &Scenario, object: &Value) -> String {
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
-fn the_api_server_refuses_what_cannot_work_and_says_what_can() -> Result<()> {
+fn the_api_server_refuses_invalid_specs_with_the_expected_messages() -> Result<()> {
     let scenario = Scenario::open("refusals")?;
     let mut wrong = Vec::new();
     for (number, row) in table::rows().into_iter().enumerate() {

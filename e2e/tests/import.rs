@@ -196,7 +196,7 @@ fn accept_loss(scenario: &Scenario, claim: &str) -> Result<()> {
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
-fn claims_that_zookeeper_left_become_an_ensemble() -> Result<()> {
+fn apache_zookeeper_claims_are_imported_into_an_ensemble() -> Result<()> {
     let scenario = Scenario::open("import")?;
     scenario.fresh_file("session")?;
     install_chart(&scenario, &write_with_zookeeper(&scenario)?)?;

@@ -94,7 +94,7 @@ fn services_and_names_work_from_everywhere() -> Result<()> {
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
-fn a_full_volume_is_full() -> Result<()> {
+fn writing_beyond_the_volume_size_fails_with_enospc() -> Result<()> {
     let scenario = Scenario::open("full-volume")?;
     scenario.import_clients()?;
     scenario.apply(&web(1, "zke-node-bound"))?;
@@ -144,7 +144,7 @@ fn move_away(scenario: &Scenario, first: &str) -> Result<()> {
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
-fn a_node_bound_volume_keeps_its_pod() -> Result<()> {
+fn a_pod_with_a_node_bound_volume_cannot_move_to_another_node() -> Result<()> {
     let scenario = Scenario::open("bound-volume")?;
     scenario.import_clients()?;
     scenario.apply(&web(1, "zke-node-bound"))?;

@@ -32,7 +32,7 @@ fn running(number: usize) -> String {
 
 #[test]
 #[ignore = "takes 15 minutes and needs the local cluster: cargo xtask up"]
-fn one_operator_looks_after_200_ensembles() -> Result<()> {
+fn one_operator_manages_200_ensembles() -> Result<()> {
     let scenario = Scenario::open("many")?;
     let started = (0..RUNNING).map(|number| manifest(&running(number), 1));
     let suspended = (0..SUSPENDED).map(|number| {

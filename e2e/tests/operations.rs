@@ -230,7 +230,7 @@ fn expect_members_to_stay_ready(ensemble: &Ensemble<'_>, duration: Duration) -> 
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
-fn an_ensemble_goes_from_one_to_five_and_back_under_load() -> Result<()> {
+fn an_ensemble_scales_from_one_to_five_members_and_back_under_load() -> Result<()> {
     let scenario = Scenario::open("scaling")?;
     let ensemble = Ensemble::create(&scenario, "zk", 1)?;
     let mut writer = ensemble.start_writer("/load")?;

@@ -30,7 +30,7 @@ fn env(scenario: &Scenario, name: &str) -> Result<String> {
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
-fn clients_on_this_machine_and_in_pods_find_what_zookeeper_offers() -> Result<()> {
+fn client_checks_pass_on_this_machine_and_in_pods() -> Result<()> {
     let quickstart = Scenario::visit("default")?;
     let ensemble = Ensemble::existing(&quickstart, "quickstart");
     ensemble.wait_until_ready()?;
@@ -63,7 +63,7 @@ fn a_shell_that_sources_env_has_the_programs_and_the_cluster() -> Result<()> {
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
-fn an_ephemeral_node_is_seen_by_another_client_and_goes_with_its_own() -> Result<()> {
+fn an_ephemeral_node_is_visible_to_other_clients_and_deleted_with_its_session() -> Result<()> {
     let quickstart = Scenario::visit("default")?;
     let said = quickstart.script("seed.py").arg(env(&quickstart, "ZK_HOSTS")?).output()?;
     println!("{}", said.trim());
@@ -72,7 +72,7 @@ fn an_ephemeral_node_is_seen_by_another_client_and_goes_with_its_own() -> Result
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
-fn kubectl_waits_for_it_and_shows_it() -> Result<()> {
+fn kubectl_wait_and_get_work_for_an_ensemble() -> Result<()> {
     let quickstart = Scenario::visit("default")?;
     quickstart.run("wait --for=condition=Ready zke/quickstart --timeout=60s")?;
     let table = quickstart.run("get zke")?;

@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_is_removed_with_its_owner() {
+    fn a_folder_is_removed_on_drop() {
         let base = std::env::temp_dir().join(format!("zke-bench-folder-{}", std::process::id()));
         let folder = Folder::create(&base).unwrap();
         fs::write(folder.path().join("file"), "x").unwrap();

@@ -278,7 +278,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_servers_take_turns_and_one_is_started_once() {
+    fn two_servers_alternate_and_a_single_server_is_started_only_once() {
         use Product::{Zkd, ZooKeeper};
         assert_eq!(turns(&[ZooKeeper, Zkd], 2), [(ZooKeeper, 1), (Zkd, 1), (ZooKeeper, 1), (Zkd, 1)]);
         assert_eq!(turns(&[Zkd], 5), [(Zkd, 5)]);

@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_uses_all_cores_comes_first() {
+    fn stages_that_use_all_cores_come_first() {
         let uses = Stage::value_variants().iter().map(|stage| stage.use_of_machine() == Use::AllCores);
         assert!(uses.is_sorted_by(|before, after| before >= after));
     }

@@ -225,7 +225,7 @@ mod tests {
     const DIFFERENCES: &str = include_str!("../../docs/differences.md");
 
     #[test]
-    fn the_list_names_classes_and_what_is_left_out_of_them() {
+    fn the_list_names_classes_and_their_excluded_tests() {
         let list = "# all\n\ntest.A\n  one: a reason\n  two: another\ntest.B\n";
         let class = |name: &str, left_out: &[&str]| Class {
             name: name.to_owned(),

@@ -45,7 +45,7 @@ fn each_command_works_in_kubernetes() -> Result<()> {
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
-fn it_logs_in_to_a_secure_ensemble() -> Result<()> {
+fn zke_logs_in_to_a_secure_ensemble() -> Result<()> {
     let scenario = Scenario::open("command-line-login")?;
     let example = include_str!("../../../examples/secure.yaml").replace("replicas: 3", "replicas: 1");
     scenario

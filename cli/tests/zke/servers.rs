@@ -73,7 +73,7 @@ fn each_command_works_with_the_servers_of_a_zoo_cfg() -> Result<()> {
 }
 
 #[test]
-fn it_logs_in_with_a_certificate_and_with_sasl() -> Result<()> {
+fn zke_logs_in_with_a_certificate_and_with_sasl() -> Result<()> {
     let port = free_ports(1)?[0];
     let shell = Shell::new("", &format!("--hosts localhost:{port}"))?;
     let identity = rcgen::generate_simple_self_signed(["localhost".to_owned()])?;
@@ -97,7 +97,7 @@ fn it_logs_in_with_a_certificate_and_with_sasl() -> Result<()> {
 
 #[test]
 #[ignore = "needs Java: cargo xtask test"]
-fn it_shows_what_apache_zookeeper_tells() -> Result<()> {
+fn zke_commands_work_with_apache_zookeeper() -> Result<()> {
     let java = Java::build(&Checkout::find()?.path("e2e/java"), &Progress::default())?;
     let files = Shell::new("", "")?;
     let mut servers =

@@ -11,7 +11,7 @@ use crate::replace::expect_replacement;
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
-fn the_operator_keeps_to_its_namespaces_and_to_its_number_of_updates() -> Result<()> {
+fn the_operator_respects_watch_namespaces_and_max_concurrent_updates() -> Result<()> {
     let (scenario, elsewhere) = (Scenario::open("watched")?, Scenario::open("not-watched")?);
     scenario.upgrade_operator(&["watchNamespaces=[\"watched\"]", "maxConcurrentUpdates=1"])?;
     let ignored = Ensemble::existing(&elsewhere, NAME);

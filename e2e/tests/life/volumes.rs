@@ -85,7 +85,7 @@ fn volumes_grow_when_full_and_under_load() -> Result<()> {
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
-fn the_storage_class_changes_after_mistakes_that_replace_nothing() -> Result<()> {
+fn the_storage_class_can_change_and_a_wrong_class_replaces_no_volume() -> Result<()> {
     change_class(1)?;
     if is_full() { change_class(3) } else { Ok(()) }
 }

@@ -20,7 +20,7 @@ const NAME: &str = "secure";
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
-fn the_secure_example_admits_its_users_and_nobody_else() -> Result<()> {
+fn the_secure_example_admits_only_its_users() -> Result<()> {
     let scenario = Scenario::open("secure-example")?;
     let page = document::read(&scenario, PAGE)?;
     let first = section(&page, FIRST_SECTION).context("find the first section")?;

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn the_transition_time_moves_with_the_status_only() {
+    fn the_transition_time_changes_only_when_the_status_changes() {
         let mut conditions = Vec::new();
         set(&mut conditions, at(1, false, "first"));
         set(&mut conditions, at(2, false, "second"));

@@ -61,7 +61,7 @@ mod tests {
     const LARGEST: usize = 128 * 1024;
 
     #[test]
-    fn the_files_in_crds_and_in_the_chart_are_what_the_types_say() {
+    fn the_generated_crd_files_match_the_types() {
         for folder in ["crds", "charts/zke-operator/files"] {
             let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(folder);
             assert!(!path.is_symlink(), "{folder} is a symbolic link, which Flux leaves out of the chart");

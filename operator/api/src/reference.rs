@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_is_what_the_types_say() {
+    fn the_reference_page_matches_the_types() {
         let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference.md"));
         assert!(page.unwrap() == reference(), "docs/reference.md is stale: run cargo xtask crds");
     }

@@ -359,7 +359,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_template_that_a_webhook_changes_is_not_the_one_that_was_put_back() {
+    fn a_template_changed_by_a_webhook_does_not_match_the_rolled_back_template() {
         let set = |more: &str| -> StatefulSet {
             let template =
                 format!("{{metadata: {{labels: {{a: b}}}}, spec: {{{more}containers: [{{name: zkd}}]}}}}");

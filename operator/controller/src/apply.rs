@@ -271,7 +271,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn claims_are_deleted_with_their_ensemble_only_if_the_spec_says_so() {
+    fn claims_are_deleted_with_their_ensemble_only_with_retention_policy_delete() {
         let ensemble = |policy: &str| {
             let manifest = "{apiVersion: zkensemble.dev/v1alpha1, kind: ZkEnsemble, \
                             metadata: {name: shop, namespace: retail, uid: u}, \
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_of_an_earlier_ensemble_is_not_deleted_with_one_that_never_used_it() {
+    fn a_claim_of_an_earlier_ensemble_is_not_deleted_with_an_ensemble_that_never_used_it() {
         let manifest = "{apiVersion: zkensemble.dev/v1alpha1, kind: ZkEnsemble, metadata: {name: shop, uid: u}, \
                         spec: {replicas: 3, storage: {size: 5Gi, retention: {whenDeleted: Delete}}}}";
         let mut ensemble = Ensemble::resolve(serde_saphyr::from_str(manifest).unwrap());
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn what_we_created_counts_as_applied() {
+    fn managed_fields_of_objects_the_operator_created_are_converted_to_apply() {
         let entry = |manager: &str, operation: &str| ManagedFieldsEntry {
             manager: Some(manager.to_owned()),
             operation: Some(operation.to_owned()),

@@ -41,7 +41,7 @@ fn object(conditions: &str, suspend: bool, operation: bool) -> Value {
 }
 
 #[test]
-fn argo_cd_shows_what_the_conditions_say() {
+fn the_argo_cd_health_matches_the_conditions() {
     let well = "Ready=True Available=True Initialized=True";
     for (conditions, suspend, operation, expected, reason) in [
         (well, false, false, "Healthy", "WhyReady: m"),

@@ -66,7 +66,7 @@ mod tests {
     use crate::metrics::Metrics;
 
     #[test]
-    fn the_metric_shows_what_the_status_says_until_the_ensemble_is_deleted() {
+    fn the_expiry_metric_matches_the_status_until_the_ensemble_is_deleted() {
         let (store, mut writer) = reflector::store();
         let metrics = Metrics::new().unwrap();
         let _registered = metrics.register(CertificateExpiry::new(vec![store]).unwrap()).unwrap();

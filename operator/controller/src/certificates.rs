@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_renewed_after_two_thirds_of_its_time() {
+    fn a_certificate_is_renewed_after_two_thirds_of_its_lifetime() {
         let now = at(1_800_000_000);
         let ca = new_ca("ca", now).unwrap();
         let leaf = new_leaf(&ca, "zkensemble://a/b/c", &[], 0, now).unwrap();

@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_call_is_made_once_and_ends_also_without_an_answer() {
+    async fn a_call_is_not_retried_and_times_out_without_an_answer() {
         let (silent, asked) = call("").await;
         assert_eq!((silent.kind(), asked), (Kind::Temporary, 1), "{}", silent.chain());
         let busy = "HTTP/1.1 429 Too Many Requests\r\nRetry-After: 1\r\nContent-Length: 0\r\n\r\n";

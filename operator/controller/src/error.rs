@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn what_passes_is_told_from_an_answer_to_the_spec() {
+    fn temporary_errors_are_distinguished_from_refusals_of_the_spec() {
         for (code, reason, message, kind) in [
             (500, "InternalError", "failed calling webhook \"away\": no endpoints", Kind::Temporary),
             (503, "ServiceUnavailable", "apiserver is shutting down", Kind::Temporary),
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_told_in_the_words_of_the_api_server() {
+    fn a_refusal_quotes_the_message_of_the_api_server() {
         let message = "StatefulSet.apps \"zk\" is invalid: must be less than or equal to memory limit of 1Gi";
         assert_eq!(
             answer(422, "Invalid", message).chain(),

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_member_is_no_plural() {
+    fn an_event_uses_the_singular_for_one_member() {
         for (replicas, said) in
             [(1, "the operation is done: 1 member"), (3, "the operation is done: 3 members")]
         {

@@ -57,7 +57,7 @@ fn made_of(ensemble: &Value) -> Value {
 }
 
 #[test]
-fn a_value_changes_what_the_operator_makes() {
+fn setting_a_field_changes_the_rendered_objects() {
     let ensemble = json!({
         "apiVersion": "zkensemble.dev/v1alpha1", "kind": "ZkEnsemble",
         "metadata": {"name": "shop", "namespace": "retail"},
@@ -79,7 +79,7 @@ fn a_value_changes_what_the_operator_makes() {
 }
 
 #[test]
-fn every_test_that_is_named_is_there() {
+fn every_referenced_test_exists() {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
     for line in lines().filter(|line| !line.contains(" => ")) {
         let (file, test) = split(line).1.split_once(' ').expect("a file and a test");

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_leader_is_asked_until_it_leads_no_more() {
+    async fn a_leader_is_polled_until_its_leadership_ends() {
         let leads = Some((v1::Role::Leader, 5));
         assert_eq!(times_asked(&[leads, leads, Some((v1::Role::Follower, 6))]).await, 3);
         // Another member may have led in between.

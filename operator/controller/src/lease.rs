@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_is_taken_only_when_it_is_free_ours_or_over() {
+    fn a_lease_is_acquired_only_when_it_is_free_already_ours_or_expired() {
         let (none, short, long) = (Duration::ZERO, Duration::from_secs(15), Duration::from_secs(16));
         assert!(may_take(None, "me", none));
         assert!(may_take(Some(&held_by("")), "me", none));
@@ -217,13 +217,13 @@ mod tests {
     }
 
     #[test]
-    fn our_time_ends_before_anybody_elses_can_begin() {
+    fn the_renew_deadline_is_shorter_than_the_lease_duration() {
         let times = LeaseTimes::from_seconds(5, 60, 1);
         assert!(times.renew_deadline < times.duration);
     }
 
     #[test]
-    fn nothing_is_held_before_it_was_taken() {
+    fn a_lease_is_held_only_from_acquisition_to_expiry() {
         let held = Held::default();
         assert!(!held.is_held());
         held.extend(Instant::now() + Duration::from_secs(60));

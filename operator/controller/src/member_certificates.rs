@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_pod_took_with_it_is_refused_once_the_others_have_new_certificates() {
+    fn the_certificate_of_a_removed_pod_is_refused_once_the_others_have_new_certificates() {
         let mut ensemble = Ensemble::new();
         assert!(ensemble.reconcile(0..3, &[]));
         assert!(!ensemble.reconcile(0..3, &[(0, 0), (1, 0), (2, 0)]));
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_of_the_last_release_stay_until_a_pod_is_gone() {
+    fn certificates_issued_by_the_previous_release_are_kept() {
         let mut ensemble = Ensemble::new();
         ensemble.reconcile(0..3, &[]);
         ensemble.secret.remove(NEWEST_ISSUE);

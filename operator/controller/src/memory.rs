@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ensemble_that_is_gone_is_forgotten() {
+    fn a_deleted_ensemble_is_forgotten() {
         let (memory, start) = (Memory::new(Instant::now()), Instant::now());
         memory.at(start, "deleted", |remembered| remembered.control_epoch = Some(3));
         for looks in 1..4 {

@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_deleted_ensemble_of_this_name_owns_is_waited_for() {
+    fn objects_of_a_deleted_ensemble_with_the_same_name_belong_to_a_predecessor() {
         let ensemble = owner("ZkEnsemble", "zkensemble.dev/v1alpha1", "shop", "before");
         assert_eq!(ownership(&format!("{{{ensemble}}}")), Ownership::Predecessors);
         let set = owner("StatefulSet", "apps/v1", "shop", "before");
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_else_belongs_to_others() {
+    fn objects_without_our_owner_or_labels_belong_to_others() {
         for metadata in [
             "{}".to_owned(),
             "{labels: {zkensemble.dev/name: shop}}".to_owned(),

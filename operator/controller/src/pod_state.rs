@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_is_settled_after_it_was_ready_for_as_long_as_asked_by_our_clock() {
+    fn a_pod_is_settled_after_the_minimum_ready_time_on_the_operator_clock() {
         for since in ["1999-01-01T00:00:00Z", "2099-01-01T00:00:00Z"] {
             let (mut watch, ready) = (Watch::new(), ready("True", since));
             assert_eq!(watch.at(0, &ready), (Some(PodState::Running), false), "{since}");

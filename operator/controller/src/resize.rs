@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_room_ends_the_resize_but_an_old_refusal_does_not() {
+    fn a_node_without_room_makes_a_resize_impossible_but_an_old_refusal_does_not() {
         for (applied, refused_generation, expected) in
             [("2048Mi", 1, Resize::Applied), ("1Gi", 1, Resize::Pending), ("1Gi", 2, Resize::Impossible)]
         {

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_a_person_ends_is_looked_at_rarely() {
+    fn states_that_need_user_action_are_reconciled_rarely() {
         assert_eq!(rest_s(&Decision::Wait(Reason::Suspended), 0), 540.0);
         assert_eq!(rest_s(&Decision::Wait(Reason::CanaryFailed), 0), 540.0);
         assert_eq!(rest_s(&Decision::Wait(Reason::ArchiveRefused), 3_600), 54.0);
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn new_certificates_are_followed_closely_also_while_nothing_else_happens() {
+    fn a_waiting_ensemble_is_reconciled_often_while_new_certificates_are_distributed() {
         for reason in [Reason::Suspended, Reason::CanaryFailed] {
             let (decision, status) = (Decision::Wait(reason), ZkEnsembleStatus::default());
             let rest = after(&decision, &status, Duration::ZERO, true, 0.0, at(0));
@@ -109,13 +109,13 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_stays_away_is_looked_for_less_and_less() {
+    fn the_reconcile_interval_grows_while_a_pod_stays_pending() {
         let pending = Decision::Wait(Reason::PodsPending { ordinals: vec![2] });
         assert_eq!([0, 100, 86_400].map(|second| rest_s(&pending, second)), [2.0, 10.0, 60.0]);
     }
 
     #[test]
-    fn a_corrected_spec_and_another_decision_are_followed_closely() {
+    fn a_new_spec_or_decision_resets_the_standstill_time() {
         let pending = |ordinal| Decision::Wait(Reason::PodsPending { ordinals: vec![ordinal] });
         let (mut standstill, start) = (Standstill::default(), Instant::now());
         let mut unchanged_s = |generation, decision: &Decision, second| {

@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_has_to_be_read_and_one_failure_is_told_at_once() {
+    fn all_check_jobs_must_succeed_and_one_failure_is_reported_immediately() {
         use JobState::{Absent, Failed, Running, Succeeded};
         for (states, expected) in [
             ([Succeeded, Succeeded, Succeeded], Succeeded),
@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn the_epoch_is_known_also_of_an_ensemble_that_cannot_be_read_in_full() {
+    fn the_epoch_is_read_even_from_an_ensemble_with_an_unreadable_spec() {
         let ensemble = serde_json::json!({
             "spec": {"replicas": "as many as a later version likes"},
             "status": {"ensembleID": "0a", "lastZxid": "0x300000007"},

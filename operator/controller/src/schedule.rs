@@ -383,7 +383,7 @@ spec:
     }
 
     #[test]
-    fn a_backup_is_what_the_template_says() {
+    fn a_scheduled_backup_matches_the_template() {
         let schedule = schedule("");
         let ZkBackup { metadata, spec, .. } = backup_of(&schedule, at("04:30:00"));
         assert_eq!(metadata.name.as_deref(), Some("nightly-20260601-0430"));
@@ -398,7 +398,7 @@ spec:
     }
 
     #[test]
-    fn backups_are_made_when_the_spec_says() {
+    fn backups_start_at_the_times_in_the_spec() {
         let turn_at = |more: &str, time: &str| {
             let progress = Progress { created: at("00:00:00"), settled: None, under_way: false };
             turn(&timetable(&schedule(more).spec).unwrap(), &progress, at(time))
@@ -413,7 +413,7 @@ spec:
 
     /// The slot of a hibernating ensemble is skipped. The next one must not be missed if the ensemble wakes before it.
     #[test]
-    fn the_next_slot_is_not_slept_through_after_one_was_skipped() {
+    fn the_schedule_is_reconciled_in_time_for_the_slot_after_a_skipped_slot() {
         let (now, mut asked) = (Timestamp::now(), timetable(&schedule("").spec).unwrap());
         asked.cron = "* * * * *".parse().unwrap();
         assert!(rest(&asked, Turn::Pass(now), now) <= Duration::from_secs(61));
@@ -452,7 +452,7 @@ spec:
     }
 
     #[test]
-    fn backups_stay_as_long_as_the_spec_says() {
+    fn the_retention_is_read_from_the_spec() {
         let kept = |more: &str| retention(&schedule(more).spec);
         let all = Retention { keep_last: None, keep_within_s: None, failed_history_limit: 3 };
         assert_eq!(kept(""), all);

@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn another_release_is_noticed_when_it_writes_while_we_look() {
+    fn a_second_operator_is_reported_only_if_it_writes_while_this_operator_runs() {
         let (own, other) = (manager("zke-system", "zke-operator"), manager("tools", "zke"));
         let (start, mut writers) = (Instant::now(), Writers::default());
         let mut status = ZkEnsembleStatus::default();

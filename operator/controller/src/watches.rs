@@ -125,7 +125,7 @@ mod tests {
 
     /// Another watch fails again and again, for example because the operator has no permission to watch these objects.
     #[tokio::test]
-    async fn a_broken_watch_holds_up_no_other() {
+    async fn a_broken_watch_does_not_delay_other_watches() {
         let change = async |_| {
             tokio::time::sleep(Duration::from_millis(50)).await;
             let (name, namespace) = (Some("zk".to_owned()), Some("retail".to_owned()));

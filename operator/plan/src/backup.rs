@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn it_starts_at_a_follower_and_at_the_leader_only_when_there_is_no_other() {
+    fn a_backup_uses_the_leader_only_if_no_follower_is_available() {
         assert_eq!(judge(&attempt(JobState::Absent, false), at(10)), Verdict::Start("a-0"));
         let alone = EnsembleState::Available(&SOURCES[1..]);
         let attempt = Attempt { ensemble: alone, ..attempt(JobState::Absent, false) };
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn it_waits_for_what_it_needs_but_not_beyond_its_deadline() {
+    fn a_backup_waits_for_its_preconditions_until_its_deadline() {
         let nobody = EnsembleState::Available(&SOURCES[2..]);
         for (ensemble, waiting) in [
             (EnsembleState::Missing, Waiting::EnsembleMissing),
@@ -254,14 +254,14 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_was_there_and_is_gone_is_lost() {
+    fn a_backup_whose_job_disappears_is_lost() {
         for job in [JobState::Absent, JobState::Foreign] {
             assert_eq!(judge(&attempt(job, true), at(10)), Verdict::Failed(Failure::Lost));
         }
     }
 
     #[test]
-    fn what_the_job_says_counts_also_after_the_deadline() {
+    fn the_job_result_counts_even_after_the_deadline() {
         assert_eq!(judge(&attempt(JobState::Succeeded, true), at(5000)), Verdict::Succeeded);
         assert_eq!(judge(&attempt(JobState::Failed, true), at(5000)), Verdict::Failed(Failure::Job));
         // The Job was created, but the operator stopped before it recorded that.
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn one_at_a_time_on_a_claim_the_oldest_first() {
+    fn backups_to_one_claim_run_one_at_a_time_oldest_first() {
         let rival = |name, created, standing| OtherBackup { name, created: at(created), standing };
         let ahead = |rivals: &[OtherBackup<'static>]| ahead_of(at(50), "me", rivals);
         assert_eq!(ahead(&[]), None);
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_waits_for_its_ensemble_stands_aside() {
+    fn a_backup_that_waits_for_its_ensemble_does_not_block_the_queue() {
         assert_eq!(Waiting::standing(Waiting::NotAvailable.name()), QueueState::Aside);
         assert_eq!(Waiting::standing(Waiting::Turn { ahead: "x" }.name()), QueueState::InLine);
         assert_eq!(Waiting::standing("anything new"), QueueState::InLine);

@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_may_go_leaves_a_quorum_of_both_sets() {
+    fn every_allowed_disruption_leaves_a_quorum_of_both_sets() {
         for (old, new) in [(1, 3), (3, 5), (5, 3), (3, 1), (5, 7), (1, 7)] {
             let (old, new) = (set(1..=old), set(1..=new));
             let all: Vec<_> = old.union(&new).copied().collect();

@@ -326,7 +326,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_member_is_ever_shut_out_and_in_the_end_every_lost_key_is(events in vec(event(), 0..60)) {
+        fn no_member_is_ever_refused_and_every_lost_key_is_eventually_refused(events in vec(event(), 0..60)) {
             let mut world = World::new();
             for event in &events {
                 world.happen(event);
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_secret_goes_on_after_the_issue_that_members_use() {
+    fn after_a_lost_secret_issue_numbers_continue_above_the_highest_in_use() {
         let both = BTreeSet::from([0, 1]);
         let next = |used| Certificates::default().renew(&ca("a"), &both, &used);
         assert_eq!(next(of_issues(&[(0, 4), (1, 5)])), Some(Renewal::Issue(6)));
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_cannot_say_what_it_uses_holds_up_the_refusal() {
+    fn old_certificates_are_not_refused_until_every_member_reports_the_new_issue() {
         let both = BTreeSet::from([0, 1]);
         let certificates =
             Certificates { issues: [(0, 4), (1, 4)].into(), newest: 4, lowest: 3, trusted: vec![ca("a")] };

@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_mean_what_they_mean_in_a_cron_job() {
+    fn fields_have_the_same_meaning_as_in_a_cron_job() {
         let thursday = "2026-11-26T06:12:22Z";
         for (cron, expected) in [
             ("*/15 * * * *", ["Thu 11-26 06:15 +0000", "Thu 11-26 06:30 +0000"]),
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slot_that_the_clock_skips_comes_later_and_one_that_it_repeats_comes_once() {
+    fn daylight_saving_delays_a_skipped_slot_and_runs_a_repeated_slot_once() {
         let (spring, autumn) = ("2026-03-28T12:00:00Z", "2026-10-24T12:00:00Z");
         assert_eq!(
             slots("30 2 * * *", "Europe/Berlin", spring, 2),
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn every_hour_is_every_hour_when_clocks_change_too() {
+    fn an_hourly_schedule_stays_hourly_across_daylight_saving_changes() {
         assert_eq!(
             slots("0 * * * *", "Europe/Berlin", "2026-03-29T00:30:00Z", 2),
             ["Sun 03-29 03:00 +0200", "Sun 03-29 04:00 +0200"]
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn many_missed_slots_are_the_newest_one() {
+    fn only_the_newest_of_many_missed_slots_is_returned() {
         let (cron, zone): (Cron, _) = ("0 */6 * * *".parse().unwrap(), time_zone("Asia/Tokyo").unwrap());
         let at = |text: &str| text.parse::<Timestamp>().unwrap();
         let latest = |from, until| cron.latest(at(from), at(until), &zone);
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_schedule_is_refused_with_what_to_write() {
+    fn an_invalid_schedule_is_refused_with_a_hint() {
         for text in [
             "",
             "* * * *",

@@ -120,13 +120,13 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_that_never_began_just_goes() {
+    fn a_backup_that_never_started_has_nothing_to_remove() {
         let fresh = Leaving { archive: false, claim: ClaimState::Gone, ..LEAVING };
         assert_eq!(removal(&fresh, at(1)), Removal::Done(RemovalOutcome::NothingToRemove));
     }
 
     #[test]
-    fn it_never_blocks_for_ever_whatever_is_seen() {
+    fn a_removal_finishes_after_its_time_limit_in_every_state() {
         for backup_job in [false, true] {
             for archive in [false, true] {
                 for claim in [ClaimState::There, ClaimState::Gone] {
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_that_is_gone_is_waited_for_no_longer() {
+    fn a_removal_does_not_wait_for_a_deleted_claim() {
         let gone = Leaving { claim: ClaimState::Gone, removal: RemovalJob::Active, ..LEAVING };
         assert_eq!(removal(&gone, at(1)), Removal::Done(RemovalOutcome::LeftBehind(LeftBehind::ClaimGone)));
     }

@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_push_no_success_out() {
+    fn failed_backups_never_displace_a_successful_backup() {
         let mut backups: Vec<_> =
             (0..50).map(|n| kept(&format!("bad-{n:02}"), Outcome::Failed { at: at(n) })).collect();
         backups.push(kept("good", Outcome::Succeeded { at: at(1_000_000) }));
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_success_stays_when_either_rule_wants_it() {
+    fn a_successful_backup_is_kept_if_either_rule_keeps_it() {
         let success = |age| kept(&format!("age-{age}"), Outcome::Succeeded { at: at(age) });
         let backups = [success(10), success(20), success(30), success(40)];
         assert_eq!(gone(&backups, Some(2), None), ["age-40", "age-30"]);
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn backups_of_a_new_ensemble_never_push_out_the_last_one_of_a_lost_ensemble() {
+    fn backups_of_a_new_ensemble_never_displace_the_last_backup_of_a_lost_ensemble() {
         let of = |id: &str, age| Kept {
             ensemble_id: Some(id.to_owned()),
             ..kept(&format!("{id}-{age}"), Outcome::Succeeded { at: at(age) })
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_restore_needs_stays_and_takes_nobody_elses_place() {
+    fn a_backup_referenced_by_a_restore_is_kept_and_displaces_no_other_backup() {
         let mut old = kept("old", Outcome::Succeeded { at: at(900) });
         old.referenced = true;
         let backups = [
@@ -194,7 +194,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn whatever_the_numbers_say(
+        fn retention_invariants_hold_for_any_backups_and_limits(
             drawn in prop::collection::vec(any_backup(), 0..30),
             retention in any_retention(),
             shuffled in any::<prop::sample::Index>(),

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn missed_slots_are_one_and_a_late_one_is_missed() {
+    fn only_the_newest_due_slot_starts_and_only_within_the_starting_deadline() {
         let (mut timetable, progress) = hourly();
         assert_eq!(turn(&timetable, &progress, at("13:10:00")), Turn::Start(at("13:00:00")));
         assert_eq!(turn(&timetable, &progress, at("13:15:01")), Turn::Miss(at("13:00:00")));
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn slots_that_pass_while_suspended_are_over() {
+    fn slots_that_pass_while_suspended_are_skipped() {
         let (mut timetable, mut progress) = hourly();
         timetable.suspend = true;
         assert_eq!(turn(&timetable, &progress, at("09:00:10")), Turn::Pass(at("09:00:00")));
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn the_immediate_one_is_made_whenever_the_schedule_first_may() {
+    fn the_immediate_backup_starts_once_as_soon_as_the_schedule_is_not_suspended() {
         let (mut timetable, mut progress) = hourly();
         timetable.immediate = true;
         timetable.suspend = true;

@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_too_many_closes_the_oldest_of_the_address_that_has_the_most() {
+    async fn exceeding_the_limit_closes_the_oldest_connection_of_the_address_with_the_most() {
         let address = start().await;
         let probe = TcpSocket::new_v4().unwrap();
         probe.bind(([127, 0, 0, 2], 0).into()).unwrap();

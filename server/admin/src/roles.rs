@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn the_document_shows_the_same_table() {
+    fn the_security_page_contains_the_role_table() {
         let document = include_str!("../../../docs/security.md");
         assert!(document.contains(&table()), "docs/security.md shall have this table:\n{}", table());
     }

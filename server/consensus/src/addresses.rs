@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_dialled_at_every_address() {
+    fn wildcard_and_duplicate_addresses_are_not_dialled() {
         let places = |line: &str, replicated: &str| -> Vec<String> {
             let addresses = Addresses::<TokioRuntime>::new(
                 Arc::new(Machines { here: "", dialled: Mutex::default() }),
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_member_is_found_at_either_address_whoever_is_at_the_other() {
+    async fn a_member_is_reached_at_either_address_even_if_the_other_address_is_wrong() {
         for (in_file, replicated) in
             [("here:1", "other:1"), ("other:1", "here:1"), ("gone:1", "here:1"), ("here:1", "gone:1")]
         {
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn of_two_failures_the_one_that_a_member_told_counts() {
+    async fn a_refusal_by_a_member_takes_precedence_over_a_connection_error() {
         let machines = Arc::new(Machines { here: "", dialled: Mutex::default() });
         let addresses: Addresses<TokioRuntime> =
             Addresses::new(machines.clone(), &file(&["server.2=other:1:2"]));

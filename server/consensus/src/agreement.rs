@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_differs_from_a_majority_of_the_voters_is_wrong() {
+    fn a_member_that_differs_from_a_majority_of_the_voters_is_wrong() {
         let wrong = |ids: &[u64]| Verdict::Wrong(members(ids));
         assert_eq!(verdicts(&[1, 2, 3], &[7, 7, 8]), [Verdict::Alike, Verdict::Alike, wrong(&[3])]);
         assert_eq!(verdicts(&[1, 2, 3], &[8, 7, 7]), [Verdict::Alike, Verdict::Unclear, wrong(&[1])]);
@@ -170,13 +170,13 @@ mod tests {
     }
 
     #[test]
-    fn one_that_learns_has_no_vote_and_can_be_wrong() {
+    fn a_learner_has_no_vote_and_can_be_wrong() {
         assert_eq!(verdicts(&[1], &[7, 8]), [Verdict::Alike, Verdict::Wrong(members(&[2]))]);
         assert_eq!(verdicts(&[1, 2], &[7, 8, 7]), [Verdict::Alike, Verdict::Unclear, Verdict::Unclear]);
     }
 
     #[test]
-    fn another_apply_level_is_another_state() {
+    fn a_different_apply_level_counts_as_a_different_state() {
         let mut agreement = Agreement::default();
         let voters = members(&[1]);
         assert_eq!(agreement.hear(&voters, MemberId(1), seen(256, 7)), Verdict::Alike);
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn only_so_many_comparisons_wait() {
+    fn the_number_of_pending_digest_comparisons_is_limited() {
         let mut agreement = Agreement::default();
         for turn in 1..1_000 {
             agreement.hear(&members(&[1, 2, 3]), MemberId(1), seen(turn * INTERVAL, 7));

@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_what_it_was_announced_as_or_refused() {
+    fn a_batch_that_differs_from_its_announced_origin_or_sequences_is_refused() {
         let two = batch(vec![close(), close()]);
         assert_eq!(check(two.clone(), SENDER, 5, 6).unwrap(), two);
         let other = Origin { member: MemberId(8), ..SENDER };
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_for_the_leader_is_refused_in_its_place() {
+    fn a_leader_only_command_in_a_batch_is_replaced_by_a_refusal() {
         let asked = batch(vec![close(), Command::RaiseApplyLevel { to: 99 }, close()]);
         let refused = Command::Refused { code: NOT_THE_LEADER };
         assert_eq!(check(asked, SENDER, 5, 7).unwrap(), batch(vec![close(), refused, close()]));

@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_is_shown_where_clients_reach_it() {
+    fn the_server_line_of_a_pod_has_its_dns_name_and_the_client_port() {
         let node =
             PeerNode { name: "prod-2".into(), address: "prod-2.prod-peers.ns.svc.cluster.local:2888".into() };
         assert_eq!(

@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_last_frames_of_a_member_that_ends_a_stream_to_it_arrive() {
+    async fn queued_frames_arrive_after_the_accepting_member_drops_the_stream() {
         let (mut other, one) = open(None).await.expect("accepted");
         // These frames exceed the connection's buffer, and the other side is still sending.
         for number in 0..50 {
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn frames_that_wait_are_not_sent_after_the_caller_has_dropped_the_stream() {
+    async fn queued_frames_are_not_sent_after_the_caller_drops_the_stream() {
         let (one, mut other) = open(None).await.expect("accepted");
         // The frames are not read yet. About half of them fit into the queue of the other side.
         for number in 0..120 {

@@ -270,19 +270,19 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_leader_is_replaced_by_one_voter_after_the_other() {
+    fn voters_request_votes_in_turn_when_the_leader_is_silent() {
         let asks = |turn| advice(1_000, 0, |now_ms| follower(turn, now_ms));
         assert_eq!(asks(0), [500, 650, 800, 950].map(|ms| (ms, Advice::AskForVotes)));
         assert_eq!(asks(1), [560, 770, 980].map(|ms| (ms, Advice::AskForVotes)));
     }
 
     #[test]
-    fn a_leader_that_is_heard_from_is_not_replaced() {
+    fn a_follower_starts_no_election_while_it_receives_messages_from_the_leader() {
         assert_eq!(advice(10_000, 0, |now_ms| follower(0, now_ms % 450)), []);
     }
 
     #[test]
-    fn time_in_which_a_member_did_not_run_is_no_silence() {
+    fn a_pause_of_the_follower_does_not_count_as_silence_of_the_leader() {
         // The process is scheduled 200 ms late each time, and receives nothing for 800 ms.
         let late = advice(3_000, 200, |now_ms| follower(0, now_ms % 800));
         assert_eq!(late, []);
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_got_to_run_late_reads_before_it_asks() {
+    fn a_member_that_was_paused_waits_for_messages_before_it_requests_votes() {
         for heard_ms in 0..HEARTBEAT_INTERVAL_MS {
             let mut timer = Timer::default();
             let (_, sleep_ms) = timer.check(heard_ms, follower(0, heard_ms));
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn voters_ask_sooner_where_nobody_leads_and_others_never() {
+    fn voters_request_votes_sooner_without_a_known_leader_and_non_voters_never_do() {
         let none =
             |turn| RaftObservation { role: Role::Follower { leader_known: false, turn }, heard_ms_ago: None };
         assert_eq!(advice(200, 0, |_| none(0)), [(150, Advice::AskForVotes)]);
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_asks_again_soon_after_a_vote_that_was_saved_slowly() {
+    fn a_member_requests_votes_again_soon_after_a_slowly_saved_vote() {
         let seen = |heard_ms| RaftObservation {
             role: Role::Follower { leader_known: false, turn: 0 },
             heard_ms_ago: Some(heard_ms),

@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hung_leader_hands_over_once_and_then_ends() {
+    fn a_leader_with_a_hung_disk_tries_one_leadership_transfer_and_then_shuts_down() {
         let hung = advice(|now_ms| (now_ms, now_ms <= 3_200));
         assert_eq!(hung, [(1_280, Advice::HandOver), (3_200, Advice::End)]);
     }
@@ -226,24 +226,24 @@ mod tests {
     }
 
     #[test]
-    fn a_successor_ends_the_watch() {
+    fn a_leader_with_a_hung_disk_does_not_shut_down_after_it_is_replaced() {
         assert_eq!(advice(|now_ms| (now_ms, now_ms < 1_500)), [(1_280, Advice::HandOver)]);
     }
 
     #[test]
-    fn a_slow_disk_that_finishes_something_is_not_hung() {
+    fn a_slow_disk_that_makes_progress_is_not_hung() {
         assert_eq!(advice(|now_ms| (now_ms % 1_000, true)), []);
     }
 
     #[test]
-    fn a_process_that_slept_does_not_blame_its_disk() {
+    fn a_pause_of_the_process_does_not_count_as_a_hung_disk() {
         let mut watch = FlushWatch::default();
         assert_eq!(watch.check(CHECK_INTERVAL_MS, 100, true, true), Advice::GoOn);
         assert_eq!(watch.check(60_000, 60_100, true, true), Advice::GoOn);
     }
 
     #[test]
-    fn a_leader_that_a_restart_does_not_help_never_ends() {
+    fn a_hung_leader_does_not_shut_down_if_a_restart_would_not_help() {
         let mut watch = FlushWatch::default();
         let checks =
             (0..100).map(|check| watch.check(CHECK_INTERVAL_MS, check * CHECK_INTERVAL_MS, true, false));
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn operations_that_end_are_progress() {
+    fn a_completed_flush_counts_as_progress() {
         let clock = Arc::new(SetClock::default());
         let flushes = Flushes::new(clock.clone());
         let at = |ms| clock.0.store(ms, Ordering::Relaxed);

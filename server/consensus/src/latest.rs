@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_while_a_task_looks_at_the_value_is_not_missed() {
+    fn a_change_while_a_task_checks_the_value_is_not_missed() {
         let latest = Latest::new(0);
         let found = pin!(latest.until(|value| {
             latest.set(1);

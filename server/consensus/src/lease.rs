@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_granted_when_it_is_known_that_nobody_else_led_as_it_arrived() {
+    fn a_lease_is_granted_once_leadership_is_confirmed_after_its_request_arrived() {
         let mut requests = LeaseRequests::new();
         (0..4).for_each(|request| requests.add(request * 250, 1_000 + request * 250));
         assert_eq!(requests.grant(1_000), None);

@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_is_taken_while_the_log_has_its_share_or_nothing() {
+    fn an_entry_is_accepted_if_it_fits_the_log_limit_or_the_log_is_empty() {
         let shares = Shares { snapshot_after_bytes: 50, log_bytes_max: 100, snapshot_bytes_max: 1 };
         let filling = |bytes| Filling { bytes, lacks_room: false, segment_bytes_max: u64::MAX };
         for (bytes, entry, takes) in

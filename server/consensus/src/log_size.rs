@@ -114,20 +114,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_quiet_moment_is_used_if_the_log_is_long_for_the_tree() {
+    fn a_snapshot_shortens_the_start_only_if_the_log_is_large_relative_to_the_tree() {
         const MIB: u64 = 1 << 20;
         assert!(shortens_start(64 * MIB, MIB) && shortens_start(64 * MIB, 200 * MIB));
         assert!(!shortens_start(4 * MIB, MIB) && !shortens_start(64 * MIB, 300 * MIB));
     }
 
     #[test]
-    fn few_large_entries_are_not_quiet() {
+    fn many_small_or_a_few_large_entries_do_not_count_as_a_quiet_period() {
         assert!(is_quiet(0, 0) && is_quiet(32, 10_000));
         assert!(!is_quiet(200, 20_000) && !is_quiet(8, 8 << 20));
     }
 
     #[test]
-    fn a_log_that_is_short_of_room_keeps_nothing_that_a_snapshot_holds() {
+    fn a_log_that_is_short_of_space_keeps_no_entries_covered_by_a_snapshot() {
         let shares = Shares { snapshot_after_bytes: 100, log_bytes_max: 300, snapshot_bytes_max: 1 };
         assert_eq!(Limits::of(shares, false), Limits { after_snapshot: 100, kept: 50 });
         assert_eq!(Limits::of(shares, true), Limits { after_snapshot: 1, kept: 0 });

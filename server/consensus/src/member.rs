@@ -286,7 +286,7 @@ mod tests {
     const STRANGER: Known<'_> = Known { retired: false, name: None, apply_level: 1 };
 
     #[test]
-    fn a_member_that_is_new_here_may_lead_and_nothing_else() {
+    fn an_unknown_member_may_open_only_append_vote_and_snapshot_streams() {
         let own = identity(Some(ENSEMBLE));
         let member = Known { name: Some("prod-1"), ..STRANGER };
         for (kind, newcomer_may) in [
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_and_contradictions_are_refused() {
+    fn a_hello_with_a_wrong_ensemble_recipient_or_pod_or_from_a_retired_member_is_refused() {
         let own = identity(Some(ENSEMBLE));
         let other = Hello { ensemble: Some(EnsembleId([2; 16])), ..hello() };
         assert!(matches!(judge(&other, &own, false, STRANGER), Err(Refusal::WrongEnsemble)));
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_that_cannot_apply_what_is_agreed_on_is_refused() {
+    fn a_peer_that_does_not_support_the_apply_level_is_refused() {
         let own = identity(Some(ENSEMBLE));
         let raised = Known { apply_level: 2, ..STRANGER };
         assert!(matches!(judge(&hello(), &own, false, raised), Err(Refusal::TooOld(_))));

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kind_that_changed_is_refused_in_its_older_version_and_no_other() {
+    fn a_hello_of_version_1_is_refused_only_for_snapshot_streams() {
         let other_version = |kind| {
             let (from_name, ensemble) = ("prod-0".to_owned(), Some(EnsembleId([7; 16])));
             let to = Some(MemberId(2));

@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_sent_before_the_leader_says_where_to_start() {
+    fn no_batch_is_sent_before_the_leader_reports_the_next_sequence() {
         let mut proposer = proposer();
         propose(&mut proposer, 2);
         assert_eq!(spans(&mut proposer), []);
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_gather_while_batches_are_in_flight() {
+    fn commands_are_queued_while_the_maximum_number_of_batches_is_in_flight() {
         let mut proposer = proposer();
         proposer.resume(1);
         for sequence in 1..=BATCHES_IN_FLIGHT_MAX as u64 {
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_gets_again_what_was_not_applied_in_the_same_batches() {
+    fn unapplied_commands_are_sent_again_to_a_new_leader_in_the_same_batches() {
         let mut proposer = proposer();
         proposer.resume(1);
         propose(&mut proposer, 2);
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn an_apply_from_the_link_before_keeps_the_count_of_sent_batches_right() {
+    fn applying_a_batch_of_the_previous_link_keeps_the_count_of_sent_batches_correct() {
         let mut proposer = proposer();
         proposer.resume(1);
         propose(&mut proposer, 1);
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn the_backlog_is_bounded_and_frees_up() {
+    fn a_full_backlog_refuses_commands_until_batches_are_sent() {
         let mut proposer = proposer();
         propose(&mut proposer, BACKLOG_COMMANDS_MAX);
         assert_eq!(proposer.propose(Command::TakeControl {}), Err(Busy));

@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn it_searches_once_in_an_interval() {
+    fn the_reaper_searches_once_per_interval() {
         let mut reaper = Reaper::new(1_000);
         for _ in 0..9 {
             assert_eq!(removed(&mut reaper, |_| panic!("too early")), paths(0..0));
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn many_go_little_by_little_in_order_and_once() {
+    fn many_nodes_are_deleted_in_limited_steps_in_order_and_only_once() {
         let mut reaper = Reaper::new(100);
         let mut gone = removed(&mut reaper, |from| found(0..1_100, Some(from + 7)));
         assert_eq!(gone.len(), REMOVALS_PER_CHECK_MAX);

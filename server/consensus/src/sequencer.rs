@@ -90,7 +90,7 @@ mod tests {
     const ORIGIN: Origin = Origin { member: MemberId(1), incarnation: 1 };
 
     #[test]
-    fn batches_are_appended_once_and_in_line() {
+    fn batches_are_appended_once_and_in_order() {
         let mut sequencer = Sequencer::default();
         assert_eq!(sequencer.offer(ORIGIN, 1, 2), Verdict::Drop);
         assert_eq!(sequencer.resume_at(ORIGIN, 4), 5);
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reconnected_origin_resumes_behind_what_is_in_flight() {
+    fn a_reconnected_origin_resumes_after_its_batches_in_flight() {
         let mut sequencer = Sequencer::default();
         sequencer.resume_at(ORIGIN, 0);
         assert_eq!(sequencer.offer(ORIGIN, 1, 3), Verdict::Append);
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_batch_breaks_the_line_until_nothing_is_in_flight() {
+    fn after_a_refused_batch_new_batches_are_dropped_until_none_is_in_flight() {
         let mut sequencer = Sequencer::default();
         sequencer.resume_at(ORIGIN, 0);
         for sequence in 1..=3 {

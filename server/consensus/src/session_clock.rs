@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ends_at_once_is_bounded_and_all_of_it_ends() {
+    fn sessions_expire_in_limited_steps_until_all_have_expired() {
         let mut clock = SessionClock::new(0);
         let sizes = [ENDINGS_MAX / 2, ENDINGS_MAX / 2, 0, 2 * ENDINGS_MAX, 0];
         let mut sessions: Vec<Timed> =
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_with_many_nodes_ends_although_others_end_all_the_time() {
+    fn a_session_with_many_ephemerals_expires_although_other_sessions_keep_expiring() {
         let mut clock = SessionClock::new(0);
         let large = Timed { ephemerals: ENDINGS_MAX, ..session(1_000, 500, 0) };
         let ended = (0..100).position(|check| {
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn sessions_of_a_member_that_stops_get_their_timeout_from_its_last_report_on() {
+    fn the_timeout_of_a_stopped_members_sessions_counts_from_its_last_report() {
         let expired_after_ms = |reports_until_ms: u64| {
             let mut clock = SessionClock::new(800);
             let sessions = [session(1, 4_000, 0)];
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_slept_expires_nobody() {
+    fn a_pause_of_the_process_expires_no_session() {
         let mut clock = SessionClock::new(1_000);
         let sessions = [session(1, 4_000, 0)];
         clock.advance(0, 500, sessions);

@@ -96,14 +96,14 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_that_others_have_filled_lets_nothing_grow() {
+    fn a_volume_filled_by_other_files_allows_no_growth() {
         let segment = 16 * MIB;
         assert_eq!(Shares::of(8 * segment, segment, 1 << 30).snapshot_bytes_max, 0);
         assert_eq!(Shares::of(0, segment, 1 << 30).log_bytes_max, 4 * segment);
     }
 
     #[test]
-    fn a_large_volume_has_snapshots_as_often_as_it_is_told() {
+    fn a_large_volume_uses_the_configured_snapshot_threshold() {
         let shares = Shares::of(u64::MAX, SEGMENT_BYTES_MAX, 1 << 30);
         assert_eq!(shares.snapshot_after_bytes, 1 << 30);
         assert!(shares.snapshot_bytes_max > 1 << 60);

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn growth_is_refused_by_a_low_leader_and_without_a_quorum_that_has_room() {
+    fn growth_is_refused_if_the_leader_or_a_majority_is_short_of_space() {
         let voters = members(&[1, 2, 3]);
         for (low, refuses) in [
             (&[][..], false),
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_take_the_places_of_what_they_refuse() {
+    fn a_refused_command_is_replaced_by_a_refusal_at_the_same_position() {
         let client =
             |op| Command::Client { session: SessionId(1), attach_epoch: 1, identities: Vec::new(), op };
         let delete = client(WriteOp::Delete { path: "/a".to_owned(), version: -1 });
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tree_that_was_too_large_has_to_become_smaller_than_its_limit() {
+    fn an_oversized_tree_counts_as_too_large_until_it_is_a_margin_below_its_limit() {
         let shares = Shares { snapshot_after_bytes: 1, log_bytes_max: 1, snapshot_bytes_max: 1600 };
         for (bytes, was_low, low) in
             [(1600, false, false), (1601, false, true), (1501, true, true), (1500, true, false)]
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_proposed_counts_until_the_tree_is_looked_at() {
+    fn proposed_bytes_count_as_growth_until_the_tree_is_measured() {
         let tree_bytes = || snapshot_bytes(&State::new());
         let limit = tree_bytes() + 10;
         let shares =

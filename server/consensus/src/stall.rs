@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_member_and_one_that_is_busy_are_not_stalled() {
+    fn neither_an_idle_nor_a_busy_member_is_stalled() {
         assert_eq!(first(|_| IDLE), None);
         assert_eq!(
             first(|check| StallObservation {
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_takes_more_than_three_seconds_is_noticed_although_others_end() {
+    fn a_write_slower_than_three_seconds_is_a_stall_although_other_writes_complete() {
         assert_eq!(first(|_| StallObservation { writes: 7..8, ..IDLE }), Some((10, Stalled::Ensemble)));
         // Ten writes for each check, each of which takes four seconds.
         let queue =
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reason_is_named() {
+    fn a_stall_reports_a_hung_disk_or_a_full_volume_as_its_reason() {
         let writes = 7..8;
         assert_eq!(
             first(|check| StallObservation {
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_slept_does_not_find_its_writes_late() {
+    fn a_pause_of_the_process_does_not_count_as_a_stall() {
         let mut watch = StallWatch::default();
         assert_eq!(
             watch.check(250, &StallObservation { writes: 7..8, flush_ms: 100, lacks_room: true }),

@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_volume_is_known_by_its_error() {
+    fn a_full_volume_is_recognized_by_its_error() {
         let disk = SimDisk::new(1);
         let store = SnapshotStore::open(disk.clone(), 1).expect("an empty disk");
         let of = SnapshotFingerprint { last: LogId { term: 1, index: 1 }, file_bytes: 100, crc: 0 };

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn five_seconds_of_keeping_up_and_one_miss_starts_over() {
+    fn a_member_is_in_sync_after_five_seconds_without_lag_and_one_miss_resets_it() {
         let mut tracker = SyncTracker::default();
         for sample in 0..=SAMPLES_IN_SYNC {
             assert!(!tracker.in_sync(2), "after {sample} samples");

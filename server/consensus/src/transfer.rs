@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_broken_transfer_is_gone_on_with_and_ends_with_the_file() {
+    async fn an_interrupted_transfer_resumes_and_delivers_the_complete_file() {
         let (header, file, bytes) = sender().await;
         let disk = SimDisk::new(2);
         let (cut_short, answers) = receive_frames(&disk, &header, &[&bytes[..PART_BYTES]]).await;
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn bytes_that_are_not_what_was_announced_are_an_error_and_nothing_is_kept_of_them() {
+    async fn a_snapshot_that_differs_from_its_header_is_refused_and_not_stored() {
         let (header, _, bytes) = sender().await;
         let longer = [&bytes[..], b"x"].concat();
         let mut flipped = bytes.clone();
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_that_do_not_fit_end_the_transfer() {
+    async fn unexpected_answers_abort_the_transfer() {
         let (len, from) = (sender().await.2.len() as u64, |offset| Answer::From { offset }.encode());
         let (working, done) = (Answer::Working.encode(), |term| Answer::Done { vote: vote(term) }.encode());
         for (frames, complaint) in [
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_transfer_in_which_nothing_moves_ends() {
+    async fn a_transfer_without_progress_times_out() {
         let begun = Instant::now();
         let (header, file, _) = sender().await;
         let (near, _held) = FrameStream::pair();

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_that_saving_would_change_gets_no_form() {
+    fn an_acl_has_no_edit_form_if_saving_the_form_would_change_it() {
         let form = |scheme: &str, id: &str| to_form(&[Acl { perms: perms::READ, id: Id::new(scheme, id) }]);
         assert_eq!(form("sasl", "al").unwrap(), "sasl:al:r\n");
         assert!(form("digest", "al:x").is_err());

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn only_this_host_is_answered() {
+    fn requests_from_other_hosts_and_through_proxies_are_refused() {
         for peer in ["127.0.0.1", "::1", "::ffff:127.0.0.1", "10.0.0.1"] {
             assert_eq!(ask(peer, Method::GET, &[]), Ok(()), "{peer}");
         }
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn only_names_of_loopback_are_answered() {
+    fn only_loopback_names_are_accepted_in_the_host_header() {
         for host in ["localhost", "LOCALHOST:1", "127.0.0.1:8080", "[::1]:8080"] {
             assert_eq!(ask("::1", Method::GET, &[("host", host)]), Ok(()), "{host}");
         }
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn other_websites_may_only_link_here() {
+    fn cross_site_requests_are_refused_except_links_to_a_page() {
         assert_eq!(ask("::1", Method::POST, &[("origin", "http://localhost:9000")]), Ok(()));
         for origin in ["null", "http://a.test", "http://localhost:9001", "https://localhost:9000"] {
             assert_eq!(ask("::1", Method::GET, &[("origin", origin)]), Err(OTHER_SITE), "{origin}");

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_login_ends_when_it_is_old_or_the_oldest_of_too_many() {
+    fn a_login_expires_after_its_lifetime_and_the_oldest_is_evicted_at_the_limit() {
         let (mut logins, now) = (Logins::default(), Instant::now());
         for token in 0..=LOGINS_MAX as u128 {
             let login = Login { scheme: Scheme::Digest, user: token.to_string(), password: Secret::new("") };

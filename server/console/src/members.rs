@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_is_silent_only_if_nobody_hears_it() {
+    fn a_member_is_silent_only_if_it_answers_neither_the_leader_nor_the_console() {
         let answer =
             Standing { term: Term(1), last_zxid: Zxid(1), low_on_space: false, replication: BTreeMap::new() };
         let health =

@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn any_name_fits_into_an_address_and_a_line() {
+    fn names_are_escaped_in_urls_and_long_names_are_shortened() {
         let fields = [("q", ""), ("path", "/a b&#+/ü"), ("page", "2")];
         assert_eq!(url("tree", &fields), "/console/tree?path=/a%20b%26%23%2B/%C3%BC&page=2");
         assert!(short(&format!("a{}", "ü".repeat(500))).ends_with("ü…"));

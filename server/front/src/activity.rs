@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_summed_up_and_set_back() {
+    fn answer_statistics_are_accumulated_and_reset() {
         let mut activity = Activity::begin();
         assert_eq!((activity.min_latency_ms(), activity.avg_latency_ms()), (0, 0));
         let ms = Duration::from_millis;

@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_are_zookeeper_s_in_its_order() {
+    fn audit_lines_have_the_same_fields_and_order_as_in_zookeeper() {
         let stat = zke_wire::Stat::default();
         let created = Ok(Reply::Created { path: "/a0000000003".to_owned(), stat });
         let who = "session=0x1934\tuser=10.0.0.7\tip=10.0.0.7";
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_multi_is_its_operations_or_one_failure() {
+    fn a_multi_is_logged_as_its_operations_or_as_one_failure() {
         let ops = || {
             vec![
                 WriteOp::Check { path: "/".to_owned(), version: 1 },

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn expensive_reads_wait_for_a_thread_with_time_and_hold_up_writes() {
+    fn expensive_reads_wait_for_a_free_thread_and_block_later_writes() {
         assert_eq!(answers("w1 e2 r3 w4 done time w4 done"), ",,,held,w1,e2+r3,,w4");
         assert_eq!(answers("w1 r2 e3 e4 time done time w5 time w5"), ",,,,,w1+r2,e3,held,e4,");
         assert_eq!(answers("w1 e2 s3 barrier1 w4 done time w4"), ",,,,held,w1,e2+s3,");
@@ -266,13 +266,13 @@ mod tests {
     }
 
     #[test]
-    fn a_completion_nobody_waits_for_is_told() {
+    fn a_completion_without_a_pending_write_is_reported_as_out_of_order() {
         assert_eq!(answers("done"), "out-of-order");
         assert_eq!(answers("w1 done done"), ",w1,out-of-order");
     }
 
     #[test]
-    fn a_cleared_queue_counts_what_stays_unanswered() {
+    fn clearing_the_queue_returns_the_number_of_unanswered_requests() {
         let mut fifo = Fifo::default();
         fifo.push_write('w');
         fifo.push_read('r', 1);

@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn session_ids_stay_clear_of_values_with_a_meaning() {
+    fn generated_session_ids_are_always_positive() {
         for random in [0, 1, u64::MAX, 1 << 63, 0xff << 56] {
             let SessionId(id) = session_id(random);
             assert!(id > 0, "{id:#x}");

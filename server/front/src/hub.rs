@@ -420,7 +420,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_a_leader_nobody_waits_to_be_reported() {
+    fn a_read_only_member_queues_no_session_touches_for_the_leader() {
         let hub = Hub::new(Arc::default());
         hub.serve_read_only();
         let peer = ([127, 0, 0, 1], 1).into();

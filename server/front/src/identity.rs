@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn the_super_digest_makes_super() {
+    fn the_super_digest_grants_the_super_identity() {
         let mut identities = identities();
         let super_digests = vec![Secret::new("root:x"), Secret::new("super:lK75jTNcA+U9vtVEw5vB51mj/w4=")];
         let known = Known { super_digests, ..Known::default() };
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_schemes_and_endless_identities_are_refused() {
+    fn unknown_schemes_and_too_many_identities_are_refused() {
         let mut identities = identities();
         let auth = Bytes::from_static(b"x");
         let known = Known::default();
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn identities_stay_small_enough_to_travel_with_each_write() {
+    fn the_total_size_of_the_identities_of_a_connection_is_limited() {
         let user = |len: usize| Bytes::from([vec![b'u'; len], b":p".to_vec()].concat());
         let (mut digest, known) = (identities(), Known::default());
         assert_eq!(digest.add("digest", &user(MAX_IDENTITY_BYTES), &known), Err(AuthError::TooMany));
@@ -305,12 +305,12 @@ mod tests {
     }
 
     #[test]
-    fn a_new_ensemble_does_not_know_the_scheme_key_yet() {
+    fn the_key_scheme_is_refused_at_the_initial_apply_level() {
         assert_eq!(identities().add_by_key(b"5", &State::new()), Err(AuthError::SchemeTooNew));
     }
 
     #[test]
-    fn a_client_of_another_ensemble_is_found_out() {
+    fn a_client_that_names_another_ensemble_is_refused() {
         let ask = |names: Option<&[&str]>, asked: &'static str| {
             let ensembles = names.map(|names| names.iter().map(|name| (*name).to_owned()).collect());
             let known = Known { ensembles, ..Known::default() };
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_opens_to_its_multiples() {
+    fn the_key_scheme_accepts_only_multiples_of_the_key() {
         for (text, of) in [("25", "5"), ("0", "5"), ("-10", "5"), ("7", "0"), ("-2147483648", "-1")] {
             assert!(is_multiple(text.as_bytes(), of.as_bytes()), "{text} {of}");
         }

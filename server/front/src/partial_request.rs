@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn requests_that_fill_the_room_can_still_be_completed() {
+    async fn a_request_that_reaches_the_memory_limit_can_still_be_completed() {
         let stats = Stats::default();
         let mut request = PartialRequest { patience: Duration::ZERO, ..PartialRequest::new(&stats) };
         for arrived in [100_000, ALL_MAX_BYTES as usize] {
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn requests_that_never_end_make_room_for_others() {
+    async fn a_stuck_partial_request_times_out_and_frees_memory_for_other_requests() {
         let stats = Stats::default();
         let mut stuck =
             PartialRequest { patience: Duration::from_millis(100), ..PartialRequest::new(&stats) };

@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_multi_read_of_empty_nodes_waits_for_room_too() {
+    fn the_answer_size_limit_also_applies_to_a_multi_read_of_empty_nodes() {
         let (watches, stats) = (Watches::new(zke_tree::WatchTable::new()), Stats::default());
         let (connection, reads) = (ConnectionId(1), &stats.reads_by_namespace);
         let requester =

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn each_reason_and_address_has_a_line_a_minute() {
+    fn refusals_are_logged_once_a_minute_per_reason_and_address() {
         let (lines, begun) = (RefusalLog::default(), Instant::now());
         let frame = |length| Reason::Frame(FrameError::TooLong { length, max_len: 10 });
         assert_eq!(lines.is_due(address(1), &too_many(), begun), Some(0));

@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_request_of_a_client_is_foreign() {
+    fn opcodes_that_are_not_client_requests_are_decoded_as_foreign() {
         for op in [0, -1, -10, 13, 20, 999] {
             // A path and a version, so that known requests can be decoded.
             let body = [0, 0, 0, 1, b'/', 255, 255, 255, 255];
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn in_a_multi_the_flags_say_what_is_created() {
+    fn in_a_multi_the_create_flags_determine_the_node_type() {
         let path = || "/a".to_owned();
         let create =
             |flags| Request::Create { path: path(), data: None, acl: vec![], flags, with_stat: false };
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_cut_short_is_a_marshalling_error() {
+    fn a_truncated_body_is_a_marshalling_error() {
         let (xid, action) = decode(frame(9, 4, &[0, 0, 0, 9, b'/'])).unwrap();
         assert_eq!(xid, 9);
         assert!(matches!(action, Action::Read(Read::Refused(ErrorCode::MarshallingError))));

@@ -316,7 +316,7 @@ mod tests {
 
     /// The challenge as ZooKeeper 3.9.5 sends it, except for the nonce.
     #[test]
-    fn the_challenge_and_the_answer_are_zookeeper_s() {
+    fn the_challenge_and_the_answer_have_the_same_format_as_in_zookeeper() {
         let users = users();
         let passwords = Passwords { users: &users, of_super: None };
         let challenge = Exchange::default().step(b"", || "N".to_owned(), &passwords);
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn who_knows_the_password_is_that_user_whoever_else_it_names() {
+    fn a_correct_password_authenticates_its_user_and_authzid_is_ignored() {
         assert_eq!(user_of(&respond("chris", "secret", NONCE, "")).as_deref(), Ok("chris"));
         assert_eq!(user_of(&respond("chris", "secret", NONCE, ",authzid=\"super\"")).as_deref(), Ok("chris"));
         assert_eq!(user_of(&respond("jürgen", "größe", NONCE, "")).as_deref(), Ok("jürgen"));
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn what_answers_something_else_is_refused() {
+    fn a_response_that_does_not_match_the_challenge_is_refused() {
         let right = respond("chris", "secret", NONCE, "");
         for (from, to, what) in [
             (NONCE, "OA6MG9tEQGm2hi", "nonce"),
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn no_bytes_are_too_odd() {
+    fn malformed_tokens_are_refused_without_panic() {
         let users = users();
         let passwords = Passwords { users: &users, of_super: None };
         let long = vec![b'a'; RESPONSE_MAX_BYTES + 1];

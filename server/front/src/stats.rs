@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reset_sets_back_what_zookeeper_s_does_and_nothing_else() {
+    fn a_reset_clears_only_the_statistics_that_zookeeper_clears() {
         let stats = Stats::default();
         stats.reads.record(Duration::from_millis(20));
         stats.received.add(3);
@@ -490,7 +490,7 @@ mod tests {
     }
 
     #[test]
-    fn buckets_hold_their_bound_and_sum_up() {
+    fn buckets_include_their_upper_bound_and_are_cumulative() {
         let latency = Latency::default();
         for us in [50, 51, 100, 6_000_000] {
             latency.record(Duration::from_micros(us));

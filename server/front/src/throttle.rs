@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_burst_passes_and_then_a_steady_rate() {
+    fn the_throttle_admits_a_burst_and_then_a_steady_rate() {
         let number = |number| NonZeroU32::new(number).unwrap();
         let throttle = ConnectionThrottle { tokens_max: number(5), fill_count: 2, fill_time_ms: number(100) };
         let mut bucket = Bucket::new(throttle);

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_current_token_for_this_ensemble_alone_is_accepted() {
+    fn only_a_valid_token_with_this_ensemble_as_its_sole_audience_is_accepted() {
         let signer = Signer::new();
         for (claim, value, expected) in [
             ("exp", json!(u64::MAX), Ok("shop:cart")),

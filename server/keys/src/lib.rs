@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn each_key_stands_there_once_and_names_one_variable() {
+    fn each_key_is_listed_once_and_has_a_unique_variable_name() {
         let keys: BTreeSet<_> = KEYS.iter().map(|(key, _)| key).collect();
         assert_eq!(keys.len(), KEYS.len());
         let whole = || KEYS.iter().filter(|(key, _)| !key.ends_with(['.', '_']));
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_entry_counts() {
+    fn the_longest_matching_entry_determines_the_effect_of_a_key() {
         assert_eq!(effect("admin.serverPort"), Some(Honoured));
         assert!(matches!(effect("admin.forceHttps"), Some(NotServed(_))));
         assert!(matches!(effect("leader.nodelay"), Some(NotNeeded(_))));
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_name_keys() {
+    fn environment_variable_names_map_to_keys() {
         for (name, key) in [
             ("TICKTIME", "tickTime"),
             ("TICK_TIME", "tickTime"),

@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_is_drawn_once_and_durable_when_returned() {
+    fn a_member_id_is_generated_once_and_is_durable_when_returned() {
         let disk = SimDisk::new(1);
         let minted = Identity::load_or_create(&disk, || 99).unwrap();
         assert_eq!((minted.member, minted.state), (MemberId(99), DiskState::Blank));
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn incarnations_rise_over_crashes() {
+    fn the_incarnation_increases_across_crashes() {
         let mut disk = SimDisk::new(1);
         for expected in 1..20 {
             let mut identity = Identity::load_or_create(&disk, || 5).unwrap();

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewed_disk_is_blank_under_another_id_and_keeps_the_old_data_once() {
+    fn a_renewed_disk_is_blank_with_a_new_id_and_keeps_only_the_latest_old_data() {
         let disk = renewing(1);
         let renewed = renew(&disk, 8).unwrap();
         assert_eq!((renewed.member, renewed.state), (MemberId(8), DiskState::Blank));
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn power_loss_at_every_operation_ends_in_a_renewed_disk() {
+    fn a_renewal_can_be_completed_after_power_loss_at_any_operation() {
         let before = renewing(2);
         let whole = before.fork();
         renew(&whole, 8).unwrap();

@@ -96,7 +96,7 @@ fn every_flipped_bit_is_noticed_before_wrong_data_is_returned() {
 }
 
 #[test]
-fn every_truncation_is_reported_as_one() {
+fn every_truncation_is_reported_as_a_truncated_archive() {
     let good = content(300_000);
     let bytes = archive(&good);
     // Truncate in the header, at the start and the end of the first block, and in the trailer.

@@ -322,7 +322,7 @@ fn unsynced_data_of_an_earlier_process_is_written_again() {
 }
 
 #[test]
-fn a_crash_at_any_operation_costs_no_more_than_was_not_synced() {
+fn a_crash_at_any_operation_loses_only_unsynced_data() {
     let large = content(LARGE_BYTES, 0);
     let sent = sent(9, &large);
     let whole = SimDisk::new(1);

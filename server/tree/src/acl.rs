@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn no_entry_is_stored_twice_however_it_was_named() {
+    fn duplicate_entries_are_removed_after_auth_is_expanded() {
         let identities = [Id::new("digest", "a:1"), Id::new("digest", "b:2")];
         let acl = [
             entry(perms::READ, "digest", "b:2"),
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_limited_as_it_is_stored() {
+    fn acl_limits_apply_to_the_stored_form_of_the_list() {
         let addresses = |count: usize| -> Vec<Acl> {
             (0..count).map(|n| entry(1, "ip", &format!("10.0.{}.{}", n / 256, n % 256))).collect()
         };
@@ -431,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn proven_names_match_themselves() {
+    fn x509_and_sasl_identities_match_only_their_exact_name_except_super() {
         let reads = |scheme: &str, name: &str, pattern: &str| reads(scheme, pattern, (scheme, name));
         assert!(reads("x509", "CN=a", "CN=a") && !reads("x509", "CN=a", "cn=a"));
         assert!(reads("sasl", "al", "al") && !reads("sasl", "al", "bo") && reads("sasl", "super", "bo"));

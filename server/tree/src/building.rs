@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_are_as_they_were_stored() {
+    fn a_built_state_contains_the_nodes_as_they_were_added() {
         let mut builder = StateBuilder::default();
         let open = [Acl::open()];
         builder.add_session(SessionId(7), [1; 16], 4_000);
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_state_can_hold_is_refused() {
+    fn nodes_with_an_invalid_path_scheme_or_owner_are_refused() {
         let refusal = |path: &str, owner: i64, scheme: &str| {
             let acl = [Acl { perms: 1, id: zke_wire::Id::new(scheme, "anyone") }];
             StateBuilder::default().add_node(&node(path, owner, &acl)).expect_err(path)

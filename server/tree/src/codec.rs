@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_beyond_the_input_is_refused_where_it_stands() {
+    fn a_length_beyond_the_input_is_refused_with_its_offset() {
         let mut from = Reader::new(Bytes::from_static(&[1, 5, b'a']));
         from.u8("first").expect("is there");
         assert_eq!(from.bytes("name"), Err(Malformed { what: "name", offset: 2 }));

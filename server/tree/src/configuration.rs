@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn the_text_is_zookeeper_s() {
+    fn the_configuration_text_has_the_same_format_as_in_zookeeper() {
         assert_eq!(three().to_string(), format!("{THREE}version=10"));
         assert_eq!(Configuration::parse(three().to_string().as_bytes()), Some(three()));
         for text in

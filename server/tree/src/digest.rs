@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn close_inputs_differ() {
+    fn similar_inputs_have_different_digests() {
         let mut seen = BTreeSet::new();
         for seed in 0..4 {
             for len in 0..40 {
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_has_the_digest_of_the_whole() {
+    fn a_digest_computed_in_pieces_equals_the_digest_of_the_whole_input() {
         let bytes: Vec<u8> = (0..100).collect();
         for piece in 1..20 {
             for len in [0, 7, 8, 9, 64, 100] {

@@ -98,7 +98,7 @@ mod tests {
 
     /// The expected results are those of Java 17.
     #[test]
-    fn names_are_taken_as_java_does() {
+    fn distinguished_names_are_validated_as_in_java() {
         for text in [
             "",
             "CN=a",

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_but_exact_hex_is_refused() {
+    fn an_id_must_have_the_exact_number_of_hex_digits() {
         for text in ["", "ab", "+0000000000000ab", "00000000000000ag", "000000000000000ab"] {
             assert!(text.parse::<MemberId>().is_err(), "{text:?}");
         }

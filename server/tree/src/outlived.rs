@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_is_short_and_a_search_finds_all() {
+    fn a_search_finds_all_expired_nodes_in_limited_steps() {
         let (state, now) = with_ttl_nodes((0..25_000).map(|number| number.to_string()));
         assert_eq!(steps(&state, now), [STEP_NODES, STEP_NODES, 5_000]);
         assert_eq!(steps(&state, Now::default()), [0, 0, 0]);

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_stored_is_read_back() {
+    fn an_owner_is_read_back_as_it_was_stored() {
         for ttl_ms in [1, 1_500, TTL_MS_MAX] {
             let owner = Owner::Ttl { ttl_ms };
             assert_eq!(Owner::from_stored(owner.stored()), owner);

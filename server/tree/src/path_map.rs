@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ancestors_are_found_from_the_path_up() {
+    fn ancestors_are_returned_from_the_nearest_to_the_root() {
         let mut map = PathMap::new();
         for path in ["/", "/a", "/a/b", "/a/b/c", "/a/bc", "a", "", "//", "/ä/b"] {
             *map.get_or_default(path).1 = path.to_owned();

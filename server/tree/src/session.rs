@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn every_byte_of_a_password_counts() {
+    fn every_byte_of_a_session_password_is_checked() {
         let mut sessions = Sessions::new();
         sessions.insert(Session::new(SessionId(1), [7; 16], 1_000));
         for place in 0..16 {

@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn the_epoch_rises_when_its_counter_is_used_up() {
+    fn the_epoch_increases_when_the_zxid_counter_overflows() {
         let mut state = State::new();
         state.facts.zxid = Zxid::new(3, u32::MAX - 1);
         let mut consume = || {

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_zone_belongs_to_this_machine_alone() {
+    fn an_ipv6_zone_is_accepted_only_in_a_local_address() {
         for text in ["fe80::1%eth0", "[fe80::1%eth0]"] {
             assert_eq!(Host::parse(text), None, "{text}");
             let host = Host::parse_local(text).expect(text);
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_reached_at_every_address() {
+    fn wildcard_addresses_are_recognized_as_unspecified() {
         for (text, unspecified) in
             [("0.0.0.0", true), ("::", true), ("[::]", true), ("::1", false), ("zk", false)]
         {

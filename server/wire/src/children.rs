@@ -61,7 +61,7 @@ mod tests {
     use crate::response::Response;
 
     #[test]
-    fn the_parts_form_the_same_reply() {
+    fn a_children_reply_encoded_in_parts_equals_the_reply_encoded_at_once() {
         let stat = Stat { num_children: 2, czxid: Zxid(7), ..Stat::default() };
         let children = vec!["a".to_owned(), "bcd".to_owned()];
         let responses = [

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flags_name_the_modes_and_nothing_else() {
+    fn flags_0_to_6_map_to_create_modes_and_other_flags_are_refused() {
         for flags in 0..=6 {
             assert_eq!(CreateMode::from_flags(flags).expect("a mode").flags(), flags);
         }

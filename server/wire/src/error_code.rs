@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn shows_name_and_code() {
+    fn an_error_code_is_displayed_with_its_name_and_number() {
         assert_eq!(ErrorCode::NoNode.to_string(), "NoNode (-101)");
     }
 }

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_of_a_file_may_have_zones() {
+    fn ipv6_zones_are_accepted_only_in_server_lines_from_a_file() {
         let (name, description) = ("server.1", "[fe80::1%eth0]:2888:3888;[fe80::1%eth0]:2181");
         assert_eq!(Server::parse(name, description), Err(BadServer::Form));
         let server = Server::parse_local(name, description).expect("a file may have it");

@@ -14,7 +14,7 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 const WORST_FACTOR: usize = 16;
 
 #[test]
-fn decoding_allocates_in_proportion_to_what_was_sent() {
+fn decoding_allocates_in_proportion_to_the_message_size() {
     let end = i32::MAX.to_be_bytes();
     let claims = [[0; 4], end, [0, 0, 0, 1], [0, 0, 0, 40], [0, 0, 1, 0]];
     // Try every sequence of five of these words, followed by 400 bytes that make some counts

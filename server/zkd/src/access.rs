@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_read_anew_and_one_that_cannot_be_used_changes_nothing() {
+    fn a_reload_reads_the_files_again_and_keeps_the_old_values_of_an_unusable_file() {
         let dir = tempfile::tempdir().unwrap();
         let (jaas, digest) = (dir.path().join("jaas.conf"), dir.path().join("digest"));
         fs::write(&jaas, JAAS).unwrap();
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_nobody_could_use_does_not_start() {
+    fn a_server_that_requires_sasl_but_has_no_users_does_not_start() {
         let dir = tempfile::tempdir().unwrap();
         let jaas = dir.path().join("jaas.conf");
         fs::write(&jaas, "").unwrap();

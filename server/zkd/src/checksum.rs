@@ -83,7 +83,7 @@ mod tests {
     const OF_ABC: &str = "BA7816BF8F01CFEA414140DE5DAE2223B00361A396177A9CB410FF61F20015AD";
 
     #[test]
-    fn other_bytes_than_expected_fail_at_the_end() {
+    fn a_checksum_mismatch_fails_the_read_at_the_end_of_the_input() {
         let mut text = String::new();
         VerifyingReader::new(&b"abc"[..], OF_ABC).read_to_string(&mut text).expect("the bytes are right");
         assert_eq!(text, "abc");

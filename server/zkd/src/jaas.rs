@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn kerberos_and_what_is_no_file_are_refused_with_the_line_and_no_text() {
+    fn kerberos_and_malformed_files_are_refused_without_quoting_secrets() {
         let refused = |text: &str| users(text, "Server").expect_err("no users").to_string();
         assert!(
             refused("\nServer { com.sun.security.auth.module.Krb5LoginModule required; };")

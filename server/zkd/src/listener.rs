@@ -203,7 +203,7 @@ mod tests {
     use crate::config::Host;
 
     #[tokio::test]
-    async fn addresses_mean_what_they_mean_in_java() {
+    async fn ipv4_is_preferred_and_the_wildcard_address_binds_as_in_java() {
         let [v6, v4]: [SocketAddr; 2] = ["[::1]:1", "127.0.0.1:1"].map(|text| text.parse().unwrap());
         assert_eq!((preferred([v6, v4].into_iter()), preferred([v6].into_iter())), (Some(v4), Some(v6)));
         let bound = async |host| bind(&Listen { host, port: 0 }).await.unwrap().local_addr().unwrap().ip();

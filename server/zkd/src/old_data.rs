@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn other_files_are_no_reason_to_refuse() {
+    fn unrelated_files_are_accepted() {
         let (data_dir, log_dir) = directories(
             &["myid", "lost+found/x", "log.1", "version-2/currentEpoch", "version-2/acceptedEpoch"],
             &["lost+found/x", "version-2"],
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_of_our_own_may_hold_them_too() {
+    fn an_initialized_zkd_disk_may_contain_zookeeper_files() {
         let (data_dir, log_dir) = directories(&["version-2/snapshot.0"], &["version-2/log.1"]);
         Identity::load_or_create(&RealDisk::open(data_dir.path()).unwrap(), || 7).unwrap();
         refuse(data_dir.path(), log_dir.path()).unwrap();

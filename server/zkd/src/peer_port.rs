@@ -75,7 +75,7 @@ mod tests {
     use crate::config::Host;
 
     #[test]
-    fn it_is_tried_again_as_often_as_it_is_asked_for() {
+    fn binding_is_retried_as_often_as_configured() {
         let times = BindRetry::Times(NonZeroU32::new(3).unwrap());
         for (retry, failures, may_appear, again) in [
             (BindRetry::UntilThere, 1_000, true, true),
@@ -89,14 +89,14 @@ mod tests {
     }
 
     #[test]
-    fn only_a_name_for_others_on_loopback_is_hidden() {
+    fn only_a_non_localhost_name_that_resolves_to_loopback_counts_as_hidden() {
         let hidden = |host, ip: [u8; 4]| is_hidden(&Listen { host: Host::parse(host), port: 1 }, ip.into());
         assert!(hidden("zk-1", [127, 0, 1, 1]));
         assert!(!hidden("zk-1", [10, 0, 0, 1]) && !hidden("localhost", [127, 0, 0, 1]));
     }
 
     #[tokio::test]
-    async fn a_name_and_an_address_may_appear_and_a_port_that_is_taken_is_told() {
+    async fn a_missing_name_or_address_is_a_temporary_bind_error_and_a_used_port_is_not() {
         let listen = |host: &str, port| Listen { host: Host::parse(host), port };
         let taken = listener::bind_address(([127, 0, 0, 1], 0).into()).unwrap();
         let port = taken.local_addr().unwrap().port();

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn silent_connections_of_an_address_give_way_to_its_newcomers() {
+    fn a_new_connection_evicts_a_silent_one_from_the_same_address() {
         let slots = slots(100, 2);
         let silent = slots.take(from(1)).expect("a free place");
         let mut client = slots.take(from(1)).expect("a free place");
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_takes_no_place_from_others() {
+    fn a_flood_does_not_evict_connections_of_other_addresses() {
         let slots = slots(3, 0);
         let honest = slots.take(from(1)).expect("a free place");
         let flood: Vec<_> = (0..10).filter_map(|_| slots.take(from(9)).ok()).collect();

@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn lists_get_a_tenth_of_the_time_and_the_rest_of_a_flood_is_turned_away() {
+    async fn lists_get_a_tenth_of_the_time_and_excess_requests_are_refused() {
         let turns = ListLimiter::default();
         let begun = Instant::now();
         let work = || turns.take(|| sleep(Duration::from_millis(50)));

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_are_spread_over_the_threads_and_places_are_given_back() {
+    fn connections_are_balanced_over_threads_and_released_on_drop() {
         let workers = Workers::start().expect("threads can be started");
         let counts = || workers.workers.iter().map(Worker::connections).collect::<Vec<_>>();
         let mut places: Vec<_> = (0..counts().len() * 3).map(|_| workers.place().1).collect();
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_spawned_at_a_place_runs_on_a_thread_for_clients() {
+    fn a_task_spawned_on_a_worker_runs_on_a_client_thread() {
         let workers = Workers::start().expect("threads can be started");
         let (sender, receiver) = mpsc::channel();
         workers.place().0.spawn(async move { sender.send(thread::current().name().map(str::to_owned)) });

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unfinished_record_is_the_end_and_a_damaged_one_is_not() {
+    fn an_unfinished_last_record_ends_the_log_and_a_damaged_record_is_reported() {
         let three = log(&[record(1), record(2), record(3)].concat());
         let len = record(1).len();
         assert_eq!(read(three.clone()), (vec![1, 2, 3], None));

@@ -21,7 +21,7 @@ mod tests {
 
     /// The expected values are the output of a Java program.
     #[test]
-    fn passwords_are_java_s() {
+    fn session_passwords_match_those_of_java() {
         let hex = |session| session_password(session).map(|byte| format!("{byte:02x}")).concat();
         assert_eq!(hex(0x1000_1234_5678_0000), "fae18b1fff04a3066806fbaee07225b6");
         assert_eq!(hex(-2), "0dd532b5c441e3927c04b55e50fd9421");

@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_before_the_digest_is_noticed() {
+    fn every_truncation_before_the_digest_is_detected() {
         let file = written(&Snapshot { digest: None, ..snapshot() });
         for cut in 0..file.len() {
             assert!(Snapshot::read(&file[..cut]).is_err(), "cut to {cut}");
@@ -277,7 +277,7 @@ mod tests {
     proptest! {
         /// The header is excluded, because its version and database are not checked.
         #[test]
-        fn every_flip_is_noticed(byte in 16_usize..400, bit in 0_u32..8) {
+        fn every_bit_flip_after_the_header_is_detected(byte in 16_usize..400, bit in 0_u32..8) {
             let mut file = written(&Snapshot { digest: None, ..snapshot() });
             let byte = byte % file.len();
             file[byte] ^= 1_u8 << bit;

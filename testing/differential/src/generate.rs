@@ -400,7 +400,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_is_the_whole_program() {
+    fn the_seed_determines_the_program() {
         for seed in 0..50 {
             assert_eq!(program(seed, "/root", 1), program(seed, "/root", 1));
             assert_ne!(program(seed, "/root", 1), program(seed + 1, "/root", 1));

@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn the_links_of_a_sourced_env_are_not_found() {
+    fn program_lookup_skips_the_links_folder_of_a_sourced_env() {
         let base = tempfile::tempdir().unwrap();
         let folders = [base.path().join(LINKS), base.path().join("usr/bin")];
         for folder in &folders {

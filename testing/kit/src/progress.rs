@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_read_well() {
+    fn durations_are_formatted_in_minutes_and_seconds() {
         assert_eq!(clock(Duration::from_millis(440)), "0.4 s");
         assert_eq!(clock(Duration::from_secs(12)), "12 s");
         assert_eq!(clock(Duration::from_secs(320)), "5 m 20 s");

@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_planned_restart_may_end_connections_of_the_restarted_member_alone() {
+    fn a_planned_restart_may_close_only_connections_of_the_restarted_member() {
         let lost = |home| Writer { connections_lost: 1, ..writer(home, 1.0) };
         assert_eq!(run(Scenario::LeaderRestart, vec![lost(1)]).fault(), None);
         assert!(run(Scenario::LeaderRestart, vec![lost(0)]).fault().is_some());

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_job_ends_once_and_at_most_two_run() {
+    fn every_job_finishes_once_and_at_most_two_run_at_a_time() {
         let (running, most) = (AtomicUsize::new(0), AtomicUsize::new(0));
         let work = |job: &u32| {
             most.fetch_max(running.fetch_add(1, SeqCst) + 1, SeqCst);

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renamed_test_is_not_forgotten() {
+    fn selecting_a_missing_test_by_name_is_an_error() {
         let test = |name: &str| Test { name: name.to_owned(), program: "p".into(), folder: "f".into() };
         let mut tests = vec![test("a"), test("b")];
         assert_eq!(take(&mut tests, &["b"]).unwrap(), [test("b")]);

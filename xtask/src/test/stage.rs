@@ -41,7 +41,7 @@ const ENSEMBLES: [&str; 13] = [
 
 /// The ensemble tests that stop or change the operator, or stop a node. They would disturb the other tests.
 const ALONE: [&str; 4] = [
-    "limits::the_operator_keeps_to_its_namespaces_and_to_its_number_of_updates",
+    "limits::the_operator_respects_watch_namespaces_and_max_concurrent_updates",
     "a_killed_operator_continues_its_operation",
     "an_ensemble_serves_and_heals_without_its_operator",
     "replace::a_member_whose_node_is_lost_gets_a_volume_on_another_node",

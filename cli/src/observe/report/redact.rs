@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn logs_and_objects_lose_what_is_private_and_keep_the_rest() {
+    fn redaction_removes_only_private_data_from_logs_and_objects() {
         let lines = r#"T  INFO zke_front::endings: a session expired session=PRIVATE peer=PRIVATE reason=KEPT
 T  WARN zke_front::turned_away: the user PRIVATE
 PRIVATE

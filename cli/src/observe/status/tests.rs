@@ -85,7 +85,7 @@ fn outside_kubernetes(answers: &[(String, Result<Summary>)]) -> String {
 }
 
 #[test]
-fn the_leader_tells_that_a_member_lags_which_is_not_asked() {
+fn a_lagging_member_is_detected_from_the_report_of_the_leader_alone() {
     assert!(outside_kubernetes(&members(0)[..1]).contains("is healthy"));
     assert!(outside_kubernetes(&members(4_812)[..1]).contains("is degraded"));
 }

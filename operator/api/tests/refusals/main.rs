@@ -18,7 +18,7 @@ fn schemas() -> BTreeMap<String, Value> {
 }
 
 #[test]
-fn the_rules_refuse_what_cannot_work() {
+fn the_validation_rules_refuse_invalid_specs() {
     let (schemas, validator) = (schemas(), Validator::new());
     let mut wrong = Vec::new();
     for row in table::rows() {
@@ -36,7 +36,7 @@ fn the_rules_refuse_what_cannot_work() {
 
 /// A first backup would have no effect at that time.
 #[test]
-fn a_first_backup_cannot_be_asked_for_after_the_first_slot() {
+fn an_immediate_backup_cannot_be_enabled_after_the_first_slot() {
     let schema = &schemas()["ZkBackupSchedule"];
     let schedule = |immediate: bool, status: Value| {
         let template = json!({"destination": {"persistentVolumeClaim": {"claimName": "vault"}}});
@@ -76,7 +76,7 @@ fn a_change_can_be_reverted_until_the_status_shows_that_it_is_final() {
 
 /// The claims of a new ensemble are replaced. Later claims may hold data.
 #[test]
-fn volumes_can_change_until_the_ensemble_has_begun() {
+fn storage_changes_are_unrestricted_only_until_the_ensemble_is_bootstrapped() {
     let schema = &schemas()["ZkEnsemble"];
     let ensemble = |storage: &Value, status: &Value| json!({"metadata": {"name": "zk"}, "spec": {"replicas": 1, "storage": storage}, "status": status});
     let validator = Validator::new();

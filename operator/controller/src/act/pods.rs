@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_budget_that_forbids_an_eviction_is_named() {
+    fn an_eviction_refusal_names_the_disruption_budget() {
         let answer = r#"{"code": 429, "reason": "TooManyRequests",
             "message": "Cannot evict pod as it would violate the pod's disruption budget.", "details": {"causes": [
             {"reason": "DisruptionBudget", "message": "The disruption budget freeze needs 3 healthy pods and has 3 currently"}]}}"#;

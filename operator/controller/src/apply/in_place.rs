@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_is_applied_again_only_if_something_of_ours_is_missing_or_too_much() {
+    fn an_object_is_applied_again_only_if_the_fields_of_the_operator_differ() {
         let wanted = with_digest(&set("a: b", "zkd:1", ""));
         let mut live = with_digest(&set("a: b", "zkd:1", ""));
         // Changes by Kubernetes and by a webhook.
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn an_amount_may_be_written_in_another_way() {
+    fn equal_quantities_in_different_notations_match() {
         let amounts = |cpu: &str, memory: &str| json!({"requests": {"cpu": cpu, "memory": memory}});
         let live = amounts("500m", "1Gi");
         assert!(is_part(&amounts("0.5", "1024Mi"), &live));

@@ -111,7 +111,7 @@ status:
     }
 
     #[test]
-    fn the_newest_good_one_that_is_still_there_is_shown() {
+    fn the_metrics_show_the_newest_successful_backup_that_still_exists() {
         let (store, mut writer) = reflector::store();
         let metrics = Metrics::new().unwrap();
         let last = LastBackups::new(vec![store]).unwrap();

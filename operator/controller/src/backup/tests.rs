@@ -133,7 +133,7 @@ fn holds(status: &ZkBackupStatus, type_: &str) -> bool {
 }
 
 #[test]
-fn a_backup_runs_what_its_member_runs_also_when_the_spec_asks_for_something_else() {
+fn a_backup_job_uses_the_image_of_its_member_even_if_the_spec_differs() {
     let mut job = job::backup(&request(), &ensemble(), "shop-2", at(45));
     let containers = json!([{"name": "proxy"}, {"name": "zkd", "image": "r.example/zkd:1"}]);
     let member = serde_json::from_value(json!({"metadata": {}, "spec": {"containers": containers}})).unwrap();
@@ -144,7 +144,7 @@ fn a_backup_runs_what_its_member_runs_also_when_the_spec_asks_for_something_else
 }
 
 #[test]
-fn jobs_are_what_they_have_always_been() {
+fn jobs_match_the_golden_file() {
     let ensemble = ensemble();
     let documents = [
         job::backup(&request(), &ensemble, "shop-2", at(45)),
@@ -161,7 +161,7 @@ fn jobs_are_what_they_have_always_been() {
 }
 
 #[test]
-fn no_service_budget_or_stateful_set_takes_the_pods_for_members() {
+fn backup_pods_do_not_match_the_member_selector() {
     let job = made();
     let labels = job.spec.unwrap().template.metadata.unwrap().labels.unwrap();
     let selector = ensemble().names.selector();
@@ -179,7 +179,7 @@ fn the_longest_names_fit() {
 }
 
 #[test]
-fn an_archive_that_was_read_back_is_success() {
+fn a_backup_with_a_verified_archive_succeeds() {
     let pods = vec![pod("p", report(&path(), ENSEMBLE_ID))];
     let status = seen(&request(), Some(ended("Complete", "", "")), pods, 60);
     assert_eq!(status.phase, Some(BackupPhase::Succeeded));
@@ -191,7 +191,7 @@ fn an_archive_that_was_read_back_is_success() {
 }
 
 #[test]
-fn a_report_that_cannot_be_believed_is_failure() {
+fn a_backup_with_a_missing_or_invalid_report_fails() {
     let other = "0000000000000000000000000000000b";
     let elsewhere = format!("{ENSEMBLE_ID}/../../etc/passwd");
     for (pods, reason) in [
@@ -208,7 +208,7 @@ fn a_report_that_cannot_be_believed_is_failure() {
 }
 
 #[test]
-fn a_failure_says_why() {
+fn a_failed_backup_reports_the_reason() {
     let full = r#"{"result":"Failed","reason":"NoSpace","message":"writing x.zks: no space is left"}"#;
     let evicted: Pod = serde_json::from_value(json!({
         "metadata": {"name": "p"},
@@ -240,7 +240,7 @@ fn a_failure_says_why() {
 }
 
 #[test]
-fn a_deadline_says_what_was_waited_for() {
+fn an_exceeded_deadline_is_reported_with_the_last_status() {
     let mut request = request();
     let pending: Pod = serde_json::from_value(json!({
         "metadata": {"name": "p"},
@@ -260,7 +260,7 @@ fn a_deadline_says_what_was_waited_for() {
 }
 
 #[test]
-fn what_events_tell_is_said_as_long_as_no_container_runs() {
+fn the_status_shows_the_event_message_until_a_container_runs() {
     let request = request();
     let said = |pods| {
         let mut observation = Observation::of(Some(made()), pods);
@@ -287,7 +287,7 @@ fn a_failed_attempt_is_shown_while_the_next_one_runs() {
 }
 
 #[test]
-fn a_job_that_vanished_is_lost_and_another_ones_is_not_ours() {
+fn a_backup_is_lost_if_its_job_is_deleted_or_has_another_owner() {
     let mut request = request();
     request.status = seen(&request, Some(made()), Vec::new(), 60);
     let status = seen(&request, None, Vec::new(), 70);

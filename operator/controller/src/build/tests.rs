@@ -48,7 +48,7 @@ fn render(ensemble: &Ensemble) -> String {
 }
 
 #[test]
-fn objects_are_what_they_have_always_been() {
+fn objects_match_the_golden_file() {
     let rendered = render(&ensemble(MANIFEST));
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/build/golden.yaml");
     if std::env::var_os("ZKE_BLESS").is_some() {
@@ -59,7 +59,7 @@ fn objects_are_what_they_have_always_been() {
 }
 
 #[test]
-fn a_new_operator_asks_for_no_other_pods() {
+fn a_new_operator_keeps_the_version_of_an_existing_ensemble() {
     let manifest = MANIFEST.replace("  version: 9.8.7\n", "");
     let before = ensemble(&format!("{manifest}status: {{targetVersion: 0.0.1}}\n"));
     assert_eq!(before.image(), "ghcr.io/zkensemble/zkd:0.0.1");
@@ -78,7 +78,7 @@ fn a_digest_wins_over_the_version() {
 }
 
 #[test]
-fn the_hash_follows_the_configuration_and_nothing_else() {
+fn the_hash_depends_only_on_the_configuration() {
     let hash = |manifest: &str| zoo_cfg::render(&ensemble(manifest)).hash;
     let same = hash(MANIFEST);
     assert_eq!(hash(&MANIFEST.replace("replicas: 3", "replicas: 5").replace("9.8.7", "9.9.0")), same);

@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_names_no_pod() {
+    fn the_pod_name_is_removed_from_a_refusal_message() {
         let quota = "Error creating: pods \"first-backup-x7k2p\" is forbidden: exceeded quota: small, requested: pods=1";
         assert_eq!(without_pod(quota), "exceeded quota: small, requested: pods=1");
         let webhook = "Error creating: Internal error occurred: failed calling webhook \"w\"";

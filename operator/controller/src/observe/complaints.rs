@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_refusal_of_the_present_template_is_told() {
+    fn the_newest_refusal_of_the_current_template_is_reported() {
         let events: Vec<Event> = serde_saphyr::from_str(
             r"
 - {metadata: {}, involvedObject: {}, reason: FailedCreate, message: quota, lastTimestamp: '2027-01-15T08:00:09Z'}

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_changes_is_asked_at_once() {
+    fn a_silent_member_is_queried_again_immediately_when_its_pod_changes() {
         let asked = Instant::now();
         let now = asked + DEADLINE;
         let pod = |version: &str| (Some(version.to_owned()), false);

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_gone_only_if_a_person_says_so() {
+    fn a_node_counts_as_gone_only_if_deleted_or_tainted_out_of_service() {
         assert_eq!(state(None), Some(NodeState::Gone));
         for (spec, ready, expected) in [
             (json!({"unschedulable": true}), "True", None),

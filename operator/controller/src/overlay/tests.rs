@@ -13,7 +13,7 @@ fn merged(overlay: &str) -> Result<Leaves, String> {
 }
 
 #[test]
-fn the_overlay_changes_what_it_names_and_nothing_else() {
+fn the_overlay_changes_only_the_fields_that_it_sets() {
     let mut expected = merged("").unwrap();
     expected.remove("spec.securityContext.runAsGroup").unwrap();
     for (path, value) in [

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recovery_of_an_ensemble_that_serves_never_acts_later() {
+    fn a_recovery_requested_for_an_available_ensemble_stays_rejected() {
         let mut early = recovery("minWait", json!("0s"));
         early.status = Some(after_ten_minutes(&early, "True"));
         assert_eq!(after_ten_minutes(&early, "False").phase, Rejected);

@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_that_run_or_may_come_back_are_in_the_way() {
+    fn a_source_stateful_set_with_replicas_blocks_the_import() {
         let said = |set| user_of(&CLAIMS, &[set], &[]);
         // For Kubernetes, a missing number means one.
         for replicas in [Some(3), None] {
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_told_to_scale_down_a_set_that_deletes_its_claims_with_its_pods() {
+    fn the_scale_down_advice_asks_for_retain_if_scaling_would_delete_the_claims() {
         let said = |policy: &str| {
             let mut set = serde_json::to_value(set("old-zookeeper", Some(3))).unwrap();
             set["spec"]["persistentVolumeClaimRetentionPolicy"] = json!({"whenScaled": policy});
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_that_can_write_are_in_the_way() {
+    fn pods_that_can_write_to_the_claims_block_the_import() {
         let said = |pod| user_of(&CLAIMS, &[], &[pod]);
         for phase in ["Pending", "Running", "Unknown"] {
             assert!(said(pod(phase, CLAIMS[1], false)).unwrap().contains(CLAIMS[1]), "{phase}");

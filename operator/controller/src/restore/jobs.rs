@@ -171,7 +171,7 @@ spec: {replicas: 3, version: 9.8.7, storage: {size: 5Gi}}
     }
 
     #[test]
-    fn jobs_say_which_archive_and_which_disk() {
+    fn job_commands_name_the_archive_and_the_target_disk() {
         let ensemble = Ensemble::resolve(serde_saphyr::from_str(MANIFEST).unwrap());
         let files = Files::Archive {
             claim: "backups".to_owned(),

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_manifest_is_known_again_also_when_its_backup_is_gone() {
+    fn a_restore_source_is_recognized_even_after_its_backup_is_deleted() {
         let restored = from("{backupRef: {name: first}}", Some("u1"));
         let mark = restored.mark().unwrap();
         assert!(restored.is_of(&mark));
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn an_import_is_known_again_by_its_claims() {
+    fn an_import_is_recognized_by_its_claims() {
         let import = |claims: [&str; 2]| {
             let [one, other] = claims;
             let bootstrap = format!(

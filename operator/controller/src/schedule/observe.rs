@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reference_is_found_where_a_restore_says_it() {
+    fn the_backup_reference_is_read_from_the_restore_spec() {
         let data =
             serde_json::json!({"spec": {"bootstrap": {"restore": {"backupRef": {"name": "last-good"}}}}});
         assert_eq!(restored_from(&data), Some("last-good"));

@@ -204,7 +204,7 @@ status:
     }
 
     #[test]
-    fn it_is_failing_from_a_failure_to_the_next_success() {
+    fn a_schedule_is_failing_from_a_failure_until_the_next_success() {
         let mut schedule = schedule();
         let step = |schedule: &mut ZkBackupSchedule, backups, turn, now| {
             let before = schedule.status.clone().unwrap_or_default();
@@ -234,7 +234,7 @@ status:
     }
 
     #[test]
-    fn a_slot_is_settled_once_and_shows_what_runs() {
+    fn a_started_slot_is_settled_and_the_status_shows_the_active_backup() {
         let running = backup("nightly-1", "Running", 0);
         let status = next(&schedule(), &observation(vec![running]), Turn::Start(at(5)), Some(at(99)), at(6));
         assert_eq!(status.active.unwrap().name, "nightly-1");
@@ -244,7 +244,7 @@ status:
     }
 
     #[test]
-    fn an_invalid_schedule_is_stalled_until_it_is_not() {
+    fn an_invalid_schedule_is_stalled_until_it_is_corrected() {
         let mut schedule = schedule();
         let status = invalid(&schedule, "no such zone", at(1));
         assert!(condition::is_true(&status.conditions, condition::STALLED));

@@ -121,7 +121,7 @@ spec:
     }
 
     #[test]
-    fn backups_outlive_their_schedule_unless_it_says_otherwise() {
+    fn backups_outlive_their_schedule_unless_the_policy_is_delete() {
         let (keeps, deletes) = (schedule("s", "{}"), schedule("s", "{whenDeleted: Delete}"));
         let made_before = owned("s");
         assert!(is_own(&made_before, &keeps));
@@ -149,7 +149,7 @@ spec:
     }
 
     #[test]
-    fn another_schedule_of_the_same_name_leaves_them_alone() {
+    fn a_new_schedule_with_the_same_name_does_not_adopt_old_backups() {
         let freed = corrected(&owned("s"), &schedule("s", "{}"));
         assert!(is_own(&freed, &schedule("s", "{}")));
         assert!(!is_own(&freed, &schedule("later", "{}")));

@@ -81,7 +81,7 @@ status:
     }
 
     #[test]
-    fn the_last_that_ended_decides_and_the_last_good_one_is_named() {
+    fn the_last_finished_backup_sets_the_condition_and_the_last_success_is_named() {
         let mut status = ZkEnsembleStatus::default();
         assert_eq!(reported(&mut status, &[]), None);
 

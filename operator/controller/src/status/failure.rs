@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_that_passes_is_told_only_after_it_has_lasted_and_is_never_stalled() {
+    fn a_temporary_failure_is_reported_only_if_it_persists_and_never_as_stalled() {
         let webhook = answer(500, "failed calling webhook \"rules\"");
         let mut failure = Failure::new(None, &webhook, None, 4, at(0));
         let mut attempts = 0;
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_spec_is_told_at_once_for_its_generation() {
+    fn a_refused_spec_is_reported_immediately_for_its_generation() {
         let refused = answer(422, "Service \"zk\" is invalid: spec.ports");
         let failure = Failure::new(None, &refused, Some("SetReplicas"), 5, at(0));
         let mut status = healthy();
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_of_what_was_accepted_before_is_told_after_it_has_lasted() {
+    fn a_refusal_of_a_previously_accepted_spec_is_reported_only_if_it_persists() {
         let denied = answer(403, "admission webhook \"rules\" denied the request");
         let first = Failure::new(None, &denied, None, 4, at(0)).of_ready(true);
         let later = Failure::new(Some(&first), &denied, None, 4, at(60)).of_ready(true);
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_set_back_holds_nothing_up() {
+    fn a_clock_that_is_set_back_delays_neither_retries_nor_reports() {
         let failure = Failure::new(None, &answer(500, "m"), None, 4, at(3_600));
         assert!(!failure.wait(at(3_600)).is_zero());
         assert!(failure.wait(at(0)).is_zero());
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operation_that_takes_too_long_says_what_it_failed_with() {
+    fn an_overdue_operation_reports_its_last_failure() {
         let refused = Error::Budget { pod: "zk-2".to_owned(), message: "freeze needs 3 pods".to_owned() };
         let failure = Failure::new(None, &refused, Some("RemovePod"), 4, at(0));
         let overdue = condition(condition::STALLED, true, OVERDUE, "it takes long", Some(4), Time(at(0)));
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn an_eviction_that_a_budget_refuses_is_told_at_once_and_asked_again_within_a_minute() {
+    fn an_eviction_refused_by_a_budget_is_reported_immediately_and_retried_within_a_minute() {
         let refused =
             Error::Budget { pod: "zk-2".to_owned(), message: "freeze needs 3 healthy pods".to_owned() };
         let mut failure = Failure::new(None, &refused, Some("RemovePod"), 4, at(0));

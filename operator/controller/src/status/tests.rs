@@ -165,7 +165,7 @@ fn a_lost_quorum_is_unavailable() {
 }
 
 #[test]
-fn what_needs_somebody_is_stalled_and_not_reconciling() {
+fn a_state_that_needs_user_action_is_stalled_and_not_reconciling() {
     let wait = Decision::Wait(Reason::unusable(2, zke_plan::Fault::DiskBlank));
     let status = next(&ensemble(), &observation(&[0, 1, 2]), &wait, now());
     let types: Vec<_> = conditions(&status).into_iter().map(|(type_, ..)| type_).collect();
@@ -197,7 +197,7 @@ fn begin(kind: OperationKind, replicas: u32) -> Decision {
 }
 
 #[test]
-fn a_member_that_is_renewed_is_no_trouble() {
+fn replacing_a_pod_during_an_update_does_not_degrade_the_ensemble() {
     let mut ensemble = ensemble();
     ensemble.status = next(&ensemble, &observation(&[0, 1, 2]), &begin(OperationKind::Update, 3), now());
     let removal = Removal { ordinal: 2, pod_uid: "u-2".to_owned(), member_id: MemberId(3), index: 98 };
@@ -218,7 +218,7 @@ fn a_member_that_is_renewed_is_no_trouble() {
 }
 
 #[test]
-fn a_template_that_failed_is_said_with_its_reason_until_the_spec_changes() {
+fn a_failed_template_is_reported_with_its_reason_until_the_spec_changes() {
     let mut ensemble = ensemble();
     let good = Revision("shop-1".to_owned());
     let update = Operation::new(OperationKind::Update, 3, zke_plan::EnsembleId(10));
@@ -244,7 +244,7 @@ fn a_template_that_failed_is_said_with_its_reason_until_the_spec_changes() {
 
 /// The pod was never created, so only the event contains the cause.
 #[test]
-fn a_template_whose_pods_are_refused_is_said_with_the_reason() {
+fn a_template_whose_pods_are_refused_is_reported_with_the_reason() {
     let mut refused = observation(&[0, 1]);
     refused.pods.remove(&2);
     refused.complaints.pods = Some("pods \"shop-2\" is forbidden: exceeded quota: few".to_owned());
@@ -272,7 +272,7 @@ fn an_operation_past_its_deadline_is_stalled() {
 }
 
 #[test]
-fn a_changed_spec_has_its_full_time() {
+fn a_changed_spec_restarts_the_progress_deadline() {
     let mut ensemble = ensemble();
     ensemble.spec.progress_deadline_seconds = 50;
     ensemble.status = next(&ensemble, &observation(&[0, 1, 2]), &begin(OperationKind::ScaleUp, 5), now());
@@ -291,7 +291,7 @@ fn a_changed_spec_has_its_full_time() {
 }
 
 #[test]
-fn a_renewed_member_has_its_grace_period_and_its_deadline_and_no_more_for_asking_again() {
+fn each_pod_removal_extends_the_deadline_but_a_retry_does_not() {
     let mut ensemble = ensemble();
     ensemble.spec.update_policy.min_ready_seconds = 3_000;
     ensemble.status = next(&ensemble, &observation(&[0, 1, 2]), &begin(OperationKind::Update, 3), now());
@@ -310,7 +310,7 @@ fn a_renewed_member_has_its_grace_period_and_its_deadline_and_no_more_for_asking
 }
 
 #[test]
-fn figures_that_move_with_every_write_are_no_news() {
+fn a_new_commit_index_or_zxid_is_not_a_status_change() {
     let ensemble = ensemble();
     let status = next(&ensemble, &observation(&[0, 1, 2]), &Decision::Done, now());
     let mut later = status.clone();
@@ -330,7 +330,7 @@ fn after_an_election() -> (Observation, Decision) {
 }
 
 #[test]
-fn an_election_takes_nobody_out_of_service() {
+fn an_ensemble_stays_ready_and_available_after_an_election() {
     let (observation, wait) = after_an_election();
     let status = next(&ensemble(), &observation, &wait, now());
     assert_eq!(
@@ -346,7 +346,7 @@ fn an_election_takes_nobody_out_of_service() {
 }
 
 #[test]
-fn a_leader_that_does_not_answer_one_call_takes_nobody_out_of_service() {
+fn an_ensemble_stays_ready_and_available_when_the_leader_misses_one_call() {
     let observation = Observation { leader: None, ..observation(&[0, 1, 2]) };
     let status = next(&ensemble(), &observation, &Decision::Wait(Reason::NoLeader), now());
     let [available, _, _, ready] = conditions(&status)[..] else { panic!("{:?}", conditions(&status)) };
@@ -355,7 +355,7 @@ fn a_leader_that_does_not_answer_one_call_takes_nobody_out_of_service() {
 }
 
 #[test]
-fn a_spec_that_is_new_is_not_ready_before_the_plan_says_so() {
+fn an_ensemble_with_a_new_spec_is_not_ready_until_the_plan_is_done() {
     let mut ensemble = ensemble();
     ensemble.generation = 5;
     let (observation, wait) = after_an_election();
@@ -364,7 +364,7 @@ fn a_spec_that_is_new_is_not_ready_before_the_plan_says_so() {
 }
 
 #[test]
-fn one_missed_answer_of_a_ready_pod_is_not_told_yet() {
+fn one_missed_answer_of_a_ready_pod_is_not_reported_yet() {
     let ready = "{metadata: {name: p}, status: {conditions: [{type: Ready, status: 'True'}]}}";
     let mut seen = observation(&[0, 1]);
     seen.pods.insert(2, serde_saphyr::from_str(ready).unwrap());

@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_does_not_start_is_explained_in_the_words_of_kubernetes() {
+    fn a_pod_that_does_not_start_is_reported_with_the_kubernetes_reason() {
         let unscheduled = "{phase: Pending, conditions: [{type: PodScheduled, status: 'False', \
                            reason: Unschedulable, message: '0/3 nodes are available: 3 Insufficient memory.'}]}";
         assert_eq!(
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_does_not_confirm_the_end_of_a_pod_is_named() {
+    fn a_node_that_does_not_confirm_a_pod_deletion_is_named() {
         let pod =
             serde_saphyr::from_str("{metadata: {name: zk-0}, spec: {nodeName: rack-7, containers: []}}")
                 .unwrap();
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn one_cause_is_told_once_and_long_words_are_cut() {
+    fn a_shared_cause_is_reported_once_and_long_messages_are_truncated() {
         let long = "é".repeat(40_000);
         let short = shortened(&long);
         assert!(short.chars().count() == LENGTH_MAX + 1 && short.ends_with('…'));

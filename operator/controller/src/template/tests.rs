@@ -226,7 +226,7 @@ fn live_settings_restart_only_members_of_a_release_that_cannot_apply_them() {
 }
 
 #[test]
-fn a_restart_annotation_that_is_removed_restarts_nobody_again() {
+fn removing_the_restart_annotation_causes_no_second_restart() {
     let (cluster, _) = running("", this_release);
     let mut observation = cluster.observation();
     let restarted = |observation: &mut Observation, ordinal| {
@@ -247,7 +247,7 @@ fn a_restart_annotation_that_is_removed_restarts_nobody_again() {
 }
 
 #[test]
-fn a_deleted_stateful_set_comes_back_as_it_was_also_after_the_restart_annotation_is_removed() {
+fn a_deleted_stateful_set_is_recreated_unchanged_after_the_restart_annotation_is_removed() {
     let mut ensemble = Cluster::default().ensemble("");
     ensemble.restarted_at = Some("noon".to_owned());
     let kept = Kept::new(&ensemble.names, this_release(&ensemble), None);
@@ -259,7 +259,7 @@ fn a_deleted_stateful_set_comes_back_as_it_was_also_after_the_restart_annotation
 }
 
 #[test]
-fn a_change_that_is_taken_back_restarts_nobody_under_a_new_release_either() {
+fn a_reverted_change_restarts_no_member_even_under_a_new_release() {
     let (mut cluster, before) = running("", this_release);
     cluster.reconcile(CHANGED, next_release);
     assert_eq!(cluster.reconcile("", next_release), before);
@@ -268,14 +268,14 @@ fn a_change_that_is_taken_back_restarts_nobody_under_a_new_release_either() {
 }
 
 #[test]
-fn a_deleted_set_is_made_again_from_the_same_template() {
+fn a_deleted_stateful_set_is_recreated_from_the_same_template() {
     let (mut cluster, before) = running("", this_release);
     cluster.delete_set();
     assert_eq!(cluster.reconcile("", next_release), before);
 }
 
 #[test]
-fn a_deleted_revision_is_made_again_from_that_of_the_pods() {
+fn a_deleted_revision_is_recreated_from_the_revision_of_the_pods() {
     let (mut cluster, before) = running("", this_release);
     cluster.revisions.retain(|revision| revision.owner_references()[0].uid == "set");
     assert_eq!(cluster.reconcile("", next_release), before);
@@ -284,14 +284,14 @@ fn a_deleted_revision_is_made_again_from_that_of_the_pods() {
 }
 
 #[test]
-fn a_lost_status_restarts_nobody() {
+fn a_lost_status_restarts_no_member() {
     let (mut cluster, before) = running("", this_release);
     cluster.status = ZkEnsembleStatus::default();
     assert_eq!(cluster.reconcile("", next_release), before);
 }
 
 #[test]
-fn after_a_failed_update_the_good_template_comes_back_even_for_a_new_set() {
+fn after_a_failed_update_even_a_recreated_stateful_set_gets_the_good_template() {
     let (mut cluster, good) = running("", this_release);
     let failed = cluster.reconcile(CHANGED, this_release);
     cluster.pods[2] = failed.clone();
@@ -338,7 +338,7 @@ fn a_template_that_failed_is_tried_again_when_the_user_asks() {
 }
 
 #[test]
-fn the_upgrade_from_release_0_1_restarts_nobody() {
+fn the_upgrade_from_release_0_1_restarts_no_member() {
     for spec in ["", "resources: {requests: {memory: 1Gi}}", CHANGED] {
         let (mut cluster, before) = running_0_1(spec);
         let ensemble = cluster.ensemble(spec);
@@ -353,7 +353,7 @@ fn the_upgrade_from_release_0_1_restarts_nobody() {
 }
 
 #[test]
-fn an_update_in_the_middle_of_the_upgrade_from_0_1_is_finished_or_put_back() {
+fn an_update_during_the_upgrade_from_0_1_is_finished_or_rolled_back() {
     for renewed in [0, 1] {
         let (mut cluster, good) = running_0_1("");
         let next = cluster.apply_0_1(CHANGED);
@@ -369,7 +369,7 @@ fn an_update_in_the_middle_of_the_upgrade_from_0_1_is_finished_or_put_back() {
 }
 
 #[test]
-fn what_release_0_1_has_put_back_stays_until_the_spec_changes() {
+fn a_rollback_by_release_0_1_is_kept_until_the_spec_changes() {
     let (mut cluster, good) = running_0_1("");
     let mark = release_0_1::mark(&cluster.ensemble(CHANGED), None);
     let set = cluster.set.as_mut().unwrap();
@@ -407,7 +407,7 @@ fn a_spec_that_changes_during_the_upgrade_from_0_1_is_an_update() {
 
 /// The template with this mark can no longer be rendered, but release 0.1 had applied the present spec.
 #[test]
-fn an_ensemble_of_0_1_keeps_its_template_whatever_its_mark_is() {
+fn a_0_1_template_with_an_unknown_mark_is_kept_if_the_spec_was_already_applied() {
     for (seen, kept) in [(4, true), (3, false)] {
         let (mut cluster, before) = running_0_1("");
         let mark = (TEMPLATE_ANNOTATION.to_owned(), "unknown".to_owned());
@@ -423,7 +423,7 @@ fn an_ensemble_of_0_1_keeps_its_template_whatever_its_mark_is() {
 }
 
 #[test]
-fn back_to_on_update_after_the_template_of_a_new_release_failed() {
+fn switching_back_to_on_update_clears_the_failed_template_of_a_new_release() {
     let immediate = "updatePolicy: {operatorTemplate: Immediate}";
     let (mut cluster, good) = running(immediate, this_release);
     let failed = cluster.reconcile(immediate, next_release);
@@ -437,7 +437,7 @@ fn back_to_on_update_after_the_template_of_a_new_release_failed() {
 }
 
 #[test]
-fn what_is_not_in_use_is_deleted_however_often_the_spec_changes() {
+fn unused_revisions_and_config_maps_are_deleted_after_many_spec_changes() {
     let (mut cluster, _) = running("", this_release);
     let of_another: ConfigMap = serde_json::from_value(json!({"metadata": {
         "name": "shop-config-0123", "labels": {"zkensemble.dev/name": "shop"}
@@ -467,7 +467,7 @@ fn what_is_not_in_use_is_deleted_however_often_the_spec_changes() {
 }
 
 #[test]
-fn the_digest_follows_what_the_spec_asks_of_pods_and_nothing_else() {
+fn the_digest_depends_only_on_spec_fields_that_affect_pods() {
     let cluster = Cluster::default();
     let digest = |spec: &str| Template::render(&cluster.ensemble(spec)).spec_digest;
     // These digests must never change: a change would restart every ensemble when its operator is upgraded. A new

@@ -23,7 +23,7 @@ fn asleep() -> Situation {
 }
 
 #[test]
-fn the_working_template_is_remembered_before_the_pods_go() {
+fn the_working_template_is_recorded_before_the_pods_are_deleted() {
     tired(None).acts(Step::Begin(remembered(OperationKind::Hibernate)));
     let latched = || Some(remembered(OperationKind::Hibernate));
     tired(latched()).acts(Step::SetReplicas { from: Some(3), to: 0 });
@@ -59,7 +59,7 @@ fn pods_stay_while_a_volume_would_be_deleted_with_them() {
 }
 
 #[test]
-fn what_never_served_begins_later() {
+fn hibernation_postpones_the_bootstrap_of_a_new_ensemble() {
     Situation::new(3).with(|s| s.desired.hibernate = true).waits(Reason::Hibernated);
     let bootstrap = || Situation::bootstrapping(Some(member_id(0)));
     bootstrap().with(|s| s.desired.hibernate = true).acts(Step::SetReplicas { from: Some(3), to: 0 });

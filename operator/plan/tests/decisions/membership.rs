@@ -14,13 +14,13 @@ fn a_running_ensemble_is_left_alone() {
 }
 
 #[test]
-fn a_suspended_ensemble_is_left_alone_whatever_it_needs() {
+fn a_suspended_ensemble_is_never_changed() {
     Situation::new(3).with(|s| s.desired.suspend = true).waits(Reason::Suspended);
     Situation::growing().with(|s| s.desired.suspend = true).waits(Reason::Suspended);
 }
 
 #[test]
-fn new_volumes_are_a_new_ensemble_and_kept_ones_the_old() {
+fn new_volumes_are_bootstrapped_and_retained_volumes_are_adopted() {
     Situation::new(3)
         .acts(Step::Begin(Operation { ensemble_id: FRESH, ..operation(OperationKind::Bootstrap, 3) }));
     // The highest kept volume determines the number of members, regardless of the spec and of missing lower ordinals.
@@ -35,7 +35,7 @@ fn new_volumes_are_a_new_ensemble_and_kept_ones_the_old() {
 }
 
 #[test]
-fn volumes_without_marks_are_known_by_their_disks() {
+fn volumes_without_marks_are_identified_by_their_disks() {
     // Three volumes were restored from snapshots, and the first pod is up.
     let restored = || {
         Situation::new(3).with(|s| {
@@ -77,7 +77,7 @@ fn the_first_voter_is_latched_before_it_is_made() {
 }
 
 #[test]
-fn another_disk_is_never_founded_under_the_same_id() {
+fn an_ensemble_id_is_never_reused_to_bootstrap_another_disk() {
     let anew =
         Operation { ensemble_id: FRESH, abandoned: Some(OURS), ..operation(OperationKind::Bootstrap, 3) };
     Situation::bootstrapping(Some(MemberId(7))).acts(Step::Begin(anew));
@@ -100,7 +100,7 @@ fn nothing_is_founded_while_a_disk_is_silent() {
 
 /// A quota or the nodes only have room for one pod, and the spec was corrected.
 #[test]
-fn pods_that_are_asked_for_no_longer_do_not_hold_up_a_new_ensemble() {
+fn pods_removed_from_the_spec_do_not_block_the_bootstrap() {
     let corrected = |created_empty| {
         Situation::bootstrapping(None).with(|s| {
             (s.desired.replicas, s.operation) = (1, Some(operation(OperationKind::Bootstrap, 1)));
@@ -161,7 +161,7 @@ fn a_newcomer_is_marked_joined_and_added_in_this_order() {
 }
 
 #[test]
-fn a_retired_disk_is_used_again_only_on_the_word_of_a_leader_that_does_not_name_it() {
+fn a_retired_disk_is_reused_only_after_the_leader_confirms_that_it_is_not_a_member() {
     let retired = disk(3, DiskState::Retired);
     // Learner 3 was retired, and the leader stopped before removing it.
     let half_gone = Situation::growing().with(|s| {
@@ -212,12 +212,12 @@ fn a_dead_follower_of_an_idle_ensemble_is_not_in_sync() {
 }
 
 #[test]
-fn a_view_from_before_the_last_change_is_no_view() {
+fn a_leader_view_older_than_the_last_configuration_change_is_ignored() {
     Situation::running(3).with(|s| s.observed.config_index = 41).waits(Reason::NoLeader);
 }
 
 #[test]
-fn on_the_way_down_the_leader_moves_first_and_pods_go_last() {
+fn scaling_down_transfers_leadership_first_and_deletes_pods_last() {
     let shrinking = || {
         Situation::running(5).with(|s| {
             s.operation = Some(operation(OperationKind::ScaleDown, 3));
@@ -262,14 +262,14 @@ fn on_the_way_down_the_leader_moves_first_and_pods_go_last() {
 }
 
 #[test]
-fn a_change_of_mind_half_way_turns_round() {
+fn a_scale_up_that_is_reverted_halfway_becomes_a_scale_down() {
     Situation::growing()
         .with(|s| s.desired.replicas = 3)
         .acts(Step::Begin(operation(OperationKind::ScaleDown, 3)));
 }
 
 #[test]
-fn a_stateful_set_changed_by_hand_is_put_right_but_members_are_never_taken_away() {
+fn a_manually_scaled_stateful_set_is_corrected_without_removing_members() {
     Situation::running(3)
         .with(|s| s.observed.stateful_set = Some(1))
         .acts(Step::SetReplicas { from: Some(1), to: 3 });
@@ -286,7 +286,7 @@ fn a_stateful_set_changed_by_hand_is_put_right_but_members_are_never_taken_away(
 }
 
 #[test]
-fn a_lost_disk_is_said_and_changes_nothing() {
+fn a_lost_disk_is_reported_and_changes_nothing() {
     let replacement = Disk { member_id: MemberId(999), ..disk(1, DiskState::Blank) };
     Situation::running(3)
         .with(|s| {
@@ -296,7 +296,7 @@ fn a_lost_disk_is_said_and_changes_nothing() {
 }
 
 #[test]
-fn a_corrected_cluster_domain_reaches_members_that_cannot_have_been_reached() {
+fn a_corrected_cluster_domain_updates_the_addresses_of_unreachable_members() {
     let moved = |ordinal, serving| {
         Situation::growing().with(|s| {
             s.leader().serving = serving;

@@ -78,7 +78,7 @@ fn a_disk_of_the_old_ensemble_that_returns_sets_its_data_aside() {
 }
 
 #[test]
-fn a_member_whose_log_is_unknown_is_not_passed_over() {
+fn a_recovery_waits_for_a_member_whose_log_is_unknown() {
     lost().with(|s| drop(s.observed.logs.remove(&1))).waits(Reason::VersionTooOld { ordinal: 1 });
 }
 

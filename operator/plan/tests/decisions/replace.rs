@@ -32,7 +32,7 @@ fn asked(members: u32, ordinal: u32) -> Situation {
 }
 
 #[test]
-fn a_lost_node_gets_two_minutes_and_one_that_is_away_its_policy() {
+fn replacement_waits_two_minutes_for_a_lost_node_and_the_policy_time_for_an_unready_node() {
     for (node, fault, patience) in
         [(NodeState::Gone, Fault::NodeGone, LOST_AFTER), (NodeState::NotReady, Fault::NodeAway, HALF_AN_HOUR)]
     {
@@ -45,7 +45,7 @@ fn a_lost_node_gets_two_minutes_and_one_that_is_away_its_policy() {
 }
 
 #[test]
-fn maintenance_an_outage_and_a_member_that_the_leader_hears_are_left_alone() {
+fn no_member_is_replaced_during_maintenance_or_an_outage_or_while_the_leader_reaches_it() {
     away(&[1], NodeState::Cordoned, Duration::MAX).waits(Reason::unusable(1, Fault::Maintenance));
     away(&[1, 2], NodeState::NotReady, Duration::MAX).waits(Reason::unusable(1, Fault::Outage));
     away(&[1], NodeState::NotReady, Duration::MAX)
@@ -54,7 +54,7 @@ fn maintenance_an_outage_and_a_member_that_the_leader_hears_are_left_alone() {
 }
 
 #[test]
-fn the_id_leaves_before_the_claim_and_the_pod_is_deleted_by_force() {
+fn the_member_is_removed_before_its_claim_is_discarded_and_its_pod_is_force_deleted() {
     let begun = away(&[4], NodeState::NotReady, HALF_AN_HOUR)
         .with(|s| s.operation = Some(operation(OperationKind::Replace, 5)));
     begun.acts(Step::SetBudget { min_available: Some(4) });
@@ -75,7 +75,7 @@ fn the_id_leaves_before_the_claim_and_the_pod_is_deleted_by_force() {
 }
 
 #[test]
-fn a_healthy_member_keeps_its_vote_until_nothing_is_in_the_way() {
+fn a_healthy_member_keeps_its_vote_until_nothing_blocks_its_replacement() {
     asked(5, 1)
         .with(|s| s.observed.disks.retain(|ordinal, _| *ordinal != 3))
         .waits(Reason::NotInSync { ordinals: vec![3] });

@@ -29,7 +29,7 @@ fn the_archive_is_read_before_the_first_pod() {
 }
 
 #[test]
-fn the_first_voter_is_restored_in_place_of_founded() {
+fn the_first_voter_is_restored_instead_of_bootstrapped() {
     let restore = Step::Restore { ordinal: 0, member_id: member_id(0), ensemble_id: OURS };
     restoring(|_| {}).acts(restore);
     for job in [JobState::Running, JobState::Succeeded] {
@@ -39,7 +39,7 @@ fn the_first_voter_is_restored_in_place_of_founded() {
 }
 
 #[test]
-fn a_restore_that_failed_does_not_keep_the_pod_from_a_corrected_template() {
+fn a_failed_restore_does_not_block_a_corrected_pod_template() {
     let corrected = |job| {
         restoring(|s| {
             s.observed.restore = job;
@@ -65,7 +65,7 @@ fn data_that_may_have_changed_is_read_again_before_it_is_restored() {
 }
 
 #[test]
-fn another_archive_may_be_named_until_one_is_proven() {
+fn the_archive_is_verified_before_the_ensemble_id_is_chosen() {
     let new = |check| {
         Situation::new(3).with(|s| {
             s.desired.restore = true;
@@ -80,7 +80,7 @@ fn another_archive_may_be_named_until_one_is_proven() {
 }
 
 #[test]
-fn nothing_is_restored_over_kept_volumes_unless_they_come_from_this_very_restore() {
+fn retained_volumes_block_a_restore_unless_they_come_from_the_same_restore() {
     let kept = |restored| {
         Situation::running(3).with(|s| {
             s.desired.restore = true;
@@ -96,7 +96,7 @@ fn nothing_is_restored_over_kept_volumes_unless_they_come_from_this_very_restore
 }
 
 #[test]
-fn a_disk_that_was_lost_while_it_was_restored_spends_the_id() {
+fn a_disk_lost_during_a_restore_restarts_the_bootstrap_with_a_new_ensemble_id() {
     let lost = restoring(|s| {
         let disk = s.observed.disks.get_mut(&0).expect("a disk");
         (disk.member_id, disk.state) = (member_id(7), DiskState::Blank);

@@ -58,7 +58,7 @@ fn another_template_begins_an_update_that_remembers_the_good_one() {
 }
 
 #[test]
-fn followers_go_first_and_the_leader_last() {
+fn followers_are_updated_first_and_the_leader_last() {
     updating(3, 0..3).acts(evict(2));
     updating(3, 0..2).acts(evict(1));
     updating(3, 0..1).acts(Step::TransferLeadership { to: member_id(2), term: 5 });
@@ -77,7 +77,7 @@ fn the_leader_moves_on_request_only_in_its_term_and_not_during_an_update() {
 }
 
 #[test]
-fn the_follower_that_is_furthest_behind_goes_first() {
+fn the_follower_with_the_largest_lag_is_updated_first() {
     let behind = |s: &mut Situation| {
         s.leader().members.get_mut(&member_id(1)).expect("a member").matched_index = 899;
     };
@@ -100,7 +100,7 @@ fn two_voters_get_a_third_before_they_are_renewed() {
 }
 
 #[test]
-fn nobody_goes_while_another_is_not_in_sync() {
+fn no_member_is_evicted_while_another_is_not_in_sync() {
     let out = |s: &mut Situation| {
         s.leader().members.get_mut(&member_id(1)).expect("a member").in_sync = false;
     };
@@ -113,7 +113,7 @@ fn nobody_goes_while_another_is_not_in_sync() {
 }
 
 #[test]
-fn the_next_one_waits_until_the_last_one_is_back() {
+fn the_next_member_is_updated_only_after_the_previous_member_is_in_sync() {
     let removed = |change: &dyn Fn(&mut Situation)| {
         updating(3, 0..2).with(|s| {
             s.operation.as_mut().expect("begun").removal = Some(removal(2));
@@ -152,7 +152,7 @@ fn canary(state: PodState) -> Situation {
 }
 
 #[test]
-fn a_first_member_that_does_not_come_back_brings_the_last_good_template_back() {
+fn the_template_is_rolled_back_if_the_first_updated_member_does_not_become_ready() {
     for state in [PodState::Down, PodState::Running] {
         canary(state).with(|s| s.observed.late.clear()).waits(Reason::Renewing { ordinal: 2 });
         canary(state).acts(Step::PutBack { failed: revision(NEW), good: revision(OLD) });
@@ -165,7 +165,7 @@ fn a_first_member_that_does_not_come_back_brings_the_last_good_template_back() {
 }
 
 #[test]
-fn once_it_was_put_back_the_failed_pod_is_renewed_and_the_reason_stays() {
+fn after_a_rollback_the_failed_pod_is_replaced_and_the_reason_is_kept() {
     let put_back = |state| {
         canary(state).with(|s| {
             s.observed.put_back = true;
@@ -234,7 +234,7 @@ fn a_rejected_template_does_not_keep_the_ensemble_from_scaling() {
 
 /// The API server refuses the new pod (quota, LimitRange, PodSecurity, a webhook), so there is none.
 #[test]
-fn a_pod_that_is_refused_brings_the_last_good_template_back() {
+fn the_template_is_rolled_back_if_the_new_pod_is_refused() {
     let refused = canary(PodState::Down).with(|s| {
         s.observed.pods.remove(&2);
     });
@@ -339,7 +339,7 @@ fn a_single_member_that_was_renewed_and_hangs_gets_the_corrected_template_at_onc
 }
 
 #[test]
-fn an_update_that_waits_for_a_lost_disk_does_not_hide_another_number_of_members() {
+fn an_update_that_waits_for_a_lost_disk_does_not_block_scaling() {
     let blank = Disk { member_id: MemberId(999), ..disk(2, DiskState::Blank) };
     let lost = updating(3, 0..3).with(|s| {
         s.observed.disks.insert(2, blank);

@@ -139,7 +139,7 @@ fn recover(world: &mut World, seed: u64) -> Option<Reason> {
 }
 
 #[test]
-fn every_world_ends_ready_and_breaks_no_invariant() {
+fn no_simulation_breaks_an_invariant_and_most_end_ready() {
     // This takes a few seconds. For a full run, set ZKE_STEPS=1000000.
     let steps: u64 = std::env::var("ZKE_STEPS").map_or(200_000, |steps| steps.parse().expect("a number"));
     let (mut taken, mut ready, mut seeds) = (0, 0, 0);
@@ -159,7 +159,7 @@ fn every_world_ends_ready_and_breaks_no_invariant() {
 const SEEDS_FOR_A_MUTANT: u64 = 3000;
 
 #[test]
-fn every_rule_that_is_broken_on_purpose_is_noticed() {
+fn the_simulation_detects_every_mutant() {
     for mutant in Mutant::ALL {
         let noticed = (0..SEEDS_FOR_A_MUTANT).find_map(|seed| {
             let panic = std::panic::catch_unwind(|| run_with(seed, Some(mutant))).err()?;
@@ -225,7 +225,7 @@ fn scaling_up_and_down_with_claims_deleted() {
 }
 
 #[test]
-fn kept_volumes_come_back_whatever_number_is_asked_for() {
+fn retained_volumes_are_adopted_with_any_number_of_replicas() {
     for before in [1, 3, 5] {
         for after in [1, 3, 5, 7] {
             let mut world = World::new(2);
@@ -276,7 +276,7 @@ fn a_storage_class_that_is_corrected_replaces_the_claims() {
 
 /// The pods of three members occupy all nodes, whatever template the other pods have.
 #[test]
-fn a_corrected_spec_is_followed_before_any_deadline() {
+fn a_corrected_spec_is_applied_without_waiting_for_a_deadline() {
     let mut world = World::new(0);
     world.stop_faults();
     world.template = Template::ALONE;
@@ -304,7 +304,7 @@ fn a_corrected_spec_is_followed_before_any_deadline() {
 }
 
 #[test]
-fn kept_volumes_go_through_every_number_and_stay_one_ensemble() {
+fn retained_volumes_keep_the_ensemble_id_when_recreated_with_different_sizes() {
     let mut world = World::new(4);
     world.stop_faults();
     world.desired.when_scaled = ClaimRetention::Retain;
@@ -320,7 +320,7 @@ fn kept_volumes_go_through_every_number_and_stay_one_ensemble() {
 }
 
 #[test]
-fn members_that_were_retired_and_never_removed_are_seen_off() {
+fn an_ensemble_with_retired_but_unremoved_members_becomes_ready_again() {
     let mut world = World::new(5);
     world.stop_faults();
     world.desired.replicas = 5;

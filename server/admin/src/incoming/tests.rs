@@ -99,7 +99,7 @@ async fn connections_without_http_never_reach_the_server() {
 }
 
 #[tokio::test]
-async fn the_connection_of_a_member_ends_after_its_machine_has_failed() {
+async fn a_member_connection_has_tcp_keepalive_and_a_user_timeout() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let (frames, mut accepted) = mpsc::channel(1);

@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_differs_is_told() {
+    fn only_differences_between_the_file_and_the_ensemble_are_reported() {
         let alike = file(&["server.1=0.0.0.0:1:2", "server.2=b:1:9", "server.3=c:1:2"]);
         assert_eq!(differences(&alike, &three()), None);
         let port = file(&["server.1=a:1:2;3", "server.2=b:1:2;4", "server.3=c:1:2"]);
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configuration_follows_to_where_servers_were_found_and_nowhere_else() {
+    fn a_server_line_gets_a_new_address_only_if_the_server_was_found_there() {
         let moved =
             file(&["server.1=0.0.0.0:1:2", "server.2=x:1:2:observer;4", "server.3=c:1:2", "server.4=d:1:2"]);
         let there = |ids: &[u64]| moved_lines(&moved, &three(), |server| ids.contains(&server.id.0));

@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn settled_is_when_everyone_has_its_role() {
+    fn a_membership_is_settled_when_every_member_has_its_configured_role() {
         let settled = |wanted: &str, there: &str| {
             let there = members(there);
             is_settled(
@@ -228,7 +228,7 @@ mod tests {
         /// Repeating the steps makes the membership match the configuration, if every contacted server answers and
         /// every learner gets in sync. Every intermediate set of voters has a majority that keeps up.
         #[test]
-        fn the_steps_lead_there(
+        fn repeated_steps_make_the_membership_match_the_configuration(
             wanted in prop::collection::btree_map(1..8u64, any::<bool>(), 1..7),
             start in prop::collection::btree_set(1..8u64, 1..6),
         ) {

@@ -14,7 +14,7 @@ fn member(server: usize) -> MemberId {
 }
 
 #[test]
-fn a_disk_keeps_its_promises_and_says_so() {
+fn a_founding_record_keeps_its_highest_promise_and_ignores_lower_ballots() {
     let mut record = Record::new(member(1));
     let [first, second, third] = [1, 2, 3].map(|round| Ballot { round, by: member(2) });
     let charter = Charter { ensemble: RANDOM, voters: BTreeMap::from([(member(2), node(2))]) };
@@ -65,7 +65,7 @@ fn decided(servers: &str, has_waited: bool) -> String {
 }
 
 #[test]
-fn a_blank_server_founds_only_where_there_is_nothing() {
+fn a_blank_server_founds_an_ensemble_only_if_none_exists() {
     for has_waited in [false, true] {
         assert_eq!(decided("bbbbb", has_waited), "found, turn 0");
         // No server is missing, so none can have the data.

@@ -220,13 +220,13 @@ async fn run_suite<L: LogDriver>(on_disk: OnDisk<L>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_threads_of_production_pass() {
+async fn the_production_threads_pass_the_storage_suite() {
     let drive = |log| LogThread::spawn(log).expect("a thread starts");
     let worker = || Worker::thread("suite").expect("a thread starts");
     run_suite(OnDisk { drive, worker }).await;
 }
 
 #[tokio::test]
-async fn the_drivers_of_the_simulation_pass() {
+async fn the_simulation_drivers_pass_the_storage_suite() {
     run_suite(OnDisk { drive: LogInline::new, worker: || Worker::Inline }).await;
 }

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_answers_share_what_there_is_and_short_ones_always_fit() {
+    fn long_answers_share_the_remaining_memory_and_short_answers_always_fit() {
         assert_eq!((room(0), room(1_000)), (usize::MAX, usize::MAX));
         assert_eq!((room(8 << 20), room(32 << 20)), (16 << 20, 1 << 20));
         assert_eq!((room(48 << 20), room(u64::MAX)), (64 << 10, 64 << 10));

@@ -194,14 +194,14 @@ mod tests {
     }
 
     #[test]
-    fn an_old_slow_answer_does_not_excuse_silence() {
+    fn an_earlier_slow_answer_is_not_the_reason_for_a_silent_client() {
         let after = |latency| Facts { silent: s(31), latency, ..ended(Cause::Expiry) };
         assert_eq!(with(&after(s(10)), TroubleKind::Disk, 69, 79), Reason::ClientSilent);
         assert_eq!(with(&after(s(30)), TroubleKind::Disk, 69, 99), Reason::DiskStalled);
     }
 
     #[test]
-    fn silence_counts_only_while_the_member_could_hear() {
+    fn client_silence_counts_only_while_the_member_was_not_stalled() {
         let silent = Facts { silent: s(31), ..ended(Cause::Expiry) };
         let (_, text) = judge(&silent, &[], Some(Duration::from_millis(2)));
         assert_eq!(text, "the client sent nothing for 31 s while its member answered others in 2 ms");

@@ -41,7 +41,7 @@ mod tests {
     use crate::stats::Counter;
 
     #[test]
-    fn nodes_are_counted_by_the_top_of_their_path_up_to_a_limit() {
+    fn paths_are_counted_per_top_level_node_up_to_a_limit() {
         let counts: Namespaces<Counter> = Namespaces::default();
         let count = |path: &str| counts.count(path, |counter| counter.add(1));
         let long = format!("/{}", "a".repeat(NAME_BYTES_MAX + 1));

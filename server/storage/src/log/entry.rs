@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_vote_never_goes_back_and_is_unique_per_term() {
+    fn the_term_of_a_vote_never_decreases_and_a_vote_is_unique_per_term() {
         let vote = |term, member, committed| Vote { term, member, committed };
         let before = vote(5, Some(1), false);
         assert!(vote(6, None, false).may_follow(&before));

@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_follow_each_other() {
+    fn appended_entries_must_have_consecutive_indexes_and_non_decreasing_terms() {
         let mut log = log(2);
         assert!(log.append(id(1, 4), Slot::Pending(9)).is_err(), "a hole");
         assert!(log.append(id(1, 2), Slot::Pending(9)).is_err(), "twice");

@@ -108,7 +108,7 @@ fn random_run(seed: u64) {
 }
 
 #[test]
-fn random_runs_recover_to_what_was_flushed() {
+fn random_runs_recover_all_flushed_operations() {
     // To run more seeds: ZKE_SEEDS=100000.
     let seeds = std::env::var("ZKE_SEEDS").map_or(150, |seeds| seeds.parse().expect("ZKE_SEEDS is a number"));
     for seed in 0..seeds {

@@ -146,7 +146,7 @@ fn a_truncated_segment_is_noticed() {
 }
 
 #[test]
-fn damage_under_a_reader_is_noticed() {
+fn a_reader_detects_damage_that_occurs_after_the_log_is_opened() {
     let (disk, whole) = log();
     let (log, _) = Log::open(disk.clone(), small()).unwrap();
     for name in segments(&disk) {

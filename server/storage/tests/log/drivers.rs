@@ -75,7 +75,7 @@ fn the_thread_keeps_the_order_on_a_real_disk() {
 }
 
 #[test]
-fn inline_every_operation_is_durable_when_the_call_returns() {
+fn the_inline_driver_makes_every_operation_durable_before_the_call_returns() {
     let disk = SimDisk::new(1);
     let (log, _) = Log::open(disk.clone(), small()).unwrap();
     let driver = LogInline::new(log);
@@ -116,7 +116,7 @@ fn the_thread_flushes_all_pending_operations_at_once() {
 }
 
 #[test]
-fn a_caller_writes_itself_if_no_write_is_in_progress() {
+fn an_append_runs_on_the_calling_thread_if_no_write_is_in_progress() {
     let (log, _) = Log::open(SimDisk::new(1), LogOptions { segment_bytes: 1 << 20, ..small() }).unwrap();
     let driver = LogThread::spawn(log).unwrap();
     let caller = std::thread::current().id();
@@ -321,7 +321,7 @@ fn a_purge_frees_space_for_earlier_appends() {
 }
 
 #[test]
-fn a_purge_beyond_the_written_entries_loses_no_others() {
+fn a_purge_beyond_the_written_entries_keeps_the_later_entries() {
     let disk = SimDisk::new(8);
     disk.set_capacity_bytes(12 << 10);
     let (log, _) = Log::open(disk.clone(), small()).unwrap();

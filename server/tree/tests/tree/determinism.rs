@@ -70,7 +70,7 @@ fn take_control(first_sequence: u64, count: usize) -> Proposal {
 }
 
 #[test]
-fn a_command_that_is_proposed_twice_happens_once() {
+fn a_command_that_is_proposed_twice_is_applied_once() {
     let mut state = State::new();
     assert_eq!(apply(&mut state, 1, 1, &take_control(1, 3)).len(), 3);
     assert_eq!(apply(&mut state, 2, 1, &take_control(2, 3)).len(), 1);

@@ -10,7 +10,7 @@ use crate::random;
 
 proptest! {
     #[test]
-    fn identify_followed_by_a_write_has_the_same_result(
+    fn identify_followed_by_a_write_equals_a_write_that_carries_its_identities(
         commands in vec(
             prop_oneof![
                 4 => random::client_command(random::write_op(random::acl())),

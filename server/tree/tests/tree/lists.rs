@@ -26,7 +26,7 @@ fn snapshot(state: &mut State) -> Vec<u8> {
 }
 
 #[test]
-fn apply_level_1_stores_what_it_always_stored() {
+fn apply_level_1_stores_acls_as_the_first_version_did() {
     let mut ensemble = Ensemble::new();
     assert!(create(&mut ensemble, 20, 60).result.is_ok());
     let (acl, _) = ensemble.state.get_acl("/n", &[Id::new("super", "")]).expect("it is there");
@@ -51,7 +51,7 @@ fn a_snapshot_can_contain_lists_that_are_too_long_to_expand() {
 }
 
 #[test]
-fn from_apply_level_2_on_long_lists_are_refused() {
+fn long_acls_are_refused_since_apply_level_2() {
     let mut ensemble = Ensemble::new();
     ensemble.apply(Command::RaiseApplyLevel { to: 2 });
     assert_eq!(create(&mut ensemble, 20, 60).result.err(), Some(ErrorCode::InvalidAcl));

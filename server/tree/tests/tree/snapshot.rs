@@ -78,7 +78,7 @@ proptest! {
 
     /// A snapshot that was dropped half-way has no effect, and the next one is correct.
     #[test]
-    fn a_dropped_snapshot_does_not_matter(
+    fn a_dropped_snapshot_does_not_affect_the_next_snapshot(
         before in vec(random::command(), 0..60),
         after in vec(random::command(), 1..60),
         steps in 0..5,

@@ -85,7 +85,7 @@ fn the_reply_for_an_expired_session_has_only_zeros() {
 }
 
 #[test]
-fn a_create_of_a_usual_client() {
+fn a_typical_create_request_matches_its_known_bytes() {
     let body =
         "00000002 2f61 00000002 6869 00000001 0000001f 00000005 776f726c64 00000006 616e796f6e65 00000001";
     let request = Request::Create {
@@ -182,7 +182,7 @@ fn a_failed_multi_has_a_result_for_each_operation() {
 }
 
 #[test]
-fn replies_without_a_usual_body() {
+fn empty_error_and_add_watch_replies_match_their_known_bytes() {
     let reply = |response: Response| encoded(|out| response.encode(7, Zxid::UNKNOWN, out));
     let header = "00000007 ffffffffffffffff";
     assert_eq!(reply(Response::Empty), hex(&bytes(&format!("00000010 {header} 00000000"))));
@@ -192,7 +192,7 @@ fn replies_without_a_usual_body() {
 }
 
 #[test]
-fn a_stat_takes_its_68_bytes_in_order() {
+fn a_stat_is_encoded_as_68_bytes_in_field_order() {
     let stat = Stat {
         czxid: Zxid(1),
         mzxid: Zxid(2),

@@ -206,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_one_file_in_the_folder() {
+    fn a_backup_name_must_be_a_plain_file_name() {
         for good in ["daily", "prod-2026.11_26", "A"] {
             assert!(is_name(good), "{good}");
         }
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn only_old_unfinished_files_are_swept() {
+    fn only_old_unfinished_files_are_deleted() {
         let folder = tempfile::tempdir().unwrap();
         let old = SystemTime::now() - SWEEP_AGE - Duration::from_secs(60);
         for (name, time) in [("a.zks.tmp", old), ("b.zks.tmp", SystemTime::now()), ("c.zks", old)] {

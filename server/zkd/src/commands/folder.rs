@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn an_archive_is_there_with_its_manifest_and_found_again() {
+    fn an_archive_and_its_manifest_survive_a_crash_and_are_found_unless_damaged() {
         let disk = SimDisk::new(1);
         let taken = take(&disk, &[7; 600_000]).unwrap();
         assert_eq!((taken.header.clone(), taken.path.as_str()), (header(), "daily.zks"));
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_volume_is_named_and_nothing_stays_on_it() {
+    fn a_full_volume_or_io_error_is_reported_and_leaves_no_archive_file() {
         let whole = SimDisk::new(1);
         take(&whole, &[7; 600_000]).unwrap();
         for fault in [Fault::NoSpace, Fault::Eio] {
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn power_loss_at_any_moment_leaves_a_whole_archive_or_none_that_counts() {
+    fn power_loss_at_any_operation_leaves_a_complete_archive_or_no_manifest() {
         let whole = SimDisk::new(1);
         take(&whole, &[7; 600_000]).unwrap();
         for operation in 0..whole.operations() {

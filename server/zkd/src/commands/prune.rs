@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn an_archive_goes_with_its_manifest_and_a_missing_one_is_fine() {
+    fn an_archive_is_deleted_with_its_manifest_and_a_missing_archive_is_not_an_error() {
         let temp = tempfile::tempdir().unwrap();
         fs::create_dir(temp.path().join("e5")).unwrap();
         for name in ["a.zks", "a.json", "b.zks", "b.json"] {

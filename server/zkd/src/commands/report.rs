@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn the_operator_reads_what_was_agreed() {
+    fn a_report_has_the_json_format_that_the_operator_expects() {
         let report = Report { artifact: Some(artifact("e5/n.zks")), ..Report::succeeded("done".to_owned()) };
         let expected = json!({
             "result": "Succeeded", "reason": "Succeeded", "message": "done",

@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_needs_nothing_of_a_server() {
+    fn a_subcommand_neither_needs_nor_accepts_server_arguments() {
         let verify = CommandLine::try_parse_from(["zkd", "verify", "a.zks"]).expect("valid");
         assert!(matches!(verify.command, Some(Command::Verify(_))));
         let served = CommandLine::try_parse_from(["zkd", "--data-dir", "d"]).expect("valid");
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restoration_is_of_a_member_or_of_a_directory() {
+    fn restore_and_import_target_either_a_member_or_a_directory() {
         let id = "0".repeat(32);
         let member = format!(
             "zkd restore a.zks --member m --address a:1 --tls-dir t --ensemble-id {id} --member-id {} \
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn at_most_one_source_is_named() {
+    fn config_and_data_dir_are_mutually_exclusive() {
         parse("zkd --config a --data-dir b").expect_err("two");
         assert_eq!(parse("zkd --data-dir b").expect("one").data_dir, Some("b".into()));
     }

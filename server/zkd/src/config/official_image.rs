@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_set_keys_and_messages_name_them() {
+    fn environment_variables_set_keys_and_are_named_in_warnings_and_errors() {
         let variables = [
             "ZOO_4LW_COMMANDS_WHITELIST=ruok, conf",
             "ZOO_CFG_EXTRA=maxCnxns=5 snapCount=77",
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_text_between_servers_is_limited_to_private_networks_unless_the_user_decides() {
+    fn plain_text_between_servers_is_limited_to_private_networks_unless_ssl_quorum_is_false() {
         let callers = |extra: &str| {
             load(&[SERVERS, &format!("ZOO_CFG_EXTRA={extra}")], &[]).map(|(config, _)| {
                 match config.ensemble {

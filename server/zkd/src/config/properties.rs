@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn comments_and_empty_lines_count_but_say_nothing() {
+    fn comments_and_empty_lines_are_skipped_but_count_for_line_numbers() {
         let text =
             "# a comment\n! another\n\n  tickTime = 2000  \r\n#dataDir=/x\ndataDir=/y # not a comment\n";
         assert_eq!(parsed(text), [one(4, "tickTime", "2000"), one(6, "dataDir", "/y # not a comment")]);
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn separators_and_escapes_are_java_s() {
+    fn separators_and_escapes_are_parsed_as_in_java() {
         let text = "a:1\nb 2\nc = = 3\nd\ne\\:f=g\\=h\nserver.1=zk:2888:3888;2181\nh=\\u00E9s\\user\n";
         let expected = [
             one(1, "a", "1"),

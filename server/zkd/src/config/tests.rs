@@ -51,7 +51,7 @@ fn listen(host: &str, port: u16) -> Listen {
 }
 
 #[test]
-fn the_smallest_file_is_a_server_alone_with_zookeeper_s_defaults() {
+fn a_minimal_file_configures_a_standalone_server_with_zookeeper_defaults() {
     let config = load("dataDir=DATA\nclientPort=2181\n", &[], None, None).expect("valid").config;
     assert_eq!(config.log_dir, config.data_dir);
     assert_eq!(config.clients.expect("a port").to_string(), "*:2181");
@@ -121,7 +121,7 @@ fn no_port_is_opened_that_zookeeper_keeps_closed() {
 }
 
 #[test]
-fn properties_are_settings_that_the_file_goes_before() {
+fn system_properties_are_settings_and_the_file_overrides_them() {
     let properties = [
         "jute.maxbuffer=0x400000",
         "zookeeper.4lw.commands.whitelist=*",
@@ -142,7 +142,7 @@ fn properties_are_settings_that_the_file_goes_before() {
 }
 
 #[test]
-fn what_has_no_effect_is_a_warning_with_its_line_and_the_reason() {
+fn a_key_without_effect_causes_a_warning_with_its_line_and_the_reason() {
     let text = "dataDir=DATA\n# purge\nautopurge.purgeInterval=1\nclientPort=2181\ntickTyme=5\n";
     let expected = [
         "zoo.cfg:3: autopurge.purgeInterval has no effect here: old snapshots and logs are deleted automatically",
@@ -153,7 +153,7 @@ fn what_has_no_effect_is_a_warning_with_its_line_and_the_reason() {
 
 /// The code must take each key that the table lists as honoured. Otherwise the key is ignored without a useful warning.
 #[test]
-fn keys_that_are_called_honoured_are_taken() {
+fn keys_listed_as_honoured_are_accepted_without_a_warning() {
     let value = |key: &str| match key {
         "clientPortAddress"
         | "secureClientPortAddress"
@@ -194,7 +194,7 @@ fn keys_that_are_called_honoured_are_taken() {
 }
 
 #[test]
-fn the_environment_goes_before_the_file() {
+fn the_environment_overrides_the_file() {
     let mut settings = Settings::new(&[("zookeeper.tickTime".to_owned(), "1000".to_owned())]);
     settings.add_file(Path::new("zoo.cfg"), "tickTime=2000\nmaxClientCnxns=5\n");
     let variables = [
@@ -223,7 +223,7 @@ fn checked(text: &str) -> (bool, String) {
 }
 
 #[test]
-fn a_directory_alone_is_a_server_for_this_machine_only() {
+fn a_data_dir_without_a_config_file_configures_a_standalone_server_on_loopback() {
     let arguments = Arguments {
         config: None,
         data_dir: Some("/data".into()),
@@ -242,7 +242,7 @@ fn a_directory_alone_is_a_server_for_this_machine_only() {
 }
 
 #[test]
-fn bad_values_are_refused_with_what_to_do() {
+fn invalid_values_are_refused_with_advice_on_how_to_fix_them() {
     for (line, problem) in [
         ("tickTime=0", "write a whole number above 0"),
         ("tickTime=2s", "write a whole number above 0"),
@@ -300,7 +300,7 @@ fn values_that_were_left_empty_count_as_not_set() {
 }
 
 #[test]
-fn numbers_that_zookeeper_takes_are_taken() {
+fn zero_and_negative_values_that_zookeeper_accepts_are_accepted() {
     let zero = config("dataDir=DATA\nclientPort=2181\ninitLimit=0\nsyncLimit=0\nsnapCount=0\n");
     assert_eq!((zero.init_limit_ticks, zero.sync_limit_ticks, zero.snap_count), (0, 0, 2));
     let config =
@@ -338,7 +338,7 @@ fn ephemeral_nodes_are_refused_on_local_sessions_that_cannot_become_global() {
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn a_missing_key_or_file_is_named_in_the_error() {
     let missing = |text| load(text, &[], None, None).expect_err("a refusal");
     assert_eq!(
         missing("clientPort=2181\n"),

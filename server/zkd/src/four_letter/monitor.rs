@@ -92,7 +92,7 @@ zk_bytes_received_count	0
     }
 
     #[test]
-    fn figures_of_top_nodes_have_zookeeper_s_names() {
+    fn per_namespace_metrics_have_zookeeper_names() {
         let stats = Stats::default();
         stats.quota_by_namespace.count("/app/a", |counter| counter.add(3));
         for bytes in [5, 7, 8] {
@@ -127,7 +127,7 @@ zk_leader_uptime	4000
     }
 
     #[test]
-    fn summaries_have_zookeeper_s_seven_and_nine_lines() {
+    fn summaries_have_the_same_lines_as_in_zookeeper() {
         let stats = Stats::default();
         stats.writes.record(Duration::from_millis(4));
         stats.created_watches.record(2);

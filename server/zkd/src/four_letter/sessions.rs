@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_never_asked_is_minus_one_as_in_java() {
+    fn cons_shows_minus_one_for_a_session_without_requests_as_in_java() {
         let session = SessionView { id: 1, timeout_ms: 1, activity: Activity::begin() };
         let text = cons(&[client(Some(session))]);
         assert!(text.contains("lop=NA,"), "{text}");
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn dump_is_as_a_follower_s() {
+    fn dump_has_the_format_of_a_zookeeper_follower() {
         let sessions = Sessions {
             timeouts: Listed { entries: vec![(0x1000_0335, 10_000)], taken: 1, total: 1 },
             ephemerals: Listed {

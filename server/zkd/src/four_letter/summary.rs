@@ -127,7 +127,7 @@ Node count: 9
     }
 
     #[test]
-    fn a_latency_of_nothing_looks_as_in_java() {
+    fn zero_latency_is_formatted_as_in_java() {
         let mut fresh = view(Mode::Follower);
         fresh.latency = LatencyMs { min: 0, avg: 0.0, max: 0 };
         assert!(srvr(&fresh).contains("Latency min/avg/max: 0/0.0/0\n"));

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_was_cut_says_so() {
+    fn a_truncated_list_is_marked_as_truncated() {
         let cut: Listed<BTreeMap<i64, Vec<Arc<str>>>> =
             Listed { entries: BTreeMap::new(), taken: 7, total: 8 };
         assert_eq!(wchc(&cut), "cut: the first 7 of 8\n\n");

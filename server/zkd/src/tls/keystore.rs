@@ -122,7 +122,7 @@ mod tests {
 
     /// Java writes PKCS#12 regardless of the file name.
     #[test]
-    fn a_new_store_of_keytool_is_read_under_either_name() {
+    fn a_pkcs12_store_from_keytool_is_read_as_type_pkcs12_or_jks() {
         let (bytes, password) = (include_bytes!("testdata/keytool.p12"), Secret::new("apassword"));
         for kind in [StoreKind::Pkcs12, StoreKind::Jks] {
             assert_eq!(key_pair(kind, bytes, Some(&password), None).unwrap().chain.len(), 1);
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_says_how_to_convert_it() {
+    fn the_error_for_an_unreadable_store_explains_the_cause_or_the_fix() {
         let message = |kind, bytes: &[u8]| key_pair(kind, bytes, None, None).unwrap_err().to_string();
         for kind in [StoreKind::Pkcs12, StoreKind::Jks] {
             assert!(message(kind, &[0x30, 0x82, 1, 1]).contains("write ssl.keyStore.password"), "{kind:?}");

@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_stores_end_in_an_error_or_in_less() {
+    fn truncated_stores_are_refused_and_flipped_bits_cause_no_panic() {
         // Deriving a key is slow, so only some offsets are tried.
         for at in (0..STORE.len()).step_by(97) {
             read(&STORE[..at], PASSWORD).unwrap_err();

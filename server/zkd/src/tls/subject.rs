@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_certificate_has_no_subject() {
+    fn an_invalid_certificate_has_no_subject() {
         assert_eq!(of(b""), None);
         assert_eq!(of(&[0x30, 0x03, 2, 1, 1]), None);
     }

@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_has_room_for_many_entries_or_for_long_ones() {
+    fn a_list_is_limited_by_entry_count_and_by_bytes() {
         let taken = |path: &str| {
             let mut room = Room::new();
             let taken = (0..).take_while(|_| room.takes(path)).count();

@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_flood_of_questions_is_one_look() {
+    async fn concurrent_requests_share_one_cached_result() {
         let recent = Recent::new(Duration::from_millis(500));
         let looks = Cell::new(0);
         let look = || async {

@@ -56,7 +56,7 @@ fn takes_up(server: &Server) -> Raw {
 }
 
 #[test]
-fn clients_of_zookeeper_go_on_in_zkd_and_back() {
+fn zookeeper_sessions_survive_import_into_zkd_and_export_back() {
     let _turn = turn();
     let temp = TempDir::new().unwrap();
     let [old, data, back] = ["old", "data", "back"].map(|name| temp.path().join(name));
@@ -112,7 +112,7 @@ fn clients_of_zookeeper_go_on_in_zkd_and_back() {
 }
 
 #[test]
-fn damage_is_named_and_what_is_intact_is_offered() {
+fn import_reports_damage_and_offers_to_import_the_intact_data() {
     let _turn = turn();
     let temp = TempDir::new().unwrap();
     let [old, data] = ["old", "data"].map(|name| temp.path().join(name));
@@ -143,7 +143,7 @@ fn damage_is_named_and_what_is_intact_is_offered() {
 }
 
 #[test]
-fn one_server_of_three_brings_the_data_to_the_others() {
+fn data_imported_on_one_of_three_servers_is_replicated_to_the_others() {
     let _turn = turn();
     let temp = TempDir::new().unwrap();
     let old = temp.path().join("old");
@@ -208,7 +208,7 @@ fn a_blank_member_takes_the_data_and_the_sessions() {
 /// If all servers have imported, each would serve its own tree. The test waits longer than a server would need to start
 /// serving with only its own vote.
 #[test]
-fn servers_that_have_all_imported_let_no_clients_in() {
+fn no_server_serves_clients_if_all_servers_have_imported() {
     let _turn = turn();
     let temp = TempDir::new().unwrap();
     let old = temp.path().join("old");
@@ -230,7 +230,7 @@ fn servers_that_have_all_imported_let_no_clients_in() {
 }
 
 #[test]
-fn the_commands_of_the_page_work() {
+fn the_commands_in_the_migration_guide_work() {
     let _turn = turn();
     let temp = TempDir::new().unwrap();
     zookeeper(&temp.path().join("lib/zookeeper"));

@@ -209,7 +209,7 @@ fn an_archive_taken_under_load_is_the_tree_at_its_zxid() {
 }
 
 #[test]
-fn what_is_no_good_archive_is_refused_with_the_reason() {
+fn an_invalid_archive_is_refused_with_the_reason() {
     let _turn = turn();
     let temp = TempDir::new().unwrap();
     let server = serve(&temp.path().join("data"));
@@ -255,7 +255,7 @@ fn what_is_no_good_archive_is_refused_with_the_reason() {
 
 /// Another process replaces the file with another archive after it was verified.
 #[test]
-fn what_is_restored_is_what_was_verified() {
+fn restore_never_uses_an_archive_that_was_replaced_after_verification() {
     let _turn = turn();
     let temp = TempDir::new().unwrap();
     let server = serve(&temp.path().join("data"));
@@ -293,7 +293,7 @@ fn what_is_restored_is_what_was_verified() {
 
 /// A caller disconnects in the middle of a backup: the member continues to serve, and the next backup succeeds.
 #[test]
-fn a_caller_who_goes_away_harms_nothing() {
+fn a_caller_that_disconnects_during_a_backup_does_not_harm_the_member() {
     let _turn = turn();
     let temp = TempDir::new().unwrap();
     let server = serve(&temp.path().join("data"));

@@ -114,7 +114,7 @@ impl Operator {
 }
 
 #[test]
-fn a_job_fills_a_blank_disk_and_each_identity_does_its_own() {
+fn a_job_restores_a_blank_disk_and_each_identity_is_limited_to_its_role() {
     let _turn = turn();
     let temp = TempDir::new().unwrap();
     let archives = temp.path().join("archives");

@@ -51,7 +51,7 @@ fn begin(dir: &Path, certificates: &Certificates) -> FirstMember {
 }
 
 #[test]
-fn each_role_may_do_what_the_table_says_and_nothing_else() {
+fn each_role_has_exactly_the_permissions_in_the_table() {
     let _turn = turn();
     let temp = TempDir::new().unwrap();
     let certificates = Certificates::new(temp.path());
@@ -110,7 +110,7 @@ fn each_role_may_do_what_the_table_says_and_nothing_else() {
 
 /// The operator replaces the CA: the member trusts both CAs, gets a new certificate, and stops trusting the old CA.
 #[test]
-fn connections_of_a_replaced_ca_end_when_it_is_forgotten() {
+fn connections_of_a_replaced_ca_are_closed_when_it_is_no_longer_trusted() {
     let _turn = turn();
     let temp = TempDir::new().unwrap();
     let old = Certificates::new(temp.path());

@@ -143,7 +143,7 @@ fn comes_back(server: SocketAddr, granted: &ConnectResponse) -> Raw {
 
 #[test]
 #[ignore = "needs Apache ZooKeeper: cargo xtask migration"]
-fn every_acknowledged_write_comes_over_and_back() {
+fn every_acknowledged_write_survives_import_and_export() {
     let _turn = turn();
     let temp = TempDir::new().unwrap();
     let [old, data, back] = ["old", "data", "back"].map(|name| temp.path().join(name));
@@ -175,7 +175,7 @@ fn every_acknowledged_write_comes_over_and_back() {
 /// ZooKeeper 3.6 and later can compress snapshots.
 #[test]
 #[ignore = "needs Apache ZooKeeper: cargo xtask migration"]
-fn snapshots_that_zookeeper_compressed_come_over() {
+fn compressed_zookeeper_snapshots_are_imported() {
     let _turn = turn();
     for compression in ["gz", "snappy"] {
         let temp = TempDir::new().unwrap();

@@ -35,7 +35,7 @@ fn only_words_of_the_whitelist_are_answered() {
 }
 
 #[test]
-fn words_tell_of_sessions_and_watches_as_in_zookeeper() {
+fn four_letter_words_report_sessions_and_watches_as_in_zookeeper() {
     let server = Server::start_with(&[OPEN]);
     let (mut client, granted) = Raw::connect(server.address);
     client.call(raw::create("/a", "x", 0)).unwrap();
@@ -71,7 +71,7 @@ fn words_tell_of_sessions_and_watches_as_in_zookeeper() {
 }
 
 #[test]
-fn digests_are_kept_of_round_zxids() {
+fn hash_lists_the_digest_of_every_128th_zxid() {
     let server = Server::start_with(&[OPEN]);
     let (mut client, _) = Raw::connect(server.address);
     let writes: Vec<_> = (0..300).map(|xid| (xid, raw::set("/", &xid.to_string()))).collect();
@@ -309,7 +309,7 @@ fn keys_of(value: &Value) -> BTreeSet<&str> {
 }
 
 #[test]
-fn monitor_and_mntr_say_the_same() {
+fn monitor_and_mntr_report_the_same_keys() {
     let server = Server::start_with(&[OPEN]);
     let address = server.serve_http(http::admin(Arc::clone(&server.daemon)));
     let (mut client, _) = Raw::connect(server.address);
@@ -341,7 +341,7 @@ fn monitor_and_mntr_say_the_same() {
 }
 
 #[test]
-fn the_commands_are_where_the_configuration_says_and_hide_secrets() {
+fn admin_commands_are_served_at_the_configured_url_and_hide_secrets() {
     let digest = ("DigestAuthenticationProvider.superDigest", "super:c2VjcmV0");
     let server = Server::start_with(&[("admin.commandURL", "/zk/admin/"), digest]);
     let address = server.serve_http(http::admin(Arc::clone(&server.daemon)));

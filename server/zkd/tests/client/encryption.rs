@@ -188,7 +188,7 @@ fn session(
 }
 
 #[test]
-fn a_client_is_who_its_certificate_says() {
+fn a_client_is_identified_by_its_certificate_subject() {
     let root = ("zookeeper.X509AuthenticationProvider.superUser", "O=zke,CN=root");
     let secure = Secure::start(&[root]);
     for (n, version) in VERSIONS.into_iter().enumerate() {
@@ -215,7 +215,7 @@ fn a_client_is_who_its_certificate_says() {
 }
 
 #[test]
-fn the_admin_command_lists_encrypted_connections_apart() {
+fn admin_commands_list_encrypted_connections_separately() {
     let secure = Secure::start(&[("4lw.commands.whitelist", "*")]);
     let address = secure.server.serve_http(zkd::http::admin(Arc::clone(&secure.server.daemon)));
     let identity = secure.authority.leaf("client");
@@ -231,7 +231,7 @@ fn the_admin_command_lists_encrypted_connections_apart() {
 }
 
 #[test]
-fn certificates_that_are_not_trusted_get_nobody_in() {
+fn untrusted_client_certificates_are_refused() {
     let stranger = Authority::new();
     let before = |params: &mut CertificateParams| params.not_after = rcgen::date_time_ymd(2001, 1, 1);
     let server_only = |params: &mut CertificateParams| {
@@ -260,7 +260,7 @@ fn certificates_that_are_not_trusted_get_nobody_in() {
 
 /// Many clients have self-signed certificates, and the server's trust store contains all of them.
 #[test]
-fn a_certificate_in_the_trust_store_stands_for_itself() {
+fn a_self_signed_certificate_in_the_trust_store_is_accepted() {
     let own = |name: &str, is_ca, not_after| {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -295,7 +295,7 @@ fn a_certificate_in_the_trust_store_stands_for_itself() {
 }
 
 #[test]
-fn one_port_takes_both_if_it_is_told_to() {
+fn port_unification_accepts_tls_and_plain_text_on_one_port() {
     let words = ("zookeeper.4lw.commands.whitelist", "ruok");
     let secure = Secure::start(&[("zookeeper.client.portUnification", "true"), words]);
     let identity = secure.authority.leaf("client");
@@ -312,7 +312,7 @@ fn one_port_takes_both_if_it_is_told_to() {
 }
 
 #[test]
-fn who_speaks_the_wrong_way_is_hung_up_on() {
+fn tls_on_the_plain_port_and_plain_text_on_the_tls_port_are_refused() {
     let secure = Secure::start(&[]);
     let identity = secure.authority.leaf("client");
     assert!(dial(secure.server.address, Some(&identity)).is_err());
@@ -328,7 +328,7 @@ fn who_speaks_the_wrong_way_is_hung_up_on() {
 }
 
 #[test]
-fn handshakes_that_stop_half_way_keep_nobody_out() {
+fn stalled_handshakes_do_not_block_other_clients() {
     let secure = Secure::start(&[
         ("netty.server.outstandingHandshake.limit", "1"),
         ("maxClientCnxns", "20"),
@@ -353,7 +353,7 @@ fn handshakes_that_stop_half_way_keep_nobody_out() {
 }
 
 #[test]
-fn a_handshake_has_its_time() {
+fn stalled_and_silent_handshakes_time_out() {
     let secure = Secure::start(&[]);
     let begun = Instant::now();
     let mut silent = raw::dial(secure.secure());
@@ -417,7 +417,7 @@ fn renewed_certificates_are_for_new_connections_and_drop_no_session() {
 }
 
 #[test]
-fn versions_are_those_that_the_file_names() {
+fn only_the_configured_tls_versions_are_accepted() {
     for (protocols, taken) in
         [("TLSv1.2", [true, false]), ("TLSv1.3", [false, true]), ("TLSv1.2,TLSv1.3", [true; 2])]
     {
@@ -430,7 +430,7 @@ fn versions_are_those_that_the_file_names() {
 
 /// Files as kazoo's test suite makes them: key stores in Java's format, and certificates of X.509 version 1.
 #[test]
-fn java_s_key_stores_and_old_certificates_are_taken() {
+fn java_key_stores_and_x509_v1_certificates_are_accepted() {
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/client/testdata");
     let passwords = [
         ("zookeeper.ssl.keyStore.password", "apassword"),

@@ -9,7 +9,7 @@ use crate::fetch::{ask, get};
 use crate::server::Server;
 
 #[test]
-fn probes_metrics_and_commands_tell_of_a_server_that_serves() {
+fn probes_metrics_and_commands_report_a_serving_server() {
     let server = Server::start();
     let address = server.serve_http(http::admin(Arc::clone(&server.daemon)));
     let (mut client, _) = Raw::connect(server.address);
@@ -54,7 +54,7 @@ fn probes_metrics_and_commands_tell_of_a_server_that_serves() {
 }
 
 #[test]
-fn load_balancers_and_people_find_what_they_ask_for() {
+fn options_requests_and_the_command_index_are_answered() {
     let server = Server::start();
     let address = server.serve_http(http::admin(Arc::clone(&server.daemon)));
     assert_eq!(ask(address, "OPTIONS /", "").0, 200);
@@ -65,7 +65,7 @@ fn load_balancers_and_people_find_what_they_ask_for() {
 
 /// The commands of ZooKeeper that send or replace all data are refused for everybody, whatever the request contains.
 #[test]
-fn headers_and_methods_of_http_let_nobody_do_anything() {
+fn snapshot_and_restore_are_refused_with_any_http_header_or_method() {
     let server = Server::start();
     let address = server.serve_http(http::admin(Arc::clone(&server.daemon)));
     let forged = "X-Forwarded-For: 127.0.0.1\r\nX-Real-IP: 127.0.0.1\r\nAuthorization: digest super:x\r\n";

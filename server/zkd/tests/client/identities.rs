@@ -25,7 +25,7 @@ fn create_as(client: &mut Raw, user: &'static str, path: &str) -> i32 {
 }
 
 #[test]
-fn an_outdated_password_proves_nothing_and_does_not_end_a_session() {
+fn an_outdated_password_grants_no_identity_and_does_not_close_the_session() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, r#"{"listed": {"ann": "new"}}"#).unwrap();
     let server = Server::start_with(&[("zookeeper.zke.usersFile", file.path().to_str().unwrap())]);
@@ -73,7 +73,7 @@ fn skip_acl_opens_every_node() {
 }
 
 #[test]
-fn each_write_is_done_by_those_who_were_proven_before_it_was_sent() {
+fn a_write_uses_only_the_identities_authenticated_before_it_was_sent() {
     let server = Server::start();
     let ensemble = &server.clients.member;
     while !ensemble.state().read().keeps_identities() {
@@ -111,7 +111,7 @@ fn each_write_is_done_by_those_who_were_proven_before_it_was_sent() {
 
 /// Repeats the steps of ZooKeeper's own test of this scheme.
 #[test]
-fn whoever_knows_a_multiple_of_the_key_may_use_what_its_owner_made() {
+fn the_key_scheme_grants_access_to_clients_with_a_multiple_of_the_key() {
     let provider = "org.apache.zookeeper.server.auth.KeyAuthenticationProvider";
     let server = Server::start_with(&[("zookeeper.authProvider.1", provider)]);
     let client = |key: Option<&str>| {
@@ -133,7 +133,7 @@ fn whoever_knows_a_multiple_of_the_key_may_use_what_its_owner_made() {
 }
 
 #[test]
-fn many_identities_leave_the_state_with_their_connection() {
+fn identities_are_removed_from_the_state_when_their_connection_closes() {
     let server = Server::start();
     let state = server.clients.member.state();
     while !state.read().keeps_identities() {

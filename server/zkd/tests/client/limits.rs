@@ -8,7 +8,7 @@ use zke_client::raw::{self, Raw};
 use crate::server::Server;
 
 #[test]
-fn connections_are_limited_by_address_and_in_all() {
+fn connections_are_limited_per_address_and_in_total() {
     let server = Server::start_with(&[("maxClientCnxns", "2"), ("maxCnxns", "100")]);
     let (_one, _) = Raw::connect(server.address);
     let (two, _) = Raw::connect(server.address);
@@ -39,7 +39,7 @@ fn connections_are_limited_in_rate() {
 }
 
 #[test]
-fn a_connection_gets_its_session_in_time_or_ends() {
+fn a_connection_without_a_session_is_closed_after_the_timeout() {
     let server = Server::start_with(&[("zookeeper.nio.sessionlessCnxnTimeout", "50")]);
     assert!(Raw::dial(server.address).hung_up());
 }

@@ -17,7 +17,7 @@ fn results(response: Result<Response, ErrorCode>) -> Vec<MultiResult> {
 }
 
 #[test]
-fn all_is_done_at_one_zxid_and_answered_one_by_one() {
+fn a_multi_is_applied_at_one_zxid_with_one_result_per_operation() {
     let server = Server::start();
     let (mut client, granted) = Raw::connect(server.address);
     let ops = vec![
@@ -60,7 +60,7 @@ fn all_is_done_at_one_zxid_and_answered_one_by_one() {
 }
 
 #[test]
-fn what_fails_changes_nothing_and_says_for_each_why() {
+fn a_failed_multi_changes_nothing_and_returns_a_result_per_operation() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     let (mut other, _) = Raw::connect(server.address);
@@ -97,7 +97,7 @@ fn what_fails_changes_nothing_and_says_for_each_why() {
 }
 
 #[test]
-fn an_empty_one_answers_its_end_mark_and_consumes_a_zxid() {
+fn an_empty_multi_returns_only_the_end_marker_and_consumes_a_zxid() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     client.call(raw::create("/a", "", 0)).unwrap();
@@ -110,7 +110,7 @@ fn an_empty_one_answers_its_end_mark_and_consumes_a_zxid() {
 }
 
 #[test]
-fn it_has_its_place_among_the_requests_of_its_session() {
+fn a_multi_is_ordered_with_the_other_requests_of_its_session() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     let requests = [
@@ -133,7 +133,7 @@ fn it_has_its_place_among_the_requests_of_its_session() {
 }
 
 #[test]
-fn what_it_may_not_hold_is_a_marshalling_error_and_the_connection_goes_on() {
+fn a_forbidden_operation_in_a_multi_is_a_marshalling_error_and_the_connection_stays_open() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     for op in [raw::get("/"), raw::children("/"), multi(vec![]), Request::Ping] {
@@ -144,7 +144,7 @@ fn what_it_may_not_hold_is_a_marshalling_error_and_the_connection_goes_on() {
 
 /// As many operations as fit into a frame of the usual size, all undone by the last one.
 #[test]
-fn thousands_of_operations_are_one() {
+fn a_multi_with_thousands_of_operations_is_atomic() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     let mut ops: Vec<_> = (0..5_000).map(|n| raw::create(&format!("/{n:04}"), "x", 0)).collect();
@@ -159,7 +159,7 @@ fn thousands_of_operations_are_one() {
 }
 
 #[test]
-fn reads_are_answered_each_for_itself_and_arm_no_watch() {
+fn a_multi_read_answers_each_read_independently_and_sets_no_watch() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     client.call(raw::create("/a", "one", 0)).unwrap();
@@ -187,7 +187,7 @@ fn reads_are_answered_each_for_itself_and_arm_no_watch() {
 }
 
 #[test]
-fn reads_see_the_own_writes_in_front_of_them_and_what_the_client_may_not_read_is_refused() {
+fn a_multi_read_sees_earlier_writes_of_its_session_and_checks_acls() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     let write_only = vec![Acl { perms: perms::WRITE, ..Acl::open() }];
@@ -205,7 +205,7 @@ fn reads_see_the_own_writes_in_front_of_them_and_what_the_client_may_not_read_is
 }
 
 #[test]
-fn a_small_request_cannot_ask_for_more_than_there_is_room_for() {
+fn a_multi_read_with_an_oversized_response_is_refused() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     client.call(raw::create("/large", &"x".repeat(1_000_000), 0)).unwrap();

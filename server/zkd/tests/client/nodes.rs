@@ -45,7 +45,7 @@ fn data_may_be_missing_or_empty_and_is_given_back_as_it_was() {
 }
 
 #[test]
-fn create2_tells_the_new_node_s_stat() {
+fn create2_returns_the_stat_of_the_new_node() {
     let server = Server::start();
     let (mut client, granted) = Raw::connect(server.address);
     let create2 = Request::Create {
@@ -110,7 +110,7 @@ fn access_control_lists_are_read_and_changed() {
 }
 
 #[test]
-fn large_data_and_many_children_go_through() {
+fn large_data_and_many_children_can_be_written_and_read() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     let large = "x".repeat(1_000_000);
@@ -130,7 +130,7 @@ fn large_data_and_many_children_go_through() {
 }
 
 #[test]
-fn all_below_a_node_are_counted_and_a_session_s_ephemerals_listed() {
+fn descendants_are_counted_and_the_ephemerals_of_a_session_are_listed() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     let (mut other, _) = Raw::connect(server.address);

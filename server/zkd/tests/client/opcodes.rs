@@ -49,7 +49,7 @@ fn goes_on(raw: &mut Raw) -> bool {
 }
 
 #[test]
-fn every_number_without_a_record_is_answered_as_by_zookeeper() {
+fn every_opcode_with_an_empty_body_is_answered_as_in_zookeeper() {
     let server = Server::start_with(&[("zookeeper.maxClientCnxns", "0")]);
     for op in -20..=200 {
         let (mut raw, _) = Raw::connect(server.address);
@@ -71,7 +71,7 @@ fn every_number_without_a_record_is_answered_as_by_zookeeper() {
 }
 
 #[test]
-fn no_number_deletes_a_node_that_its_client_has_no_right_to() {
+fn no_opcode_deletes_a_node_without_permission() {
     let server = Server::start_with(&[("zookeeper.maxClientCnxns", "0")]);
     let (mut owner, _) = Raw::connect(server.address);
     owner.call(raw::auth("digest", "owner:secret")).unwrap();

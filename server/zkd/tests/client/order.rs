@@ -8,7 +8,7 @@ use zke_wire::{ErrorCode, OpCode, Request, Response};
 use crate::server::Server;
 
 #[test]
-fn pipelined_reads_see_the_writes_in_front_of_them_and_none_behind() {
+fn pipelined_reads_see_earlier_writes_and_no_later_ones() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     client.call(raw::create("/v", "start", 0)).unwrap();
@@ -38,7 +38,7 @@ fn pipelined_reads_see_the_writes_in_front_of_them_and_none_behind() {
 
 /// Expensive reads are not answered by the thread that applies writes, but must see the same state.
 #[test]
-fn expensive_reads_see_the_writes_in_front_of_them_and_none_behind() {
+fn expensive_reads_see_earlier_writes_and_no_later_ones() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     client.call(raw::create("/many", "", 0)).unwrap();
@@ -73,7 +73,7 @@ fn expensive_reads_see_the_writes_in_front_of_them_and_none_behind() {
 }
 
 #[test]
-fn errors_pings_and_refusals_keep_their_place() {
+fn errors_pings_and_refusals_are_answered_in_request_order() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     client.send_all(&[
@@ -121,7 +121,7 @@ fn a_failed_write_has_a_zxid_of_its_own() {
 }
 
 #[test]
-fn a_sync_keeps_its_place_and_holds_up_what_is_behind_it() {
+fn a_sync_is_answered_in_order_and_before_later_requests() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     let sync = || Request::Sync { path: "/s".to_owned() };
@@ -146,7 +146,7 @@ fn a_sync_keeps_its_place_and_holds_up_what_is_behind_it() {
 }
 
 #[test]
-fn sync_makes_what_others_were_told_visible() {
+fn sync_makes_acknowledged_writes_of_other_clients_visible() {
     let server = Server::start();
     let (mut writer, _) = Raw::connect(server.address);
     let (mut reader, _) = Raw::connect(server.address);
@@ -159,7 +159,7 @@ fn sync_makes_what_others_were_told_visible() {
 }
 
 #[test]
-fn more_than_a_connection_may_have_outstanding_is_answered_all_the_same() {
+fn requests_beyond_the_outstanding_limit_of_a_connection_are_still_answered() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     client.call(raw::create("/n", "", 0)).unwrap();
@@ -210,7 +210,7 @@ fn many_sessions_at_once_count_up_without_a_gap() {
 }
 
 #[test]
-fn a_client_that_takes_no_answers_is_held_back_and_gets_them_later() {
+fn a_client_that_reads_no_answers_is_throttled_and_gets_them_later() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     client.call(raw::create("/big", "", 0)).unwrap();

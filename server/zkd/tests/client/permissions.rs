@@ -203,7 +203,7 @@ fn part_needs(op: OpCode) -> Needs {
 }
 
 #[test]
-fn every_part_of_a_multi_is_checked_for_itself() {
+fn each_operation_of_a_multi_has_its_own_acl_check() {
     let mut fixture = Fixture::new();
     let open = fixture.make(perms::ALL, perms::ALL);
     let (mut stranger, _) = Raw::connect(fixture.server.address);
@@ -251,7 +251,7 @@ fn every_part_of_a_multi_is_checked_for_itself() {
 }
 
 #[test]
-fn a_password_s_digest_is_shown_to_those_alone_who_may_set_it() {
+fn get_acl_shows_a_password_digest_only_with_admin_permission() {
     let mut fixture = Fixture::new();
     let (mut stranger, _) = Raw::connect(fixture.server.address);
     for given in 0..=perms::ALL {
@@ -275,7 +275,7 @@ fn a_password_s_digest_is_shown_to_those_alone_who_may_set_it() {
 }
 
 #[test]
-fn a_recursive_watch_tells_of_no_child_that_its_owner_may_not_read() {
+fn a_recursive_watch_sends_no_events_for_children_without_read_permission() {
     let mut fixture = Fixture::new();
     let dir = fixture.make(perms::ALL, perms::ALL);
     let (mut stranger, _) = Raw::connect(fixture.server.address);
@@ -297,7 +297,7 @@ fn a_recursive_watch_tells_of_no_child_that_its_owner_may_not_read() {
 
 /// CVE-2026-59739.
 #[test]
-fn set_watches_tells_nothing_of_a_node_that_may_not_be_read_any_more() {
+fn set_watches_sends_no_events_for_a_node_that_is_no_longer_readable() {
     let mut fixture = Fixture::new();
     let (gone, kept) = (fixture.make(perms::ALL, perms::ALL), fixture.make(perms::ALL, perms::ALL));
     let (mut away, granted) = Raw::connect(fixture.server.address);

@@ -48,7 +48,7 @@ fn a_request_may_come_in_pieces_and_several_may_come_in_one() {
 }
 
 #[test]
-fn reconfig_is_refused_unless_it_is_enabled_and_the_connection_goes_on() {
+fn reconfig_is_refused_unless_it_is_enabled_and_the_connection_stays_open() {
     let server = Server::start();
     let (mut raw, _) = Raw::connect(server.address);
     let reconfig = Request::Reconfig { joining: None, leaving: None, new_members: None, config_id: -1 };
@@ -60,7 +60,7 @@ fn reconfig_is_refused_unless_it_is_enabled_and_the_connection_goes_on() {
 }
 
 #[test]
-fn a_body_that_cannot_be_decoded_is_answered_and_the_connection_goes_on() {
+fn a_body_that_cannot_be_decoded_is_answered_and_the_connection_stays_open() {
     let server = Server::start();
     let (mut raw, _) = Raw::connect(server.address);
     // getData whose path is longer than the frame; getData of a null path.
@@ -87,7 +87,7 @@ fn frames_out_of_bounds_end_the_connection() {
 }
 
 #[test]
-fn what_is_no_connect_request_ends_the_connection() {
+fn an_invalid_connect_request_closes_the_connection() {
     let server = Server::start();
     for first in ["000000080000000000000000", "00000000", "16030100", "ffffffff"] {
         let mut raw = Raw::dial(server.address);
@@ -122,7 +122,7 @@ fn four_letter_words_are_answered_with_text() {
 }
 
 #[test]
-fn one_address_has_only_so_many_connections() {
+fn max_client_cnxns_limits_the_connections_of_one_address() {
     let server = Server::start_with(&[("zookeeper.maxClientCnxns", "2")]);
     let held: Vec<_> = (0..2).map(|_| Raw::connect(server.address)).collect();
     assert!(Raw::dial(server.address).hung_up());

@@ -35,7 +35,7 @@ fn a_hard_quota_is_enforced_if_the_configuration_says_so() {
 }
 
 #[test]
-fn by_default_a_hard_quota_is_only_told_of() {
+fn by_default_an_exceeded_hard_quota_is_reported_but_not_enforced() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     set_quota(&mut client, "count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=1");

@@ -66,7 +66,7 @@ fn private(path: &str, scheme: &str, id: &str) -> Request {
 }
 
 #[test]
-fn who_knows_a_password_is_that_user() {
+fn a_correct_password_authenticates_the_client_as_that_user() {
     let (server, _, _dir) = start(&[]);
     let (mut user, _) = Raw::connect(server.address);
     user.send(1, &Request::Sasl { token: Some(Bytes::new()) });
@@ -138,7 +138,7 @@ fn super_users_are_named_by_properties() {
 }
 
 #[test]
-fn a_server_without_users_says_nothing() {
+fn a_server_without_sasl_users_returns_no_token_and_adds_no_identity() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     assert_eq!(token(&mut client, Bytes::new()), Ok(None));
@@ -146,7 +146,7 @@ fn a_server_without_users_says_nothing() {
 }
 
 #[test]
-fn a_failed_client_may_stay_if_the_configuration_says_so() {
+fn a_client_that_fails_sasl_stays_connected_if_configured() {
     let (server, _, _dir) = start(&[("zookeeper.allowSaslFailedClients", "true")]);
     let (mut client, _) = Raw::connect(server.address);
     assert_eq!(log_in(&mut client, "jaasuser", "wrong"), Ok(None));
@@ -154,7 +154,7 @@ fn a_failed_client_may_stay_if_the_configuration_says_so() {
 }
 
 #[test]
-fn who_has_to_authenticate_gets_nothing_before() {
+fn requests_before_a_required_authentication_are_refused() {
     for property in ["zookeeper.sessionRequireClientSASLAuth", "enforce.auth.enabled"] {
         let schemes = ("zookeeper.enforce.auth.schemes", "sasl,digest");
         let (server, _, _dir) = start(&[(property, "true"), schemes, ("zookeeper.maxClientCnxns", "0")]);

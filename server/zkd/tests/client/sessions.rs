@@ -24,7 +24,7 @@ fn the_timeout_is_kept_within_bounds() {
 }
 
 #[test]
-fn a_session_is_taken_up_again_with_its_ephemerals() {
+fn a_session_is_resumed_with_its_ephemerals() {
     let server = Server::start();
     let (mut first, granted) = Raw::connect(server.address);
     assert_eq!(first.call(raw::create("/mine", "", 1)), raw::created("/mine"));
@@ -43,7 +43,7 @@ fn a_session_is_taken_up_again_with_its_ephemerals() {
 }
 
 #[test]
-fn a_session_that_is_gone_and_a_wrong_password_are_answered_with_zeros() {
+fn an_unknown_session_and_a_wrong_password_are_answered_with_zeros() {
     let server = Server::start();
     let (mut innocent, granted) = Raw::connect(server.address);
     let wrong = ConnectRequest { password: Bytes::from_static(&[7; 16]), ..same_session(&granted) };
@@ -63,7 +63,7 @@ fn a_session_that_is_gone_and_a_wrong_password_are_answered_with_zeros() {
 }
 
 #[test]
-fn what_an_eager_client_sends_behind_its_connect_request_does_not_destroy_the_answer() {
+fn the_connect_response_arrives_even_if_requests_are_pipelined_after_the_connect_request() {
     let server = Server::start();
     for _ in 0..20 {
         let mut raw = Raw::dial(server.address);
@@ -79,7 +79,7 @@ fn what_an_eager_client_sends_behind_its_connect_request_does_not_destroy_the_an
 }
 
 #[test]
-fn a_client_that_has_seen_the_future_is_turned_away_without_a_word() {
+fn a_client_with_a_far_future_zxid_is_disconnected_without_a_response() {
     let server = Server::start();
     let mut raw = Raw::dial(server.address);
     let mut out = bytes::BytesMut::new();
@@ -92,7 +92,7 @@ fn a_client_that_has_seen_the_future_is_turned_away_without_a_word() {
 }
 
 #[test]
-fn a_client_that_is_a_little_ahead_is_waited_for() {
+fn a_client_with_a_slightly_newer_zxid_is_admitted_after_the_server_catches_up() {
     let server = Server::start();
     let (mut writer, _) = Raw::connect(server.address);
     let now = raw::stat_of(writer.call(raw::exists("/"))).pzxid;
@@ -170,7 +170,7 @@ fn a_session_does_not_expire_while_its_client_reads_many_long_replies() {
 }
 
 #[test]
-fn a_stop_answers_what_was_read_and_then_hangs_up() {
+fn shutdown_answers_received_requests_and_then_closes_the_connection() {
     let mut server = Server::start();
     let (mut client, granted) = Raw::connect(server.address);
     client.send_all(&[(1, raw::create("/last", "", 0)), (2, raw::get("/last"))]);
@@ -186,7 +186,7 @@ fn a_stop_answers_what_was_read_and_then_hangs_up() {
 }
 
 #[test]
-fn a_member_that_stops_serving_cuts_its_clients_and_lets_nobody_in() {
+fn a_member_that_stops_serving_disconnects_its_clients_and_refuses_new_ones() {
     let server = Server::start();
     let (mut client, granted) = Raw::connect(server.address);
     server.clients.hub.serve(false);
@@ -206,7 +206,7 @@ fn a_member_that_stops_serving_cuts_its_clients_and_lets_nobody_in() {
 
 /// A member does not serve for a moment, for example after an election.
 #[test]
-fn a_client_that_comes_while_the_member_does_not_serve_waits_for_a_moment() {
+fn a_client_that_connects_during_a_short_pause_in_serving_waits_and_is_admitted() {
     let server = Server::start();
     // On a busy machine, this moment may be over before this thread runs.
     let admitted = (0..20).any(|_| {
@@ -227,7 +227,7 @@ fn a_client_that_comes_while_the_member_does_not_serve_waits_for_a_moment() {
 
 /// Every ephemeral node shows the id of its session, so the id is not a secret.
 #[test]
-fn who_knows_a_session_s_id_and_not_its_password_cannot_cut_its_connection() {
+fn a_session_id_with_a_wrong_password_does_not_disconnect_the_session() {
     let server = Server::start();
     let (mut client, granted) = Raw::connect(server.address);
     client.call(raw::create("/lock", "", 1)).unwrap();
@@ -245,7 +245,7 @@ fn who_knows_a_session_s_id_and_not_its_password_cannot_cut_its_connection() {
 }
 
 #[test]
-fn a_session_taken_up_through_another_member_ends_its_connection_here() {
+fn resuming_a_session_on_another_member_closes_its_old_connection() {
     let server = Server::start();
     let (mut client, granted) = Raw::connect(server.address);
     client.call(raw::create("/kept", "", 1)).unwrap();

@@ -26,7 +26,7 @@ fn stat_of_new(response: Result<Response, ErrorCode>) -> Stat {
 }
 
 #[test]
-fn a_container_goes_after_its_last_child_and_a_ttl_node_in_time() {
+fn a_container_is_deleted_after_its_last_child_and_a_ttl_node_after_its_ttl() {
     let server = Server::start_with(&[CHECKS_OFTEN]);
     let (mut client, _) = Raw::connect(server.address);
     assert_eq!(stat_of_new(client.call(container("/locks"))).ephemeral_owner, 0);
@@ -47,7 +47,7 @@ fn a_container_goes_after_its_last_child_and_a_ttl_node_in_time() {
 }
 
 #[test]
-fn a_multi_makes_them_too() {
+fn a_multi_creates_container_and_ttl_nodes() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     client.send(3, &Request::Multi { ops: vec![container("/c"), with_ttl("/c/t", 60_000)] });

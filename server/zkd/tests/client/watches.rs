@@ -27,7 +27,7 @@ fn an_own_write_s_event_comes_before_its_reply_with_the_same_zxid() {
 }
 
 #[test]
-fn each_change_tells_those_who_wait_for_it() {
+fn each_change_triggers_the_matching_watches() {
     let server = Server::start();
     let (mut watcher, _) = Raw::connect(server.address);
     let (mut writer, _) = Raw::connect(server.address);
@@ -58,7 +58,7 @@ fn each_change_tells_those_who_wait_for_it() {
 }
 
 #[test]
-fn a_watch_armed_behind_an_own_write_sees_the_next_one_only() {
+fn a_watch_set_after_an_own_write_fires_only_for_the_next_write() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     client.send_all(&[
@@ -78,7 +78,7 @@ fn a_watch_armed_behind_an_own_write_sees_the_next_one_only() {
 }
 
 #[test]
-fn an_event_never_comes_behind_a_read_that_shows_the_change() {
+fn an_event_never_arrives_after_a_read_that_shows_the_change() {
     let server = Server::start();
     let (mut watcher, _) = Raw::connect(server.address);
     let (mut writer, _) = Raw::connect(server.address);
@@ -117,7 +117,7 @@ fn an_event_never_comes_behind_a_read_that_shows_the_change() {
 }
 
 #[test]
-fn who_may_not_read_is_not_told() {
+fn a_watcher_without_read_permission_gets_no_event() {
     let server = Server::start();
     let (mut watcher, _) = Raw::connect(server.address);
     let (mut writer, _) = Raw::connect(server.address);
@@ -138,7 +138,7 @@ fn who_may_not_read_is_not_told() {
 }
 
 #[test]
-fn set_watches_tells_what_was_missed_and_arms_the_rest() {
+fn set_watches_sends_missed_events_and_sets_the_remaining_watches() {
     let server = Server::start();
     let (mut writer, _) = Raw::connect(server.address);
     for path in ["/changed", "/deleted", "/parent", "/same"] {
@@ -181,7 +181,7 @@ fn set_watches_tells_what_was_missed_and_arms_the_rest() {
 }
 
 #[test]
-fn watches_go_with_their_connection() {
+fn watches_are_removed_when_their_connection_closes() {
     let server = Server::start();
     let (mut client, granted) = Raw::connect(server.address);
     client.call(raw::watching(raw::exists("/x"))).unwrap_err();
@@ -259,7 +259,7 @@ fn a_persistent_watch_stays_until_it_is_removed() {
 }
 
 #[test]
-fn set_watches_2_arms_lasting_watches_too_and_tells_nothing_of_the_past() {
+fn set_watches_2_also_sets_persistent_watches_without_sending_their_missed_events() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     for path in ["/d", "/p", "/r", "/r/c"] {

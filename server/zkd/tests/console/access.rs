@@ -82,7 +82,7 @@ fn acls_decide_what_a_login_sees() {
 }
 
 #[test]
-fn a_required_scheme_is_required_and_a_changed_password_ends_the_login() {
+fn the_console_enforces_the_required_scheme_and_a_password_change_ends_the_login() {
     let scene = Scene::start(1, "zke.console=write\nenforce.auth.enabled=true\nenforce.auth.schemes=sasl");
     let web = scene.web(0);
     expect_closed(&web, "Login needed");

@@ -118,7 +118,7 @@ fn read_until(is_over: &AtomicBool, client: &mut Raw) -> (usize, Duration) {
 
 /// Two gigabytes of answers between large writes.
 #[test]
-fn a_flood_that_reads_nothing_is_held_back_and_others_are_served() {
+fn a_flood_that_reads_no_answers_is_throttled_and_other_clients_are_served() {
     let Outcome { answered, longest, grown_mib } =
         flooded("globalOutstandingLimit=200\n", 200, |xid, bytes| {
             raw::get("/big").encode(xid, bytes);
@@ -132,7 +132,7 @@ fn a_flood_that_reads_nothing_is_held_back_and_others_are_served() {
 
 /// The longest possible answers, for requests of 300 bytes.
 #[test]
-fn long_answers_share_their_room_and_a_slow_reader_gets_its_own() {
+fn large_answers_share_a_memory_limit_and_a_slow_reader_is_still_answered() {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let dir = TempDir::new().unwrap();
     let server = start(&dir, "maxClientCnxns=0\n");
@@ -180,7 +180,7 @@ fn long_answers_share_their_room_and_a_slow_reader_gets_its_own() {
 
 /// The answer to a read after a write is made when the write is applied, whether or not earlier answers were sent.
 #[test]
-fn answers_behind_writes_do_not_pile_up_without_bound() {
+fn memory_for_answers_to_reads_after_writes_is_bounded() {
     let Outcome { grown_mib, .. } = flooded("", 200, |xid, bytes| {
         raw::set("/w", "").encode(xid, bytes);
         (0..5).for_each(|_| raw::get("/big").encode(xid, bytes));
@@ -191,7 +191,7 @@ fn answers_behind_writes_do_not_pile_up_without_bound() {
 
 /// Requests after a `sync` cannot be answered before its read barrier is reached.
 #[test]
-fn long_requests_that_wait_do_not_pile_up_without_bound() {
+fn memory_for_large_pending_requests_is_bounded() {
     let path = format!("/{}", "x".repeat(1_000_000));
     let Outcome { grown_mib, .. } = flooded("", 20, |xid, bytes| {
         Request::Sync { path: "/".into() }.encode(xid, bytes);

@@ -17,7 +17,7 @@ use zke_kit::server::{self, Server};
 use crate::members::Members;
 
 #[test]
-fn servers_that_moved_find_each_other_by_their_files_and_extra_lines_are_only_told() {
+fn moved_servers_reconnect_using_their_config_files_and_extra_lines_are_only_logged() {
     let mut members = Members::start();
     let (mut client, _) = Raw::connect(members.client(0));
     client.call(raw::create("/kept", "data", 0)).unwrap();

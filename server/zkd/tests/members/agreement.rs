@@ -10,7 +10,7 @@ const DAMAGE_AT: &str = "700";
 const WRITES: usize = 1_200;
 
 #[test]
-fn a_member_with_another_state_ends_says_why_and_does_not_start_again() {
+fn a_member_whose_state_differs_exits_logs_the_reason_and_does_not_restart() {
     let mut members = Members::start();
     let wrong = (members.leader().unwrap() + 1) % 3;
     members[wrong].kill().unwrap();

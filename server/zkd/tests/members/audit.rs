@@ -26,7 +26,7 @@ fn lines(members: &Members, text: &str) -> Vec<String> {
 }
 
 #[test]
-fn each_change_is_a_line_on_the_member_of_its_client() {
+fn each_change_is_audit_logged_on_the_member_of_its_client() {
     let mut members = Members::start_configured("audit.enable=true\n");
     let (mut client, granted) = Raw::connect(members.client(1));
     let auth = bytes::Bytes::from_static(b"ann:s3cret");

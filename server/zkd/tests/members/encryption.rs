@@ -25,7 +25,7 @@ fn certificate(folder: &Path, name: &str) {
 }
 
 #[test]
-fn members_with_certificates_speak_with_nobody_else() {
+fn members_with_tls_refuse_plain_text_and_untrusted_peers() {
     let folder = TempDir::new().unwrap();
     certificate(folder.path(), "member");
     certificate(folder.path(), "stranger");

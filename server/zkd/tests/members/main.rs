@@ -90,7 +90,7 @@ fn acknowledged_writes_and_the_session_survive_the_leader() {
 }
 
 #[test]
-fn without_a_quorum_clients_are_cut_and_later_taken_up_again() {
+fn without_a_quorum_clients_are_disconnected_and_later_resume_their_sessions() {
     let mut members = Members::start();
     let (mut client, granted) = Raw::connect(members.client(0));
     client.call(raw::create("/kept", "", 1)).unwrap();
@@ -110,7 +110,7 @@ fn without_a_quorum_clients_are_cut_and_later_taken_up_again() {
 }
 
 #[test]
-fn a_member_that_is_asked_to_end_answers_and_ends() {
+fn a_terminated_member_exits_cleanly_and_keeps_its_data_and_sessions() {
     let mut members = Members::start();
     let (mut client, granted) = Raw::connect(members.client(0));
     client.send_all(&[(1, raw::create("/last", "", 0)), (2, raw::get("/last"))]);
@@ -137,7 +137,7 @@ fn a_member_that_is_asked_to_end_answers_and_ends() {
 /// Real writes to a real file system that does not complete them: they hang in the kernel, as with a lost volume.
 #[test]
 #[ignore = "mounts file systems of its own, as root: cargo xtask test"]
-fn a_leader_whose_disk_hangs_is_replaced_and_ends() {
+fn a_leader_whose_disk_hangs_is_replaced_and_exits() {
     let mut members = Members::start_on_own_disks(3, "");
     let leader = members.leader().unwrap();
     let other = (leader + 1) % 3;
@@ -168,7 +168,7 @@ fn a_leader_whose_disk_hangs_is_replaced_and_ends() {
 /// reason.
 #[test]
 #[ignore = "mounts file systems of its own, as root: cargo xtask test"]
-fn a_lone_server_whose_disk_hangs_is_not_ready_until_its_writes_end() {
+fn a_single_server_whose_disk_hangs_is_not_ready_until_its_writes_complete() {
     let http = free_ports(1).unwrap()[0];
     let lines = format!("admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={http}\n");
     let members = Members::start_on_own_disks(1, &lines);
@@ -201,7 +201,7 @@ fn a_lone_server_whose_disk_hangs_is_not_ready_until_its_writes_end() {
 
 /// The leader tries to reach an absent member eighteen times a second.
 #[test]
-fn the_log_says_once_that_a_member_is_away_and_that_it_is_back() {
+fn an_unreachable_member_and_its_return_are_each_logged_once() {
     let mut members = Members::start();
     let leader = members.leader().unwrap();
     let away = (leader + 1) % 3;

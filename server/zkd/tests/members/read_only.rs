@@ -36,7 +36,7 @@ fn wait_for(members: &Members, member: usize, state: &str) {
 }
 
 #[test]
-fn a_member_without_a_quorum_serves_reads_to_those_who_ask_for_it() {
+fn a_member_without_a_quorum_serves_reads_to_read_only_clients() {
     let mut members = Members::start_configured("readonlymode.enabled=true\n");
     let (mut client, granted) = Raw::connect(members.client(0));
     client.call(raw::create("/kept", "x", 0)).unwrap();
@@ -115,7 +115,7 @@ fn a_member_without_a_quorum_serves_reads_to_those_who_ask_for_it() {
 }
 
 #[test]
-fn without_read_only_mode_nobody_is_let_in() {
+fn without_read_only_mode_a_member_without_a_quorum_refuses_read_only_clients() {
     let mut members = Members::start();
     members[1].kill().unwrap();
     members[2].kill().unwrap();

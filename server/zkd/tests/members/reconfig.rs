@@ -132,7 +132,7 @@ fn an_ensemble_of_one_grows_and_its_disk_starts_only_as_that_server() {
 }
 
 #[test]
-fn what_is_refused_changes_nothing_and_a_server_that_never_came_can_leave() {
+fn a_refused_reconfig_changes_nothing_and_a_server_that_never_started_can_be_removed() {
     let members = Members::start_configured(ENABLED);
     let (mut anyone, _) = Raw::connect(members.client(0));
     let before = lines(anyone.call(raw::get("/zookeeper/config")));
@@ -173,7 +173,7 @@ fn a_client_that_removes_its_own_server_gets_the_answer() {
 
 /// Tests the server with the lowest number, which begins new ensembles, and one other server.
 #[test]
-fn a_blank_disk_in_the_place_of_a_lost_one_says_how_it_is_brought_in() {
+fn a_server_that_lost_its_disk_logs_the_reconfig_steps_to_rejoin() {
     for lost in [0, 2] {
         let mut members = Members::start_configured(ENABLED);
         let mut client = client(&members, 1);

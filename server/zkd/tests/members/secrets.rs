@@ -46,7 +46,7 @@ fn start(dir: &TempDir, stderr: &str) -> Server {
 }
 
 #[test]
-fn the_log_holds_no_secret_and_no_line_of_a_client() {
+fn the_log_contains_no_secret_and_no_line_forged_by_a_client() {
     let dir = TempDir::new().unwrap();
     let mut server = start(&dir, "&1");
     let address = server.address;
@@ -83,7 +83,7 @@ fn the_log_holds_no_secret_and_no_line_of_a_client() {
 }
 
 #[test]
-fn a_server_goes_on_when_the_volume_of_its_log_is_full() {
+fn a_server_keeps_serving_when_the_volume_of_its_log_is_full() {
     let dir = TempDir::new().unwrap();
     let mut server = start(&dir, "/dev/full");
     let (mut client, _) = Raw::connect(server.address);

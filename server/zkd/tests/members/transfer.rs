@@ -27,7 +27,7 @@ const LARGE_BYTES: usize = 900_000;
 const SNAPSHOT_ENTRIES: usize = 1_350;
 
 #[test]
-fn a_snapshot_goes_on_where_a_killed_member_was() {
+fn a_snapshot_transfer_resumes_after_the_receiver_is_killed() {
     let mut members = Members::start_configured(&format!("snapCount={SNAPSHOT_ENTRIES}\n"));
     let leader = members.leader().unwrap();
     let behind = (leader + 1) % 3;

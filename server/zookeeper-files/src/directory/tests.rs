@@ -66,7 +66,7 @@ impl Files {
 }
 
 #[test]
-fn the_log_follows_on_the_newest_good_snapshot() {
+fn the_log_is_replayed_on_the_newest_valid_snapshot() {
     let files = Files::new();
     files.log(1..=10);
     files.log(11..=20);
@@ -102,7 +102,7 @@ fn missing_transactions_are_noticed() {
 }
 
 #[test]
-fn a_forgotten_directory_is_noticed() {
+fn an_omitted_log_or_snapshot_directory_is_detected() {
     let files = Files::new();
     assert_eq!(files.restored(), (0, 0, Some("snapshot.0".to_owned())), "the log is elsewhere");
     let logs = Files::new();

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_of_several_counts() {
+    fn the_longest_of_several_gaps_is_reported() {
         let begin = Instant::now();
         let mut gap = Gap::default();
         gap.acknowledged(begin);

@@ -25,7 +25,7 @@ fn judge(events: &[Event]) -> Report {
 }
 
 #[test]
-fn no_history_of_a_right_server_is_refused() {
+fn no_history_of_a_correct_server_is_refused() {
     let mut undecided = 0;
     for seed in 0..400 {
         let loses = [0.0, 0.02, 0.1][seed as usize % 3];
@@ -40,7 +40,7 @@ fn no_history_of_a_right_server_is_refused() {
 /// Checks a minimum percentage of refused histories for each bug. The other histories have a valid explanation: an
 /// operation has an unknown outcome, or no client observed the effect.
 #[test]
-fn wrong_servers_are_caught() {
+fn servers_with_injected_bugs_are_detected() {
     let bars = [
         (Bug::LostWrite, 95),
         (Bug::HalfMulti, 95),

@@ -23,7 +23,7 @@ async fn write(world: &World, member: usize) {
 }
 
 #[test]
-fn a_member_that_a_majority_contradicts_ends_and_does_not_start_again() {
+fn a_member_whose_digest_differs_shuts_down_and_does_not_restart() {
     for (seed, leads) in SEEDS.flat_map(|seed| [(seed, false), (seed, true)]) {
         world::run(seed, move |world| async move {
             let leader = world.start_with_session(3).await;

@@ -87,7 +87,7 @@ fn assert_restored(world: &World, member: usize, header: &ArchiveHeader) {
 }
 
 #[test]
-fn an_archive_from_a_follower_becomes_another_ensemble() {
+fn an_archive_from_a_follower_is_restored_as_a_new_ensemble() {
     world::run(5, |world: World| async move {
         let (header, archive) = taken(&world).await;
         let member = world.start_blank().await;

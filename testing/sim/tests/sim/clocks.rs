@@ -28,7 +28,7 @@ fn created_ms(world: &World, member: usize, path: &str) -> i64 {
 }
 
 #[test]
-fn a_wall_clock_that_was_ahead_deletes_nothing_early_and_leaves_nothing_for_ever() {
+fn a_wall_clock_that_was_ahead_makes_ttl_nodes_expire_neither_early_nor_late() {
     world::run_with(1, options(), |world| async move {
         let leader = start(&world).await;
         world.propose_and_wait(leader, ttl::create(DAY)).await;
@@ -51,7 +51,7 @@ fn a_wall_clock_that_was_ahead_deletes_nothing_early_and_leaves_nothing_for_ever
 
 /// No client writes, so only the leader's own entries advance the time in the log.
 #[test]
-fn a_ttl_ends_although_leaders_change_and_all_members_restart_before_its_time() {
+fn a_ttl_node_expires_despite_leader_changes_and_restarts_of_all_members() {
     for all in [false, true] {
         world::run_with(2, options(), move |world| async move {
             start(&world).await;

@@ -35,7 +35,7 @@ async fn start(world: &World, member: usize) {
 /// Members 0, 2 and 3 can reach each other, and so can 1, 2 and 4. Each group is a majority, and only member 2 is in
 /// both.
 #[test]
-fn two_groups_with_a_majority_each_found_one_ensemble() {
+fn two_overlapping_majorities_create_only_one_ensemble() {
     for seed in 0..3 {
         world::run_with(seed, options(), move |world: World| async move {
             world.add_founders(MEMBERS);
@@ -62,7 +62,7 @@ fn two_groups_with_a_majority_each_found_one_ensemble() {
 }
 
 #[test]
-fn a_majority_waits_for_the_others_and_begins_without_them() {
+fn a_majority_waits_for_the_other_members_and_then_starts_without_them() {
     world::run_with(3, options(), |world: World| async move {
         world.add_founders(MEMBERS);
         for member in [4, 1] {

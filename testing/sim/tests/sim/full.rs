@@ -36,7 +36,7 @@ async fn grows(world: &World, path: &str) -> bool {
 }
 
 #[test]
-fn growth_is_refused_while_all_volumes_are_full_and_deletes_go_on() {
+fn growth_is_refused_while_all_volumes_are_full_and_deletes_still_succeed() {
     for seed in 0..5 {
         world::run(seed, move |world| async move {
             world.start_with_session(MEMBERS).await;

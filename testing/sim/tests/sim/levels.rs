@@ -70,7 +70,7 @@ fn the_apply_level_rises_when_the_last_member_was_upgraded() {
 }
 
 #[test]
-fn a_member_without_the_apply_level_stops_and_the_others_go_on() {
+fn a_member_without_the_apply_level_stops_and_the_others_continue() {
     // With few entries per snapshot, the old version finds the new level in a snapshot, otherwise
     // in the log.
     for (seed, snapshot_entries) in [(0, 1_000), (1, 1_000), (2, 8), (3, 8), (4, 8)] {
@@ -114,7 +114,7 @@ fn a_member_that_was_downgraded_in_time_prevents_the_next_apply_level() {
 }
 
 #[test]
-fn a_blank_member_without_the_apply_level_does_not_come_in() {
+fn a_blank_member_without_the_apply_level_cannot_join() {
     world::run_with(9, old(), |world| async move {
         world.start_with_session(MEMBERS).await;
         upgrade_all(&world).await;

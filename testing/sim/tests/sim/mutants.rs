@@ -63,23 +63,23 @@ const FINDS: [Find; 21] = [
     find("unsynced-vote", "EQ", 4).and_by("EQ", "no_term_has_two_leaders_when_all_lost_their_power"),
     find("unsynced-snapshot", "START", 5),
     find("cut-tail", "LIN", 4),
-    find_by_script("reused-id", "DUR", "a_blank_disk_does_not_pass_for_the_one_that_was_lost"),
+    find_by_script("reused-id", "DUR", "a_blank_disk_cannot_vote_in_place_of_a_lost_disk"),
     find("out-of-order", "EQ", 3),
-    find_by_script("mark-over-gap", "DUR", "a_command_that_raft_refused_is_not_lost_behind_one_that_it_took"),
+    find_by_script(
+        "mark-over-gap",
+        "DUR",
+        "a_command_that_raft_refused_is_not_lost_when_a_later_one_is_accepted",
+    ),
     find("idle-sync", "SEQ", 8),
     find_by_script("deposed-sync", "SEQ", "a_deposed_leader_answers_no_sync"),
-    find_by_script(
-        "barrier-asked-once",
-        "LIVE",
-        "a_barrier_that_a_silent_quorum_did_not_answer_is_asked_again",
-    ),
-    find_by_script("endless-lease", "SES", "a_member_that_is_cut_off_serves_nobody_behind_its_lease"),
-    find_by_script("hasty-expiry", "SES", "a_leader_that_nobody_acknowledges_lets_no_session_go"),
+    find_by_script("barrier-asked-once", "LIVE", "a_read_barrier_is_retried_if_the_quorum_does_not_answer"),
+    find_by_script("endless-lease", "SES", "a_partitioned_member_stops_serving_after_its_lease_expires"),
+    find_by_script("hasty-expiry", "SES", "a_leader_without_quorum_acknowledgements_expires_no_session"),
     find("left-ephemeral", "SES", 1),
     find("lost-watch", "WAT", 1),
     find("clock-followed-blindly", "TTL", 2),
     find("proposal-from-a-stranger", "DUR", 1),
-    find_by_script("unbounded-expansion", "COST", "a_list_is_no_longer_than_its_limit_on_any_member"),
+    find_by_script("unbounded-expansion", "COST", "the_acl_size_limit_is_enforced_on_every_member"),
     find("read-without-lease", "SES", 1),
     find("no-back-pressure", "COST", 1),
     find("too-old-for-its-client", "SEQ", 1),
@@ -135,7 +135,7 @@ fn each_mutant_is_found() {
 }
 
 #[test]
-fn each_mutant_has_its_place_in_the_sources_and_its_row_in_the_document() {
+fn each_mutant_appears_in_the_sources_and_in_the_documentation() {
     let all: Vec<String> = MUTANTS.map(str::to_owned).to_vec();
     let found: Vec<_> = FINDS.iter().map(|find| find.mutant.to_owned()).collect();
     assert_eq!(found, all, "each is to be found, in the order of zke_tree::fault");

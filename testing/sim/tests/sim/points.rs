@@ -16,7 +16,7 @@ mod sources;
 use std::collections::BTreeSet;
 
 #[test]
-fn a_crash_at_every_point_of_persistence_is_survived_and_every_point_is_crashed_at() {
+fn a_crash_is_tested_and_survived_at_every_point_of_persistence() {
     let known = sources::in_sources().unwrap().unwrap_or_else(|refused| panic!("{}", refused.join("\n")));
     let cut = lives::cut_all();
     let listed = |points: BTreeSet<&String>| points.into_iter().cloned().collect::<Vec<_>>().join("\n");

@@ -11,7 +11,7 @@ fn number(variable: &str, default: u64) -> u64 {
 }
 
 #[test]
-fn no_seed_shows_clients_what_a_right_ensemble_could_not() {
+fn no_seed_shows_clients_incorrect_behavior() {
     let (first, seeds) = (number("ZKE_SIM_FIRST", 1), number("ZKE_SIM_SEEDS", 6));
     let mut failed = Vec::new();
     for seed in first..first + seeds {
@@ -27,7 +27,7 @@ fn no_seed_shows_clients_what_a_right_ensemble_could_not() {
 }
 
 #[test]
-fn one_seed_is_one_run() {
+fn the_same_seed_gives_the_same_run() {
     let first = random::run(2);
     assert!(first.lines.len() > 1_000, "something happened");
     let again = random::run(2);

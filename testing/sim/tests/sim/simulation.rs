@@ -49,7 +49,7 @@ fn run(seed: u64) -> Vec<Line> {
 }
 
 #[test]
-fn one_seed_is_one_history() {
+fn the_same_seed_gives_the_same_history() {
     let first = run(7);
     assert_eq!(first, run(7));
     assert!(first.len() > 10, "the history has the acknowledged writes in it: {first:?}");

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_shape_blocks_the_right_links() {
+    fn each_shape_blocks_the_expected_links() {
         let five = [4, 0, 1, 2, 3];
         let cut = |shape, from, to| severed(shape, &five).contains(&(from, to));
         assert_eq!(severed(Shape::LeaderInMinority, &five).len(), 2 * 2 * 3);

@@ -39,7 +39,7 @@ fn answer(code: u16) -> Error {
 }
 
 #[test]
-fn every_state_is_judged_by_what_it_is() {
+fn every_state_has_the_expected_kstatus() {
     let wait = Decision::Wait;
     let all: &[u32] = &[0, 1, 2];
     let pending = || wait(Reason::PodsPending { ordinals: vec![2] });
@@ -73,7 +73,7 @@ fn every_state_is_judged_by_what_it_is() {
 }
 
 #[test]
-fn an_operation_is_waited_for_until_its_deadline() {
+fn an_operation_is_in_progress_until_its_deadline() {
     let mut ensemble = ensemble();
     let grow = Operation::new(OperationKind::ScaleUp, 5, zke_plan::EnsembleId(10));
     ensemble.status = next(&ensemble, &observation(&[0, 1, 2]), &Decision::Act(Step::Begin(grow)), now());
@@ -86,7 +86,7 @@ fn an_operation_is_waited_for_until_its_deadline() {
 }
 
 #[test]
-fn members_that_nobody_can_reach_are_waited_for() {
+fn an_ensemble_with_unreachable_members_is_in_progress() {
     let ready = "{metadata: {name: p}, status: {conditions: [{type: Ready, status: 'True'}]}}";
     let mut seen = observation(&[]);
     seen.pods = (0..3).map(|ordinal| (ordinal, serde_saphyr::from_str(ready).unwrap())).collect();
@@ -96,7 +96,7 @@ fn members_that_nobody_can_reach_are_waited_for() {
 }
 
 #[test]
-fn paused_before_it_has_begun_is_failed_and_not_waited_for() {
+fn an_ensemble_suspended_before_its_bootstrap_is_failed() {
     let mut ensemble = ensemble();
     ensemble.spec.suspend = true;
     ensemble.status.conditions.clear();
@@ -105,7 +105,7 @@ fn paused_before_it_has_begun_is_failed_and_not_waited_for() {
 }
 
 #[test]
-fn a_failure_is_judged_by_its_kind() {
+fn the_kstatus_of_a_failure_depends_on_its_kind() {
     let at_rest = next(&ensemble(), &observation(&[0, 1, 2]), &Decision::Done, now());
     for (error, generation, seconds, expected) in [
         (answer(500), 4, 1, Verdict::Current),
@@ -122,7 +122,7 @@ fn a_failure_is_judged_by_its_kind() {
 
 /// A written status triggers a reconciliation. If it changed with every observation, there would never be a pause.
 #[test]
-fn the_same_look_gives_the_same_status() {
+fn the_same_observation_gives_the_same_status() {
     for (error, seconds) in [(answer(422), 0), (answer(500), 100), (answer(401), 100)] {
         let mut ensemble = ensemble();
         let failures = [Failure::new(None, &error, None, 4, now())];

@@ -23,7 +23,7 @@ fn new_ensemble() -> Ensemble {
 }
 
 #[test]
-fn no_volume_can_be_had() {
+fn claims_without_a_volume_are_reported_with_the_reason() {
     let mut seen = observation(&[]);
     let unscheduled = "{phase: Pending, conditions: [{type: PodScheduled, status: 'False', reason: Unschedulable, \
                        message: '0/3 nodes are available: pod has unbound immediate PersistentVolumeClaims.'}]}";
@@ -70,7 +70,7 @@ fn the_api_server_refuses_the_pod_of_a_member() {
 const READY: &str = "{phase: Running, conditions: [{type: Ready, status: 'True'}]}";
 
 #[test]
-fn what_the_operator_cannot_reach_is_not_lost() {
+fn ready_pods_that_the_operator_cannot_reach_are_reported_as_unreachable_not_lost() {
     let mut seen = observation(&[]);
     seen.pods = (0..3).map(|ordinal| (ordinal, pod(READY))).collect();
     seen.silent = (0..3).map(|ordinal| (ordinal, "no answer within 2s".to_owned())).collect();
@@ -103,7 +103,7 @@ fn what_the_operator_cannot_reach_is_not_lost() {
 }
 
 #[test]
-fn a_new_ensemble_that_the_operator_cannot_reach_says_so() {
+fn a_new_ensemble_reports_that_the_operator_cannot_reach_its_member() {
     let mut seen = observation(&[]);
     let running = "{phase: Running, containerStatuses: [{name: zkd, image: i, imageID: i, ready: false, restartCount: 0, \
                    state: {running: {startedAt: '2027-01-15T07:59:00Z'}}}]}";
@@ -119,7 +119,7 @@ fn a_new_ensemble_that_the_operator_cannot_reach_says_so() {
 }
 
 #[test]
-fn a_corrupt_disk_is_called_corrupt_with_file_and_offset() {
+fn a_corrupt_disk_is_reported_with_file_and_offset() {
     let mut seen = observation(&[0, 1, 2]);
     let detail = "log/00000001.seg: bad checksum at offset 4096";
     let corrupt = StatusResponse {
@@ -144,7 +144,7 @@ fn a_corrupt_disk_is_called_corrupt_with_file_and_offset() {
 }
 
 #[test]
-fn a_hibernated_ensemble_says_how_it_wakes() {
+fn the_status_of_a_hibernated_ensemble_explains_how_to_wake_it() {
     let mut ensemble = ensemble();
     ensemble.spec.hibernate = true;
     let hibernate = Operation::new(OperationKind::Hibernate, 3, zke_plan::EnsembleId(10));
@@ -176,7 +176,7 @@ fn a_hibernated_ensemble_says_how_it_wakes() {
 }
 
 #[test]
-fn a_paused_ensemble_says_that_it_is_paused() {
+fn a_paused_ensemble_is_reported_as_paused() {
     let mut ensemble = ensemble();
     ensemble.spec.suspend = true;
     let status = next(&ensemble, &observation(&[0, 1, 2]), &Decision::Wait(Reason::Suspended), now());

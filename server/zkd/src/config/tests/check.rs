@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_check_says_what_each_line_means() {
+fn a_check_explains_each_line() {
     let (starts, report) = checked(
         "dataDir=/data\nclientPort=2181\n# a comment\nforceSync=no\nautopurge.purgeInterval=1\ntickTyme=\\u001b[2J\n\
          DigestAuthenticationProvider.superDigest=super:c2VjcmV0\nserver.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\n",
@@ -46,7 +46,7 @@ fn only_secrets_are_hidden() {
 }
 
 #[test]
-fn a_check_tells_of_the_file_of_the_servers_too() {
+fn a_check_also_reports_on_the_dynamic_config_file() {
     let servers = tempfile::NamedTempFile::new().expect("a file");
     let at = servers.path().display().to_string();
     let text = format!("dataDir=/data\ndynamicConfigFile={at}\n");
@@ -63,7 +63,7 @@ fn a_check_tells_of_the_file_of_the_servers_too() {
 }
 
 #[test]
-fn a_check_says_what_is_refused() {
+fn a_check_reports_refused_lines_and_missing_keys() {
     let (starts, report) = checked("dataDir=/data\nclientPort=99999\nfoo=\u{1b}[31m\n");
     let expected = "zoo.cfg:1: dataDir=/data: as in ZooKeeper
 zoo.cfg:2: REFUSED: clientPort=99999: write a port from 1 to 65535

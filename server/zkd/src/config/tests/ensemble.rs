@@ -26,7 +26,7 @@ fn a_dynamic_file_holds_the_servers() {
 }
 
 #[test]
-fn server_lines_are_an_ensemble_of_which_myid_names_one() {
+fn server_lines_define_the_ensemble_and_myid_selects_the_own_line() {
     let loaded = load(THREE, &[], Some(" 3\n"), None);
     assert_eq!(
         loaded.expect_err("two ports for clients"),
@@ -59,7 +59,7 @@ fn servers_are_sorted_by_number_and_ipv6_hosts_stand_in_brackets() {
 }
 
 #[test]
-fn a_server_listens_and_tries_as_the_file_says() {
+fn listening_on_all_ips_and_bind_retries_are_configurable() {
     let listening = |lines: &str| {
         let text =
             format!("dataDir=DATA\nclientPort=2181\nserver.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\n{lines}");
@@ -77,14 +77,14 @@ fn a_server_listens_and_tries_as_the_file_says() {
 }
 
 #[test]
-fn one_server_line_is_a_server_alone_that_needs_no_myid() {
+fn a_single_server_line_means_standalone_and_needs_no_myid() {
     let config =
         load("dataDir=DATA\nserver.1=zk.example:2888:3888;2185\n", &[], None, None).expect("valid").config;
     assert_eq!((config.ensemble, config.clients.expect("a port").port), (Ensemble::Standalone, 2185));
 }
 
 #[test]
-fn without_standalone_mode_one_line_is_an_ensemble_and_none_is_refused() {
+fn without_standalone_mode_one_server_line_is_required_and_forms_an_ensemble() {
     let one = config("dataDir=DATA\nstandaloneEnabled=false\nserver.1=127.0.0.1:1:2;2185\n").ensemble;
     assert!(matches!(one, Ensemble::ZooCfg { .. }), "{one:?}");
     assert!(refusal("standaloneEnabled=false\n").contains("there is no server.N line"));
@@ -92,7 +92,7 @@ fn without_standalone_mode_one_line_is_an_ensemble_and_none_is_refused() {
 
 /// Start scripts of containers append the same lines again at each start.
 #[test]
-fn the_last_line_of_a_server_counts_and_its_number_may_be_large() {
+fn the_last_duplicate_server_line_wins_and_server_ids_may_be_large() {
     let lines = |port| format!("server.1=127.0.0.1:1:2\nserver.1002=127.0.0.1:{port}:4\n");
     let ensemble = config(&format!("dataDir=DATA\nclientPort=2181\n{}{}", lines(3), lines(5))).ensemble;
     let Ensemble::ZooCfg { servers, .. } = ensemble else { panic!("an ensemble") };
@@ -101,7 +101,7 @@ fn the_last_line_of_a_server_counts_and_its_number_may_be_large() {
 }
 
 #[test]
-fn myid_must_be_there_and_name_a_line() {
+fn myid_must_exist_and_match_a_server_line() {
     let missing = load(THREE, &[], None, None).expect_err("no myid");
     assert_eq!(missing, "cannot read myid: write the N of this server's own server.N line into it");
     for myid in ["4", "", "1 2", "one", "-1", "256"] {
@@ -112,7 +112,7 @@ fn myid_must_be_there_and_name_a_line() {
 }
 
 #[test]
-fn plain_peers_beyond_this_machine_are_written_out() {
+fn peers_on_other_machines_require_an_explicit_ssl_quorum_setting() {
     let servers = "server.1=127.0.0.1:2888:3888\nserver.2=zk-2.example:2888:3888\n";
     assert_eq!(
         refusal(servers),
@@ -141,7 +141,7 @@ fn plain_peers_beyond_this_machine_are_written_out() {
 }
 
 #[test]
-fn server_lines_that_make_no_ensemble_are_refused() {
+fn invalid_server_lines_are_refused() {
     let form = "write it as host:peerPort:electionPort[:role][;[address:]clientPort]";
     let alone = "server.1=127.0.0.1:2888:3888\n";
     for (line, problem) in [
@@ -177,7 +177,7 @@ zke.configHash=ab12
 ";
 
 #[test]
-fn the_operator_s_file_says_who_the_pod_is() {
+fn the_operator_config_defines_the_identity_of_the_pod() {
     let loaded = load(MANAGED, &[], None, Some("prod-1")).expect("valid");
     let expected = Managed {
         pod: "prod-1".to_owned(),
@@ -199,7 +199,7 @@ fn the_operator_s_file_says_who_the_pod_is() {
 }
 
 #[test]
-fn an_operator_s_file_that_cannot_be_right_is_refused() {
+fn an_invalid_operator_config_is_refused() {
     let refused = |text: &str, pod| load(text, &[], None, pod).expect_err("a refusal");
     let no_pod = "POD_NAME is missing: set it in the environment to the pod's metadata.name";
     for pod in [None, Some(""), Some("../etc/passwd"), Some("a/b")] {

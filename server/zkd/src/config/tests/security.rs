@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn the_scheme_key_is_served_where_its_class_is_named() {
+fn the_key_scheme_is_enabled_by_its_auth_provider_class() {
     let security = |lines: &str| config(&format!("dataDir=DATA\nclientPort=2181\n{lines}")).security;
     let provider = "authProvider.1=org.apache.zookeeper.server.auth.KeyAuthenticationProvider\n";
     let required = "enforce.auth.enabled=true\nenforce.auth.schemes=key\n";
@@ -14,7 +14,7 @@ fn the_scheme_key_is_served_where_its_class_is_named() {
 }
 
 #[test]
-fn the_scheme_ensemble_is_served_where_its_class_is_named() {
+fn the_ensemble_scheme_is_enabled_by_its_auth_provider_class() {
     let names = |lines: &str| config(&format!("dataDir=DATA\nclientPort=2181\n{lines}")).security.ensembles;
     let provider = "authProvider.1=org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider\n";
     assert_eq!(names("ensembleAuthName=a\n"), None);
@@ -61,7 +61,7 @@ fn tls_is_set_up_by_zookeeper_s_keys() {
 }
 
 #[test]
-fn kazoo_s_servers_are_configured_without_a_complaint() {
+fn the_server_config_of_kazoo_loads_without_warnings() {
     let text = "tickTime=2000\ndataDir=DATA\nclientPort=20000\nsecureClientPort=20004\nmaxClientCnxns=0\n\
                 admin.serverPort=20003\n\
                 serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n\
@@ -84,7 +84,7 @@ fn kazoo_s_servers_are_configured_without_a_complaint() {
 }
 
 #[test]
-fn no_secret_appears_where_a_configuration_is_shown() {
+fn the_debug_output_of_a_configuration_hides_secrets() {
     let text = "dataDir=DATA\nsecureClientPort=2281\nssl.clientAuth=none\nssl.keyStore.location=/k.jks\n\
                 ssl.keyStore.password=hunter2\nDigestAuthenticationProvider.superDigest=super:hunter2\n\
                 SASLAuthenticationProvider.superPassword=hunter2\n";

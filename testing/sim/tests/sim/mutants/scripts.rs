@@ -19,7 +19,7 @@ const SILENCES_MS: std::ops::Range<u64> = 100..400;
 /// Raft refuses one batch and accepts the next one of the same member. Both must be sent again, in
 /// order.
 #[test]
-fn a_command_that_raft_refused_is_not_lost_behind_one_that_it_took() {
+fn a_command_that_raft_refused_is_not_lost_when_a_later_one_is_accepted() {
     for (seed, silence_ms) in (0..).zip(SILENCES_MS.step_by(10)) {
         world::run(seed, move |world| async move {
             let leader = world.start_with_session(3).await;
@@ -52,7 +52,7 @@ fn a_command_that_raft_refused_is_not_lost_behind_one_that_it_took() {
 /// A leader that cannot confirm its leadership at once sends the request to its quorum again, and pending barriers keep
 /// waiting.
 #[test]
-fn a_barrier_that_a_silent_quorum_did_not_answer_is_asked_again() {
+fn a_read_barrier_is_retried_if_the_quorum_does_not_answer() {
     for (seed, silence_ms) in (0..).zip(SILENCES_MS.step_by(10)) {
         world::run(seed, move |world| async move {
             let leader = world.start_with_session(3).await;
@@ -105,7 +105,7 @@ fn a_deposed_leader_answers_no_sync() {
 /// A leader is disconnected, and the client of a session continues on another member. The leader gets no report of this
 /// activity, but without acknowledgements from a quorum it must not expire the session.
 #[test]
-fn a_leader_that_nobody_acknowledges_lets_no_session_go() {
+fn a_leader_without_quorum_acknowledgements_expires_no_session() {
     const LIVELY: SessionId = SessionId(0x2222);
     for seed in 0..3 {
         world::run(seed, move |world| async move {
@@ -134,7 +134,7 @@ fn a_leader_that_nobody_acknowledges_lets_no_session_go() {
 /// A disconnected member stops serving when its lease ends. By then its sessions may have expired
 /// or moved.
 #[test]
-fn a_member_that_is_cut_off_serves_nobody_behind_its_lease() {
+fn a_partitioned_member_stops_serving_after_its_lease_expires() {
     for seed in 0..3 {
         world::run(seed, move |world| async move {
             let leader = world.start_with_session(3).await;
@@ -153,7 +153,7 @@ fn a_member_that_is_cut_off_serves_nobody_behind_its_lease() {
 /// A disk with an acknowledged write is lost and replaced by a blank one, while the only other disk
 /// with that write is offline. The remaining disks must not form a majority.
 #[test]
-fn a_blank_disk_does_not_pass_for_the_one_that_was_lost() {
+fn a_blank_disk_cannot_vote_in_place_of_a_lost_disk() {
     for seed in 0..3 {
         world::run(seed, move |world| async move {
             let leader = world.start_with_session(3).await;
@@ -245,7 +245,7 @@ fn segments_of_the_log_survive_a_power_loss() {
 /// member. This write comes from a member that does not check lists before it proposes them, so
 /// apply must do it.
 #[test]
-fn a_list_is_no_longer_than_its_limit_on_any_member() {
+fn the_acl_size_limit_is_enforced_on_every_member() {
     const PATH: &str = "/long-list";
     /// From this apply level on, long lists are refused.
     const LIMITED: u32 = 2;
