@@ -228,12 +228,18 @@ fn leftovers<F: DiskFile>(
     missing: u64,
     salt: u32,
 ) -> Result<Vec<u64>, StorageError> {
+    const UNWRITTEN: [u8; 4096] = [0; 4096];
     let mut window = Window::new(segment);
     let mut found = Vec::new();
     let mut at = offset;
     while let Some(header) = window.get(at, HEADER_BYTES)? {
         // Compute checksums only for numbers that this segment can contain.
         let seq = u64::from_le_bytes(header[8..16].try_into().expect("eight bytes"));
+        // Most of a segment may be unwritten. A header that begins at the end of these zeros can continue after them.
+        if seq == 0 && window.get(at, UNWRITTEN.len())? == Some(&UNWRITTEN[..]) {
+            at += (UNWRITTEN.len() - HEADER_BYTES) as u64;
+            continue;
+        }
         let reachable = seq > missing && seq - missing <= segment.bytes / HEADER_BYTES as u64;
         let frame = if reachable { window.frame(at, salt)? } else { None };
         let Some(frame) = frame else {
