@@ -47,9 +47,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: >-
-          Backs an ensemble up by the clock, one backup at a time, and removes the ones
-          no longer wanted.
+        description: Creates backups on a schedule, one at a time, and deletes old ones.
         properties:
           spec:
             description: |-

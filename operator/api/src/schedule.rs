@@ -24,7 +24,7 @@ pub(crate) const IS_CRON: &str = "schedule must have five fields, as in \"0 3 * 
     namespaced,
     status = "ZkBackupScheduleStatus",
     derive = "PartialEq",
-    doc = "Creates backups of an ensemble on a schedule, one at a time, and deletes old ones.",
+    doc = "Creates backups on a schedule, one at a time, and deletes old ones.",
     validation = Rule::new("size(self.metadata.name) <= 40 && self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')")
         .message("metadata.name becomes part of its backups' names: use at most 40 lower-case letters, digits and '-'"),
     validation = Rule::new("!self.spec.immediate || oldSelf.spec.immediate || !has(self.status) || !has(self.status.settledTime)")
