@@ -205,8 +205,7 @@ impl Stage {
 
 /// Runs the tests that plain `cargo test` ignores.
 ///
-/// The whole workspace is selected: for a single package, Cargo would select other features of the
-/// libraries and compile all of them again.
+/// The whole workspace is selected, so that Cargo enables the feature `fault` as in the stage that compiles.
 fn cargo_test_ignored(checkout: &Checkout, tests: &[&str], at_a_time: u8) -> Result<()> {
     let mut arguments = vec!["test", "--locked", "--workspace", "--no-fail-fast"];
     arguments.extend(tests.iter().flat_map(|test| ["--test", test]));
