@@ -271,10 +271,9 @@ fn children(
     path: &str,
     max_bytes: usize,
 ) -> Result<Option<(Children, Stat)>, ErrorCode> {
+    state.data(path, requester.identities)?;
     match state.copied_names_bytes(path) {
-        bytes if bytes > COPIED_NAMES_MAX_BYTES => {
-            state.data(path, requester.identities).and(Err(ErrorCode::MarshallingError))
-        }
+        bytes if bytes > COPIED_NAMES_MAX_BYTES => Err(ErrorCode::MarshallingError),
         bytes if bytes > max_bytes => Ok(None),
         _ => state.children(path, requester.identities).map(Some),
     }
