@@ -203,11 +203,11 @@ fn expect_all(restored: &Restored, on_loss: OnLoss) -> Outcome<()> {
     }
     let Some(loss) = &restored.loss else { return Ok(()) };
     let intact = Zxid(restored.zxid);
-    let what = format!(
-        "{}. The newest intact state ends with zxid {intact}, but there were transactions up to at least {}",
-        loss.damage,
-        Zxid(loss.known_zxid)
-    );
+    let later = match loss.known_zxid > restored.zxid {
+        true => format!("there were transactions up to at least {}", Zxid(loss.known_zxid)),
+        false => "an unknown number of later transactions may be missing".to_owned(),
+    };
+    let what = format!("{}. The newest intact state ends with zxid {intact}, but {later}", loss.damage);
     if matches!(on_loss, OnLoss::Accept) || on_loss == OnLoss::AcceptAfter(intact) {
         eprintln!("{what}. The missing transactions are lost, as --accept-loss allows");
         return Ok(());
