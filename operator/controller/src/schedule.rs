@@ -200,7 +200,7 @@ impl Run<'_> {
     /// Makes sure that the backups are kept or deleted with this schedule, as the spec asks now.
     async fn tie(&self, observation: &Observation) -> Result<(), Error> {
         let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
-        for backup in &observation.backups {
+        for backup in observation.backups.iter().chain(&observation.others) {
             let Some(patch) = tie::correction(backup, &self.schedule) else { continue };
             self.backups
                 .patch_metadata(&backup.name_any(), &params, &Patch::Merge(patch))
@@ -434,6 +434,7 @@ spec:
         };
         let with = |added: ZkBackup| Observation {
             backups: vec![good("03:00:00", "03:01:00"), good("05:00:00", "05:01:00"), added],
+            others: Vec::new(),
             referenced: Default::default(),
             hibernates: false,
         };

@@ -11,12 +11,14 @@ use zke_plan::retention::{Kept, Outcome};
 use zke_plan::schedule::slot_of;
 
 use crate::error::Error;
-use crate::schedule::tie::is_own;
+use crate::schedule::tie::{is_own, is_tied};
 
 /// The result of the observation.
 pub struct Observation {
     /// The backups that this schedule (by uid) has created, except those that are being deleted.
     pub backups: Vec<ZkBackup>,
+    /// Other backups with its label or owner reference, such as copies. Its retention rules ignore them.
+    pub others: Vec<ZkBackup>,
     /// Names of backups that an ensemble's spec refers to.
     pub referenced: BTreeSet<String>,
     /// The ensemble hibernates, so it cannot be backed up.
@@ -30,9 +32,9 @@ impl Observation {
         let ours = ListParams::default().labels(&format!("{SCHEDULE_LABEL}={}", schedule.name_any()));
         let listed = backups.list(&ours).await.map_err(Error::kubernetes("listing the backups"))?;
         let readable = listed.items.into_iter().filter_map(|backup| backup.0.ok());
-        let backups = readable
-            .filter(|backup| is_own(backup, schedule) && backup.metadata.deletion_timestamp.is_none())
-            .collect();
+        let (backups, others) = readable
+            .filter(|backup| is_tied(backup, schedule) && backup.metadata.deletion_timestamp.is_none())
+            .partition(|backup| is_own(backup, schedule));
 
         // The objects are read without their schema: an ensemble that cannot be fully parsed must still protect its
         // backup.
@@ -46,7 +48,7 @@ impl Observation {
         let mut ensembles_of_schedule =
             ensembles.items.iter().filter(|ensemble| ensemble.name_any() == schedule.spec.ensemble_ref.name);
         let hibernates = ensembles_of_schedule.any(|ensemble| ensemble.data["spec"]["hibernate"] == true);
-        Ok(Self { backups, referenced: referenced.map(str::to_owned).collect(), hibernates })
+        Ok(Self { backups, others, referenced: referenced.map(str::to_owned).collect(), hibernates })
     }
 
     /// Returns the backup of the newest slot, if it has not ended. A slot starts only after the previous backup has

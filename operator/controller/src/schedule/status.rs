@@ -194,7 +194,7 @@ status:
     }
 
     fn observation(backups: Vec<ZkBackup>) -> Observation {
-        Observation { backups, referenced: BTreeSet::new(), hibernates: false }
+        Observation { backups, others: Vec::new(), referenced: BTreeSet::new(), hibernates: false }
     }
 
     fn failing(status: &ZkBackupScheduleStatus) -> Option<&str> {
