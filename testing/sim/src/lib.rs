@@ -20,7 +20,7 @@ pub mod nemesis;
 pub mod network;
 mod process_time;
 pub mod random;
-mod slow_disk;
+pub mod slow_disk;
 pub mod stranger;
 pub mod ttl;
 mod witness;

@@ -4,6 +4,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use futures::future::BoxFuture;
 use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 use zke_consensus::clock::RuntimeClock;
@@ -160,7 +161,14 @@ impl World {
         }
     }
 
-    async fn try_boot(&self, member: usize) -> Result<(), StartError> {
+    /// The future is boxed, because each crate that awaits an `async fn` compiles it again, and this one contains a
+    /// whole member.
+    #[inline(never)]
+    fn try_boot(&self, member: usize) -> BoxFuture<'_, Result<(), StartError>> {
+        Box::pin(self.start_process(member))
+    }
+
+    async fn start_process(&self, member: usize) -> Result<(), StartError> {
         let (disk, flushes) = (self.disk(member), self.flushes(member));
         let (newest_apply_level, wall_ahead_ms) = {
             let machine = &self.inner.machines.lock()[member];

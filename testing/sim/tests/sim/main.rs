@@ -6,6 +6,7 @@ mod clocks;
 mod elections;
 mod first_start;
 mod flipped_bits;
+mod flushes;
 mod full;
 mod levels;
 mod log_size;
