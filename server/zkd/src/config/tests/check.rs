@@ -24,7 +24,7 @@ a server can start with this file
 #[test]
 fn a_check_shows_a_line_that_zookeeper_has_ignored() {
     let (_, report) = checked("dataDir=/data\nclientPort=2181\nzookeeper.skipACL=yes\n");
-    assert!(report.contains("zookeeper.skipACL=yes: DIFFERS: it has an effect here"), "{report}");
+    assert!(report.contains("zookeeper.skipACL=yes: DIFFERS: zkd uses this key"), "{report}");
 }
 
 #[test]

@@ -106,7 +106,8 @@ fn myid_must_exist_and_match_a_server_line() {
     assert_eq!(missing, "cannot read myid: write the N of this server's own server.N line into it");
     for myid in ["4", "", "1 2", "one", "-1", "256"] {
         let error = load(THREE, &[], Some(myid), None).expect_err(myid);
-        let expected = format!("none has the N {myid:?} of the file myid: correct the file or the lines");
+        let expected =
+            format!("{myid:?}, but no server.N line has this number: correct myid, or add the line");
         assert!(error.starts_with("zoo.cfg:5: server.3=") && error.ends_with(&expected), "{error}");
     }
 }
