@@ -190,7 +190,7 @@ mod tests {
         assert_eq!(shown(&status), ["Ready=True AsSpecified", "Reconciling=True KubernetesUnavailable"]);
         assert_eq!(
             status.conditions[1].message,
-            "applying Service zk: overloaded. The operator has tried this since 2027-01-15T08:00:00Z and tries it again"
+            "applying Service zk: overloaded. This has failed since 2027-01-15T08:00:00Z; the operator keeps retrying"
         );
     }
 

@@ -31,7 +31,7 @@ const SITUATIONS: [Situation; 18] = [
     Situation { holds: World::has_lost_a_quorum, says: &["to start"] },
     Situation { holds: World::has_lost_a_node, says: &["If a node is lost, switch it off"] },
     Situation { holds: |world| !world.template.works(), says: &["the recovery waits for an answer"] },
-    Situation { holds: World::has_no_survivor, says: &["finds no member with data to begin with"] },
+    Situation { holds: World::has_no_survivor, says: &["no member has data from which to recover"] },
     Situation { holds: |world| !world.storage.exists(), says: &["correct the name, or create the class"] },
     Situation { holds: World::has_lost_a_quorum, says: &["no majority of the members has its data"] },
     Situation { holds: World::has_lost_a_quorum, says: &["all members are up but elect no leader"] },

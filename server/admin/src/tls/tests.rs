@@ -221,7 +221,7 @@ async fn a_client_refuses_a_certificate_of_an_earlier_issue() {
     let address = serve_as(&ca, &[POD_0, &issue_name(3)]).await;
     connect(&address, POD_0, &ca.identity(OPERATOR).expecting_issue(3)).await.unwrap();
     let error = connect(&address, POD_0, &ca.identity(OPERATOR).expecting_issue(4)).await.unwrap_err();
-    assert!(chain(&error).contains("of issue 3, and 4 is the oldest in use"), "{}", chain(&error));
+    assert!(chain(&error).contains("issue number 3, but at least 4 is required"), "{}", chain(&error));
     let without = serve_as(&ca, &[POD_0]).await;
     connect(&without, POD_0, &ca.identity(OPERATOR).expecting_issue(1)).await.unwrap_err();
 }
