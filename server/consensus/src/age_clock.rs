@@ -2,8 +2,8 @@
 //!
 //! Each member starts from the last age that it applied and continues with its own monotonic clock. So a new leader
 //! continues where the last one ended, and the age also rises while nobody writes. Each entry of another leader sets
-//! the clock, also back: a leader that has restarted continues from the log, and is behind members that kept running.
-//! An entry is stamped before it is applied, so a member is then never ahead of that leader.
+//! the clock forward or back, because a restarted leader has a lower age than members that kept running. An entry is
+//! stamped before it is applied, so a member is then never ahead of that leader.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};

@@ -7,7 +7,7 @@
 //!
 //! A separate thread writes the lines, since the apply thread must not wait for a log. If it is slower than the writes,
 //! lines are lost, and the log itself reports how many. After a line of a command was refused, its other lines are not
-//! even formatted: one command therefore costs no more than a full queue, however many operations and identities it has.
+//! formatted. One command therefore formats at most one full queue of lines.
 
 use std::fmt::Write as _;
 use std::io;
