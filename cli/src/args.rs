@@ -7,7 +7,7 @@ use clap::{Args, Parser, Subcommand};
 use crate::observe::{console, report, sessions, top};
 use crate::operate::{Wait, archives, balance, leader, recover};
 use crate::output::Format;
-use crate::reach::Place;
+use crate::reach::ConnectOptions;
 use crate::znodes;
 
 const AFTER_HELP: &str = "\
@@ -34,7 +34,7 @@ pub struct CommandLine {
     #[arg(short = 'o', long = "output", global = true, default_value = "text", display_order = 100)]
     pub format: Format,
     #[command(flatten)]
-    pub place: Place,
+    pub place: ConnectOptions,
 }
 
 #[derive(Subcommand)]
@@ -42,7 +42,7 @@ pub enum Command {
     /// Show the members, their lag and clients, and what the operator is doing
     ///
     /// The exit code is 0 if the ensemble is healthy, 6 if it is degraded, and 5 if it serves no clients.
-    Status(Named),
+    Status(EnsembleName),
     /// Show requests, latency, and the busiest paths and clients, live
     Top(top::Top),
     /// List the sessions, and explain why sessions and connections have ended
@@ -81,7 +81,7 @@ pub enum Command {
 }
 
 #[derive(Args)]
-pub struct Named {
+pub struct EnsembleName {
     /// The ZkEnsemble [default: the only one in the namespace]
     #[arg(id = "named", value_name = "ENSEMBLE")]
     pub name: Option<String>,
@@ -90,7 +90,7 @@ pub struct Named {
 #[derive(Args)]
 pub struct Change {
     #[command(flatten)]
-    pub named: Named,
+    pub named: EnsembleName,
     #[command(flatten)]
     pub wait: Wait,
 }

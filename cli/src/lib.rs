@@ -20,7 +20,7 @@ use clap::{CommandFactory as _, Parser as _};
 use args::{Command, CommandLine};
 use exit::Exit;
 use observe::{console, report, sessions, status, top};
-use operate::pause::{self, Wanted};
+use operate::pause::{self, DesiredState};
 use operate::{archives, balance, leader, recover, restart};
 
 /// Runs the command of this process.
@@ -46,7 +46,7 @@ pub fn main() -> ExitCode {
 }
 
 async fn run(CommandLine { command, place, format }: CommandLine) -> Result<()> {
-    let target = async |named: &args::Named| place.find(named.name.as_deref()).await;
+    let target = async |named: &args::EnsembleName| place.find(named.name.as_deref()).await;
     match command {
         Command::Status(named) => status::run(&target(&named).await?, format).await,
         Command::Top(asked) => top::run(&target(&asked.named).await?, &asked, format).await,
@@ -59,9 +59,9 @@ async fn run(CommandLine { command, place, format }: CommandLine) -> Result<()> 
         Command::MoveLeader(asked) => leader::run(&target(&asked.named).await?, &asked, format).await,
         Command::Balance(asked) => balance::run(&target(&asked.named).await?, &asked, format).await,
         Command::Restart(asked) => restart::run(&target(&asked.named).await?, &asked.wait, format).await,
-        Command::Suspend(asked) => pause::run(&place, &asked, Wanted::Suspended, format).await,
-        Command::Hibernate(asked) => pause::run(&place, &asked, Wanted::Hibernated, format).await,
-        Command::Resume(asked) => pause::run(&place, &asked, Wanted::Running, format).await,
+        Command::Suspend(asked) => pause::run(&place, &asked, DesiredState::Suspended, format).await,
+        Command::Hibernate(asked) => pause::run(&place, &asked, DesiredState::Hibernated, format).await,
+        Command::Resume(asked) => pause::run(&place, &asked, DesiredState::Running, format).await,
         Command::Recover(asked) => recover::run(&target(&asked.named).await?, &asked, format).await,
         Command::Completion { shell } => {
             let mut script = Vec::new();

@@ -15,14 +15,14 @@ use crate::reach::Target;
 
 /// A value with the member that has reported it.
 #[derive(Serialize)]
-struct Of<T> {
+struct FromMember<T> {
     member: String,
     #[serde(flatten)]
     value: T,
 }
 
-fn of<T>(member: &str, values: impl IntoIterator<Item = T>) -> impl Iterator<Item = Of<T>> {
-    values.into_iter().map(|value| Of { member: member.to_owned(), value })
+fn of<T>(member: &str, values: impl IntoIterator<Item = T>) -> impl Iterator<Item = FromMember<T>> {
+    values.into_iter().map(|value| FromMember { member: member.to_owned(), value })
 }
 
 /// Returns a note if some members are missing from the answers. Not needed in Kubernetes, where all members are

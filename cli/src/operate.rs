@@ -22,14 +22,14 @@ use zke_api::condition::{READY, STALLED};
 
 use crate::exit::{Exit, interruptible, sentence};
 use crate::output::{self, Format};
-use crate::reach::Place;
+use crate::reach::ConnectOptions;
 use crate::reach::cluster::{Managed, condition, is_observed};
 
 const POLL_MIN: Duration = Duration::from_millis(200);
 const POLL_MAX: Duration = Duration::from_secs(2);
 
 /// The result of one poll: the final value, or the reason to keep waiting.
-type Polled<T> = Result<ControlFlow<T, String>>;
+type PollResult<T> = Result<ControlFlow<T, String>>;
 
 #[derive(Args)]
 pub struct Wait {
@@ -42,29 +42,33 @@ pub struct Wait {
 }
 
 impl Wait {
-    /// Waits for the operator's work on the object `name`, and prints the final message of `look`.
+    /// Waits for the operator's work on the object `name`, and prints the final message of `poll`.
     async fn follow(
         &self,
         name: &str,
         bar: &ProgressBar,
         format: Format,
-        look: impl AsyncFnMut() -> Polled<String>,
+        poll: impl AsyncFnMut() -> PollResult<String>,
     ) -> Result<()> {
         let message = match self.no_wait {
             true => format!("{name}: the request is stored"),
-            false => until(bar, self.timeout, look).await?,
+            false => until(bar, self.timeout, poll).await?,
         };
         bar.finish_and_clear();
         done(format, json!({"name": name, "finished": !self.no_wait}), &message)
     }
 }
 
-/// Calls `look` until it returns a result, even while a server is unavailable. Without a terminal, prints one line for
+/// Calls `poll` until it returns a result, even while a server is unavailable. Without a terminal, prints one line for
 /// each new reason to wait.
-async fn until<T>(bar: &ProgressBar, limit: Duration, mut look: impl AsyncFnMut() -> Polled<T>) -> Result<T> {
+async fn until<T>(
+    bar: &ProgressBar,
+    limit: Duration,
+    mut poll: impl AsyncFnMut() -> PollResult<T>,
+) -> Result<T> {
     let begun = Instant::now();
     loop {
-        let waiting = match look().await {
+        let waiting = match poll().await {
             Ok(Break(result)) => return Ok(result),
             Ok(Continue(waiting)) => waiting,
             Err(error) if Exit::of(&error) == Exit::Unavailable => sentence(&error),
@@ -84,8 +88,10 @@ async fn until<T>(bar: &ProgressBar, limit: Duration, mut look: impl AsyncFnMut(
 }
 
 /// Checks whether a custom resource is Ready for its current spec. Fails if manual action is needed.
-fn readiness(object: &Value) -> Polled<()> {
-    let Some(ready) = condition(object, READY).filter(|_| is_observed(object)) else { return unseen() };
+fn readiness(object: &Value) -> PollResult<()> {
+    let Some(ready) = condition(object, READY).filter(|_| is_observed(object)) else {
+        return waiting_for_operator();
+    };
     match condition(object, STALLED).filter(|stalled| stalled.status == "True") {
         Some(stalled) => Err(anyhow!("the operator reports {}: {}", stalled.reason, stalled.message)),
         None if ready.status == "True" => Ok(Break(())),
@@ -93,7 +99,7 @@ fn readiness(object: &Value) -> Polled<()> {
     }
 }
 
-fn unseen<T>() -> Polled<T> {
+fn waiting_for_operator<T>() -> PollResult<T> {
     Ok(Continue("waiting for the operator".to_owned()))
 }
 
@@ -115,7 +121,7 @@ fn done(format: Format, mut result: Value, message: &str) -> Result<()> {
     format.print(&result, || output::printable(message, "\n") + "\n")
 }
 
-fn data_dir(place: &Place) -> Result<&Path> {
+fn data_dir(place: &ConnectOptions) -> Result<&Path> {
     place.data_dirs.first().map(PathBuf::as_path).ok_or_else(|| {
         Exit::Usage.because("outside Kubernetes, run this command on the machine of a zkd, with --data-dir")
     })

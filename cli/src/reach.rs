@@ -27,7 +27,7 @@ pub const HTTP_PORT: u16 = 8080;
 
 #[derive(Args)]
 #[command(next_help_heading = "Which ensemble")]
-pub struct Place {
+pub struct ConnectOptions {
     /// The ZkEnsemble [default: the only one in the namespace]
     #[arg(short, long, global = true, value_name = "NAME")]
     ensemble: Option<String>,
@@ -55,13 +55,13 @@ pub struct Place {
 
 /// The ensemble and the members that the arguments select.
 pub struct Target<'a> {
-    pub place: &'a Place,
+    pub place: &'a ConnectOptions,
     /// `None` outside Kubernetes.
     pub managed: Option<Managed>,
     pub members: Vec<Member>,
 }
 
-impl Place {
+impl ConnectOptions {
     pub fn is_kubernetes(&self) -> bool {
         self.hosts.is_empty() && self.data_dirs.is_empty()
     }
@@ -73,7 +73,7 @@ impl Place {
             );
         }
         let name = name.or(self.ensemble.as_deref());
-        let member = |name, route| Member { name, route, patience: self.request_timeout };
+        let member = |name, route| Member { name, route, request_timeout: self.request_timeout };
         if self.is_kubernetes() {
             let managed = Cluster::connect(self).await?.find(name).await?;
             let pods = managed.status.members.iter();
@@ -143,9 +143,9 @@ pub fn leads(summary: &Summary) -> bool {
 }
 
 /// Limits the time for one answer.
-pub async fn within<T>(patience: Duration, answer: impl Future<Output = Result<T>>) -> Result<T> {
-    let late = |_| Err(Exit::Unavailable.because(format!("no answer within {patience:?}")));
-    tokio::time::timeout(patience, answer).await.unwrap_or_else(late)
+pub async fn within<T>(request_timeout: Duration, answer: impl Future<Output = Result<T>>) -> Result<T> {
+    let late = |_| Err(Exit::Unavailable.because(format!("no answer within {request_timeout:?}")));
+    tokio::time::timeout(request_timeout, answer).await.unwrap_or_else(late)
 }
 
 fn host(text: &str) -> Result<String, &'static str> {

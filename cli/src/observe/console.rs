@@ -10,7 +10,7 @@ use futures::{StreamExt as _, stream};
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use crate::args::Named;
+use crate::args::EnsembleName;
 use crate::exit::{Exit, sentence};
 use crate::output::{self, Format};
 use crate::reach::{HTTP_PORT, Target, leads};
@@ -21,7 +21,7 @@ const CONNECTIONS_MAX: usize = 64;
 #[derive(Args)]
 pub struct Console {
     #[command(flatten)]
-    pub named: Named,
+    pub named: EnsembleName,
     /// The member [default: the leader]
     #[arg(long, value_name = "NAME")]
     member: Option<String>,

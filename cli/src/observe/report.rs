@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use zke_api::{ZkBackup, ZkBackupSchedule, ZkRecovery};
 
 use super::status;
-use crate::args::Named;
+use crate::args::EnsembleName;
 use crate::exit::sentence;
 use crate::output::{self, Format, counted};
 use crate::reach::Target;
@@ -29,7 +29,7 @@ use crate::reach::member::{Member, Route};
 #[derive(Args)]
 pub struct Report {
     #[command(flatten)]
-    pub named: Named,
+    pub named: EnsembleName,
     /// The file to create [default: zke-report-TIME.tar.gz]
     #[arg(short, long)]
     file: Option<PathBuf>,
@@ -48,7 +48,7 @@ struct Bundle {
 pub async fn run(target: &Target<'_>, asked: &Report, format: Format) -> Result<()> {
     let (mut bundle, bar) = (Bundle::default(), output::progress("collecting", Some(target.members.len())));
     bundle.add("version.txt", Ok(format!("zke {}\n", env!("CARGO_PKG_VERSION"))));
-    bundle.add("status.yaml", Format::Yaml.render(&status::look(target).await, String::new));
+    bundle.add("status.yaml", Format::Yaml.render(&status::collect(target).await, String::new));
     if let Some(managed) = &target.managed {
         bundle.add_objects(managed).await;
     }
@@ -118,8 +118,8 @@ impl Bundle {
             member.summary().await.and_then(|summary| Format::Yaml.render(&summary, String::new)),
         );
         let Route::Pod(cluster) = &member.route else {
-            add("mntr.txt", member.say("mntr").await.map(|text| redact::metrics(&text)));
-            return add("conf.txt", member.say("conf").await);
+            add("mntr.txt", member.send_word("mntr").await.map(|text| redact::metrics(&text)));
+            return add("conf.txt", member.send_word("conf").await);
         };
         add("metrics.txt", member.fetch(cluster, "/metrics").await.map(|text| redact::metrics(&text)));
         add("log.txt", cluster.log(&member.name, LogParams::default()).await.map(|text| redact::log(&text)));

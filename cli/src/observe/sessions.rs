@@ -11,8 +11,8 @@ use jiff::Timestamp;
 use serde::Serialize;
 use zke_admin::insight::{Ending, Session, Summary};
 
-use super::{Of, left_out, of};
-use crate::args::{Named, duration};
+use super::{FromMember, left_out, of};
+use crate::args::{EnsembleName, duration};
 use crate::exit::Exit;
 use crate::output::{self, BOLD, Format, PLAIN, age, cell, paint, paragraphs, table};
 use crate::reach::member::has_insight;
@@ -24,7 +24,7 @@ const RECENT: Duration = Duration::from_secs(24 * 3_600);
 #[derive(Args)]
 pub struct Filter {
     #[command(flatten)]
-    pub named: Named,
+    pub named: EnsembleName,
     /// Show only expired sessions, lost connections and refused clients
     #[arg(long)]
     ended: bool,
@@ -47,8 +47,8 @@ pub struct Filter {
 
 #[derive(Default, Serialize)]
 struct Lists {
-    connected: Vec<Of<Session>>,
-    ended: Vec<Of<Ending>>,
+    connected: Vec<FromMember<Session>>,
+    ended: Vec<FromMember<Ending>>,
 }
 
 pub async fn run(target: &Target<'_>, filter: &Filter, format: Format) -> Result<()> {
@@ -94,7 +94,7 @@ impl Filter {
             ended.iter().map(|one| &one.value).filter(|one| is_expiry(one) && one.client.is_some());
         let measured: HashSet<_> = measured.map(|one| one.session.clone()).collect();
         let shows_all = self.all || self.session.is_some();
-        ended.retain(|Of { value: one, .. }| {
+        ended.retain(|FromMember { value: one, .. }| {
             let is_replaced = is_expiry(one) && one.client.is_none() && measured.contains(&one.session);
             let ago = Duration::from_millis(now_ms.saturating_sub(one.time_ms));
             (shows_all || one.event != "Closed" && !is_replaced)
@@ -102,7 +102,7 @@ impl Filter {
                 && self.selects(one.session.as_deref(), one.client.as_deref())
         });
         ended.sort_by_key(|one| Reverse(one.value.time_ms));
-        connected.retain(|Of { value: one, .. }| {
+        connected.retain(|FromMember { value: one, .. }| {
             !self.ended && self.selects(Some(&one.session), Some(&one.client))
         });
         connected.sort_by_key(|one| Reverse(one.value.requests));
@@ -127,8 +127,8 @@ impl Filter {
             && self.client.as_deref().is_none_or(|wanted| [client, ip.as_deref()].contains(&Some(wanted)))
     }
 
-    fn connected(&self, sessions: &[Of<Session>]) -> String {
-        let row = |Of { member, value: one }: &Of<Session>| {
+    fn connected(&self, sessions: &[FromMember<Session>]) -> String {
+        let row = |FromMember { member, value: one }: &FromMember<Session>| {
             let (timeout, idle, ephemerals) =
                 (age(one.timeout_ms), cell(one.idle_ms.map(age)), cell(one.ephemerals));
             let (requests, queued) = (one.requests.to_string(), one.queued.to_string());
@@ -150,8 +150,8 @@ impl Filter {
         self.title("Connected", sessions.len()) + &table(head, sessions.iter().take(self.limit).map(row))
     }
 
-    fn ended(&self, endings: &[Of<Ending>], now_ms: u64) -> String {
-        let row = |Of { member, value: one }: &Of<Ending>| {
+    fn ended(&self, endings: &[FromMember<Ending>], now_ms: u64) -> String {
+        let row = |FromMember { member, value: one }: &FromMember<Ending>| {
             let ago = age(now_ms.saturating_sub(one.time_ms));
             (
                 PLAIN,

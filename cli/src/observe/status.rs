@@ -2,7 +2,7 @@
 //!
 //! The members are queried directly, so the overview is also correct while the operator is down.
 
-mod picture;
+mod overview;
 #[cfg(test)]
 mod tests;
 
@@ -15,42 +15,43 @@ use crate::exit::{Exit, sentence};
 use crate::output::{Format, age};
 use crate::reach::cluster::is_observed;
 use crate::reach::{Target, leads};
-use picture::{Health, Operator, Picture, Row, State};
+use overview::{Health, Operator, Overview, Row, State};
 
 const LAGS: &str = "it does not keep up with the leader: check its disk and its network";
 
 /// The state of an ensemble according to Kubernetes.
 #[derive(Clone, Copy)]
-struct Reported<'a> {
+struct KubernetesStatus<'a> {
     status: &'a ZkEnsembleStatus,
     is_current: bool,
 }
 
 pub async fn run(target: &Target<'_>, format: Format) -> Result<()> {
-    let picture = look(target).await;
-    format.print(&picture, || picture.text())?;
-    match picture.health {
+    let overview = collect(target).await;
+    format.print(&overview, || overview.text())?;
+    match overview.health {
         Health::Healthy => Ok(()),
         Health::Degraded => Err(Exit::Degraded.into()),
         Health::Unavailable | Health::Hibernated => Err(Exit::Unavailable.into()),
     }
 }
 
-pub async fn look(target: &Target<'_>) -> Picture {
+pub async fn collect(target: &Target<'_>) -> Overview {
     let answers: Vec<_> =
         target.survey().await.into_iter().map(|(member, answer)| (member.name.clone(), answer)).collect();
     let managed = target.managed.as_ref();
     let name = managed.map(|one| format!("{}/{}", one.cluster.namespace, one.name));
-    let reported = managed.map(|one| Reported { status: &one.status, is_current: is_observed(&one.object) });
+    let reported =
+        managed.map(|one| KubernetesStatus { status: &one.status, is_current: is_observed(&one.object) });
     compose(name, &answers, reported, Timestamp::now())
 }
 
 fn compose(
     ensemble: Option<String>,
     answers: &[(String, Result<Summary>)],
-    reported: Option<Reported<'_>>,
+    reported: Option<KubernetesStatus<'_>>,
     now: Timestamp,
-) -> Picture {
+) -> Overview {
     let summaries = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
     let best = summaries.filter(|one| one.nodes > 0).max_by_key(|one| (leads(one), one.zxid));
     let status = reported.map(|reported| reported.status);
@@ -85,7 +86,7 @@ fn compose(
         .iter()
         .filter_map(|(_, answer)| answer.as_ref().err())
         .find(|error| Exit::of(error) == Exit::Denied);
-    Picture {
+    Overview {
         ensemble,
         health,
         leader: members.iter().find(|row| row.role.as_deref() == Some("leader")).map(|row| row.name.clone()),
@@ -202,7 +203,7 @@ fn not_asked(peer: &Peer) -> Row {
     }
 }
 
-fn operator(Reported { status, is_current }: Reported<'_>, now: Timestamp) -> Operator {
+fn operator(KubernetesStatus { status, is_current }: KubernetesStatus<'_>, now: Timestamp) -> Operator {
     let find = |type_, value| status.conditions.iter().find(|one| one.type_ == type_ && one.status == value);
     let message = |type_, value| find(type_, value).map(|one| one.message.clone());
     let at_rest = find(condition::READY, "True").filter(|ready| ready.reason != "AsSpecified");

@@ -12,8 +12,8 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
 use zke_admin::insight::{BusyClient, BusyPath, Load, Operations};
 
-use super::{Of, left_out, of};
-use crate::args::{Named, duration};
+use super::{FromMember, left_out, of};
+use crate::args::{EnsembleName, duration};
 use crate::exit::{Exit, sentence};
 use crate::output::{self, BOLD, DOUBTFUL, Format, PLAIN, cell, paint, paragraphs, table};
 use crate::reach::Target;
@@ -24,7 +24,7 @@ const CLEAR_SCREEN: &str = "\x1b[H\x1b[J";
 #[derive(Args)]
 pub struct Top {
     #[command(flatten)]
-    pub named: Named,
+    pub named: EnsembleName,
     /// The time between two rounds
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = duration)]
     interval: Duration,
@@ -41,7 +41,7 @@ struct Round {
     time: String,
     members: Vec<Row>,
     paths: Vec<BusyPath>,
-    clients: Vec<Of<BusyClient>>,
+    clients: Vec<FromMember<BusyClient>>,
     notes: Vec<String>,
 }
 
@@ -143,7 +143,7 @@ impl Round {
             .paths
             .iter()
             .map(|one| (PLAIN, [one.reads.to_string(), one.writes.to_string(), one.path.clone()]));
-        let clients = self.clients.iter().map(|Of { member, value: one }| {
+        let clients = self.clients.iter().map(|FromMember { member, value: one }| {
             (PLAIN, [one.requests.to_string(), one.client.clone(), one.session.clone(), member.clone()])
         });
         let requests: u64 = self.members.iter().map(|row| row.load.requests).sum();

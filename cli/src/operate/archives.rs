@@ -9,11 +9,11 @@ use serde_json::{Value, json};
 use zke_api::{ZkBackup, ZkBackupSchedule, ZkEnsemble};
 
 use super::{Wait, data_dir, done, readiness, zkd};
-use crate::args::Named;
+use crate::args::EnsembleName;
 use crate::exit::Exit;
 use crate::output::{self, Format};
 use crate::reach::cluster::{Cluster, Managed};
-use crate::reach::{Place, Target};
+use crate::reach::{ConnectOptions, Target};
 
 /// The fields of a spec that a restored ensemble does not inherit. Annotations of a Service may take over a host name.
 const NOT_INHERITED: [&str; 3] = ["suspend", "hibernate", "services"];
@@ -21,7 +21,7 @@ const NOT_INHERITED: [&str; 3] = ["suspend", "hibernate", "services"];
 #[derive(Args)]
 pub struct Backup {
     #[command(flatten)]
-    pub named: Named,
+    pub named: EnsembleName,
     /// The volume claim for the archive [default: that of the schedule or the last backup]. Outside Kubernetes: a directory
     #[arg(long, value_name = "CLAIM|DIR")]
     to: Option<String>,
@@ -79,7 +79,7 @@ pub async fn back_up(target: &Target<'_>, asked: &Backup, format: Format) -> Res
         .cluster
         .create::<ZkBackup>(&name, json!({"ensembleRef": {"name": managed.name}, "destination": destination}))
         .await?;
-    let look = async || {
+    let poll = async || {
         let backup = managed.cluster.get::<ZkBackup>(&name).await?;
         let artifact = &backup["status"]["artifact"];
         let (zxid, size) = (
@@ -89,7 +89,7 @@ pub async fn back_up(target: &Target<'_>, asked: &Backup, format: Format) -> Res
         Ok(readiness(&backup)?
             .map_break(|()| format!("ZkBackup {name} contains all data up to zxid {zxid}, in {size}")))
     };
-    asked.wait.follow(&name, &output::progress("backing up", None), format, look).await
+    asked.wait.follow(&name, &output::progress("backing up", None), format, poll).await
 }
 
 async fn usual_destination(managed: &Managed) -> Result<Value> {
@@ -103,7 +103,7 @@ async fn usual_destination(managed: &Managed) -> Result<Value> {
     Ok(managed.cluster.get::<ZkBackup>(&last.last_backup).await?["spec"]["destination"].take())
 }
 
-pub async fn restore(place: &Place, asked: &Restore, format: Format) -> Result<()> {
+pub async fn restore(place: &ConnectOptions, asked: &Restore, format: Format) -> Result<()> {
     let name = match (&asked.to, place.is_kubernetes()) {
         (Some(name), true) => name,
         (None, false) => {
@@ -118,13 +118,13 @@ pub async fn restore(place: &Place, asked: &Restore, format: Format) -> Result<(
     };
     let cluster = Cluster::connect(place).await?;
     cluster.create::<ZkEnsemble>(name, asked.spec(&cluster).await?).await?;
-    let look = async || {
+    let poll = async || {
         let state = readiness(&cluster.get::<ZkEnsemble>(name).await?)?;
         Ok(state.map_break(|()| {
             format!("{name} serves the data of {} at the Service {name}-client", asked.backup)
         }))
     };
-    asked.wait.follow(name, &output::progress("restoring", None), format, look).await
+    asked.wait.follow(name, &output::progress("restoring", None), format, poll).await
 }
 
 impl Restore {

@@ -15,8 +15,8 @@ use zke_admin::insight::Summary;
 use zke_admin::v1::CloseConnectionsRequest;
 use zke_api::request::CloseConnections;
 
-use super::{unseen, until, withdrawing};
-use crate::args::{Named, duration};
+use super::{until, waiting_for_operator, withdrawing};
+use crate::args::{EnsembleName, duration};
 use crate::exit::Exit;
 use crate::output::{self, Format, PLAIN, cell, counted, paragraphs, table};
 use crate::reach::Target;
@@ -30,7 +30,7 @@ const ATTEMPTS_PER_MOVE: u64 = 3;
 #[derive(Args)]
 pub struct Balance {
     #[command(flatten)]
-    pub named: Named,
+    pub named: EnsembleName,
     /// Close at most this many connections at a time
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     batch: u32,
@@ -125,11 +125,11 @@ async fn close(
     };
     let request = CloseConnections { pod: before.name.clone(), count, ticket };
     managed.annotate(CloseConnections::ANNOTATION, Some(&request.to_string())).await?;
-    let look = async || match member.summary().await? {
-        now if now.close_ticket == ticket => unseen(),
+    let poll = async || match member.summary().await? {
+        now if now.close_ticket == ticket => waiting_for_operator(),
         now => Ok(Break(now.closed_on_request.saturating_sub(before.closed_on_request))),
     };
-    until(bar, OPERATOR_LIMIT, look).await
+    until(bar, OPERATOR_LIMIT, poll).await
 }
 
 /// Returns all members. Fails if one is missing, so that no client is disturbed during an outage.

@@ -11,7 +11,7 @@ use zke_api::request::MoveLeader;
 use zke_api::{MemberRole, MemberState};
 
 use super::{data_dir, done, until, withdrawing};
-use crate::args::{Named, duration};
+use crate::args::{EnsembleName, duration};
 use crate::exit::Exit;
 use crate::output::{self, Format};
 use crate::reach::cluster::Managed;
@@ -21,7 +21,7 @@ use crate::reach::{Target, leads};
 #[derive(Args)]
 pub struct Move {
     #[command(flatten)]
-    pub named: Named,
+    pub named: EnsembleName,
     /// The new leader, as zke status names it [default: a follower that is in sync]
     #[arg(long, value_name = "MEMBER")]
     to: Option<String>,
@@ -60,7 +60,7 @@ impl Move {
             &from,
             voters.map(|one| (u64::from(one.state != MemberState::InSync), one.name.as_str())).collect(),
         )?;
-        let look = async || {
+        let poll = async || {
             let now = managed.read_again().await?.status;
             if now.leader.as_ref() == Some(&to) {
                 return Ok(Break(()));
@@ -70,7 +70,7 @@ impl Move {
             managed.annotate(MoveLeader::ANNOTATION, Some(&request.to_string())).await?;
             Ok(Continue(format!("waiting for the operator to move the leader to {to}")))
         };
-        until(&output::progress("moving", None), self.timeout, look).await?;
+        until(&output::progress("moving", None), self.timeout, poll).await?;
         Ok((from, to))
     }
 
@@ -79,7 +79,7 @@ impl Move {
         target.reachable().await?;
         let mut chosen = None;
         // Find the leader again in each round, because an election may have changed it.
-        let look = async || {
+        let poll = async || {
             let answers = target.survey().await.into_iter();
             let members: Vec<_> =
                 answers.filter_map(|(member, summary)| Some((member, summary.ok()?))).collect();
@@ -118,7 +118,7 @@ impl Move {
                 |_| format!("waiting until {to} leads"),
             )))
         };
-        until(&output::progress("moving", None), self.timeout, look).await
+        until(&output::progress("moving", None), self.timeout, poll).await
     }
 
     /// Chooses among the healthy voters, each with a measure of its lag.

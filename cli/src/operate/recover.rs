@@ -8,7 +8,7 @@ use serde_json::json;
 use zke_api::{Candidate, ZkRecovery, condition};
 
 use super::{done, zkd};
-use crate::args::Named;
+use crate::args::EnsembleName;
 use crate::exit::Exit;
 use crate::output::{Format, PLAIN, paragraphs, table};
 use crate::reach::Target;
@@ -20,7 +20,7 @@ const WARNING: &str = "Nothing was changed. A recovery ends all sessions, and lo
 #[derive(Args)]
 pub struct Recover {
     #[command(flatten)]
-    pub named: Named,
+    pub named: EnsembleName,
     /// Change nothing. Required: this command only prints the step that recovers
     #[arg(long, required = true)]
     dry_run: bool,

@@ -11,7 +11,7 @@ use zke_admin::v1::RestartRequest;
 use zke_api::RESTARTED_AT_ANNOTATION;
 use zke_api::condition::STALLED;
 
-use super::{Wait, data_dir, done, readiness, unseen, until};
+use super::{Wait, data_dir, done, readiness, until, waiting_for_operator};
 use crate::exit::Exit;
 use crate::output::{self, Format, counted};
 use crate::reach::cluster::{Managed, condition};
@@ -28,7 +28,7 @@ async fn pods(managed: &Managed, wait: &Wait, format: Format) -> Result<()> {
     managed.expect_running()?;
     managed.annotate(RESTARTED_AT_ANNOTATION, Some(&format!("{:.3}", Timestamp::now()))).await?;
     let bar = output::progress("restarting", Some(managed.status.members.len()));
-    let look = async || {
+    let poll = async || {
         let (pods, now) = (managed.list::<Pod>().await?, managed.read_again().await?);
         let wanted = &now.object["metadata"]["annotations"][RESTARTED_AT_ANNOTATION];
         let new = pods
@@ -43,13 +43,13 @@ async fn pods(managed: &Managed, wait: &Wait, format: Format) -> Result<()> {
             return Ok(Continue(old.message));
         }
         match readiness(&now.object)? {
-            Break(()) if new < now.status.members.len() => unseen(),
+            Break(()) if new < now.status.members.len() => waiting_for_operator(),
             state => {
                 Ok(state.map_break(|()| format!("restarted {} of {}", counted(new, "member"), now.name)))
             }
         }
     };
-    wait.follow(&managed.name, &bar, format, look).await
+    wait.follow(&managed.name, &bar, format, poll).await
 }
 
 async fn processes(target: &Target<'_>, wait: &Wait, format: Format) -> Result<()> {

@@ -14,7 +14,7 @@ use serde_json::{Value, from_value, json, to_value};
 use tokio::io::DuplexStream;
 use zke_api::{NAME_LABEL, ZkEnsemble, ZkEnsembleStatus};
 
-use super::{Place, within};
+use super::{ConnectOptions, within};
 use crate::exit::Exit;
 
 const FIELD_MANAGER: &str = "zke";
@@ -29,7 +29,7 @@ impl<K: Resource<DynamicType = ()>> Kind for K {}
 pub struct Cluster {
     client: Client,
     pub namespace: String,
-    patience: Duration,
+    request_timeout: Duration,
 }
 
 /// A ZkEnsemble at the time when it was read.
@@ -41,7 +41,7 @@ pub struct Managed {
 }
 
 impl Cluster {
-    pub async fn connect(place: &Place) -> Result<Self> {
+    pub async fn connect(place: &ConnectOptions) -> Result<Self> {
         let options = KubeConfigOptions { context: place.context.clone(), ..KubeConfigOptions::default() };
         let config = async {
             anyhow::Ok(match (&place.kubeconfig, &place.context) {
@@ -59,7 +59,7 @@ impl Cluster {
             .context("cannot find a Kubernetes cluster (for servers outside Kubernetes, use --hosts)")?;
         let namespace = place.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
         let client = Client::try_from(config).context("cannot use the kubeconfig")?;
-        Ok(Self { client, namespace, patience: place.request_timeout })
+        Ok(Self { client, namespace, request_timeout: place.request_timeout })
     }
 
     /// Reads the ZkEnsemble with this name, or the only one.
@@ -117,7 +117,8 @@ impl Cluster {
     /// Connects to a port of a pod, as `kubectl port-forward` does.
     pub async fn forward(&self, pod: &str, port: u16) -> Result<DuplexStream> {
         let (pods, ports) = (self.pods(), [port]);
-        let forwarded = within(self.patience, async { pods.portforward(pod, &ports).await.map_err(refusal) });
+        let forwarded =
+            within(self.request_timeout, async { pods.portforward(pod, &ports).await.map_err(refusal) });
         match forwarded.await {
             // Callers retry if a member is unavailable, which it is while its pod is being replaced.
             Err(error) if Exit::of(&error) == Exit::NotFound => {
@@ -142,7 +143,7 @@ impl Cluster {
     }
 
     async fn call<T>(&self, what: &str, call: impl Future<Output = kube::Result<T>>) -> Result<T> {
-        let answer = within(self.patience, async { call.await.map_err(refusal) }).await;
+        let answer = within(self.request_timeout, async { call.await.map_err(refusal) }).await;
         answer.with_context(|| format!("cannot {what} in namespace {}", self.namespace))
     }
 }

@@ -29,7 +29,7 @@ pub struct Member {
     /// The pod, the address or the data directory.
     pub name: String,
     pub route: Route,
-    pub patience: Duration,
+    pub request_timeout: Duration,
 }
 
 pub enum Route {
@@ -44,9 +44,9 @@ impl Member {
             return self.ask(Question::Summary).await;
         }
         // Send `srvr` first, because ZooKeeper logs a warning for each unknown word.
-        let basic = words::summary(&self.name, &self.say("srvr").await?)?;
+        let basic = words::summary(&self.name, &self.send_word("srvr").await?)?;
         if basic.serving && !basic.version.contains("zkd") {
-            return Ok(words::with_mntr(basic, &self.say("mntr").await.unwrap_or_default()));
+            return Ok(words::with_mntr(basic, &self.send_word("mntr").await.unwrap_or_default()));
         }
         Ok(self.ask(Question::Summary).await.unwrap_or(basic))
     }
@@ -55,7 +55,7 @@ impl Member {
         if has_insight(summary) {
             return self.ask(Question::Sessions).await;
         }
-        Ok(Sessions { connected: words::sessions(&self.say("cons").await?), ended: Vec::new() })
+        Ok(Sessions { connected: words::sessions(&self.send_word("cons").await?), ended: Vec::new() })
     }
 
     pub async fn load(&self, summary: &Summary) -> Result<Load> {
@@ -65,7 +65,7 @@ impl Member {
     async fn ask<T: DeserializeOwned>(&self, question: Question) -> Result<T> {
         let answer = match &self.route {
             Route::Pod(cluster) => self.fetch(cluster, &format!("{HTTP_PREFIX}{}", question.word())).await?,
-            Route::Host(_) => self.say(question.word()).await?,
+            Route::Host(_) => self.send_word(question.word()).await?,
             Route::Socket(_) => {
                 let request = InspectRequest { question: question.word().to_owned() };
                 self.admin(async |admin| admin.inspect(request).await).await?.answer
@@ -76,9 +76,10 @@ impl Member {
     }
 
     /// Sends a four-letter word.
-    pub async fn say(&self, word: &str) -> Result<String> {
+    pub async fn send_word(&self, word: &str) -> Result<String> {
         let tls = if let Route::Host(tls) = &self.route { tls.as_ref() } else { None };
-        let answer = within(self.patience, async { exchange(self.dial(tls).await?, word).await }).await?;
+        let answer =
+            within(self.request_timeout, async { exchange(self.dial(tls).await?, word).await }).await?;
         match answer.trim_end().strip_suffix(" is not executed because it is not in the whitelist.") {
             Some(word) => Err(Exit::Denied.because(format!(
                 "add {word} to 4lw.commands.whitelist in its zoo.cfg, or use --data-dir on the machine of a zkd"
@@ -91,7 +92,7 @@ impl Member {
     pub async fn fetch(&self, cluster: &Cluster, path: &str) -> Result<String> {
         let request = format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n{HTTP_HEADER}: 1\r\n\r\n");
         let stream = cluster.forward(&self.name, HTTP_PORT).await?;
-        let answer = within(self.patience, exchange(stream, &request)).await?;
+        let answer = within(self.request_timeout, exchange(stream, &request)).await?;
         match answer.split_once("\r\n\r\n") {
             Some((head, body)) if head.split(' ').nth(1) == Some("200") => Ok(body.to_owned()),
             Some(_) => {
@@ -131,7 +132,7 @@ impl Member {
         call: impl AsyncFnOnce(&mut AdminClient<Channel>) -> Result<Response<T>, Status>,
     ) -> Result<T> {
         let Route::Socket(socket) = &self.route else { return Err(needs_socket(&self.name)) };
-        within(self.patience, async {
+        within(self.request_timeout, async {
             let channel = Endpoint::from_shared(format!("unix:{}", socket.display()))?.connect().await;
             let channel = channel.map_err(|error| {
                 let (socket, cause) = (socket.display(), Error::from(error).root_cause().to_string());

@@ -28,7 +28,7 @@ pub type Answer = Result<Response, ErrorCode>;
 pub struct Session {
     stream: Box<dyn Stream>,
     conversation: Conversation,
-    patience: Duration,
+    request_timeout: Duration,
     ping_interval: Duration,
     last_sent: Instant,
     pub is_logged_in: bool,
@@ -43,7 +43,7 @@ impl Session {
         // ZKE_HOSTS may name another ensemble than --data-dir does.
         let is_remote = target.place.data_dirs.is_empty();
         for member in target.members.iter().filter(|member| is_remote || member.has_socket()) {
-            let begun = within(member.patience, Self::begin(member, tls.as_ref())).await;
+            let begun = within(member.request_timeout, Self::begin(member, tls.as_ref())).await;
             session = begun
                 .with_context(|| format!("no member grants a session (see zke status): {}", member.name));
             if session.is_ok() {
@@ -68,7 +68,7 @@ impl Session {
             stream: member.dial(tls).await?,
             // One extra request, so that the session can be closed during a batch.
             conversation: Conversation::begin(&new_session(TIMEOUT_MS), BATCH + 1),
-            patience: member.patience,
+            request_timeout: member.request_timeout,
             ping_interval: Duration::ZERO,
             last_sent: Instant::now(),
             is_logged_in: tls.is_some_and(|tls| tls.has_certificate),
@@ -130,7 +130,7 @@ impl Session {
             match self.conversation.take()? {
                 Some(Message::Reply(reply)) => answers.push(reply.result),
                 Some(Message::Event { .. }) => {}
-                None => within(self.patience, self.receive()).await?,
+                None => within(self.request_timeout, self.receive()).await?,
             }
         }
         Ok(answers)
@@ -166,7 +166,7 @@ impl Session {
         let (stream, outgoing) = (&mut self.stream, &mut self.conversation.outgoing);
         for chunk in outgoing.split().chunks(READ_BYTES) {
             let sent = async { stream.write_all(chunk).await.and(stream.flush().await).map_err(lost) };
-            within(self.patience, sent).await?;
+            within(self.request_timeout, sent).await?;
         }
         Ok(())
     }

@@ -61,10 +61,10 @@ pub fn sessions(cons: &str) -> Vec<Session> {
 
 /// Compares the counters before and after one second.
 pub async fn load(member: &Member) -> Result<Load> {
-    let cons = async || member.say("cons").await.ok().map(|cons| sessions(&cons));
-    let (earlier, before, begun) = (cons().await, member.say("srvr").await?, Instant::now());
+    let cons = async || member.send_word("cons").await.ok().map(|cons| sessions(&cons));
+    let (earlier, before, begun) = (cons().await, member.send_word("srvr").await?, Instant::now());
     tokio::time::sleep(Duration::from_secs(1)).await;
-    let (after, seconds) = (member.say("srvr").await?, begun.elapsed().as_secs_f64());
+    let (after, seconds) = (member.send_word("srvr").await?, begun.elapsed().as_secs_f64());
     let rate = |now: u64, before: u64| (now.saturating_sub(before) as f64 / seconds).ceil() as u64;
     let earlier: HashMap<_, _> =
         earlier.into_iter().flatten().map(|one| (one.client, one.requests)).collect();

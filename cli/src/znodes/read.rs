@@ -9,7 +9,7 @@ use zke_wire::path::name;
 use zke_wire::{Request, Response, SessionId, Stat};
 
 use super::document::{Node, acl_text};
-use super::walk::{Found, walk, warn_of_hidden};
+use super::walk::{VisitedNode, walk, warn_of_hidden};
 use super::{in_session, path, wrong_answer};
 use crate::output::{self, Format, PLAIN, bytes, cell, paint, table};
 use crate::reach::Target;
@@ -57,7 +57,7 @@ enum Measure {
 
 /// A node with the fields of ZooKeeper's Stat. Ids are text, because many readers of JSON round large numbers.
 #[derive(Serialize)]
-struct Described<'a> {
+struct NodeWithStat<'a> {
     path: &'a str,
     #[serde(flatten)]
     stat: Option<Fields>,
@@ -106,7 +106,7 @@ impl Ls {
             return lines(&found.into_iter().skip(1).map(|node| node.path).collect::<Vec<_>>());
         }
         let nodes: Vec<_> = found.iter().skip(1).map(describe).collect();
-        let row = |Described { path, stat, .. }: &Described<'_>| {
+        let row = |NodeWithStat { path, stat, .. }: &NodeWithStat<'_>| {
             let of = |field: fn(&Fields) -> String| cell(stat.as_ref().map(field));
             let cells = [
                 (if self.recursive { path } else { name(path) }).to_owned(),
@@ -140,7 +140,7 @@ pub async fn get(target: &Target<'_>, path: &str, format: Format) -> Result<()> 
 pub async fn stat(target: &Target<'_>, path: &str, format: Format) -> Result<()> {
     let request = Request::GetAcl { path: path.to_owned() };
     let Response::Acl { acl, stat } = read(target, path, request).await? else { return wrong_answer() };
-    let node = Described { path, stat: Some(fields(stat)), acl: Some(acl.iter().map(acl_text).collect()) };
+    let node = NodeWithStat { path, stat: Some(fields(stat)), acl: Some(acl.iter().map(acl_text).collect()) };
     let text = Format::Yaml.render(&node, String::new)?;
     format.print(&node, || text)
 }
@@ -152,7 +152,7 @@ impl Tree {
     }
 
     /// Draws the tree from the last line to the first, so that it is known which nodes have a later sibling.
-    fn draw(&self, found: &[Found]) -> String {
+    fn draw(&self, found: &[VisitedNode]) -> String {
         let (mut lines, mut continues) = (Vec::new(), Vec::new());
         for node in found.iter().rev() {
             continues.resize(node.depth, false);
@@ -196,11 +196,11 @@ impl Du {
 }
 
 /// Returns the sums of all subtrees down to `depth_max`.
-fn usages(found: &[Found], depth_max: usize) -> Vec<Usage<'_>> {
+fn usages(found: &[VisitedNode], depth_max: usize) -> Vec<Usage<'_>> {
     // For each depth: the bytes and nodes of the subtrees whose parent comes next.
     let mut sums: Vec<(u64, u64)> = Vec::new();
     let mut usages = Vec::new();
-    for Found { path, depth, stat } in found.iter().rev() {
+    for VisitedNode { path, depth, stat } in found.iter().rev() {
         sums.resize(depth + 2, (0, 0));
         let (bytes_below, nodes_below) = sums.pop().unwrap_or_default();
         let own_bytes = path.len() as u64 + stat.map_or(0, |stat| u64::from(stat.data_length.unsigned_abs()));
@@ -216,15 +216,15 @@ async fn read(target: &Target<'_>, path: &str, request: Request) -> Result<Respo
     in_session(target, async |session| session.expect(&format!("read {path}"), request).await).await
 }
 
-async fn list(target: &Target<'_>, root: &str, depth: Option<usize>) -> Result<Vec<Found>> {
+async fn list(target: &Target<'_>, root: &str, depth: Option<usize>) -> Result<Vec<VisitedNode>> {
     let found =
         in_session(target, async |session| walk(session, root, depth.unwrap_or(usize::MAX)).await).await?;
     warn_of_hidden(&found);
     Ok(found)
 }
 
-fn describe(node: &Found) -> Described<'_> {
-    Described { path: &node.path, stat: node.stat.map(fields), acl: None }
+fn describe(node: &VisitedNode) -> NodeWithStat<'_> {
+    NodeWithStat { path: &node.path, stat: node.stat.map(fields), acl: None }
 }
 
 fn fields(stat: Stat) -> Fields {

@@ -75,7 +75,7 @@ struct Rules {
 }
 
 /// The desired state of a node.
-struct Wanted {
+struct DesiredNode {
     path: String,
     data: Option<Bytes>,
     acl: Vec<Acl>,
@@ -160,7 +160,7 @@ impl Cp {
 
 impl Rules {
     /// Returns the nodes at their new place, parents first. The node `/` is never changed.
-    fn plan(&self, document: &Document, to: &str) -> Result<Vec<Wanted>> {
+    fn plan(&self, document: &Document, to: &str) -> Result<Vec<DesiredNode>> {
         let mut seen = BTreeSet::new();
         let mut check = |node: &Node| {
             path_to_change(&node.path).map_err(|_| anyhow!("its path is not valid"))?;
@@ -170,7 +170,7 @@ impl Rules {
                 .map_err(|_| anyhow!("its path is not valid"))?;
             ensure!(seen.insert(path.clone()), "it appears twice");
             let acl = node.acl.iter().filter(|_| !self.no_acl).map(|entry| parse_acl(entry));
-            Ok(Wanted { path, data: node.bytes()?, acl: acl.collect::<Result<_>>()? })
+            Ok(DesiredNode { path, data: node.bytes()?, acl: acl.collect::<Result<_>>()? })
         };
         let wanted = document
             .nodes
@@ -194,7 +194,7 @@ impl Rules {
     }
 
     /// Returns how many nodes were created, and how many were overwritten.
-    async fn write(&self, session: &mut Session, wanted: &[Wanted]) -> Result<(usize, usize)> {
+    async fn write(&self, session: &mut Session, wanted: &[DesiredNode]) -> Result<(usize, usize)> {
         let existing = existing(session, wanted).await?;
         if let Some(path) = existing.first().filter(|_| !self.overwrite) {
             return Err(Exit::Conflict
@@ -202,7 +202,7 @@ impl Rules {
         }
         let parents: BTreeSet<_> = wanted.iter().filter_map(|node| parent(&node.path)).collect();
         let (mut writes, mut final_acls) = (Vec::new(), Vec::new());
-        for Wanted { path, data, acl } in wanted {
+        for DesiredNode { path, data, acl } in wanted {
             let (path, data, exists) = (path.as_str(), data.clone(), existing.contains(path.as_str()));
             // A parent's ACL may not let us create its children. So we add ourselves to the ACL until they exist.
             let needs_us = session.is_logged_in
@@ -239,7 +239,7 @@ impl Rules {
     }
 }
 
-async fn existing<'a>(session: &mut Session, wanted: &'a [Wanted]) -> Result<BTreeSet<&'a str>> {
+async fn existing<'a>(session: &mut Session, wanted: &'a [DesiredNode]) -> Result<BTreeSet<&'a str>> {
     let (bar, mut existing) = (output::progress("checking", Some(wanted.len())), BTreeSet::new());
     for batch in wanted.chunks(BATCH) {
         let answers = session

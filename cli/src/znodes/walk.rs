@@ -7,7 +7,7 @@ use super::wrong_answer;
 use crate::output::{self, counted};
 use crate::reach::session::{BATCH, Session, refused};
 
-pub struct Found {
+pub struct VisitedNode {
     pub path: String,
     /// 0 for the root of the subtree.
     pub depth: usize,
@@ -16,7 +16,7 @@ pub struct Found {
 }
 
 /// Returns the nodes sorted by name, each directly before its subtree.
-pub async fn walk(session: &mut Session, root: &str, depth_max: usize) -> Result<Vec<Found>> {
+pub async fn walk(session: &mut Session, root: &str, depth_max: usize) -> Result<Vec<VisitedNode>> {
     let bar = output::progress("listing", Some(1));
     let (mut found, mut open) = (Vec::new(), vec![(root.to_owned(), 0)]);
     while !open.is_empty() {
@@ -43,7 +43,7 @@ pub async fn walk(session: &mut Session, root: &str, depth_max: usize) -> Result
                 Err(ErrorCode::NoAuth) if depth > 0 => None,
                 Err(code) => return Err(refused(&format!("read {path}"), code)),
             };
-            found.push(Found { path, depth, stat });
+            found.push(VisitedNode { path, depth, stat });
         }
     }
     found.sort_by_cached_key(|node| tree_order(&node.path));
@@ -56,9 +56,9 @@ pub fn tree_order(path: &str) -> String {
 }
 
 /// Prints a warning if ACLs hide some nodes.
-pub fn warn_of_hidden(found: &[Found]) {
+pub fn warn_of_hidden(found: &[VisitedNode]) {
     let hidden: Vec<_> = found.iter().filter(|node| node.stat.is_none()).collect();
-    if let Some(Found { path, .. }) = hidden.first() {
+    if let Some(VisitedNode { path, .. }) = hidden.first() {
         output::note(&format!(
             "warning: ACLs hide {}, such as {path}: log in to see more",
             counted(hidden.len(), "subtree")

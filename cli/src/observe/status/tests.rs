@@ -41,7 +41,7 @@ fn down() -> Result<Summary> {
 }
 
 fn expect(heading: &str, answers: &Answers, status: Value) {
-    let reported = Reported { status: &from_value(status).unwrap(), is_current: true };
+    let reported = KubernetesStatus { status: &from_value(status).unwrap(), is_current: true };
     let now = "2026-01-01T03:00:00Z".parse().unwrap();
     let text = compose(Some("kafka/zk".to_owned()), answers, Some(reported), now).text();
     let shown = blocks(section(include_str!("../../../../docs/cli.md"), heading).unwrap(), "text");

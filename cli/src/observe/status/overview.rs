@@ -6,7 +6,7 @@ use crate::output::{BAD, DOUBTFUL, GOOD, PLAIN, age, bytes, cell, counted, paint
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Picture {
+pub struct Overview {
     pub ensemble: Option<String>,
     pub health: Health,
     pub leader: Option<String>,
@@ -70,7 +70,7 @@ impl Row {
     }
 }
 
-impl Picture {
+impl Overview {
     pub fn text(&self) -> String {
         let problem =
             |row: &Row| Some(paint(PLAIN, &format!("{}: {}", row.name, row.problem.as_ref()?)) + "\n");
