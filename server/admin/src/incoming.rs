@@ -25,7 +25,7 @@ use tonic::transport::server::Connected;
 
 use crate::dial::probe_when_idle;
 use crate::handshakes::{Handshake, Handshakes};
-use crate::occasional::LogLimiter;
+use crate::log_limiter::LogLimiter;
 use crate::tls::{self, HANDSHAKE_TIMEOUT, PeerInfo, TlsError};
 
 /// Maximum number of connections that have not started HTTP/2 yet. Members and the operator need
@@ -133,7 +133,8 @@ where
 {
     let (ready, incoming) = mpsc::channel(READY_MAX);
     tokio::spawn(async move {
-        let (handshakes, connections) = (Places::new(HANDSHAKES_MAX), Places::new(CONNECTIONS_MAX));
+        let (handshakes, connections) =
+            (ConnectionSlots::new(HANDSHAKES_MAX), ConnectionSlots::new(CONNECTIONS_MAX));
         let refusals = Arc::new(LogLimiter::default());
         loop {
             let accepted = tokio::select! {
@@ -226,27 +227,30 @@ async fn read_preface<S: AsyncRead + Unpin>(
 
 /// A limited set of connections. At the limit, a new connection closes an existing one.
 #[derive(Clone)]
-struct Places(Arc<Taken>);
+struct ConnectionSlots(Arc<SlotState>);
 
-struct Taken {
+struct SlotState {
     connections: Mutex<Handshakes<oneshot::Sender<()>>>,
     full: LogLimiter,
 }
 
 /// The permission of one connection to stay open, until it is dropped.
-struct Place {
-    places: Places,
+struct ConnectionSlot {
+    places: ConnectionSlots,
     name: Handshake,
     /// `None` after the place was given to another connection.
     held: Option<oneshot::Receiver<()>>,
 }
 
-impl Places {
-    fn new(max: usize) -> Places {
-        Places(Arc::new(Taken { connections: Mutex::new(Handshakes::new(max)), full: LogLimiter::default() }))
+impl ConnectionSlots {
+    fn new(max: usize) -> ConnectionSlots {
+        ConnectionSlots(Arc::new(SlotState {
+            connections: Mutex::new(Handshakes::new(max)),
+            full: LogLimiter::default(),
+        }))
     }
 
-    fn take(&self, address: IpAddr) -> Place {
+    fn take(&self, address: IpAddr) -> ConnectionSlot {
         let (handle, held) = oneshot::channel();
         let mut connections = self.0.connections.lock();
         // Dropping the handle notifies the task of that connection.
@@ -263,11 +267,11 @@ impl Places {
                 "too many connections to this port: closing the oldest connection of the network with the most connections"
             );
         }
-        Place { places: self.clone(), name, held: Some(held) }
+        ConnectionSlot { places: self.clone(), name, held: Some(held) }
     }
 }
 
-impl Place {
+impl ConnectionSlot {
     /// Whether another connection has taken this place. Wakes the caller when that happens.
     fn poll_lost(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(held) = &mut self.held else { return Poll::Ready(()) };
@@ -283,7 +287,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.places.0.connections.lock().end(self.name);
     }
@@ -297,7 +301,7 @@ pub struct Connection<S> {
     /// The number of bytes of [`PREFACE`] that were replayed to the server. The real preface was already read from the
     /// stream.
     replayed: usize,
-    place: Place,
+    place: ConnectionSlot,
 }
 
 impl<S> Connected for Connection<S> {

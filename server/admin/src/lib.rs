@@ -11,7 +11,7 @@ pub mod handshakes;
 pub mod http;
 pub mod incoming;
 pub mod insight;
-mod occasional;
+mod log_limiter;
 pub mod roles;
 pub mod tls;
 pub mod users;

@@ -16,7 +16,7 @@ use crate::codec;
 use crate::core::Core;
 use crate::leadership::Leadership;
 use crate::log_room::LogRoom;
-use crate::member::{Known, Refusal};
+use crate::member::{Refusal, SenderInfo};
 use crate::peer::{FrameStream, Hello, StreamKind};
 use crate::probe::ProbeAnswer;
 use crate::promises::Promises;
@@ -47,7 +47,7 @@ pub(crate) struct Acceptor<R: AsyncRuntime> {
 impl<R: AsyncRuntime> Acceptor<R> {
     /// Checks a hello before anything else of the stream is read. `certified_name` is the name of the pod in
     /// the caller's certificate, if there is one.
-    pub(crate) fn welcome(&self, hello: &Hello, certified_name: Option<&str>) -> Result<(), Refusal> {
+    pub(crate) fn check_hello(&self, hello: &Hello, certified_name: Option<&str>) -> Result<(), Refusal> {
         if certified_name.is_some_and(|name| name != hello.from_name) {
             return Err(Refusal::WrongCertificate);
         }
@@ -64,7 +64,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
             let known = self.core.replica.summary();
             (known.is_retired(hello.from), known.apply_level)
         };
-        self.core.member.welcome(hello, Known { retired, apply_level, name: name.as_deref() })
+        self.core.member.check_hello(hello, SenderInfo { retired, apply_level, name: name.as_deref() })
     }
 
     /// Serves a stream whose hello was accepted, until one side ends it.
@@ -81,7 +81,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
             }
             StreamKind::Probe => self.serve_probe(&hello, stream).await,
             StreamKind::Survey => {
-                answer_and_end::<R>(stream, self.standing().encode()).await;
+                answer_and_end::<R>(stream, self.report().encode()).await;
                 Ok(())
             }
         };
@@ -192,7 +192,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
         }
         let identity = self.core.member.identity();
         answer_and_end::<R>(stream, ProbeAnswer::of(&identity, self.core.member.name()).encode()).await;
-        if self.core.member.is_wanted_again(hello) {
+        if self.core.member.may_rejoin(hello) {
             tracing::warn!(
                 "this server was removed and added again: restarting empty; the old data is kept in set-aside-*"
             );

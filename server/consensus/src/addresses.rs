@@ -30,22 +30,22 @@ const HEAD_START: Duration = Duration::from_millis(60);
 /// Opens streams to members at all their known addresses.
 pub(crate) struct Addresses<R> {
     transport: Arc<dyn Transport>,
-    book: Arc<Book>,
+    book: Arc<AddressBook>,
     runtime: PhantomData<fn() -> R>,
 }
 
 /// The addresses of each server, by its name.
 #[derive(Debug, Default)]
-struct Book {
+struct AddressBook {
     of_file: BTreeMap<String, String>,
     /// The last address at which each member answered.
     reached: Mutex<BTreeMap<String, String>>,
 }
 
-impl Book {
-    fn new(servers: &[Server]) -> Book {
+impl AddressBook {
+    fn new(servers: &[Server]) -> AddressBook {
         let of_file = servers.iter().map(PeerNode::of).map(|node| (node.name, node.address)).collect();
-        Book { of_file, reached: Mutex::default() }
+        AddressBook { of_file, reached: Mutex::default() }
     }
 
     /// The addresses to try, in this order: one or two.
@@ -74,8 +74,8 @@ fn is_unspecified(address: &str) -> bool {
 impl<R> Addresses<R> {
     pub fn new(transport: Arc<dyn Transport>, configured: &Configured) -> Addresses<R> {
         let book = match configured {
-            Configured::ByClients { first } => Book::new(first),
-            Configured::Nowhere | Configured::ByOperator { .. } => Book::default(),
+            Configured::ByClients { first } => AddressBook::new(first),
+            Configured::Nowhere | Configured::ByOperator { .. } => AddressBook::default(),
         };
         Addresses { transport, book: Arc::new(book), runtime: PhantomData }
     }

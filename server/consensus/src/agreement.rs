@@ -77,7 +77,7 @@ pub(crate) enum Verdict {
 
 impl Agreement {
     /// Compares the report of a member with those of the others.
-    pub(crate) fn hear(
+    pub(crate) fn compare(
         &mut self,
         voters: &BTreeSet<MemberId>,
         member: MemberId,
@@ -154,7 +154,7 @@ mod tests {
     fn verdicts(voters: &[u64], digests: &[u64]) -> Vec<Verdict> {
         let mut agreement = Agreement::default();
         let report = |(member, digest): (u64, &u64)| {
-            agreement.hear(&members(voters), MemberId(member), seen(256, *digest))
+            agreement.compare(&members(voters), MemberId(member), seen(256, *digest))
         };
         (1..).zip(digests).map(report).collect()
     }
@@ -179,19 +179,19 @@ mod tests {
     fn a_different_apply_level_counts_as_a_different_state() {
         let mut agreement = Agreement::default();
         let voters = members(&[1]);
-        assert_eq!(agreement.hear(&voters, MemberId(1), seen(256, 7)), Verdict::Alike);
+        assert_eq!(agreement.compare(&voters, MemberId(1), seen(256, 7)), Verdict::Alike);
         let raised = DigestReport { apply_level: 2, ..seen(256, 7) };
-        assert_eq!(agreement.hear(&voters, MemberId(2), raised), Verdict::Wrong(members(&[2])));
+        assert_eq!(agreement.compare(&voters, MemberId(2), raised), Verdict::Wrong(members(&[2])));
     }
 
     #[test]
     fn the_number_of_pending_digest_comparisons_is_limited() {
         let mut agreement = Agreement::default();
         for turn in 1..1_000 {
-            agreement.hear(&members(&[1, 2, 3]), MemberId(1), seen(turn * INTERVAL, 7));
+            agreement.compare(&members(&[1, 2, 3]), MemberId(1), seen(turn * INTERVAL, 7));
             assert!(agreement.told.len() <= OPEN_MAX);
         }
         // This report is too late to be compared, and has no effect.
-        assert_eq!(agreement.hear(&members(&[1, 2, 3]), MemberId(2), seen(INTERVAL, 8)), Verdict::Alike);
+        assert_eq!(agreement.compare(&members(&[1, 2, 3]), MemberId(2), seen(INTERVAL, 8)), Verdict::Alike);
     }
 }

@@ -30,7 +30,7 @@ use crate::options::Configured;
 use crate::sync_tracker::SAMPLE_INTERVAL_MS;
 use crate::types::PeerNode;
 
-use plan::{Change, Known};
+use plan::{Change, MemberView};
 
 /// The time between two checks for the first configuration of a new ensemble.
 const CONFIGURED_POLL: Duration = Duration::from_secs(1);
@@ -117,7 +117,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
             );
             return self.configure(configuration.version(), lines).await;
         }
-        let members = self.known_members();
+        let members = self.member_views();
         let unfinished = self.core.membership().get_joint_config().get(1).cloned();
         let plan = plan::next(&configuration, &members, unfinished.as_ref(), self.core.member.id().0);
         if let Some(change) = plan.change {
@@ -161,12 +161,12 @@ impl<R: AsyncRuntime> Reconciler<R> {
     }
 
     /// All members, as this leader sees them.
-    fn known_members(&self) -> BTreeMap<u64, Known> {
+    fn member_views(&self) -> BTreeMap<u64, MemberView> {
         let membership = self.core.membership();
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
         let sync = self.leadership.sync();
         let known = |(id, node): (&u64, &PeerNode)| {
-            let known = Known {
+            let known = MemberView {
                 node: node.clone(),
                 votes: voters.contains(id),
                 keeps_up: sync.as_ref().is_some_and(|sync| sync.keeps_up(*id)),
@@ -223,14 +223,14 @@ impl<R: AsyncRuntime> Reconciler<R> {
     }
 }
 
-/// See [`crate::MemberHandle::settled`].
-pub(crate) async fn settled<R: AsyncRuntime>(core: &Core<R>, patience: Duration) {
+/// See [`crate::MemberHandle::wait_for_membership`].
+pub(crate) async fn wait_for_membership<R: AsyncRuntime>(core: &Core<R>, wait_max: Duration) {
     let settled = async {
         while !is_settled(core).await {
             R::sleep(SETTLED_POLL).await;
         }
     };
-    if R::timeout(patience, settled).await.is_err() {
+    if R::timeout(wait_max, settled).await.is_err() {
         tracing::warn!(
             "the ensemble does not match its configuration yet: the joining servers are not in sync"
         );

@@ -130,7 +130,7 @@ impl Timer {
 impl<R: AsyncRuntime> Core<R> {
     /// Runs the only timer of an idle process, which also calls [`Checks::check`]. Never returns.
     pub(crate) async fn run_elections(&self) {
-        self.keep_a_leader().await;
+        self.run_election_timer().await;
         loop {
             R::sleep(Duration::from_millis(CHECK_INTERVAL_MS)).await;
             self.checks.check();
@@ -139,7 +139,7 @@ impl<R: AsyncRuntime> Core<R> {
 
     /// Sends heartbeats or asks for votes when they are due. Returns when Raft has stopped, or when this disk is
     /// retired, because no member answers a retired one.
-    async fn keep_a_leader(&self) {
+    async fn run_election_timer(&self) {
         let mut timer = Timer::default();
         let mut slept_ms = 0;
         let mut metrics = self.raft.server_metrics();
@@ -211,8 +211,8 @@ impl<R: AsyncRuntime> Core<R> {
             // of this check.
             return Some(RaftObservation { role, heard_ms_ago: Some(since_leader_ms) });
         }
-        let heard = self.raft.with_raft_state(|state| state.vote_last_modified()).await.ok()?;
-        Some(RaftObservation { role, heard_ms_ago: heard.map(ms_ago) })
+        let last_contact = self.raft.with_raft_state(|state| state.vote_last_modified()).await.ok()?;
+        Some(RaftObservation { role, heard_ms_ago: last_contact.map(ms_ago) })
     }
 
     fn role(&self) -> Role {

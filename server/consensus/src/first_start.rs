@@ -37,12 +37,12 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     /// until it is added.
     ///
     /// `random` becomes the id of a new ensemble. When a majority of the participants is there, this function
-    /// waits for the others for at most `patience`.
+    /// waits for the others for at most `wait_max`.
     pub async fn first_start(
         &self,
         random: EnsembleId,
         listed: &[Listed],
-        patience: Duration,
+        wait_max: Duration,
     ) -> Result<(), AdminError> {
         let parts = &self.parts;
         let mut since: Option<R::Instant> = None;
@@ -79,7 +79,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             } else {
                 since = None;
             }
-            let has_waited = since.is_some_and(|since| since.elapsed() >= patience);
+            let has_waited = since.is_some_and(|since| since.elapsed() >= wait_max);
             let decision = founding::decide(listed, parts.core.member.name(), &answers, has_waited);
             let why = match decision {
                 Decision::Found { turn } if turns >= turn * CHECKS_PER_TURN => {
@@ -131,11 +131,13 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             Decision::Found { .. } => {}
             Decision::Outside { why, .. } | Decision::Wait { why } => return Ok(Some(why)),
         }
-        let Some(charter) = founding::charter(participants, ballot, &heard(listed, &answers), random) else {
+        let Some(charter) =
+            founding::charter(participants, ballot, &received_records(listed, &answers), random)
+        else {
             return Ok(Some("other servers are creating an ensemble right now".to_owned()));
         };
         let answers = self.ask_all(listed, &Question::Agree(ballot, charter.clone())).await?;
-        if !founding::is_agreed(participants, ballot, &heard(listed, &answers)) {
+        if !founding::is_agreed(participants, ballot, &received_records(listed, &answers)) {
             return Ok(Some("less than a majority of the servers has agreed to a new ensemble".to_owned()));
         }
         let Charter { ensemble, voters } = charter;
@@ -237,7 +239,7 @@ fn participants(listed: &[Listed]) -> usize {
 }
 
 /// The records of the participants that have answered.
-fn heard(listed: &[Listed], answers: &[Result<Answer, String>]) -> Vec<(PeerNode, Record)> {
+fn received_records(listed: &[Listed], answers: &[Result<Answer, String>]) -> Vec<(PeerNode, Record)> {
     let answered = listed.iter().zip(answers).filter(|(server, _)| server.votes);
     answered
         .filter_map(|(server, answer)| Some((server.node.clone(), answer.as_ref().ok()?.record.clone())))

@@ -87,7 +87,7 @@ impl Record {
 
     /// Applies the request, unless this disk has promised to support a later attempt. The updated record shows the
     /// sender which of the two happened.
-    pub fn hear(&mut self, question: &Question) {
+    pub fn apply(&mut self, question: &Question) {
         match question {
             Question::Promise(ballot) if *ballot > self.promised => self.promised = *ballot,
             Question::Agree(ballot, charter) if *ballot >= self.promised => {
@@ -100,7 +100,7 @@ impl Record {
 
     /// Whether this disk has seen an ensemble other than the one that it agreed to. Creating the agreed ensemble again,
     /// with the same voters, is harmless.
-    fn met_another(&self) -> bool {
+    fn has_seen_other_ensemble(&self) -> bool {
         self.met.is_some_and(|met| self.agreed.as_ref().is_none_or(|(_, charter)| charter.ensemble != met))
     }
 }
@@ -111,10 +111,10 @@ impl Record {
 pub(crate) fn charter(
     participants: usize,
     ballot: Ballot,
-    heard: &[(PeerNode, Record)],
+    replies: &[(PeerNode, Record)],
     random: EnsembleId,
 ) -> Option<Charter> {
-    let promised: Vec<_> = heard.iter().filter(|(_, record)| record.promised == ballot).collect();
+    let promised: Vec<_> = replies.iter().filter(|(_, record)| record.promised == ballot).collect();
     if !is_majority(promised.len(), participants) {
         return None;
     }
@@ -128,10 +128,10 @@ pub(crate) fn charter(
 }
 
 /// Whether a majority of the participants has agreed to what this attempt proposed.
-pub(crate) fn is_agreed(participants: usize, ballot: Ballot, heard: &[(PeerNode, Record)]) -> bool {
+pub(crate) fn is_agreed(participants: usize, ballot: Ballot, replies: &[(PeerNode, Record)]) -> bool {
     let agreed =
         |(_, record): &&(PeerNode, Record)| record.agreed.as_ref().is_some_and(|(at, _)| *at == ballot);
-    is_majority(heard.iter().filter(agreed).count(), participants)
+    is_majority(replies.iter().filter(agreed).count(), participants)
 }
 
 pub(crate) fn is_majority(count: usize, participants: usize) -> bool {
@@ -163,12 +163,12 @@ pub(crate) fn decide(
     answers: &[Result<Answer, String>],
     has_waited: bool,
 ) -> Decision {
-    let heard =
+    let replies =
         || listed.iter().zip(answers).filter_map(|(server, answer)| Some((server, answer.as_ref().ok()?)));
     if let Some((server, answer, ensemble)) =
-        heard().find_map(|(server, answer)| Some((server, answer, answer.disk.ensemble?)))
+        replies().find_map(|(server, answer)| Some((server, answer, answer.disk.ensemble?)))
     {
-        let own = heard().find(|(server, _)| server.node.name == me).map(|(_, answer)| answer.disk.member);
+        let own = replies().find(|(server, _)| server.node.name == me).map(|(_, answer)| answer.disk.member);
         return Decision::Outside {
             ensemble,
             why: outside(me, own, &server.node.name, answer.in_your_place),
@@ -176,7 +176,7 @@ pub(crate) fn decide(
     }
     let wait = |why: String| Decision::Wait { why };
     let participants = listed.iter().filter(|server| server.votes).count();
-    let present: Vec<_> = heard().filter(|(server, _)| server.votes).collect();
+    let present: Vec<_> = replies().filter(|(server, _)| server.votes).collect();
     let ids: BTreeSet<MemberId> = present.iter().map(|(_, answer)| answer.disk.member).collect();
     if ids.len() < present.len() {
         return wait(
@@ -194,7 +194,7 @@ pub(crate) fn decide(
     }
     if present.len() < participants {
         let missing = missing(listed, answers);
-        if let Some((other, _)) = present.iter().find(|(_, answer)| answer.record.met_another()) {
+        if let Some((other, _)) = present.iter().find(|(_, answer)| answer.record.has_seen_other_ensemble()) {
             return wait(format!(
                 "{} has seen an existing ensemble, but the servers with its data are missing: {missing}; start them, or give {} an \
                  empty directory if that ensemble is lost",

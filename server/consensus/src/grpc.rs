@@ -343,13 +343,13 @@ impl Transport for SharedTransport {
 pub async fn serve(
     listener: TcpListener,
     security: Security,
-    ensemble: MemberHandle<TokioRuntime>,
+    member: MemberHandle<TokioRuntime>,
 ) -> Result<(), tonic::transport::Error> {
     let credentials = match &security {
         Security::Plain | Security::PrivateNetworks | Security::Stores(_) => None,
         Security::Tls(credentials) => Some(credentials.clone()),
     };
-    let service = Service { ensemble, credentials };
+    let service = Service { member, credentials };
     let direct = service.clone();
     let service = PeerServer::new(service).max_decoding_message_size(FRAME_BYTES_MAX);
     let server = Server::builder()
@@ -380,7 +380,7 @@ pub async fn serve(
 
 #[derive(Clone)]
 struct Service {
-    ensemble: MemberHandle<TokioRuntime>,
+    member: MemberHandle<TokioRuntime>,
     /// `None` without certificates.
     credentials: Option<Arc<Credentials>>,
 }
@@ -420,7 +420,7 @@ impl Service {
         let name = self.certified_name(caller)?;
         let hello = Hello::decode(hello?).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let (near, far) = FrameStream::pair();
-        let serving = self.ensemble.accept(hello, name.as_deref(), near);
+        let serving = self.member.accept(hello, name.as_deref(), near);
         Ok((far, serving.map_err(|refusal| to_status(&refusal))?))
     }
 

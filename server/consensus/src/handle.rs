@@ -182,10 +182,10 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         }
     }
 
-    /// Waits at most `patience` until this member's view of the membership matches the configuration. Observers that
+    /// Waits at most `wait_max` until this member's view of the membership matches the configuration. Observers that
     /// have not joined yet are ignored.
-    pub async fn settled(&self, patience: Duration) {
-        configuration::settled(&self.parts.core, patience).await;
+    pub async fn wait_for_membership(&self, wait_max: Duration) {
+        configuration::wait_for_membership(&self.parts.core, wait_max).await;
     }
 
     /// The last applied index, and the content of `/zookeeper/config` at it. Never blocks the thread.
@@ -238,7 +238,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         certified_name: Option<&str>,
         stream: FrameStream,
     ) -> Result<impl Future<Output = ()> + Send + use<R>, Refusal> {
-        self.parts.acceptor.welcome(&hello, certified_name)?;
+        self.parts.acceptor.check_hello(&hello, certified_name)?;
         Ok(self.parts.acceptor.clone().serve_stream(hello, stream))
     }
 

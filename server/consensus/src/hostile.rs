@@ -12,7 +12,7 @@ use crate::founding::{Answer as Founding, Question, Record};
 use crate::link_frame::{FromLeader, ToLeader};
 use crate::peer::Hello;
 use crate::probe::ProbeAnswer;
-use crate::survey::Standing;
+use crate::survey::MemberReport;
 use crate::transfer_frame::{Answer, Header};
 
 /// Decodes the bytes as each kind of message between members. A decoded message must have the same meaning after it is
@@ -22,25 +22,25 @@ use crate::transfer_frame::{Answer, Header};
 /// If the meaning changes.
 pub fn frames(bytes: &[u8]) {
     let bytes = Bytes::copy_from_slice(bytes);
-    again(&bytes, Hello::decode, Hello::encode);
-    again(&bytes, ProbeAnswer::decode, ProbeAnswer::encode);
-    again(&bytes, Standing::decode, Standing::encode);
-    again(&bytes, Question::decode, Question::encode);
-    again(&bytes, Founding::decode, Founding::encode);
-    again(&bytes, Record::decode, Record::encode);
-    again(&bytes, ToLeader::decode, ToLeader::encode);
-    again(&bytes, FromLeader::decode, FromLeader::encode);
-    again(&bytes, codec::decode_membership, codec::encode_membership);
-    again(&bytes, codec::decode_append::<Tokio>, codec::encode_append);
-    again(&bytes, codec::decode_append_result::<Tokio>, codec::encode_append_result);
-    again(&bytes, codec::decode_vote_request::<Tokio>, codec::encode_vote_request);
-    again(&bytes, codec::decode_vote_response::<Tokio>, codec::encode_vote_response);
-    again(&bytes, codec::decode_transfer::<Tokio>, codec::encode_transfer);
-    again(&bytes, Header::decode, Header::encode);
-    again(&bytes, Answer::decode, Answer::encode);
+    check_round_trip(&bytes, Hello::decode, Hello::encode);
+    check_round_trip(&bytes, ProbeAnswer::decode, ProbeAnswer::encode);
+    check_round_trip(&bytes, MemberReport::decode, MemberReport::encode);
+    check_round_trip(&bytes, Question::decode, Question::encode);
+    check_round_trip(&bytes, Founding::decode, Founding::encode);
+    check_round_trip(&bytes, Record::decode, Record::encode);
+    check_round_trip(&bytes, ToLeader::decode, ToLeader::encode);
+    check_round_trip(&bytes, FromLeader::decode, FromLeader::encode);
+    check_round_trip(&bytes, codec::decode_membership, codec::encode_membership);
+    check_round_trip(&bytes, codec::decode_append::<Tokio>, codec::encode_append);
+    check_round_trip(&bytes, codec::decode_append_result::<Tokio>, codec::encode_append_result);
+    check_round_trip(&bytes, codec::decode_vote_request::<Tokio>, codec::encode_vote_request);
+    check_round_trip(&bytes, codec::decode_vote_response::<Tokio>, codec::encode_vote_response);
+    check_round_trip(&bytes, codec::decode_transfer::<Tokio>, codec::encode_transfer);
+    check_round_trip(&bytes, Header::decode, Header::encode);
+    check_round_trip(&bytes, Answer::decode, Answer::encode);
 }
 
-fn again<T>(bytes: &Bytes, decode: impl Fn(Bytes) -> Decoded<T>, encode: impl Fn(&T) -> Bytes) {
+fn check_round_trip<T>(bytes: &Bytes, decode: impl Fn(Bytes) -> Decoded<T>, encode: impl Fn(&T) -> Bytes) {
     let Ok(message) = decode(bytes.clone()) else { return };
     let written = encode(&message);
     let read = decode(written.clone()).expect("what was encoded here");
@@ -56,7 +56,7 @@ mod tests {
 
     /// Generates plausible input: bytes that are often a kind or a flag, then numbers of four and eight bytes that are
     /// often small.
-    fn believable() -> impl Strategy<Value = Vec<u8>> {
+    fn plausible() -> impl Strategy<Value = Vec<u8>> {
         let piece = prop_oneof![
             (0..4u8).prop_map(|byte| vec![byte]),
             (0..9u32).prop_map(|number| number.to_be_bytes().to_vec()),
@@ -72,7 +72,7 @@ mod tests {
         }
 
         #[test]
-        fn believable_bytes(bytes in believable()) {
+        fn plausible_bytes(bytes in plausible()) {
             frames(&bytes);
         }
     }

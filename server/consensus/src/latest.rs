@@ -54,9 +54,9 @@ mod tests {
     use super::*;
 
     /// Records its number when it is woken.
-    struct Noted(usize, Arc<Mutex<Vec<usize>>>);
+    struct RecordingWaker(usize, Arc<Mutex<Vec<usize>>>);
 
-    impl Wake for Noted {
+    impl Wake for RecordingWaker {
         fn wake(self: Arc<Self>) {
             self.1.lock().push(self.0);
         }
@@ -79,7 +79,8 @@ mod tests {
         // More tasks than tokio wakes in one batch.
         let mut waiting: Vec<_> =
             (0..100).map(|_| Box::pin(latest.until(|value| (value > 1).then_some(value)))).collect();
-        let wakers: Vec<_> = (0..100).map(|task| Waker::from(Arc::new(Noted(task, woken.clone())))).collect();
+        let wakers: Vec<_> =
+            (0..100).map(|task| Waker::from(Arc::new(RecordingWaker(task, woken.clone())))).collect();
         let mut poll_all = || {
             let polled = waiting.iter_mut().zip(&wakers);
             let polled = polled.map(|(task, waker)| task.as_mut().poll(&mut Context::from_waker(waker)));

@@ -7,7 +7,7 @@ mod appends;
 mod apply_level;
 mod hand_over;
 mod links;
-mod upkeep;
+mod maintenance;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -58,7 +58,7 @@ struct TermState<R: AsyncRuntime> {
     sessions: SessionClock,
     /// Sorted, because all links are notified in this order when holding ends, and a simulation has to repeat it.
     links: BTreeMap<Origin, mpsc::Sender<Bytes>>,
-    /// Gets the result of each append; see [`Leadership::resolve_fates`].
+    /// Gets the result of each append; see [`Leadership::await_append_results`].
     fates: mpsc::Sender<(Origin, AppendResult<R>)>,
     sync: SyncTracker,
     /// Whether new proposals are held back because leadership is being handed over. The next leader gets them.
@@ -129,7 +129,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             agreement: Agreement::default(),
         });
         self.changed.notify_waiters();
-        detach::<R>(self.clone().resolve_fates(term, resolving));
+        detach::<R>(self.clone().await_append_results(term, resolving));
         // The first clients of a new server already get the newest behaviour.
         self.raise_apply_level(term);
     }

@@ -251,16 +251,16 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         let mut is_gone = false;
         loop {
             match self.probe_leader(lost).await {
-                Probed::Answers => return,
+                ProbeResult::Answers => return,
                 // On a busy machine the leader may still run. `elections.rs` waits longer before it starts an election.
-                Probed::Silent if !is_gone => continue,
+                ProbeResult::Silent if !is_gone => continue,
                 // Perhaps only the old connection is broken. The next probe uses a new one.
-                Probed::Gone if !is_gone => {
+                ProbeResult::Gone if !is_gone => {
                     is_gone = true;
                     R::sleep(ELECTION_HINT_INTERVAL).await;
                     continue;
                 }
-                Probed::Silent | Probed::Gone => {}
+                ProbeResult::Silent | ProbeResult::Gone => {}
             }
             // A candidate that has asked for votes meanwhile gets as much time as a leader.
             while let Some(left) = self.lease_left().await {
@@ -275,29 +275,30 @@ impl<R: AsyncRuntime> LeaderLink<R> {
 
     /// Returns how much longer this member refuses to vote, after its last message from a leader or a candidate.
     async fn lease_left(&self) -> Option<Duration> {
-        let heard = self.core.raft.with_raft_state(|state| state.vote_last_modified()).await.ok()??;
-        Duration::from_millis(LEADER_LEASE_MS).checked_sub(heard.elapsed())
+        let last_contact =
+            self.core.raft.with_raft_state(|state| state.vote_last_modified()).await.ok()??;
+        Duration::from_millis(LEADER_LEASE_MS).checked_sub(last_contact.elapsed())
     }
 
     /// Checks whether the leader still answers. It may have closed only one stream.
-    async fn probe_leader(&self, leader: MemberId) -> Probed {
-        let Some((known, address)) = self.leader_address() else { return Probed::Gone };
+    async fn probe_leader(&self, leader: MemberId) -> ProbeResult {
+        let Some((known, address)) = self.leader_address() else { return ProbeResult::Gone };
         if known != leader {
-            return Probed::Answers;
+            return ProbeResult::Answers;
         }
         let probe = async {
             self.addresses.open(address, self.core.member.probe_hello()).await?.call(Bytes::new()).await
         };
         match R::timeout(ELECTION_HINT_INTERVAL, probe).await {
-            Ok(Ok(_)) => Probed::Answers,
-            Ok(Err(_)) => Probed::Gone,
-            Err(_) => Probed::Silent,
+            Ok(Ok(_)) => ProbeResult::Answers,
+            Ok(Err(_)) => ProbeResult::Gone,
+            Err(_) => ProbeResult::Silent,
         }
     }
 }
 
 /// The result of probing a leader that closed its link.
-enum Probed {
+enum ProbeResult {
     Answers,
     /// The leader cannot be reached.
     Gone,

@@ -15,7 +15,7 @@ use crate::shares::Shares;
 
 /// The files of the log, on any kind of disk.
 trait Files: Send + Sync {
-    fn filling(&self) -> Filling;
+    fn filling(&self) -> FillLevel;
     /// See [`LogReader::bytes_after`].
     fn bytes_after(&self, index: u64) -> u64;
     /// See [`LogReader::last_before`].
@@ -30,11 +30,11 @@ struct FilesOf<D: Disk> {
 }
 
 impl<D: Disk> Files for FilesOf<D> {
-    fn filling(&self) -> Filling {
+    fn filling(&self) -> FillLevel {
         let FilesOf { log, reserve } = self;
         let next_bytes = if log.has_next_segment() { reserve.segment_bytes() } else { 0 };
         let segment_bytes_max = reserve.room_bytes().max(next_bytes);
-        Filling { bytes: log.bytes(), lacks_room: reserve.lacks_room(), segment_bytes_max }
+        FillLevel { bytes: log.bytes(), lacks_room: reserve.lacks_room(), segment_bytes_max }
     }
 
     fn bytes_after(&self, index: u64) -> u64 {
@@ -52,7 +52,7 @@ impl<D: Disk> Files for FilesOf<D> {
 
 /// The fill level of the log.
 #[derive(Clone, Copy, Debug)]
-struct Filling {
+struct FillLevel {
     /// See [`LogReader::bytes`].
     bytes: u64,
     /// See [`Reserve::lacks_room`].
@@ -62,7 +62,7 @@ struct Filling {
     segment_bytes_max: u64,
 }
 
-impl Filling {
+impl FillLevel {
     /// Whether an entry fits. An entry that is longer than the share of the log is accepted if it is the only
     /// one.
     fn takes(self, bytes: u64, shares: Shares) -> bool {
@@ -184,13 +184,13 @@ mod tests {
     #[test]
     fn an_entry_is_accepted_if_it_fits_the_log_limit_or_the_log_is_empty() {
         let shares = Shares { snapshot_after_bytes: 50, log_bytes_max: 100, snapshot_bytes_max: 1 };
-        let filling = |bytes| Filling { bytes, lacks_room: false, segment_bytes_max: u64::MAX };
+        let filling = |bytes| FillLevel { bytes, lacks_room: false, segment_bytes_max: u64::MAX };
         for (bytes, entry, takes) in
             [(0, 10, true), (90, 10, true), (91, 10, false), (0, 500, true), (1, 500, false)]
         {
             assert_eq!(filling(bytes).takes(entry, shares), takes, "{entry} after {bytes}");
         }
-        let full = |segment_bytes_max| Filling { lacks_room: true, segment_bytes_max, ..filling(0) };
+        let full = |segment_bytes_max| FillLevel { lacks_room: true, segment_bytes_max, ..filling(0) };
         assert!(full(SEGMENT_OVERHEAD_BYTES + 50).takes(50, shares));
         assert!(!full(SEGMENT_OVERHEAD_BYTES + 50).takes(51, shares), "it would need a longer segment");
         assert!(!full(0).takes(1, shares));

@@ -16,7 +16,7 @@ use zke_tree::{ApplyLevelTooNew, EnsembleId, MemberId, Origin, expect_apply_leve
 use crate::peer::{Hello, StreamKind};
 
 /// Writes an identity, and returns after it is durable.
-type Keep = Box<dyn Fn(&Identity) -> Result<(), StorageError> + Send + Sync>;
+type Persist = Box<dyn Fn(&Identity) -> Result<(), StorageError> + Send + Sync>;
 
 /// This process and its disk: the identity, the name for other members, and the incarnation.
 pub struct Member {
@@ -26,7 +26,7 @@ pub struct Member {
     joins_by_itself: bool,
     newest_apply_level: u32,
     identity: Mutex<Identity>,
-    keep: Keep,
+    keep: Persist,
 }
 
 impl Member {
@@ -35,7 +35,7 @@ impl Member {
         joins_by_itself: bool,
         newest_apply_level: u32,
         identity: Identity,
-        keep: Keep,
+        keep: Persist,
     ) -> Member {
         Member { name, joins_by_itself, newest_apply_level, identity: Mutex::new(identity), keep }
     }
@@ -78,21 +78,21 @@ impl Member {
 
     /// Records that this id was removed from its ensemble forever. Durable when this function returns.
     pub fn retire(&self) -> Result<(), StorageError> {
-        self.turn_into(DiskState::Retired)
+        self.set_state(DiskState::Retired)
     }
 
     /// Makes a retired disk blank at the next start. Durable when this function returns.
     pub fn renew(&self) -> Result<(), StorageError> {
-        self.turn_into(DiskState::Renewing)
+        self.set_state(DiskState::Renewing)
     }
 
     /// Records that the state on this disk differs from that of the others. Durable when this function
     /// returns.
     pub fn diverge(&self) -> Result<(), StorageError> {
-        self.turn_into(DiskState::Diverged)
+        self.set_state(DiskState::Diverged)
     }
 
-    fn turn_into(&self, state: DiskState) -> Result<(), StorageError> {
+    fn set_state(&self, state: DiskState) -> Result<(), StorageError> {
         let mut identity = self.identity.lock();
         let changed = Identity { state, ..identity.clone() };
         (self.keep)(&changed)?;
@@ -115,7 +115,7 @@ impl Member {
 
     /// Whether a probe from its own ensemble allows a retired disk to become blank. Without an operator, only
     /// a leader whose configuration contains this server sends such a probe.
-    pub fn is_wanted_again(&self, probe: &Hello) -> bool {
+    pub fn may_rejoin(&self, probe: &Hello) -> bool {
         let own = self.identity.lock();
         self.joins_by_itself
             && own.state == DiskState::Retired
@@ -159,7 +159,7 @@ impl Member {
     }
 
     /// Checks a hello. A blank disk joins the ensemble of the sender if it may.
-    pub fn welcome(&self, hello: &Hello, known: Known<'_>) -> Result<(), Refusal> {
+    pub fn check_hello(&self, hello: &Hello, known: SenderInfo<'_>) -> Result<(), Refusal> {
         let verdict = judge(hello, &self.identity.lock(), self.joins_by_itself, known)?;
         if let Some(ensemble) = verdict {
             self.adopt(ensemble, DiskState::Joining).map_err(|error| match error {
@@ -214,7 +214,7 @@ impl From<Refusal> for io::Error {
 
 /// This member's information about the sender of a hello.
 #[derive(Clone, Copy, Debug)]
-pub struct Known<'a> {
+pub struct SenderInfo<'a> {
     /// Whether the id was removed forever, according to the replicated state.
     pub retired: bool,
     /// The name that has this id in the membership, or `None` if the membership does not contain the id.
@@ -228,7 +228,7 @@ fn judge(
     hello: &Hello,
     own: &Identity,
     joins_by_itself: bool,
-    known: Known<'_>,
+    known: SenderInfo<'_>,
 ) -> Result<Option<EnsembleId>, Refusal> {
     if hello.kind == StreamKind::Probe {
         return Ok(None);
@@ -283,12 +283,12 @@ mod tests {
         }
     }
 
-    const STRANGER: Known<'_> = Known { retired: false, name: None, apply_level: 1 };
+    const STRANGER: SenderInfo<'_> = SenderInfo { retired: false, name: None, apply_level: 1 };
 
     #[test]
     fn an_unknown_member_may_open_only_append_vote_and_snapshot_streams() {
         let own = identity(Some(ENSEMBLE));
-        let member = Known { name: Some("prod-1"), ..STRANGER };
+        let member = SenderInfo { name: Some("prod-1"), ..STRANGER };
         for (kind, newcomer_may) in [
             (StreamKind::Append, true),
             (StreamKind::Vote, true),
@@ -315,17 +315,17 @@ mod tests {
         assert!(matches!(judge(&other, &own, false, STRANGER), Err(Refusal::WrongEnsemble)));
         let lost = Hello { to: Some(MemberId(9)), ..hello() };
         assert!(matches!(judge(&lost, &own, false, STRANGER), Err(Refusal::NotMe)));
-        let retired = Known { retired: true, ..STRANGER };
+        let retired = SenderInfo { retired: true, ..STRANGER };
         assert!(matches!(judge(&hello(), &own, false, retired), Err(Refusal::Retired)));
         assert!(matches!(judge(&other, &own, false, retired), Err(Refusal::WrongEnsemble)));
-        let elsewhere = Known { name: Some("prod-2"), ..STRANGER };
+        let elsewhere = SenderInfo { name: Some("prod-2"), ..STRANGER };
         assert!(matches!(judge(&hello(), &own, false, elsewhere), Err(Refusal::WrongPod)));
     }
 
     #[test]
     fn a_peer_that_does_not_support_the_apply_level_is_refused() {
         let own = identity(Some(ENSEMBLE));
-        let raised = Known { apply_level: 2, ..STRANGER };
+        let raised = SenderInfo { apply_level: 2, ..STRANGER };
         assert!(matches!(judge(&hello(), &own, false, raised), Err(Refusal::TooOld(_))));
         let able = Hello { newest_apply_level: 2, ..hello() };
         assert!(matches!(judge(&able, &own, false, raised), Ok(None)));

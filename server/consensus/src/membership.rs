@@ -13,7 +13,7 @@ use zke_tree::{Command, LogIndex, MemberId, State};
 use zke_wire::ErrorCode;
 
 use crate::admin_error::{AdminError, failed, precondition};
-use crate::claims::NOT_THE_LEADER;
+use crate::batch_check::NOT_THE_LEADER;
 use crate::core::Core;
 use crate::proposals::Outcome;
 use crate::types::{PeerNode, RaftLogId, RaftStoredMembership, TypeConfig};

@@ -57,12 +57,12 @@ const REPEAT_INTERVAL: Duration = Duration::from_millis(HEARTBEAT_INTERVAL_MS);
 pub struct Network<R> {
     member: Arc<Member>,
     addresses: Arc<Addresses<R>>,
-    away: Arc<Away>,
+    unreachable_members: Arc<UnreachableMembers>,
 }
 
 impl<R> Network<R> {
     pub fn new(member: Arc<Member>, addresses: Arc<Addresses<R>>) -> Network<R> {
-        Network { member, addresses, away: Arc::default() }
+        Network { member, addresses, unreachable_members: Arc::default() }
     }
 }
 
@@ -73,7 +73,7 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network<R> {
         PeerClient {
             member: self.member.clone(),
             addresses: self.addresses.clone(),
-            away: self.away.clone(),
+            unreachable_members: self.unreachable_members.clone(),
             target: MemberId(target),
             node: node.clone(),
             appends: Arc::default(),
@@ -85,7 +85,7 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network<R> {
 pub struct PeerClient<R> {
     member: Arc<Member>,
     addresses: Arc<Addresses<R>>,
-    away: Arc<Away>,
+    unreachable_members: Arc<UnreachableMembers>,
     target: MemberId,
     node: PeerNode,
     /// The append stream, which stays open between heartbeats. openraft uses it for one operation at a time, so the
@@ -96,21 +96,23 @@ pub struct PeerClient<R> {
 /// Members that could not be reached at the last attempt. There are many attempts per second, and openraft would log
 /// each.
 #[derive(Default)]
-struct Away(Mutex<BTreeSet<MemberId>>);
+struct UnreachableMembers(Mutex<BTreeSet<MemberId>>);
 
-impl Away {
+impl UnreachableMembers {
     /// Logs that a member cannot be reached, with the first error, and that it can be reached again.
     fn note(&self, member: MemberId, places: impl Fn() -> String, error: Option<&io::Error>) {
-        let mut away = self.0.lock();
+        let mut unreachable_members = self.0.lock();
         match error {
-            Some(error) if away.insert(member) => {
+            Some(error) if unreachable_members.insert(member) => {
                 tracing::warn!(
                     to = places(),
                     error = error as &dyn std::error::Error,
                     "cannot reach a member"
                 );
             }
-            None if away.remove(&member) => tracing::info!(to = places(), "reached a member again"),
+            None if unreachable_members.remove(&member) => {
+                tracing::info!(to = places(), "reached a member again")
+            }
             _ => {}
         }
     }
@@ -129,7 +131,7 @@ impl<R: AsyncRuntime> PeerClient<R> {
 
     async fn open(&self, kind: StreamKind) -> io::Result<FrameStream> {
         let opened = self.addresses.open(self.node.clone(), self.hello(kind)?).await;
-        self.away.note(self.target, || self.places(), opened.as_ref().err());
+        self.unreachable_members.note(self.target, || self.places(), opened.as_ref().err());
         opened.inspect_err(|error| self.member.on_refusal(error))
     }
 

@@ -19,12 +19,12 @@ use crate::probe::ProbeAnswer;
 use crate::types::PeerNode;
 
 /// Writes a record, and returns after it is durable.
-type Keep = Box<dyn Fn(&[u8]) -> Result<(), StorageError> + Send + Sync>;
+type Persist = Box<dyn Fn(&[u8]) -> Result<(), StorageError> + Send + Sync>;
 
 /// The record of what this disk has promised and agreed to.
 pub(crate) struct Promises {
     record: Mutex<Record>,
-    keep: Keep,
+    keep: Persist,
 }
 
 impl Promises {
@@ -78,7 +78,7 @@ impl Promises {
     ) -> Result<Answer, StorageError> {
         let identity = core.member.identity();
         let record = match identity.ensemble {
-            None => self.change(|record| record.hear(&question))?,
+            None => self.change(|record| record.apply(&question))?,
             Some(_) => self.record(),
         };
         let in_your_place = {

@@ -108,7 +108,7 @@ impl Proposals {
     }
 
     /// Called when a command of this process was applied. Passes the result to its waiter.
-    pub fn hear(&self, applied: &Applied<'_>) {
+    pub fn on_applied(&self, applied: &Applied<'_>) {
         let mut waiters = self.waiters.lock();
         if let Some(waiter) = waiters.remove(&applied.sequence) {
             // If this fails, the caller has stopped waiting. The command was applied anyway.

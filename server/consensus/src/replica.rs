@@ -25,7 +25,7 @@ use crate::types::{RaftEntry, RaftLogId, RaftStoredMembership};
 
 /// The longest time that a task of Raft waits for the state's lock, which apply may hold. A longer wait would delay
 /// heartbeats.
-const STATE_PATIENCE: Duration = Duration::from_millis(10);
+const STATE_LOCK_TIMEOUT: Duration = Duration::from_millis(10);
 /// The pause before the task tries again, in which the other tasks of its thread can run.
 const CHECK_PAUSE: Duration = Duration::from_millis(10);
 
@@ -114,7 +114,7 @@ impl Replica {
 
     /// Like `peek`, but returns `None` if apply holds the lock.
     pub fn try_peek<T>(&self, read: impl FnOnce(&State) -> T) -> Option<T> {
-        self.state.try_read_for(STATE_PATIENCE).map(|state| read(&state))
+        self.state.try_read_for(STATE_LOCK_TIMEOUT).map(|state| read(&state))
     }
 
     /// Whether the state is unlocked at this moment.
@@ -242,7 +242,7 @@ impl Replica {
             let applied = crate::fault::told(applied);
             self.observer.applied(state, &applied, own);
             if own {
-                self.proposals.hear(&applied);
+                self.proposals.on_applied(&applied);
                 last_own = Some(applied.sequence);
             }
         });

@@ -28,7 +28,7 @@ const SESSION_ENDINGS: usize = 5;
 
 /// The data of a replicated session that the clock needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Timed {
+pub struct SessionTiming {
     pub id: SessionId,
     pub timeout_ms: i32,
     pub attach_epoch: u32,
@@ -78,13 +78,13 @@ impl SessionClock {
         &mut self,
         elapsed_ms: u64,
         step_ms_max: u64,
-        sessions: impl AsRef<[Timed]>,
+        sessions: impl AsRef<[SessionTiming]>,
     ) -> Vec<(SessionId, u32)> {
         self.now_ms += elapsed_ms.min(step_ms_max);
         let sessions = sessions.as_ref();
         let mut due = Vec::new();
         for &session in sessions {
-            let Timed { id, timeout_ms, attach_epoch, .. } = session;
+            let SessionTiming { id, timeout_ms, attach_epoch, .. } = session;
             match self.deadlines.get(&id) {
                 Some(deadline) if deadline.attach_epoch == attach_epoch => {
                     let end_ms = self.end_ms(deadline);
@@ -104,7 +104,7 @@ impl SessionClock {
         due.sort_unstable_by_key(|(end_ms, session)| (*end_ms, session.id));
         let mut expired = Vec::new();
         let mut endings = 0;
-        for (_, Timed { id, timeout_ms, attach_epoch, ephemerals }) in due {
+        for (_, SessionTiming { id, timeout_ms, attach_epoch, ephemerals }) in due {
             endings += SESSION_ENDINGS + ephemerals;
             if endings > ENDINGS_MAX && !expired.is_empty() {
                 break;
@@ -161,16 +161,18 @@ impl SessionClock {
 mod tests {
     use super::*;
 
-    fn session(id: i64, timeout_ms: i32, attach_epoch: u32) -> Timed {
-        Timed { id: SessionId(id), timeout_ms, attach_epoch, ephemerals: 0 }
+    fn session(id: i64, timeout_ms: i32, attach_epoch: u32) -> SessionTiming {
+        SessionTiming { id: SessionId(id), timeout_ms, attach_epoch, ephemerals: 0 }
     }
 
     #[test]
     fn sessions_expire_in_limited_steps_until_all_have_expired() {
         let mut clock = SessionClock::new(0);
         let sizes = [ENDINGS_MAX / 2, ENDINGS_MAX / 2, 0, 2 * ENDINGS_MAX, 0];
-        let mut sessions: Vec<Timed> =
-            (0..).zip(sizes).map(|(id, ephemerals)| Timed { ephemerals, ..session(id, 500, 0) }).collect();
+        let mut sessions: Vec<SessionTiming> = (0..)
+            .zip(sizes)
+            .map(|(id, ephemerals)| SessionTiming { ephemerals, ..session(id, 500, 0) })
+            .collect();
         clock.advance(0, 500, sessions.clone());
         let mut ended = Vec::new();
         while !sessions.is_empty() {
@@ -185,7 +187,7 @@ mod tests {
     #[test]
     fn a_session_with_many_ephemerals_expires_although_other_sessions_keep_expiring() {
         let mut clock = SessionClock::new(0);
-        let large = Timed { ephemerals: ENDINGS_MAX, ..session(1_000, 500, 0) };
+        let large = SessionTiming { ephemerals: ENDINGS_MAX, ..session(1_000, 500, 0) };
         let ended = (0..100).position(|check| {
             // The first of them ends at this advance, the second one at the next.
             let sessions = [session(check, 500, 0), session(check + 1, 500, 0), large];

@@ -26,7 +26,7 @@ const HEARD_WITHIN: Duration = Duration::from_millis(1_500);
 
 /// The answer of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct MemberReport {
     pub term: Term,
     pub last_zxid: Zxid,
     pub low_on_space: bool,
@@ -44,7 +44,7 @@ pub struct Replication {
     pub is_heard: bool,
 }
 
-impl Standing {
+impl MemberReport {
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
         out.put_u64(self.term.0);
@@ -60,19 +60,19 @@ impl Standing {
     }
 
     /// Ignores bytes after the known fields, so that a later release can add some.
-    pub(crate) fn decode(bytes: Bytes) -> Decoded<Standing> {
+    pub(crate) fn decode(bytes: Bytes) -> Decoded<MemberReport> {
         const MEMBER_BYTES: usize = 17;
         let mut from = Decoder::new(bytes, "answer to a survey");
         let (term, last_zxid, low_on_space) = (Term(from.u64()?), Zxid(from.i64()?), from.bool()?);
         let replication = (0..from.count(MEMBER_BYTES)?).map(|_| {
             Ok((MemberId(from.u64()?), Replication { lag_entries: from.u64()?, is_heard: from.bool()? }))
         });
-        Ok(Standing { term, last_zxid, low_on_space, replication: replication.collect::<Decoded<_>>()? })
+        Ok(MemberReport { term, last_zxid, low_on_space, replication: replication.collect::<Decoded<_>>()? })
     }
 }
 
 impl<R: AsyncRuntime> Acceptor<R> {
-    pub(crate) fn standing(&self) -> Standing {
+    pub(crate) fn report(&self) -> MemberReport {
         let metrics = self.core.raft.metrics().borrow_watched().clone();
         let committed = metrics.local_committed.map_or(0, |log_id| log_id.index);
         let answered = metrics.heartbeat.unwrap_or_default();
@@ -82,7 +82,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
             let is_heard = answered.get(&id).copied().flatten().is_some_and(|at| at.elapsed() < HEARD_WITHIN);
             (MemberId(id), Replication { lag_entries, is_heard })
         });
-        Standing {
+        MemberReport {
             term: Term(metrics.current_term),
             replication: replication.collect(),
             low_on_space: self.space.is_low(),
@@ -93,20 +93,20 @@ impl<R: AsyncRuntime> Acceptor<R> {
 
 impl<R: AsyncRuntime> MemberHandle<R> {
     /// Returns the answers of all members that answer in time, including this one.
-    pub async fn survey(&self) -> BTreeMap<MemberId, Standing> {
+    pub async fn survey(&self) -> BTreeMap<MemberId, MemberReport> {
         let answers = self.status().members.into_iter().map(|(id, node)| async move {
-            Some((id, R::timeout(ANSWER_DEADLINE, self.standing_of(id, node)).await.ok()??))
+            Some((id, R::timeout(ANSWER_DEADLINE, self.report_of(id, node)).await.ok()??))
         });
         join_all(answers).await.into_iter().flatten().collect()
     }
 
-    async fn standing_of(&self, id: MemberId, node: PeerNode) -> Option<Standing> {
+    async fn report_of(&self, id: MemberId, node: PeerNode) -> Option<MemberReport> {
         let own = &self.parts.core.member;
         if id == own.id() {
-            return Some(self.parts.acceptor.standing());
+            return Some(self.parts.acceptor.report());
         }
         let hello = own.hello(StreamKind::Survey, id).ok()?;
         let mut stream = self.parts.addresses.open(node, hello).await.ok()?;
-        Standing::decode(stream.incoming.recv().await?).ok()
+        MemberReport::decode(stream.incoming.recv().await?).ok()
     }
 }

@@ -51,11 +51,11 @@ pub(crate) async fn send<R: AsyncRuntime>(
     let FrameStream { outgoing, mut incoming } = stream;
     in_time::<R, _>(outgoing.send(header.encode())).await?.map_err(|_| peer::closed())?;
     let mut offset = loop {
-        match hear::<R>(&mut incoming).await? {
+        match receive_answer::<R>(&mut incoming).await? {
             Answer::Working => {}
             Answer::From { offset } if offset <= header.file_bytes => break offset,
             Answer::Done { vote } if vote > header.vote => return Ok(vote),
-            answer => return Err(out_of_turn(&answer)),
+            answer => return Err(unexpected_answer(&answer)),
         }
     };
     while offset < header.file_bytes {
@@ -68,10 +68,10 @@ pub(crate) async fn send<R: AsyncRuntime>(
     }
     drop(outgoing);
     loop {
-        match hear::<R>(&mut incoming).await? {
+        match receive_answer::<R>(&mut incoming).await? {
             Answer::Working => {}
             Answer::Done { vote } => return Ok(vote),
-            answer @ Answer::From { .. } => return Err(out_of_turn(&answer)),
+            answer @ Answer::From { .. } => return Err(unexpected_answer(&answer)),
         }
     }
 }
@@ -100,7 +100,7 @@ async fn hand_over<R: AsyncRuntime>(
             None => return Ok(()),
             Some(frame) => match answer(frame)? {
                 Answer::Working => {}
-                answer => return Err(out_of_turn(&answer)),
+                answer => return Err(unexpected_answer(&answer)),
             },
         }
     }
@@ -116,14 +116,14 @@ pub(crate) async fn receive<R: AsyncRuntime>(
     let mut file = working::<R, _>(outgoing, begin::<R>(snapshots, header)).await?;
     let last = header.meta.last_log_id;
     tracing::info!(?last, from = file.offset(), bytes = header.file_bytes, "receives a snapshot");
-    say::<R>(outgoing, &Answer::From { offset: file.offset() }).await?;
+    send_answer::<R>(outgoing, &Answer::From { offset: file.offset() }).await?;
     while file.offset() < header.file_bytes {
         let piece = in_time::<R, _>(incoming.recv()).await?.ok_or_else(peer::closed)?;
         if piece.is_empty() {
             return Err(io::Error::other("a piece of a snapshot has no bytes"));
         }
         file = file.write(piece).await?;
-        say::<R>(outgoing, &Answer::Working).await?;
+        send_answer::<R>(outgoing, &Answer::Working).await?;
     }
     if in_time::<R, _>(incoming.recv()).await?.is_some() {
         return Err(io::Error::other("there are more bytes of a snapshot than were announced"));
@@ -163,11 +163,11 @@ pub(crate) async fn in_time<R: AsyncRuntime, T>(moves: impl Future<Output = T> +
     moved.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "the snapshot transfer makes no progress"))
 }
 
-async fn say<R: AsyncRuntime>(outgoing: &mpsc::Sender<Bytes>, answer: &Answer) -> io::Result<()> {
+async fn send_answer<R: AsyncRuntime>(outgoing: &mpsc::Sender<Bytes>, answer: &Answer) -> io::Result<()> {
     in_time::<R, _>(outgoing.send(answer.encode())).await?.map_err(|_| peer::closed())
 }
 
-async fn hear<R: AsyncRuntime>(incoming: &mut mpsc::Receiver<Bytes>) -> io::Result<Answer> {
+async fn receive_answer<R: AsyncRuntime>(incoming: &mut mpsc::Receiver<Bytes>) -> io::Result<Answer> {
     answer(in_time::<R, _>(incoming.recv()).await?)
 }
 
@@ -175,7 +175,7 @@ fn answer(frame: Option<Bytes>) -> io::Result<Answer> {
     Answer::decode(frame.ok_or_else(peer::closed)?).map_err(io::Error::other)
 }
 
-fn out_of_turn(answer: &Answer) -> io::Error {
+fn unexpected_answer(answer: &Answer) -> io::Error {
     io::Error::other(format!("unexpected answer during a snapshot transfer: {answer:?}"))
 }
 
@@ -281,7 +281,7 @@ mod tests {
             let header = far.incoming.recv().await.expect("it begins with a header");
             let header = Header::decode(header).expect("own encoding");
             let received = receive::<Tokio>(&snapshots, &mut far, &header).await;
-            say::<Tokio>(&far.outgoing, &Answer::Done { vote: vote(3) })
+            send_answer::<Tokio>(&far.outgoing, &Answer::Done { vote: vote(3) })
                 .await
                 .expect("somebody waits for it");
             received

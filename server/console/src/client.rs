@@ -7,47 +7,47 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::time::timeout;
-use zke_front::guest::ClientOrigin;
+use zke_front::client_origin::ClientOrigin;
 use zke_front::login::{Login, Scheme};
 use zke_front::socket;
 use zke_wire::{ConnectRequest, ErrorCode, FrameDecoder, MultiResult, Request, Response, SessionId, Zxid};
 
+use crate::context::RequestContext;
 use crate::problem::Problem;
 use crate::text;
-use crate::visit::Visit;
 
 /// The limit for each answer, and the timeout of the session. An election takes much less.
-const PATIENCE_MS: u16 = 10_000;
+const TIMEOUT_MS: u16 = 10_000;
 const PIPE_BYTES: usize = 64 << 10;
 /// The longest reply is the one to a `multi` of deletes, with 13 bytes for each delete.
 const REPLY_MAX_BYTES: usize = 1 << 20;
 
-pub async fn send(visit: &Visit, request: Request) -> Result<(), Problem> {
-    let max_bytes = visit.console.clients.options.max_message_len;
+pub async fn send(context: &RequestContext, request: Request) -> Result<(), Problem> {
+    let max_bytes = context.console.clients.options.max_message_len;
     // The server would close the connection without an explanation.
-    if visit.console.clients.frames.next(&mut encode(&request)).is_err() {
+    if context.console.clients.frames.next(&mut encode(&request)).is_err() {
         let limit = text::size(max_bytes);
         return Err(Problem::Invalid(format!("The request is longer than {limit} (jute.maxbuffer).")));
     }
     // Use a separate task, because the request must finish even if the browser disconnects.
-    tokio::spawn(connect_and_send(visit.clone(), request)).await.unwrap_or(Err(Problem::NoAnswer))
+    tokio::spawn(connect_and_send(context.clone(), request)).await.unwrap_or(Err(Problem::NoAnswer))
 }
 
-async fn connect_and_send(visit: Visit, request: Request) -> Result<(), Problem> {
+async fn connect_and_send(context: RequestContext, request: Request) -> Result<(), Problem> {
     let (near, far) = tokio::io::duplex(PIPE_BYTES);
     let (from, to) = tokio::io::split(far);
-    let guest = ClientOrigin { peer: visit.peer, encrypted: false, subject: None };
+    let client_origin = ClientOrigin { peer: context.peer, encrypted: false, subject: None };
     let connect = ConnectRequest {
         protocol_version: 0,
         last_zxid_seen: Zxid(0),
-        timeout_ms: PATIENCE_MS.into(),
+        timeout_ms: TIMEOUT_MS.into(),
         session_id: SessionId::NONE,
         password: Bytes::new(),
         read_only: None,
     };
-    let server = socket::serve(&visit.console.clients, guest, connect, BytesMut::new(), from, to);
+    let server = socket::serve(&context.console.clients, client_origin, connect, BytesMut::new(), from, to);
     let client = Client { stream: near, received: BytesMut::new() };
-    tokio::join!(server, client.run(visit.login.as_ref(), &request)).1
+    tokio::join!(server, client.run(context.login.as_ref(), &request)).1
 }
 
 struct Client {
@@ -96,7 +96,7 @@ impl Client {
 
     /// Sends bytes and returns the next frame.
     async fn exchange(&mut self, bytes: &[u8]) -> Result<Bytes, Problem> {
-        let frame = timeout(Duration::from_millis(PATIENCE_MS.into()), async {
+        let frame = timeout(Duration::from_millis(TIMEOUT_MS.into()), async {
             self.stream.write_all(bytes).await.ok()?;
             loop {
                 if let Some(frame) = FrameDecoder::new(REPLY_MAX_BYTES).next(&mut self.received).ok()? {

@@ -9,7 +9,7 @@ use zke_front::stats::LatencySummary;
 pub const INTERVAL: Duration = Duration::from_secs(2);
 const SAMPLES_MAX: usize = 302;
 /// Time limit for getting the lock. The thread also answers probes, so it skips a sample instead of waiting longer.
-const LOCK_PATIENCE: Duration = Duration::from_millis(20);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy)]
 pub struct Sample {
@@ -26,9 +26,9 @@ pub struct Sample {
 
 impl Sample {
     pub fn take(clients: &Clients) -> Option<Self> {
-        let watches = clients.hub.watches.try_lock_for(LOCK_PATIENCE)?.watches();
+        let watches = clients.hub.watches.try_lock_for(LOCK_TIMEOUT)?.watches();
         let connections = clients.hub.connection_count();
-        let state = clients.member.state().try_read_for(LOCK_PATIENCE)?;
+        let state = clients.member.state().try_read_for(LOCK_TIMEOUT)?;
         Some(Self {
             uptime_s: clients.stats.uptime().as_secs_f64(),
             reads: clients.stats.reads.summary(),

@@ -7,9 +7,9 @@ use axum::response::{Html, IntoResponse, Response};
 use maud::{DOCTYPE, Markup, html};
 use zke_wire::{SessionId, path};
 
+use crate::context::RequestContext;
 use crate::problem::Problem;
 use crate::text::{self, PATH_MAX_BYTES, url};
-use crate::visit::Visit;
 
 /// The maximum number of ancestors in a breadcrumb trail. Each link contains its whole path.
 const TRAIL_MAX: usize = 16;
@@ -26,9 +26,9 @@ impl Page {
     }
 }
 
-pub fn respond(visit: &Visit, page: Result<Page, Problem>) -> Response {
-    let page = page.unwrap_or_else(|problem| problem.page(visit));
-    let clients = &visit.console.clients;
+pub fn respond(context: &RequestContext, page: Result<Page, Problem>) -> Response {
+    let page = page.unwrap_or_else(|problem| problem.page(context));
+    let clients = &context.console.clients;
     let member = clients.member.status().name;
     let document = html! {
         (DOCTYPE)
@@ -43,7 +43,7 @@ pub fn respond(visit: &Visit, page: Result<Page, Problem>) -> Response {
             }
             body {
                 a.skip href="#main" { "Skip to content" }
-                (header(visit, &member))
+                (header(context, &member))
                 main #main tabindex="-1" {
                     @if clients.hub.is_read_only() {
                         p.notice.warn { "This member has no quorum. Its nodes and sessions may be out of date." }
@@ -53,7 +53,7 @@ pub fn respond(visit: &Visit, page: Result<Page, Problem>) -> Response {
                 footer {
                     span {
                         "zkd " (env!("CARGO_PKG_VERSION")) " · "
-                        @if visit.may_write() { "This console can change nodes" } @else { "This console is read-only" }
+                        @if context.may_write() { "This console can change nodes" } @else { "This console is read-only" }
                     }
                     button #theme .scripted type="button" { "Light or dark" }
                 }
@@ -63,13 +63,13 @@ pub fn respond(visit: &Visit, page: Result<Page, Problem>) -> Response {
     (page.status, Html(document.into_string())).into_response()
 }
 
-fn header(visit: &Visit, member: &str) -> Markup {
-    let section = visit.uri.path().split('/').nth(2).unwrap_or_default();
+fn header(context: &RequestContext, member: &str) -> Markup {
+    let section = context.uri.path().split('/').nth(2).unwrap_or_default();
     html! {
         header {
             span.brand {
                 img src="/console/icon.svg" alt="" width="26" height="26";
-                strong { (visit.console.settings.ensemble.as_deref().unwrap_or("zkensemble")) }
+                strong { (context.console.settings.ensemble.as_deref().unwrap_or("zkensemble")) }
                 span.muted { (member) }
             }
             nav aria-label="Main" {
@@ -81,22 +81,22 @@ fn header(visit: &Visit, member: &str) -> Markup {
                 input #go type="search" name="q" aria-label="Go to a path, or search"
                     placeholder="Go to /a/path, or search" aria-keyshortcuts="/";
             }
-            @if let Some(login) = &visit.login {
+            @if let Some(login) = &context.login {
                 form.row method="post" action="/console/logout" {
                     span { (login.scheme.name()) ":" (text::short(&login.user)) }
-                    @if visit.is_super() { span.badge.warn { "super user" } }
+                    @if context.is_super() { span.badge.warn { "super user" } }
                     button { "Log out" }
                 }
             } @else if section != "login" {
-                a.button href=(login_url(visit)) { "Log in" }
+                a.button href=(login_url(context)) { "Log in" }
             }
         }
     }
 }
 
 /// The address of the login, which then returns to the current page.
-pub fn login_url(visit: &Visit) -> String {
-    url("login", &[("next", &visit.uri.to_string())])
+pub fn login_url(context: &RequestContext) -> String {
+    url("login", &[("next", &context.uri.to_string())])
 }
 
 pub fn node_url(path: &str) -> String {
@@ -114,7 +114,7 @@ pub fn session_link(id: SessionId) -> Markup {
 }
 
 /// Links to a node and its ancestors.
-pub fn trail(node: &str) -> Markup {
+pub fn breadcrumbs(node: &str) -> Markup {
     let steps: Vec<&str> = iter::successors(Some(node), |step| path::parent(step)).take(TRAIL_MAX).collect();
     html! {
         nav.trail aria-label="Path" {

@@ -1,6 +1,6 @@
 //! The web console: pages about the ensemble, its tree and its sessions, rendered by the member itself.
 //!
-//! The path of a request: `gate` refuses other hosts and other websites, `visit` finds the identities of the login, and
+//! The path of a request: `gate` refuses other hosts and other websites, `context` finds the identities of the login, and
 //! one of the `pages` reads the state with them. A change goes through a real client connection (`client`).
 //!
 //! The console never shows or changes a node that a client with the same credentials could not. It holds locks that
@@ -9,6 +9,7 @@
 mod acl_text;
 mod chart;
 mod client;
+mod context;
 mod data;
 mod gate;
 mod history;
@@ -19,7 +20,6 @@ mod pages;
 mod paging;
 mod problem;
 mod text;
-mod visit;
 mod walk;
 
 pub use gate::is_local_request;

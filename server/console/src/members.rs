@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zke_consensus::{MemberStatus, Replication, Standing};
+use zke_consensus::{MemberReport, MemberStatus, Replication};
 use zke_tree::MemberId;
 
 use crate::text;
@@ -13,7 +13,7 @@ pub struct Member {
     pub is_own: bool,
     pub role: Role,
     pub health: Health,
-    pub standing: Option<Standing>,
+    pub report: Option<MemberReport>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,7 +48,7 @@ impl Role {
 }
 
 impl Health {
-    fn of(answer: Option<&Standing>, replication: Option<&Replication>) -> Self {
+    fn of(answer: Option<&MemberReport>, replication: Option<&Replication>) -> Self {
         match (answer, replication) {
             (_, Some(Replication { is_heard: true, lag_entries: 0 })) => Self::InSync,
             (Some(_), Some(&Replication { lag_entries: entries @ 1.., .. }))
@@ -59,7 +59,7 @@ impl Health {
     }
 
     /// The CSS class and the name.
-    pub fn look(self) -> (&'static str, &'static str) {
+    pub fn class_and_label(self) -> (&'static str, &'static str) {
         match self {
             Self::InSync => ("good", "in sync"),
             Self::Lags { .. } => ("warn", "lags"),
@@ -78,10 +78,10 @@ impl Health {
 }
 
 /// Returns all members in the order of their numbers.
-pub fn of(status: &MemberStatus, survey: &BTreeMap<MemberId, Standing>) -> Vec<Member> {
+pub fn of(status: &MemberStatus, survey: &BTreeMap<MemberId, MemberReport>) -> Vec<Member> {
     // A leader that is cut off still reports that it leads, in an older term.
-    let leaders = survey.iter().filter(|(_, standing)| !standing.replication.is_empty());
-    let leader = leaders.max_by_key(|(_, standing)| standing.term);
+    let leaders = survey.iter().filter(|(_, report)| !report.replication.is_empty());
+    let leader = leaders.max_by_key(|(_, report)| report.term);
     let members = status.members.iter().map(|(id, node)| {
         let health = Health::of(survey.get(id), leader.and_then(|(_, leader)| leader.replication.get(id)));
         let (role, health) = match leader {
@@ -89,8 +89,8 @@ pub fn of(status: &MemberStatus, survey: &BTreeMap<MemberId, Standing>) -> Vec<M
             _ if status.voter_sets.iter().any(|voters| voters.contains(id)) => (Role::Follower, health),
             _ => (Role::Observer, health),
         };
-        let (name, address, standing) = (node.name.clone(), node.address.clone(), survey.get(id).cloned());
-        Member { name, address, is_own: *id == status.identity.member, role, health, standing }
+        let (name, address, report) = (node.name.clone(), node.address.clone(), survey.get(id).cloned());
+        Member { name, address, is_own: *id == status.identity.member, role, health, report }
     });
     let mut members: Vec<Member> = members.collect();
     members.sort_by_key(|member| (member.name.len(), member.name.clone()));
@@ -127,8 +127,12 @@ mod tests {
 
     #[test]
     fn a_member_is_silent_only_if_it_answers_neither_the_leader_nor_the_console() {
-        let answer =
-            Standing { term: Term(1), last_zxid: Zxid(1), low_on_space: false, replication: BTreeMap::new() };
+        let answer = MemberReport {
+            term: Term(1),
+            last_zxid: Zxid(1),
+            low_on_space: false,
+            replication: BTreeMap::new(),
+        };
         let health =
             |answer, lag_entries, is_heard| Health::of(answer, Some(&Replication { lag_entries, is_heard }));
         assert_eq!(health(None, 0, true), Health::InSync);
@@ -145,7 +149,7 @@ mod tests {
             let roles = [Role::Leader, Role::Follower, Role::Follower, Role::Observer];
             let members = roles.into_iter().zip(healths).map(|(role, health)| {
                 let (name, address) = Default::default();
-                Member { name, address, is_own: false, role, health, standing: None }
+                Member { name, address, is_own: false, role, health, report: None }
             });
             verdict(&Vec::from_iter(members)).1
         };

@@ -15,9 +15,9 @@ use axum::Router;
 use axum::routing::{MethodRouter, get, post};
 
 use crate::Console;
+use crate::context::RequestContext;
 use crate::layout::{Page, respond};
 use crate::problem::Problem;
-use crate::visit::Visit;
 use change::Change;
 
 type Route = MethodRouter<Arc<Console>>;
@@ -44,8 +44,8 @@ pub fn routes() -> Router<Arc<Console>> {
         .route("/console/{*other}", page(|_| Err(Problem::NoPage)))
 }
 
-fn page(render: impl Fn(&Visit) -> Result<Page, Problem> + Copy + Send + Sync + 'static) -> Route {
-    get(move |visit: Visit| async move { respond(&visit, visit.in_turn(render).await) })
+fn page(render: impl Fn(&RequestContext) -> Result<Page, Problem> + Copy + Send + Sync + 'static) -> Route {
+    get(move |context: RequestContext| async move { respond(&context, context.run_queued(render).await) })
 }
 
 fn asset(media_type: &'static str, content: &'static str) -> Route {

@@ -5,8 +5,8 @@ use maud::{Markup, html};
 use zke_consensus::NotServing;
 use zke_wire::ErrorCode;
 
+use crate::context::RequestContext;
 use crate::layout::{self, Page};
-use crate::visit::Visit;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Problem {
@@ -50,7 +50,7 @@ impl Problem {
     }
 
     /// A page with nothing but this problem.
-    pub fn page(&self, visit: &Visit) -> Page {
+    pub fn page(&self, context: &RequestContext) -> Page {
         let (title, advice) = self.words();
         let login_helps =
             matches!(self, Self::Refused(ErrorCode::NoAuth) | Self::LoginNeeded | Self::SuperUserNeeded);
@@ -58,7 +58,7 @@ impl Problem {
             section.card.narrow {
                 h1 { (title) }
                 p { (advice) }
-                @if login_helps { a.button.primary href=(layout::login_url(visit)) { "Log in" } }
+                @if login_helps { a.button.primary href=(layout::login_url(context)) { "Log in" } }
             }
         };
         Page { status: self.status(), ..Page::new(title, body) }

@@ -8,9 +8,9 @@ use std::vec;
 
 use zke_wire::Stat;
 
+use crate::context::Reader;
 use crate::paging;
 use crate::text::{PATH_MAX_BYTES, child_path};
-use crate::visit::Reader;
 
 /// The unit of work is the visit of one node. The following amounts each cost about one unit.
 const NAMES_PER_UNIT: usize = 16;

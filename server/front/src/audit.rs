@@ -159,19 +159,19 @@ fn lines(
     match (op, outcome) {
         (WriteOp::Multi { ops }, Ok(Reply::Multi(replies))) => {
             for (op, reply) in ops.iter().zip(replies).filter(|(op, _)| changes(op)) {
-                put(&|| format!("{who}\t{}\tresult=success", what(op, Some(reply))));
+                put(&|| format!("{who}\t{}\tresult=success", operation_fields(op, Some(reply))));
             }
         }
         (WriteOp::Multi { .. }, _) => put(&|| format!("{who}\toperation=multiOperation\tresult=failure")),
         (op, outcome) => {
             let result = if outcome.is_ok() { "success" } else { "failure" };
-            put(&|| format!("{who}\t{}\tresult={result}", what(op, outcome.as_ref().ok())));
+            put(&|| format!("{who}\t{}\tresult={result}", operation_fields(op, outcome.as_ref().ok())));
         }
     }
 }
 
 /// Returns the fields for the operation, the node and further details.
-fn what(op: &WriteOp, reply: Option<&Reply>) -> String {
+fn operation_fields(op: &WriteOp, reply: Option<&Reply>) -> String {
     let (operation, path) = match op {
         WriteOp::Create { path, .. }
         | WriteOp::CreateContainer { path, .. }

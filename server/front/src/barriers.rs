@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use zke_consensus::{AsyncRuntime, MemberHandle};
 
-use crate::connection::{Connection, Ending};
+use crate::connection::{CloseStage, Connection};
 use crate::endings::Cause;
 use crate::hub::Hub;
 
@@ -47,8 +47,8 @@ impl Barriers {
             // An error means that this member no longer serves clients: all connections are being cut, including these.
             let Ok(index) = member.read_barrier().await else {
                 for Sync { connection, .. } in &waiting {
-                    connection.blame(Cause::NotServing);
-                    connection.end(Ending::Cut);
+                    connection.record_cause(Cause::NotServing);
+                    connection.end(CloseStage::Cut);
                 }
                 continue;
             };

@@ -15,17 +15,17 @@ use zke_consensus::clock::Instant;
 use zke_consensus::{AsyncRuntime, MemberHandle, NotServing, Serving, TokioRuntime};
 use zke_wire::FrameDecoder;
 
+use crate::admission_queue::AdmissionQueue;
+use crate::auth_config::{AuthConfig, SharedCredentials};
 use crate::barriers::Barriers;
 use crate::busy_paths::BusyPaths;
-use crate::connection::{Connection, Ending};
+use crate::connection::{CloseStage, Connection};
 use crate::endings::{Cause, Sample};
 use crate::hub::Hub;
-use crate::known::{Known, SharedCredentials};
 use crate::options::Options;
 use crate::refusal_log::RefusalLog;
 use crate::stats::Stats;
 use crate::throttle::Bucket;
-use crate::waiting_room::WaitingRoom;
 
 /// The shortest time without a quorum after which a member serves reads without one. An election takes much less.
 const READ_ONLY_DELAY_MIN: Duration = Duration::from_secs(2);
@@ -33,7 +33,7 @@ const READ_ONLY_DELAY_MIN: Duration = Duration::from_secs(2);
 /// The longest time that a client may leave its answers unread while others need the memory. The socket reports
 /// progress after each 80 KiB or so that the client has read (see the daemon's listener), so a client that reads 30 KiB
 /// per second is never closed.
-const UNREAD_PATIENCE: Duration = Duration::from_secs(3);
+const UNREAD_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time between two checks for pending verdicts and for a shortage of memory.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause between closing two connections during a shortage of memory.
@@ -59,7 +59,7 @@ pub struct Clients<R: AsyncRuntime = TokioRuntime> {
     pub refusal_log: RefusalLog,
     pub busy_paths: BusyPaths,
     /// Holds clients that connect while this member does not serve.
-    pub waiting_room: WaitingRoom,
+    pub admission_queue: AdmissionQueue,
     pub(crate) random: Random,
     known: Arc<SharedCredentials>,
     /// Limits the rate of new connections, if that is configured.
@@ -90,7 +90,7 @@ impl<R: AsyncRuntime> Clients<R> {
             stop: CancellationToken::new(),
             refusal_log: RefusalLog::default(),
             busy_paths: BusyPaths::default(),
-            waiting_room: WaitingRoom::default(),
+            admission_queue: AdmissionQueue::default(),
             random,
             known,
             throttle,
@@ -105,18 +105,18 @@ impl<R: AsyncRuntime> Clients<R> {
             biased;
             () = self.follow_serving() => {}
             () = self.barriers.run(&self.member, &self.hub) => {}
-            () = self.look() => {}
+            () = self.run_periodic_checks() => {}
         }
     }
 
     /// Does the periodic checks. They share one timer, because waking a thread costs more than they do.
-    async fn look(&self) {
+    async fn run_periodic_checks(&self) {
         let mut interval = CHECK_INTERVAL;
         let mut before = self.uptime();
         loop {
             R::sleep(interval).await;
             let now = self.uptime();
-            self.give_verdicts(now, now.saturating_sub(before + interval));
+            self.record_verdicts(now, now.saturating_sub(before + interval));
             before = now;
             interval = CHECK_INTERVAL;
             if self.stats.answers_waiting.get() > 0 || self.stats.unwritten_bytes.get() >= UNREAD_MAX_BYTES {
@@ -126,7 +126,7 @@ impl<R: AsyncRuntime> Clients<R> {
         }
     }
 
-    fn give_verdicts(&self, at: Duration, late: Duration) {
+    fn record_verdicts(&self, at: Duration, late: Duration) {
         let (reads, writes) = (self.stats.reads.summary(), self.stats.writes.summary());
         let sample = Sample {
             at,
@@ -144,11 +144,11 @@ impl<R: AsyncRuntime> Clients<R> {
 
     /// Closes up to `count` connections whose sessions own no ephemeral nodes, and returns their number. The oldest are
     /// closed first, so that a client that reconnects is not disturbed again.
-    pub fn send_away(&self, count: usize) -> usize {
+    pub fn close_to_rebalance(&self, count: usize) -> usize {
         let sent_away = self.hub.connections().into_iter().filter(|connection| {
             let state = self.member.state().read();
             let session = state.session(connection.session());
-            session.is_some_and(|session| session.num_ephemerals() == 0) && connection.send_away()
+            session.is_some_and(|session| session.num_ephemerals() == 0) && connection.close_to_rebalance()
         });
         sent_away.take(count).count()
     }
@@ -159,15 +159,15 @@ impl<R: AsyncRuntime> Clients<R> {
         let since = connections.iter().filter_map(|one| Some((one.last_write_progress()?, one)));
         let longest = since.min_by_key(|(since, _)| *since);
         if let Some((since, connection)) = longest
-            && self.uptime().saturating_sub(since) >= UNREAD_PATIENCE
+            && self.uptime().saturating_sub(since) >= UNREAD_TIMEOUT
         {
             tracing::warn!(
                 peer = %connection.peer(),
                 "closing a connection: its client does not read, and the memory limit for unsent replies is reached"
             );
             self.stats.unread_closed.add(1);
-            connection.blame(Cause::Unread);
-            connection.end(Ending::Cut);
+            connection.record_cause(Cause::Unread);
+            connection.end(CloseStage::Cut);
         }
     }
 
@@ -218,13 +218,13 @@ impl<R: AsyncRuntime> Clients<R> {
         }
         let may_read = connection.is_read_only() || self.member.lease_holds();
         if !may_read {
-            connection.blame(Cause::NotServing);
+            connection.record_cause(Cause::NotServing);
         }
         may_read
     }
 
     /// Returns the credentials that this server accepts now.
-    pub fn known(&self) -> Arc<Known> {
+    pub fn known(&self) -> Arc<AuthConfig> {
         Arc::clone(&self.known.read())
     }
 

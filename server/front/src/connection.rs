@@ -32,8 +32,8 @@ use zke_tree::{Command, State, WatchTable, WriteOp};
 use zke_wire::{ConnectRequest, ConnectResponse, Id, Response, SessionId, Zxid};
 
 use crate::activity::Activity;
+use crate::client_origin::ClientOrigin;
 use crate::fifo::Fifo;
-use crate::guest::ClientOrigin;
 use crate::identity::Identities;
 use crate::pending::Pending;
 use crate::reads;
@@ -91,10 +91,10 @@ pub struct Connection {
 }
 
 struct Inner {
-    ending: Ending,
+    ending: CloseStage,
     /// The client's request for a session, until it is answered.
     request: Option<Box<ConnectRequest>>,
-    session: Option<Attached>,
+    session: Option<AttachedSession>,
     identities: Identities,
     /// The number of identities that are stored in the replicated session. `None` while the ensemble is below apply
     /// level 2, because then each write has to contain all of them.
@@ -106,7 +106,7 @@ struct Inner {
     held: Option<Box<DeferredReply>>,
     /// Whether an answer was ever held back.
     has_changed_ensemble: bool,
-    fifo: Fifo<Proposed, PendingRead>,
+    fifo: Fifo<ProposedWrite, PendingRead>,
     /// Size of the requests in `fifo`.
     outstanding_bytes: usize,
     outbox: Unsent,
@@ -123,7 +123,7 @@ struct Inner {
 
 /// The stages in which a connection ends. It never returns to an earlier stage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Ending {
+pub enum CloseStage {
     Open,
     /// Takes no further requests, and ends when the pending ones are answered. Only the reader may begin this stage,
     /// since it may hold requests that it has read and not queued yet.
@@ -136,7 +136,7 @@ pub enum Ending {
 
 /// The session of this connection.
 #[derive(Debug, Clone, Copy)]
-struct Attached {
+struct AttachedSession {
     id: SessionId,
     epoch: u32,
     timeout_ms: i32,
@@ -152,7 +152,7 @@ pub struct Arrival {
 }
 
 #[derive(Debug)]
-struct Proposed {
+struct ProposedWrite {
     arrival: Arrival,
     closes: bool,
 }
@@ -186,11 +186,11 @@ impl From<Busy> for Blocked {
 }
 
 impl Connection {
-    pub fn new(id: ConnectionId, guest: &ClientOrigin, access: Access, stats: Arc<Stats>) -> Self {
+    pub fn new(id: ConnectionId, client_origin: &ClientOrigin, access: Access, stats: Arc<Stats>) -> Self {
         Self {
             id,
-            peer: guest.peer,
-            encrypted: guest.encrypted,
+            peer: client_origin.peer,
+            encrypted: client_origin.encrypted,
             access,
             stats,
             received: Counter::default(),
@@ -198,10 +198,10 @@ impl Connection {
             touched: AtomicBool::new(false),
             last_in_ms: AtomicU64::new(0),
             inner: Mutex::new(Inner {
-                ending: Ending::Open,
+                ending: CloseStage::Open,
                 request: None,
                 session: None,
-                identities: Identities::of(guest.peer.ip()),
+                identities: Identities::of(client_origin.peer.ip()),
                 identities_in_log: None,
                 ignored_passwords: 0,
                 sasl: Exchange::default(),
@@ -267,7 +267,7 @@ impl Connection {
     }
 
     /// Moves the connection to the stage `ending`, unless it has already reached a later one.
-    pub fn end(&self, ending: Ending) {
+    pub fn end(&self, ending: CloseStage) {
         self.inner.lock().end(ending, &self.signals, &self.stats);
         self.signals.raise(Signal::Output);
         self.signals.raise(Signal::Progress);
@@ -275,29 +275,29 @@ impl Connection {
 
     /// Cuts the connection because its session has ended or has moved to another connection. If this connection closed
     /// the session, its client still gets the answer.
-    pub fn lose_session(&self) {
+    pub fn on_session_lost(&self) {
         let mut inner = self.inner.lock();
-        if inner.ending < Ending::Flushing {
-            inner.end(Ending::Cut, &self.signals, &self.stats);
+        if inner.ending < CloseStage::Flushing {
+            inner.end(CloseStage::Cut, &self.signals, &self.stats);
         }
     }
 
     /// Cuts the connection because this member stops serving. A client whose reconfig may have caused that still gets
     /// its answer.
-    pub fn lose_server(&self) {
+    pub fn on_serving_stopped(&self) {
         let inner = self.inner.lock();
         let is_answered = inner.has_changed_ensemble && inner.fifo.is_empty();
         drop(inner);
         if !is_answered {
-            return self.end(Ending::Cut);
+            return self.end(CloseStage::Cut);
         }
         self.release();
-        self.end(Ending::Flushing);
+        self.end(CloseStage::Flushing);
     }
 
     /// Whether the connection takes further requests.
     pub fn is_open(&self) -> bool {
-        self.inner.lock().ending == Ending::Open
+        self.inner.lock().ending == CloseStage::Open
     }
 
     /// Returns once the connection is cut.
@@ -356,7 +356,7 @@ impl Connection {
         timeout_ms: i32,
     ) {
         let mut inner = self.inner.lock();
-        inner.session = Some(Attached { id: session, epoch: 0, timeout_ms });
+        inner.session = Some(AttachedSession { id: session, epoch: 0, timeout_ms });
         let read_only = request.read_only.map(|_| true);
         let response = ConnectResponse { timeout_ms, session_id: session, password, read_only };
         self.push(&mut inner, 1, |_, out| response.encode(out));
@@ -367,14 +367,14 @@ impl Connection {
     /// Answers the request to close a session that is for reads only. Nothing about it is written to the log.
     pub fn close_read_only(&self, arrival: Arrival, state: &State, watches: &Watches) {
         self.read(arrival, Read::Close, state, watches);
-        self.end(Ending::Flushing);
+        self.end(CloseStage::Flushing);
     }
 
     /// Waits until the session is attached (true), or the connection begins to end (false).
     pub async fn attached(&self) -> bool {
         self.until(|inner| match inner.session {
             Some(_) => Some(true),
-            None => (inner.ending > Ending::Open).then_some(false),
+            None => (inner.ending > CloseStage::Open).then_some(false),
         })
         .await
     }
@@ -428,10 +428,10 @@ impl Connection {
         member: &MemberHandle<R>,
     ) -> Result<(), Blocked> {
         let mut inner = self.inner.lock();
-        let Some(Attached { id: session, epoch: attach_epoch, .. }) = inner.session else {
+        let Some(AttachedSession { id: session, epoch: attach_epoch, .. }) = inner.session else {
             return Err(Blocked::Over);
         };
-        if inner.ending >= Ending::Flushing {
+        if inner.ending >= CloseStage::Flushing {
             return Err(Blocked::Over);
         }
         let closes = op.is_none();
@@ -459,7 +459,7 @@ impl Connection {
         let identified = identify.as_ref().map(|_| identities.len() as u8);
         pending.propose(member, self, identify, command)?;
         inner.identities_in_log = identified.or(known);
-        inner.fifo.push_write(Proposed { arrival, closes });
+        inner.fifo.push_write(ProposedWrite { arrival, closes });
         inner.waits(arrival, &self.stats);
         Ok(())
     }
@@ -471,7 +471,7 @@ impl Connection {
             (Some(_), Some(session)) => {
                 Some(u64::try_from(session.timeout_ms).ok().map(Duration::from_millis))
             }
-            _ => (inner.fifo.is_empty() || inner.ending > Ending::Open).then_some(None),
+            _ => (inner.fifo.is_empty() || inner.ending > CloseStage::Open).then_some(None),
         })
         .await
     }
@@ -489,7 +489,7 @@ impl Connection {
     pub fn read(&self, arrival: Arrival, read: Read, state: &State, watches: &Watches) {
         let mut inner = self.inner.lock();
         let mut asked = PendingRead { arrival, read };
-        if inner.ending >= Ending::Flushing {
+        if inner.ending >= CloseStage::Flushing {
             return;
         }
         let is_first = inner.fifo.is_empty();
@@ -508,7 +508,7 @@ impl Connection {
     /// Queues a sync. Returns the number of the read barrier that it needs, or `None` if the connection is ending.
     pub fn sync(&self, arrival: Arrival, path: String) -> Option<u64> {
         let mut inner = self.inner.lock();
-        if inner.ending >= Ending::Flushing {
+        if inner.ending >= CloseStage::Flushing {
             return None;
         }
         inner.waits(arrival, &self.stats);
@@ -547,9 +547,9 @@ impl Connection {
 pub type Watches = Mutex<WatchTable<ConnectionId>>;
 
 impl Inner {
-    fn end(&mut self, ending: Ending, signals: &Signals, stats: &Stats) {
+    fn end(&mut self, ending: CloseStage, signals: &Signals, stats: &Stats) {
         self.ending = self.ending.max(ending);
-        if self.ending == Ending::Cut {
+        if self.ending == CloseStage::Cut {
             self.trace.has_unanswered |= !self.fifo.is_empty();
             stats.outstanding.sub(self.fifo.clear() as u64);
             stats.outstanding_bytes.sub(mem::take(&mut self.outstanding_bytes) as u64);
@@ -572,7 +572,7 @@ impl Inner {
     }
 
     fn room_unless_closing(&self, room: bool) -> Option<bool> {
-        if self.ending > Ending::Open { Some(false) } else { room.then_some(true) }
+        if self.ending > CloseStage::Open { Some(false) } else { room.then_some(true) }
     }
 
     /// Wakes a waiting reader; returns whether the writer has to be woken too.

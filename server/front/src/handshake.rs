@@ -19,7 +19,7 @@ use zke_tree::Command;
 use zke_wire::{ConnectRequest, FirstBytes, FrameDecoder, SessionId};
 
 use crate::clients::{Clients, Random};
-use crate::connection::{Connection, Ending};
+use crate::connection::{CloseStage, Connection};
 use crate::refusal_log::Reason;
 
 /// The longest time that a client waits here for the state that it has already seen elsewhere. A member that lags
@@ -61,7 +61,7 @@ pub async fn attach<R: AsyncRuntime>(
     match R::timeout(clients.options.sessionless_timeout, begin(clients, connection, request)).await {
         Ok(attached) => attached,
         Err(_) => {
-            connection.end(Ending::Cut);
+            connection.end(CloseStage::Cut);
             false
         }
     }
@@ -75,7 +75,7 @@ async fn begin<R: AsyncRuntime>(
     if !caught_up(clients, &request).await {
         let reason = Reason::Behind { seen: request.last_zxid_seen };
         clients.refusal_log.log(Some(connection.peer().ip()), &reason);
-        connection.end(Ending::Cut);
+        connection.end(CloseStage::Cut);
         return false;
     }
     if connection.is_read_only() {
@@ -107,7 +107,7 @@ fn begin_read_only<R: AsyncRuntime>(
         (_, None) => None,
     };
     let Some((session, password)) = session else {
-        connection.end(Ending::Cut);
+        connection.end(CloseStage::Cut);
         return false;
     };
     let bounds = clients.options.session_timeout;

@@ -22,10 +22,10 @@ use zke_tree::{Applied, Command, Event, LogIndex, Notices, Origin, State, Term, 
 use zke_wire::{EventKind, SessionId, WatcherEvent, Zxid, encode_event};
 
 use crate::audit::Audit;
-use crate::connection::{Access, Connection, ConnectionId, Ending, SharedEvents, Watches};
+use crate::client_origin::ClientOrigin;
+use crate::connection::{Access, CloseStage, Connection, ConnectionId, SharedEvents, Watches};
 use crate::digest_log::DigestLog;
 use crate::endings::{Cause, CloseReason, Endings, Evidence};
-use crate::guest::ClientOrigin;
 use crate::pending::Pending;
 use crate::quota_log::QuotaLog;
 use crate::stats::Stats;
@@ -97,7 +97,7 @@ impl Hub {
 
     /// Admits a new connection. Returns `None` if this member does not serve it now. `may_read_only` means that the
     /// client accepts a connection for reads only where there is no quorum.
-    pub fn admit(&self, guest: &ClientOrigin, may_read_only: bool) -> Option<Arc<Connection>> {
+    pub fn admit(&self, client_origin: &ClientOrigin, may_read_only: bool) -> Option<Arc<Connection>> {
         let mut local = self.local.lock();
         if !(local.serving || local.read_only && may_read_only) {
             return None;
@@ -105,7 +105,7 @@ impl Hub {
         local.admitted += 1;
         let id = ConnectionId(local.admitted);
         let mode = if local.serving { Access::Full } else { Access::ReadOnly };
-        let connection = Arc::new(Connection::new(id, guest, mode, Arc::clone(&self.stats)));
+        let connection = Arc::new(Connection::new(id, client_origin, mode, Arc::clone(&self.stats)));
         local.connections.insert(id, Arc::clone(&connection));
         Some(connection)
     }
@@ -113,7 +113,7 @@ impl Hub {
     /// Removes a connection whose socket is closed, and its watches. The session continues.
     pub fn forget(&self, connection: &Connection) {
         // The connection is cut first, so that the connection arms no watch after its watches were removed.
-        connection.end(Ending::Cut);
+        connection.end(CloseStage::Cut);
         let (session, evidence) = (connection.session(), self.evidence(connection));
         let mut local = self.local.lock();
         local.connections.remove(&connection.id());
@@ -133,8 +133,8 @@ impl Hub {
         let connection = local.sessions.remove(&session).and_then(|id| local.connections.get(&id).cloned());
         drop(local);
         let connection = connection?;
-        connection.blame(cause);
-        connection.lose_session();
+        connection.record_cause(cause);
+        connection.on_session_lost();
         Some(self.evidence(&connection))
     }
 
@@ -248,15 +248,15 @@ impl Hub {
             (local.serving, local.read_only) = (false, false);
         }
         for connection in self.connections() {
-            connection.blame(Cause::Member(CloseReason::Shutdown));
+            connection.record_cause(Cause::Member(CloseReason::Shutdown));
             connection.stop_reading();
         }
     }
 
     pub fn cut_all(&self) {
         for connection in self.connections() {
-            connection.blame(Cause::NotServing);
-            connection.lose_server();
+            connection.record_cause(Cause::NotServing);
+            connection.on_serving_stopped();
         }
     }
 
@@ -279,7 +279,7 @@ impl Hub {
     }
 
     /// Sends the events of one command to the connections that watch for them.
-    fn tell(&self, events: &[Event]) {
+    fn send_events(&self, events: &[Event]) {
         /// A create or delete has two events. More events, and long ones, are shared by the connections that receive
         /// them.
         const FEW: usize = 2;
@@ -364,7 +364,7 @@ impl Observer for Hub {
         if DigestLog::wants(applied.zxid) {
             self.digests.lock().note(state, applied.zxid);
         }
-        self.tell(applied.events);
+        self.send_events(applied.events);
         self.count_writes(applied.events);
         if own {
             self.quotas.note(applied.over_quota, &self.stats);
@@ -424,8 +424,8 @@ mod tests {
         let hub = Hub::new(Arc::default());
         hub.serve_read_only();
         let peer = ([127, 0, 0, 1], 1).into();
-        let guest = ClientOrigin { peer, encrypted: false, subject: None };
-        let connection = hub.admit(&guest, true).expect("it is content with reads");
+        let client_origin = ClientOrigin { peer, encrypted: false, subject: None };
+        let connection = hub.admit(&client_origin, true).expect("it is content with reads");
         hub.touch(&connection);
         assert!(hub.touched.lock().is_empty());
     }

@@ -14,8 +14,8 @@ use subtle::{Choice, ConstantTimeEq as _};
 use zke_tree::State;
 use zke_wire::Id;
 
+use crate::auth_config::{AuthConfig, Switch};
 use crate::digest_algorithm::DigestAlgorithm;
-use crate::known::{Known, Switch};
 use crate::token::{TokenError, Tokens};
 
 /// Maximum number of identities of one connection. Every member stores the identities of each session that writes. Real
@@ -81,7 +81,7 @@ impl Identities {
     ///
     /// # Errors
     /// [`AuthError`]; the identities are as before.
-    pub fn add(&mut self, scheme: &str, auth: &Bytes, known: &Known) -> Result<(), AuthError> {
+    pub fn add(&mut self, scheme: &str, auth: &Bytes, known: &AuthConfig) -> Result<(), AuthError> {
         match scheme {
             // The address is an identity from the start of the connection, and nothing in the request can change it.
             "ip" => Ok(()),
@@ -142,7 +142,7 @@ impl Identities {
     ///
     /// # Errors
     /// [`AuthError::TooMany`] if the subject is too long. No real subject is that long.
-    pub fn add_certificate(&mut self, subject: String, known: &Known) -> Result<(), AuthError> {
+    pub fn add_certificate(&mut self, subject: String, known: &AuthConfig) -> Result<(), AuthError> {
         if known.x509_super_user.as_ref() == Some(&subject) {
             self.insert(Id::new("super", subject.clone()))?;
         }
@@ -153,7 +153,12 @@ impl Identities {
     ///
     /// # Errors
     /// [`AuthError::TooMany`].
-    pub fn add_sasl(&mut self, user: String, super_users: &[String], known: &Known) -> Result<(), AuthError> {
+    pub fn add_sasl(
+        &mut self,
+        user: String,
+        super_users: &[String],
+        known: &AuthConfig,
+    ) -> Result<(), AuthError> {
         let superuser = super_users.contains(&user) || known.is_super_account(&user);
         self.insert(Id::new("sasl", user))?;
         if superuser { self.add_super() } else { Ok(()) }
@@ -179,7 +184,7 @@ impl Identities {
 
 /// Returns the account that `user:password` proves. `None` if the user never had an account: as in ZooKeeper, every
 /// password is accepted then, and proves only its digest.
-fn account(auth: &[u8], is_super_digest: bool, known: &Known) -> Result<Option<String>, AuthError> {
+fn account(auth: &[u8], is_super_digest: bool, known: &AuthConfig) -> Result<Option<String>, AuthError> {
     let Some(accounts) = &known.accounts else { return Ok(None) };
     let text = String::from_utf8_lossy(auth);
     let (user, password) = text.split_once(':').unwrap_or((&text, ""));
@@ -213,7 +218,7 @@ fn is_multiple(text: &[u8], of: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::known::Accounts;
+    use crate::auth_config::Accounts;
     use crate::secret::Secret;
 
     fn identities() -> Identities {
@@ -234,7 +239,7 @@ mod tests {
     fn authenticating_twice_adds_one_identity() {
         let mut identities = identities();
         for _ in 0..2 {
-            identities.add("digest", &Bytes::from_static(b"user:pass"), &Known::default()).unwrap();
+            identities.add("digest", &Bytes::from_static(b"user:pass"), &AuthConfig::default()).unwrap();
         }
         assert_eq!(
             identities.as_slice(),
@@ -246,7 +251,7 @@ mod tests {
     fn the_super_digest_grants_the_super_identity() {
         let mut identities = identities();
         let super_digests = vec![Secret::new("root:x"), Secret::new("super:lK75jTNcA+U9vtVEw5vB51mj/w4=")];
-        let known = Known { super_digests, ..Known::default() };
+        let known = AuthConfig { super_digests, ..AuthConfig::default() };
         identities.add("digest", &Bytes::from_static(b"super:wrong"), &known).unwrap();
         assert!(!identities.as_slice().contains(&Id::new("super", "")));
         identities.add("digest", &Bytes::from_static(b"super:secret"), &known).unwrap();
@@ -255,12 +260,12 @@ mod tests {
 
     #[test]
     fn the_password_of_an_account_is_checked_for_digest_too() {
-        let mut known = Known {
+        let mut known = AuthConfig {
             sasl_users: Some([("ann".to_owned(), Secret::new("a:b"))].into()),
             super_digests: vec![Secret::new("super:lK75jTNcA+U9vtVEw5vB51mj/w4=")],
-            ..Known::default()
+            ..AuthConfig::default()
         };
-        let schemes = |auth: &'static str, known: &Known| {
+        let schemes = |auth: &'static str, known: &AuthConfig| {
             let mut identities = identities();
             identities.add("digest", &Bytes::from(auth), known).ok()?;
             Some(identities.0.into_iter().map(|id| id.scheme).collect::<Vec<_>>().join(" "))
@@ -279,7 +284,7 @@ mod tests {
     fn unknown_schemes_and_too_many_identities_are_refused() {
         let mut identities = identities();
         let auth = Bytes::from_static(b"x");
-        let known = Known::default();
+        let known = AuthConfig::default();
         assert_eq!(identities.add("sasl", &auth, &known), Err(AuthError::UnknownScheme));
         assert_eq!(identities.add("x509", &auth, &known), Err(AuthError::NoCertificate));
         let added = (0..MAX_IDENTITIES)
@@ -291,7 +296,7 @@ mod tests {
     #[test]
     fn the_total_size_of_the_identities_of_a_connection_is_limited() {
         let user = |len: usize| Bytes::from([vec![b'u'; len], b":p".to_vec()].concat());
-        let (mut digest, known) = (identities(), Known::default());
+        let (mut digest, known) = (identities(), AuthConfig::default());
         assert_eq!(digest.add("digest", &user(MAX_IDENTITY_BYTES), &known), Err(AuthError::TooMany));
         let half = MAX_IDENTITY_BYTES / 2;
         digest.add("digest", &user(half), &known).unwrap();
@@ -313,7 +318,7 @@ mod tests {
     fn a_client_that_names_another_ensemble_is_refused() {
         let ask = |names: Option<&[&str]>, asked: &'static str| {
             let ensembles = names.map(|names| names.iter().map(|name| (*name).to_owned()).collect());
-            let known = Known { ensembles, ..Known::default() };
+            let known = AuthConfig { ensembles, ..AuthConfig::default() };
             let mut identities = identities();
             let answer = identities.add("ensemble", &Bytes::from_static(asked.as_bytes()), &known);
             assert_eq!(identities.as_slice().len(), 1);
@@ -339,14 +344,14 @@ mod tests {
 
     #[test]
     fn digest_can_be_switched_off() {
-        let known = Known { digest: Switch::Off, ..Known::default() };
+        let known = AuthConfig { digest: Switch::Off, ..AuthConfig::default() };
         let refused = identities().add("digest", &Bytes::from_static(b"user:pass"), &known);
         assert_eq!(refused, Err(AuthError::DigestOff));
     }
 
     #[test]
     fn certificates_and_sasl_users_can_be_super() {
-        let known = Known { x509_super_user: Some("CN=root".to_owned()), ..Known::default() };
+        let known = AuthConfig { x509_super_user: Some("CN=root".to_owned()), ..AuthConfig::default() };
         let mut root = identities();
         root.add_certificate("CN=root".to_owned(), &known).unwrap();
         assert_eq!(root.as_slice()[1..], [Id::new("super", "CN=root"), Id::new("x509", "CN=root")]);

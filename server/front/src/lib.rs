@@ -11,20 +11,21 @@
 //! code.
 
 pub mod activity;
+pub mod admission_queue;
 pub mod audit;
+pub mod auth_config;
 pub mod barriers;
 pub mod busy_paths;
+pub mod client_origin;
 pub mod clients;
 pub mod connection;
 pub mod digest_algorithm;
 pub mod digest_log;
 pub mod endings;
 pub mod fifo;
-pub mod guest;
 pub mod handshake;
 pub mod hub;
 pub mod identity;
-pub mod known;
 pub mod login;
 pub mod options;
 mod partial_request;
@@ -40,4 +41,3 @@ pub mod socket;
 pub mod stats;
 pub mod throttle;
 pub mod token;
-pub mod waiting_room;

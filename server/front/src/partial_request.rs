@@ -16,7 +16,7 @@ const SHARE_BYTES: usize = 16 << 10;
 /// Memory for all connections together: 64 of the longest requests at the default of `jute.maxbuffer`.
 const ALL_MAX_BYTES: u64 = 64 << 20;
 /// Time limit for a request to arrive while others need the room. A megabyte takes a tenth of that at 16 Mbit/s.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIME_LIMIT: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The request that one connection is sending.
@@ -26,12 +26,12 @@ pub struct PartialRequest<'a, R: AsyncRuntime> {
     bytes: usize,
     is_reserved: bool,
     begun: R::Instant,
-    patience: Duration,
+    time_limit: Duration,
 }
 
 impl<'a, R: AsyncRuntime> PartialRequest<'a, R> {
     pub fn new(stats: &'a Stats) -> Self {
-        Self { stats, bytes: 0, is_reserved: false, begun: R::Instant::now(), patience: PATIENCE }
+        Self { stats, bytes: 0, is_reserved: false, begun: R::Instant::now(), time_limit: TIME_LIMIT }
     }
 
     /// Records the bytes of an incomplete request, which begin with its length. `is_new` means that other requests were
@@ -53,7 +53,7 @@ impl<'a, R: AsyncRuntime> PartialRequest<'a, R> {
                 self.stats.half_sent_bytes.add(self.bytes as u64);
                 // The wait for room does not count against the sender.
                 (self.is_reserved, self.begun) = (true, R::Instant::now());
-            } else if self.begun.elapsed() >= self.patience {
+            } else if self.begun.elapsed() >= self.time_limit {
                 return false;
             } else {
                 Box::pin(R::sleep(CHECK_INTERVAL)).await;
@@ -69,7 +69,7 @@ impl<'a, R: AsyncRuntime> PartialRequest<'a, R> {
         }
         // Boxed, because this is rare. Otherwise every connection would reserve memory for a timer.
         Box::pin(async {
-            R::sleep_until(self.begun + self.patience).await;
+            R::sleep_until(self.begun + self.time_limit).await;
             while !self.is_full() {
                 R::sleep(CHECK_INTERVAL).await;
             }
@@ -112,7 +112,7 @@ mod tests {
     #[tokio::test]
     async fn a_request_that_reaches_the_memory_limit_can_still_be_completed() {
         let stats = Stats::default();
-        let mut request = PartialRequest { patience: Duration::ZERO, ..PartialRequest::new(&stats) };
+        let mut request = PartialRequest { time_limit: Duration::ZERO, ..PartialRequest::new(&stats) };
         for arrived in [100_000, ALL_MAX_BYTES as usize] {
             request.set(&start_of(ALL_MAX_BYTES as u32, arrived), false);
             assert!(request.has_room().await && request.is_full());
@@ -125,7 +125,7 @@ mod tests {
     async fn a_stuck_partial_request_times_out_and_frees_memory_for_other_requests() {
         let stats = Stats::default();
         let mut stuck =
-            PartialRequest { patience: Duration::from_millis(100), ..PartialRequest::new(&stats) };
+            PartialRequest { time_limit: Duration::from_millis(100), ..PartialRequest::new(&stats) };
         stuck.set(&start_of(ALL_MAX_BYTES as u32, 100_000), false);
         assert!(stuck.has_room().await);
         let mut honest = PartialRequest::new(&stats);
@@ -146,7 +146,7 @@ mod tests {
     #[tokio::test]
     async fn a_slow_request_is_read_as_long_as_there_is_room() {
         let stats = Stats::default();
-        let mut slow = PartialRequest { patience: Duration::ZERO, ..PartialRequest::new(&stats) };
+        let mut slow = PartialRequest { time_limit: Duration::ZERO, ..PartialRequest::new(&stats) };
         slow.set(&start_of(1 << 20, 100_000), false);
         tokio::select! {
             () = slow.overdue() => panic!("there is room"),

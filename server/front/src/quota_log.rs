@@ -29,7 +29,7 @@ impl QuotaLog {
         for OverQuota { path, measure, usage, limit, refused } in over_quota {
             let counter = if *refused { &stats.quota_refused } else { &stats.quota_exceeded };
             counter.add(1);
-            if self.may_tell() {
+            if self.may_log() {
                 // The debug format escapes control characters in the path.
                 let path: String = path.chars().take(SHOWN_CHARS_MAX).collect();
                 tracing::warn!(?path, ?measure, usage, limit, refused, "quota exceeded");
@@ -37,7 +37,7 @@ impl QuotaLog {
         }
     }
 
-    fn may_tell(&self) -> bool {
+    fn may_log(&self) -> bool {
         let now = Instant::now();
         let mut last_line = self.last_line.lock();
         let may = last_line.is_none_or(|last| now - last >= INTERVAL);

@@ -48,7 +48,7 @@ const COST_OF_IDENTITIES: usize = 32 << 10;
 const FEW_READS: usize = 64;
 
 /// The client that sent a request: its rights, and the connection to which its watches belong.
-pub struct Requester<'a> {
+pub struct ReadContext<'a> {
     pub connection: ConnectionId,
     pub session: SessionId,
     pub identities: &'a [Id],
@@ -57,7 +57,7 @@ pub struct Requester<'a> {
     pub reads: &'a Namespaces<Amounts>,
 }
 
-impl Requester<'_> {
+impl ReadContext<'_> {
     /// Counts a read of one node, with this many bytes of data or of its children's names.
     fn count(&self, path: &str, bytes: usize) {
         /// Size of a Stat: ZooKeeper adds it even if the reply has none (`DataTree.STAT_OVERHEAD_BYTES`).
@@ -68,7 +68,7 @@ impl Requester<'_> {
 
 /// The outcome of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Answered {
+pub enum ReadOutcome {
     /// The reply is written, with the events before it. Contains the number of messages.
     Whole(u64),
     /// Only events are written. Contains their number. The rest of the request still has to be answered.
@@ -126,95 +126,95 @@ pub fn answer(
     read: &mut Read,
     xid: i32,
     state: &State,
-    requester: &Requester<'_>,
+    context: &ReadContext<'_>,
     max_bytes: usize,
     out: &mut BytesMut,
     long: &mut Option<ChildrenText>,
-) -> Answered {
+) -> ReadOutcome {
     let before = out.len();
     let zxid = state.last_zxid();
-    if sets_watches(read) && !may_watch(requester) {
+    if sets_watches(read) && !may_watch(context) {
         if matches!(read, Read::SetWatches(_)) {
-            return Answered::WatchesLost;
+            return ReadOutcome::WatchesLost;
         }
         Response::Error(ErrorCode::ThrottledOp).encode(xid, zxid, out);
-        return Answered::Whole(1);
+        return ReadOutcome::Whole(1);
     }
     let response = match read {
         Read::Ping => {
             Response::Empty.encode(xid::PING, zxid, out);
-            return Answered::Whole(1);
+            return ReadOutcome::Whole(1);
         }
         // As in ZooKeeper: nothing was processed, so the reply has no zxid.
         Read::Refused(code @ ErrorCode::Unimplemented) => {
             Response::Error(*code).encode(xid, Zxid::UNKNOWN, out);
-            return Answered::Whole(1);
+            return ReadOutcome::Whole(1);
         }
         Read::Refused(code) => Response::Error(*code),
         Read::Sync { path } => Response::Sync { path: path.clone() },
         Read::Close => Response::Empty,
-        Read::WhoAmI => who_am_i(requester.identities),
+        Read::WhoAmI => who_am_i(context.identities),
         Read::MultiRead { ops } => {
-            let reads = state.reads_of(requester.identities);
+            let reads = state.reads_of(context.identities);
             let around_bytes = (ops.len() + 1) * AROUND_BYTES;
             match multi_read_bytes(&reads, ops) {
                 bytes if bytes > MULTI_READ_MAX_BYTES => Response::Error(ErrorCode::MarshallingError),
-                bytes if bytes + around_bytes > max_bytes => return Answered::TooLong,
+                bytes if bytes + around_bytes > max_bytes => return ReadOutcome::TooLong,
                 bytes => {
                     out.reserve(bytes + around_bytes);
-                    let results = ops.iter().map(|op| read_one(&reads, op, requester));
+                    let results = ops.iter().map(|op| read_one(&reads, op, context));
                     Response::encode_results(results, xid, zxid, out);
-                    return Answered::Whole(1);
+                    return ReadOutcome::Whole(1);
                 }
             }
         }
-        Read::Exists { path, watch } => exists(state, requester, path, *watch),
-        Read::GetData { path, watch } => match state.data(path, requester.identities) {
-            Ok((data, _)) if data.map_or(0, <[u8]>::len) > max_bytes => return Answered::TooLong,
+        Read::Exists { path, watch } => exists(state, context, path, *watch),
+        Read::GetData { path, watch } => match state.data(path, context.identities) {
+            Ok((data, _)) if data.map_or(0, <[u8]>::len) > max_bytes => return ReadOutcome::TooLong,
             Ok((data, stat)) => {
                 if *watch {
-                    requester.watches.lock().arm_data(path, requester.connection);
+                    context.watches.lock().arm_data(path, context.connection);
                 }
-                requester.count(path, data.map_or(0, <[u8]>::len));
+                context.count(path, data.map_or(0, <[u8]>::len));
                 out.reserve(data.map_or(0, <[u8]>::len) + AROUND_BYTES);
                 Response::encode_data(data, &stat, xid, zxid, out);
-                return Answered::Whole(1);
+                return ReadOutcome::Whole(1);
             }
             Err(code) => Response::Error(code),
         },
-        Read::GetAcl { path } => match state.get_acl(path, requester.identities) {
+        Read::GetAcl { path } => match state.get_acl(path, context.identities) {
             Ok((acl, stat)) => Response::Acl { acl, stat },
             Err(code) => Response::Error(code),
         },
-        Read::GetChildren { path, watch, with_stat } => match children(state, requester, path, max_bytes) {
-            Ok(None) => return Answered::TooLong,
+        Read::GetChildren { path, watch, with_stat } => match children(state, context, path, max_bytes) {
+            Ok(None) => return ReadOutcome::TooLong,
             Ok(Some((Children::Many(names), stat))) => {
                 let stat = with_stat.then_some(stat);
                 let (count, name_bytes) = (names.num_children(), names.bytes());
                 let reply = ChildrenReply { xid, zxid, count, name_bytes, stat };
                 if reply.bytes() > max_bytes {
-                    return Answered::TooLong;
+                    return ReadOutcome::TooLong;
                 }
                 if reply.fits() {
                     if *watch {
-                        requester.watches.lock().arm_child(path, requester.connection);
+                        context.watches.lock().arm_child(path, context.connection);
                     }
-                    requester.count(path, name_bytes);
+                    context.count(path, name_bytes);
                     *long = Some(ChildrenText::new(reply, names));
-                    return Answered::Whole(1);
+                    return ReadOutcome::Whole(1);
                 }
                 Response::Error(ErrorCode::MarshallingError)
             }
             Ok(Some((Children::Few(children), stat))) => {
                 let bytes: usize = children.iter().map(|name| size_of::<i32>() + name.len()).sum();
                 if bytes > max_bytes {
-                    return Answered::TooLong;
+                    return ReadOutcome::TooLong;
                 }
                 out.reserve(bytes + AROUND_BYTES);
                 if *watch {
-                    requester.watches.lock().arm_child(path, requester.connection);
+                    context.watches.lock().arm_child(path, context.connection);
                 }
-                requester.count(path, bytes - children.len() * size_of::<i32>());
+                context.count(path, bytes - children.len() * size_of::<i32>());
                 if *with_stat {
                     Response::Children2 { children, stat }
                 } else {
@@ -223,59 +223,59 @@ pub fn answer(
             }
             Err(code) => Response::Error(code),
         },
-        Read::GetAllChildrenNumber { path } => match state.all_children_number(path, requester.identities) {
+        Read::GetAllChildrenNumber { path } => match state.all_children_number(path, context.identities) {
             Ok(number) => Response::ChildrenNumber(i32::try_from(number).unwrap_or(i32::MAX)),
             Err(code) => Response::Error(code),
         },
         Read::GetEphemerals { prefix } => {
-            let paths = state.ephemerals(requester.session, prefix.as_deref().unwrap_or_default());
+            let paths = state.ephemerals(context.session, prefix.as_deref().unwrap_or_default());
             Response::Ephemerals { paths }
         }
         Read::AddWatch { path, recursive } => {
-            let mut watches = requester.watches.lock();
+            let mut watches = context.watches.lock();
             if *recursive {
-                watches.arm_recursive(path, requester.connection);
+                watches.arm_recursive(path, context.connection);
             } else {
-                watches.arm_persistent(path, requester.connection);
+                watches.arm_persistent(path, context.connection);
             }
             Response::AddWatch
         }
         Read::CheckWatches { path, kind } => {
-            watcher_found(requester.watches.lock().is_armed(path, *kind, requester.connection))
+            watcher_found(context.watches.lock().is_armed(path, *kind, context.connection))
         }
         Read::RemoveWatches { path, kind } => {
-            watcher_found(requester.watches.lock().disarm(path, *kind, requester.connection))
+            watcher_found(context.watches.lock().disarm(path, *kind, context.connection))
         }
         Read::SetWatches(watches) => {
-            let events = set_watches(watches.take(WATCHES_AT_A_TIME), state, requester, out);
+            let events = set_watches(watches.take(WATCHES_AT_A_TIME), state, context, out);
             if !watches.is_empty() {
-                return Answered::Part(events);
+                return ReadOutcome::Part(events);
             }
             Response::Empty.encode(xid, zxid, out);
-            return Answered::Whole(events + 1);
+            return ReadOutcome::Whole(events + 1);
         }
     };
     response.encode(xid, zxid, out);
     if out.len() - before > max_bytes {
         out.truncate(before);
-        return Answered::TooLong;
+        return ReadOutcome::TooLong;
     }
-    Answered::Whole(1)
+    ReadOutcome::Whole(1)
 }
 
 /// Checks the length of the names before they are copied, because writes wait meanwhile. Returns `None` if they have more
 /// than `max_bytes`.
 fn children(
     state: &State,
-    requester: &Requester<'_>,
+    context: &ReadContext<'_>,
     path: &str,
     max_bytes: usize,
 ) -> Result<Option<(Children, Stat)>, ErrorCode> {
-    state.data(path, requester.identities)?;
+    state.data(path, context.identities)?;
     match state.copied_names_bytes(path) {
         bytes if bytes > COPIED_NAMES_MAX_BYTES => Err(ErrorCode::MarshallingError),
         bytes if bytes > max_bytes => Ok(None),
-        _ => state.children(path, requester.identities).map(Some),
+        _ => state.children(path, context.identities).map(Some),
     }
 }
 
@@ -287,28 +287,28 @@ fn sets_watches(read: &Read) -> bool {
     }
 }
 
-fn may_watch(requester: &Requester<'_>) -> bool {
-    let watches = requester.watches.lock();
+fn may_watch(context: &ReadContext<'_>) -> bool {
+    let watches = context.watches.lock();
     let all = watches.bytes();
     if all < WATCHES_SHARE_BYTES {
         return true;
     }
     let max = if all < ALL_WATCHES_MAX_BYTES { WATCHES_MAX_BYTES } else { WATCHES_SHARE_BYTES };
-    watches.bytes_of(requester.connection) < max
+    watches.bytes_of(context.connection) < max
 }
 
 /// Arms the watches, and queues the events that the client has missed. Returns the number of these events.
-fn set_watches(some: SetWatches, state: &State, requester: &Requester<'_>, out: &mut BytesMut) -> u64 {
+fn set_watches(some: SetWatches, state: &State, context: &ReadContext<'_>, out: &mut BytesMut) -> u64 {
     let SetWatches { relative_zxid, data, exist, child, persistent, recursive, .. } = some;
-    let missed = Missed::since(state, relative_zxid, data, exist, child, requester.identities);
+    let missed = Missed::since(state, relative_zxid, data, exist, child, context.identities);
     for event in &missed.events {
         encode_event(Zxid::UNKNOWN, event, out);
     }
-    let mut watches = requester.watches.lock();
-    watches.arm_all(&missed, requester.connection);
+    let mut watches = context.watches.lock();
+    watches.arm_all(&missed, context.connection);
     // Missed events of these watches are not reported, as in ZooKeeper.
-    persistent.iter().for_each(|path| watches.arm_persistent(path, requester.connection));
-    recursive.iter().for_each(|path| watches.arm_recursive(path, requester.connection));
+    persistent.iter().for_each(|path| watches.arm_persistent(path, context.connection));
+    recursive.iter().for_each(|path| watches.arm_recursive(path, context.connection));
     missed.events.len() as u64
 }
 
@@ -318,13 +318,13 @@ fn watcher_found(found: bool) -> Response {
 
 /// Answers an exists request. It arms the watch whether or not the node exists, since the client waits for either
 /// change.
-fn exists(state: &State, requester: &Requester<'_>, path: &str, watch: bool) -> Response {
-    let found = state.exists(path, requester.identities);
+fn exists(state: &State, context: &ReadContext<'_>, path: &str, watch: bool) -> Response {
+    let found = state.exists(path, context.identities);
     if watch && matches!(found, Ok(_) | Err(ErrorCode::NoNode)) {
-        requester.watches.lock().arm_data(path, requester.connection);
+        context.watches.lock().arm_data(path, context.connection);
     }
     if found.is_ok() {
-        requester.count(path, 0);
+        context.count(path, 0);
     }
     found.map_or_else(Response::Error, Response::Stat)
 }
@@ -347,14 +347,14 @@ fn multi_read_bytes(reads: &Reads<'_>, ops: &[ReadOp]) -> usize {
 }
 
 /// Executes one read of a multiRead. If it fails, its result is the error.
-fn read_one(reads: &Reads<'_>, op: &ReadOp, requester: &Requester<'_>) -> MultiResult {
+fn read_one(reads: &Reads<'_>, op: &ReadOp, context: &ReadContext<'_>) -> MultiResult {
     let result = match op {
         ReadOp::GetData { path } => reads.get_data(path).map(|(data, stat)| {
-            requester.count(path, data.as_ref().map_or(0, Bytes::len));
+            context.count(path, data.as_ref().map_or(0, Bytes::len));
             MultiResult::Data { data, stat }
         }),
         ReadOp::GetChildren { path } => reads.get_children(path).map(|(children, _)| {
-            requester.count(path, children.iter().map(String::len).sum());
+            context.count(path, children.iter().map(String::len).sum());
             MultiResult::Children { children }
         }),
     };
@@ -387,12 +387,12 @@ mod tests {
     fn the_answer_size_limit_also_applies_to_a_multi_read_of_empty_nodes() {
         let (watches, stats) = (Watches::new(zke_tree::WatchTable::new()), Stats::default());
         let (connection, reads) = (ConnectionId(1), &stats.reads_by_namespace);
-        let requester =
-            Requester { connection, session: SessionId::NONE, identities: &[], watches: &watches, reads };
+        let context =
+            ReadContext { connection, session: SessionId::NONE, identities: &[], watches: &watches, reads };
         let ops = (0..2_000).map(|_| ReadOp::GetData { path: "/".to_owned() }).collect();
         let (mut read, mut out) = (Read::MultiRead { ops }, BytesMut::new());
         let mut within =
-            |max_bytes| answer(&mut read, 1, &State::new(), &requester, max_bytes, &mut out, &mut None);
-        assert_eq!((within(64 << 10), within(1 << 20)), (Answered::TooLong, Answered::Whole(1)));
+            |max_bytes| answer(&mut read, 1, &State::new(), &context, max_bytes, &mut out, &mut None);
+        assert_eq!((within(64 << 10), within(1 << 20)), (ReadOutcome::TooLong, ReadOutcome::Whole(1)));
     }
 }

@@ -160,7 +160,7 @@ pub enum ReadOp {
 
 /// The reason why a request gets no answer and its connection is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Unreadable {
+pub enum RequestError {
     /// The header is incomplete. No answer is possible without a xid.
     #[error("cannot read a request: its frame ends within the header")]
     NoHeader,
@@ -172,17 +172,17 @@ pub enum Unreadable {
 /// Decodes a frame into its xid and what to do with it.
 ///
 /// # Errors
-/// [`Unreadable`]. Any other body that cannot be decoded is answered MarshallingError.
-pub fn decode(mut frame: Bytes) -> Result<(i32, Action), Unreadable> {
-    let xid = frame.try_get_i32().map_err(|_| Unreadable::NoHeader)?;
-    let op = frame.try_get_i32().map_err(|_| Unreadable::NoHeader)?;
+/// [`RequestError`]. Any other body that cannot be decoded is answered MarshallingError.
+pub fn decode(mut frame: Bytes) -> Result<(i32, Action), RequestError> {
+    let xid = frame.try_get_i32().map_err(|_| RequestError::NoHeader)?;
+    let op = frame.try_get_i32().map_err(|_| RequestError::NoHeader)?;
     let Some(op) = OpCode::from_i32(op).filter(|op| *op != OpCode::Check) else {
         return Ok((xid, Action::Foreign));
     };
     let action = match Request::decode(op, frame) {
-        Ok(Request::Sasl { token: None }) => return Err(Unreadable::Credentials),
+        Ok(Request::Sasl { token: None }) => return Err(RequestError::Credentials),
         Ok(request) => sort(request),
-        Err(_) if matches!(op, OpCode::Auth | OpCode::Sasl) => return Err(Unreadable::Credentials),
+        Err(_) if matches!(op, OpCode::Auth | OpCode::Sasl) => return Err(RequestError::Credentials),
         Err(_) => Action::Read(Read::Refused(ErrorCode::MarshallingError)),
     };
     Ok((xid, action))
@@ -377,14 +377,14 @@ mod tests {
 
     #[test]
     fn a_frame_without_a_header_has_no_answer() {
-        assert_eq!(decode(Bytes::from_static(&[0, 0, 0, 1, 0, 0])).unwrap_err(), Unreadable::NoHeader);
+        assert_eq!(decode(Bytes::from_static(&[0, 0, 0, 1, 0, 0])).unwrap_err(), RequestError::NoHeader);
     }
 
     #[test]
     fn credentials_that_cannot_be_read_have_no_answer() {
         let null_token = frame(1, 102, &[255; 4]);
         for request in [frame(1, 100, &[0; 5]), frame(1, 102, &[]), null_token] {
-            assert_eq!(decode(request).unwrap_err(), Unreadable::Credentials);
+            assert_eq!(decode(request).unwrap_err(), RequestError::Credentials);
         }
     }
 }

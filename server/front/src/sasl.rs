@@ -11,7 +11,7 @@ pub mod client;
 use md5::{Digest as _, Md5};
 use subtle::ConstantTimeEq as _;
 
-use crate::known::Users;
+use crate::auth_config::Users;
 use crate::secret::Secret;
 
 /// The name that ZooKeeper gives itself in every mechanism, whatever the host is called.

@@ -17,10 +17,10 @@ use zke_consensus::{AsyncRuntime, Serving};
 use zke_tree::WriteOp;
 use zke_wire::{ConnectRequest, CreateMode, ErrorCode};
 
+use crate::client_origin::ClientOrigin;
 use crate::clients::Clients;
-use crate::connection::{Arrival, Blocked, Connection, Ending, NoRoom, Outbox};
+use crate::connection::{Arrival, Blocked, CloseStage, Connection, NoRoom, Outbox};
 use crate::endings::{Cause, CloseReason};
-use crate::guest::ClientOrigin;
 use crate::handshake;
 use crate::options::Options;
 use crate::partial_request::PartialRequest;
@@ -51,13 +51,13 @@ enum Stop {
 /// that happen once or rarely allocate their own memory while they run.
 pub fn serve<R: AsyncRuntime>(
     clients: &Clients<R>,
-    guest: ClientOrigin,
+    client_origin: ClientOrigin,
     request: ConnectRequest,
     mut buffer: BytesMut,
     mut from: impl AsyncRead + Unpin + Send,
     to: impl AsyncWrite + Unpin + Send,
 ) -> impl Future<Output = bool> {
-    let begun = Box::pin(begin(clients, guest, request));
+    let begun = Box::pin(begin(clients, client_origin, request));
     async move {
         let Some((connection, is_attached)) = begun.await else { return false };
         let flushed = {
@@ -75,7 +75,7 @@ pub fn serve<R: AsyncRuntime>(
                 () = read => false,
                 () = answer_expensive => false,
                 flushed = write => {
-                    connection.blame(Cause::Client);
+                    connection.record_cause(Cause::Client);
                     flushed
                 }
             }
@@ -90,33 +90,33 @@ pub fn serve<R: AsyncRuntime>(
 /// answer is already queued.
 async fn begin<R: AsyncRuntime>(
     clients: &Clients<R>,
-    guest: ClientOrigin,
+    client_origin: ClientOrigin,
     request: ConnectRequest,
 ) -> Option<(Arc<Connection>, bool)> {
     if !clients.may_connect() {
         clients.stats.connections_rejected.add(1);
-        clients.refusal_log.log(Some(guest.peer.ip()), &Reason::Throttled);
+        clients.refusal_log.log(Some(client_origin.peer.ip()), &Reason::Throttled);
         return None;
     }
     let may_read_only = request.read_only == Some(true);
-    let Some(connection) = clients.waiting_room.admit(clients, &guest, may_read_only).await else {
+    let Some(connection) = clients.admission_queue.admit(clients, &client_origin, may_read_only).await else {
         clients.stats.connections_rejected.add(1);
         // Not logged while this member shuts down: its clients connect to the others.
         if let Serving::No(reason) = clients.member.serving().get()
             && !clients.stop.is_cancelled()
         {
-            clients.refusal_log.log(Some(guest.peer.ip()), &Reason::NotServing(reason));
+            clients.refusal_log.log(Some(client_origin.peer.ip()), &Reason::NotServing(reason));
         }
         return None;
     };
-    if let Err(error) = connection.add_first_identities(guest.subject, &clients.known()) {
-        tracing::info!(peer = %guest.peer, %error, "refusing a client's certificate");
+    if let Err(error) = connection.add_first_identities(client_origin.subject, &clients.known()) {
+        tracing::info!(peer = %client_origin.peer, %error, "refusing a client's certificate");
         clients.stats.auth_failures.add(1);
         clients.hub.forget(&connection);
         return None;
     }
     count_received(clients, &connection, 1);
-    connection.heard(clients.uptime());
+    connection.record_received(clients.uptime());
     let is_attached = tokio::select! {
         biased;
         () = connection.cut() => false,
@@ -177,7 +177,7 @@ async fn requests<R: AsyncRuntime>(
                 Ok(None) => break,
                 Err(error) => {
                     clients.refusal_log.log(Some(connection.peer().ip()), &error.into());
-                    connection.blame(Cause::Member(CloseReason::TooLong));
+                    connection.record_cause(Cause::Member(CloseReason::TooLong));
                     return Stop::HungUp;
                 }
             }
@@ -199,7 +199,7 @@ async fn requests<R: AsyncRuntime>(
                 biased;
                 received = received => received,
                 () = stopped => {
-                    connection.end(Ending::Draining);
+                    connection.end(CloseStage::Draining);
                     return Stop::NoMore;
                 }
                 () = overdue => return too_slow(connection),
@@ -207,11 +207,11 @@ async fn requests<R: AsyncRuntime>(
         };
         match received {
             Ok(Received { bytes: 0, .. }) | Err(_) => {
-                connection.blame(Cause::Client);
+                connection.record_cause(Cause::Client);
                 return Stop::HungUp;
             }
             Ok(Received { bytes, room }) => {
-                connection.heard(clients.uptime());
+                connection.record_received(clients.uptime());
                 clients.stats.bytes_received.add(bytes as u64);
                 // A full buffer means that more bytes are waiting, so use larger reads.
                 want = if bytes == room { (room * 2).min(READ_MAX_BYTES) } else { READ_MIN_BYTES };
@@ -260,7 +260,7 @@ async fn receive(
 }
 
 fn too_slow(connection: &Connection) -> Stop {
-    connection.blame(Cause::Member(CloseReason::PartialRequest));
+    connection.record_cause(Cause::Member(CloseReason::PartialRequest));
     tracing::warn!(
         peer = %connection.peer(),
         "closing a connection: a long request is incomplete, and the memory limit for incomplete requests is reached"
@@ -328,13 +328,13 @@ fn handle<R: AsyncRuntime>(
     }
     let bytes = frame.len();
     let Ok((xid, action)) = requests::decode(frame) else {
-        connection.blame(Cause::Member(CloseReason::Invalid));
+        connection.record_cause(Cause::Member(CloseReason::Invalid));
         return Ok(Some(Stop::HungUp));
     };
     let arrival = Arrival { xid, received, bytes };
     let required = &clients.options.required_schemes;
     let presents = matches!(action, Action::Auth { .. } | Action::Sasl { .. });
-    if !required.is_empty() && !presents && !connection.has_proven_itself(xid, required) {
+    if !required.is_empty() && !presents && !connection.check_authenticated(xid, required) {
         clients.refusal_log.log(Some(connection.peer().ip()), &Reason::Anonymous);
         clients.stats.auth_failures.add(1);
         return Ok(Some(Stop::NoMore));
@@ -367,8 +367,8 @@ fn handle<R: AsyncRuntime>(
             connection.read(arrival, refused, &state, &clients.hub.watches);
             drop(state);
             clients.refusal_log.log(Some(connection.peer().ip()), &Reason::Foreign);
-            connection.blame(Cause::Member(CloseReason::Invalid));
-            connection.end(Ending::Draining);
+            connection.record_cause(Cause::Member(CloseReason::Invalid));
+            connection.end(CloseStage::Draining);
             return Ok(Some(Stop::NoMore));
         }
         Action::Write(mut op) => {
@@ -397,13 +397,13 @@ fn handle<R: AsyncRuntime>(
 /// meanwhile.
 async fn wait_for_ensemble<R: AsyncRuntime>(clients: &Clients<R>, connection: &Connection) {
     /// The longest time that a change of the membership may take.
-    const PATIENCE_MAX: Duration = Duration::from_secs(10);
+    const WAIT_MAX: Duration = Duration::from_secs(10);
     if let Some(session_timeout) = connection.changed_ensemble().await {
         // Clients disconnect when they have received nothing for two thirds of the session timeout.
-        let patience = PATIENCE_MAX.min(session_timeout / 2);
+        let wait_max = WAIT_MAX.min(session_timeout / 2);
         tokio::select! {
             biased;
-            () = clients.member.settled(patience) => {}
+            () = clients.member.wait_for_membership(wait_max) => {}
             () = connection.reading_stopped() => {}
         }
         connection.release();

@@ -12,7 +12,7 @@ use std::io;
 use zke_tree::{EnsembleId, MemberId};
 use zke_wire::Zxid;
 
-use crate::blocks::{BlockError, BlockReader, BlockWriter, Flaw, Format};
+use crate::blocks::{BlockError, BlockErrorKind, BlockReader, BlockWriter, Format};
 use crate::codec::{Fields, put_log_id, take_log_id};
 use crate::log::LogId;
 
@@ -162,11 +162,11 @@ fn decode(content: &[u8]) -> Option<ArchiveHeader> {
 fn into_archive(name: &str, BlockError { offset, flaw }: BlockError) -> ArchiveError {
     let file = name.to_owned();
     match flaw {
-        Flaw::Io(source) => ArchiveError::Io { file, offset, source },
-        Flaw::OtherFormat => ArchiveError::NotAnArchive { file },
-        Flaw::Newer { found } => ArchiveError::Newer { file, found, supported: FORMAT.version },
-        Flaw::Short => ArchiveError::Cut { file, offset },
-        Flaw::Excess => ArchiveError::Appended { file, offset },
-        Flaw::Damaged(what) => ArchiveError::Damaged { file, offset, what },
+        BlockErrorKind::Io(source) => ArchiveError::Io { file, offset, source },
+        BlockErrorKind::OtherFormat => ArchiveError::NotAnArchive { file },
+        BlockErrorKind::Newer { found } => ArchiveError::Newer { file, found, supported: FORMAT.version },
+        BlockErrorKind::Short => ArchiveError::Cut { file, offset },
+        BlockErrorKind::Excess => ArchiveError::Appended { file, offset },
+        BlockErrorKind::Damaged(what) => ArchiveError::Damaged { file, offset, what },
     }
 }

@@ -52,11 +52,11 @@ impl Format {
 #[derive(Debug)]
 pub(crate) struct BlockError {
     pub offset: u64,
-    pub flaw: Flaw,
+    pub flaw: BlockErrorKind,
 }
 
 #[derive(Debug)]
-pub(crate) enum Flaw {
+pub(crate) enum BlockErrorKind {
     Io(io::Error),
     /// The file does not start like a file of this format.
     OtherFormat,
@@ -108,7 +108,7 @@ impl<R: io::Read> BlockReader<R> {
 
     /// An error for content that the caller refuses.
     pub fn damaged(&self, what: &'static str) -> BlockError {
-        self.error(Flaw::Damaged(what))
+        self.error(BlockErrorKind::Damaged(what))
     }
 
     /// Like [`io::Read::read`]. Returns 0 only after a valid trailer.
@@ -133,7 +133,7 @@ impl<R: io::Read> BlockReader<R> {
     /// Skips valid blocks and returns the offset where they end.
     pub fn skip_good(&mut self) -> Result<u64, BlockError> {
         match self.verify() {
-            Err(error @ BlockError { flaw: Flaw::Io(_), .. }) => Err(error),
+            Err(error @ BlockError { flaw: BlockErrorKind::Io(_), .. }) => Err(error),
             Err(BlockError { offset, .. }) => Ok(offset),
             Ok(()) => Ok(self.offset),
         }
@@ -143,13 +143,15 @@ impl<R: io::Read> BlockReader<R> {
         let mut header = self.fetch(PREFIX_BYTES)?;
         let mut fields = Fields(&header);
         let (magic, version, len) = (fields.array(), fields.u8(), fields.u32());
-        let (Some(version), Some(len)) = (version, len) else { return Err(self.error(Flaw::Short)) };
+        let (Some(version), Some(len)) = (version, len) else {
+            return Err(self.error(BlockErrorKind::Short));
+        };
         if magic != Some(format.magic) {
-            return Err(self.error(Flaw::OtherFormat));
+            return Err(self.error(BlockErrorKind::OtherFormat));
         }
         // Check the version before the checksum, because a newer version may have another header.
         if version > format.version {
-            return Err(self.error(Flaw::Newer { found: version }));
+            return Err(self.error(BlockErrorKind::Newer { found: version }));
         }
         let len = len as usize;
         if len > format.header_bytes_max {
@@ -179,7 +181,7 @@ impl<R: io::Read> BlockReader<R> {
         let header = self.fetch(BLOCK_HEADER_BYTES)?;
         let mut fields = Fields(&header);
         let (Some(len), Some(crc)) = (fields.u32(), fields.u32()) else {
-            return Err(self.error(Flaw::Short));
+            return Err(self.error(BlockErrorKind::Short));
         };
         if len == 0 {
             return self.read_trailer(crc).map(|()| false);
@@ -207,9 +209,9 @@ impl<R: io::Read> BlockReader<R> {
         }
         self.offset += TRAILER_BYTES as u64;
         match self.fetch(1) {
-            Err(BlockError { flaw: Flaw::Short, .. }) => {}
+            Err(BlockError { flaw: BlockErrorKind::Short, .. }) => {}
             Err(error) => return Err(error),
-            Ok(_) => return Err(self.error(Flaw::Excess)),
+            Ok(_) => return Err(self.error(BlockErrorKind::Excess)),
         }
         self.end = End::Good;
         Ok(())
@@ -218,13 +220,13 @@ impl<R: io::Read> BlockReader<R> {
     fn fetch(&mut self, len: usize) -> Result<Vec<u8>, BlockError> {
         let mut bytes = vec![0; len];
         self.source.read_exact(&mut bytes).map_err(|source| match source.kind() {
-            io::ErrorKind::UnexpectedEof => self.error(Flaw::Short),
-            _ => self.error(Flaw::Io(source)),
+            io::ErrorKind::UnexpectedEof => self.error(BlockErrorKind::Short),
+            _ => self.error(BlockErrorKind::Io(source)),
         })?;
         Ok(bytes)
     }
 
-    fn error(&self, flaw: Flaw) -> BlockError {
+    fn error(&self, flaw: BlockErrorKind) -> BlockError {
         BlockError { offset: self.offset, flaw }
     }
 }

@@ -133,7 +133,7 @@ mod tests {
 
         /// Uses mostly small ids, so that many headers are plausible.
         #[test]
-        fn believable_headers(numbers in vec(0..4u64, 0..8), flag in 0..2u8, content in vec(any::<u8>(), 0..50)) {
+        fn plausible_headers(numbers in vec(0..4u64, 0..8), flag in 0..2u8, content in vec(any::<u8>(), 0..50)) {
             let mut header: Vec<u8> = numbers.iter().flat_map(|number| number.to_le_bytes()).collect();
             header.push(flag);
             let bytes = [&[header.len() as u8][..], &header, &content].concat();
@@ -143,7 +143,7 @@ mod tests {
 
         /// Kinds and payloads of records, most of them plausible.
         #[test]
-        fn believable_records(
+        fn plausible_records(
             records_of in vec((1..10u8, 0..4u8, vec(0..3u8, 0..3), vec(0..4u64, 0..4)), 0..20),
         ) {
             let mut bytes = Vec::new();

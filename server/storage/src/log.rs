@@ -40,7 +40,7 @@ pub use driver::{Done, LogDriver};
 pub use entry::{Entry, LogId, Payload, Vote};
 pub use inline::{Flush, LogInline, Pace};
 pub use inspection::{LogInspection, SegmentFacts};
-pub use recovery::Torn;
+pub use recovery::TornTail;
 pub use reserve::Reserve;
 pub use thread::LogThread;
 
@@ -49,7 +49,7 @@ use zke_tree::MemberId;
 use crate::{Disk, StorageError};
 use index::Index;
 use view::View;
-use writer::{Ticketed, Writer};
+use writer::{NumberedRecord, Writer};
 
 /// An upper bound for the space in a segment that is not used by entries.
 pub const SEGMENT_OVERHEAD_BYTES: u64 = 1 << 10;
@@ -90,7 +90,7 @@ pub struct Recovered {
     /// The last entry, or `purged` if the log is empty.
     pub last: Option<LogId>,
     /// The place where the remains of an unfinished flush were removed. The caller should log it.
-    pub torn: Option<Torn>,
+    pub torn: Option<TornTail>,
 }
 
 /// The log, used by one owner. Members use it through [`LogThread`] or [`LogInline`].
@@ -98,7 +98,7 @@ pub struct Log<D: Disk> {
     writer: Writer<D>,
     view: Arc<View<D::File>>,
     reserve: Reserve<D>,
-    pending: Vec<Ticketed>,
+    pending: Vec<NumberedRecord>,
     refused: Option<StorageError>,
 }
 
@@ -170,7 +170,7 @@ impl<D: Disk> Log<D> {
         self.write(&records)
     }
 
-    fn write(&mut self, records: &[Ticketed]) -> Result<(), StorageError> {
+    fn write(&mut self, records: &[NumberedRecord]) -> Result<(), StorageError> {
         match &self.refused {
             Some(refused) => Err(refused.clone()),
             None if records.is_empty() => Ok(()),
@@ -188,7 +188,7 @@ impl<D: Disk> Log<D> {
         self.reserve.clone()
     }
 
-    fn queue(&mut self, records: Result<Vec<Ticketed>, StorageError>) {
+    fn queue(&mut self, records: Result<Vec<NumberedRecord>, StorageError>) {
         match records {
             Ok(records) if self.refused.is_none() => self.pending.extend(records),
             Ok(_) => {}

@@ -12,7 +12,7 @@ impl Identity {
     /// Marks `disk` for recovery at its next start. `ensemble` is the new id and must be random. The change is durable
     /// when this function returns.
     pub fn begin_recovery(&self, disk: &impl Disk, ensemble: EnsembleId) -> Result<(), StorageError> {
-        SnapshotStore::look(disk.clone()).discard_staged()?;
+        SnapshotStore::open_read_only(disk.clone()).discard_staged()?;
         disk.sync_dir().map_err(|e| StorageError::io("sync", "the data directory", e))?;
         Identity { ensemble: Some(ensemble), state: DiskState::Recovering, ..self.clone() }.save(disk)
     }
@@ -28,7 +28,7 @@ impl Identity {
         assert!(self.state == DiskState::Recovering, "only a disk in state Recovering can be recovered");
         // Derived from the ensemble id, so it is random but the same after a crash. The staged snapshot contains it.
         let member = MemberId(self.ensemble.map_or(0, |id| u128::from_be_bytes(id.0) as u64).max(1));
-        if SnapshotStore::look(disk.clone()).staged()?.is_none() {
+        if SnapshotStore::open_read_only(disk.clone()).staged()?.is_none() {
             stage(member)?;
         }
         // An earlier process may have been killed before the name of the staged snapshot was durable.

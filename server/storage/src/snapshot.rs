@@ -65,14 +65,14 @@ impl<D: Disk> SnapshotStore<D> {
         {
             remove(&disk, name)?;
         }
-        let store = SnapshotStore { keep: keep.max(1), ..SnapshotStore::look(disk) };
+        let store = SnapshotStore { keep: keep.max(1), ..SnapshotStore::open_read_only(disk) };
         let newest = store.list()?.first().copied();
         store.remove_partials(|partial| newest.is_none_or(|newest| partial.last > newest))?;
         Ok(store)
     }
 
     /// The snapshots on a read-only disk. Nothing is removed.
-    pub fn look(disk: D) -> SnapshotStore<D> {
+    pub fn open_read_only(disk: D) -> SnapshotStore<D> {
         SnapshotStore { disk, keep: usize::MAX, unfinished: Arc::default(), receiving: Arc::default() }
     }
 

@@ -39,17 +39,17 @@ pub fn may_read(acl: &AccessList, identities: &[Id]) -> bool {
 /// operations of the same request.
 pub(crate) struct Requester<'a> {
     identities: &'a [Id],
-    proved: OnceCell<Proved<'a>>,
+    proved: OnceCell<IdentitySet<'a>>,
     group: OnceCell<Arc<Group>>,
-    granted: RefCell<Granted>,
+    granted: RefCell<PermissionCache>,
 }
 
 /// Cached permissions of long lists, by the address of the list. The list is stored with them, so
 /// that its address cannot be reused for another list.
-type Granted = HashMap<*const AccessList, (Arc<AccessList>, i32), FixedState>;
+type PermissionCache = HashMap<*const AccessList, (Arc<AccessList>, i32), FixedState>;
 
 /// A client's identities, in a form that is fast to compare with entries.
-struct Proved<'a> {
+struct IdentitySet<'a> {
     is_super: bool,
     /// Whether this is the user `super` of the scheme `sasl`, who matches every entry of that scheme.
     is_sasl_super: bool,
@@ -118,8 +118,8 @@ impl<'a> Requester<'a> {
         if self.proved().is_super { wanted } else { granted }
     }
 
-    fn proved(&self) -> &Proved<'a> {
-        self.proved.get_or_init(|| Proved::of(self.identities))
+    fn proved(&self) -> &IdentitySet<'a> {
+        self.proved.get_or_init(|| IdentitySet::of(self.identities))
     }
 
     /// The identities that `auth` stands for.
@@ -132,7 +132,7 @@ impl<'a> Requester<'a> {
     }
 }
 
-impl<'a> Proved<'a> {
+impl<'a> IdentitySet<'a> {
     fn of(identities: &'a [Id]) -> Self {
         let with_scheme = |identity: &'a Id| Some((Scheme::of(&identity.scheme)?, &*identity.id));
         let names: HashSet<_, _> = identities.iter().filter_map(with_scheme).collect();

@@ -68,7 +68,7 @@ mod tests {
     use crate::proposal::Settings;
 
     /// Two valid proposals in pieces: the first creates a session, the second a few nodes.
-    fn honest() -> Vec<u8> {
+    fn valid_proposals() -> Vec<u8> {
         let session = SessionId(1);
         let create = |path: &str, flags| Command::Client {
             session,
@@ -101,9 +101,9 @@ mod tests {
         bytes
     }
 
-    fn honest_snapshot() -> Vec<u8> {
+    fn valid_snapshot() -> Vec<u8> {
         let mut state = State::new();
-        for (index, encoded) in (1..).zip(pieces(&honest())) {
+        for (index, encoded) in (1..).zip(pieces(&valid_proposals())) {
             state.begin_entry(LogIndex(index), Term(1));
             let proposal = Proposal::decode(Bytes::copy_from_slice(encoded)).expect("honest");
             state.apply(&proposal, &mut |_, _| {});
@@ -132,12 +132,12 @@ mod tests {
 
         #[test]
         fn damaged_proposals(damage in vec((any::<prop::sample::Index>(), any::<u8>()), 0..6)) {
-            proposals(&damaged(honest(), damage));
+            proposals(&damaged(valid_proposals(), damage));
         }
 
         #[test]
         fn damaged_snapshots(damage in vec((any::<prop::sample::Index>(), any::<u8>()), 0..6)) {
-            snapshot(&damaged(honest_snapshot(), damage));
+            snapshot(&damaged(valid_snapshot(), damage));
         }
     }
 }

@@ -194,7 +194,7 @@ impl Sessions {
         }
     }
 
-    pub fn disown(&mut self, id: SessionId, ephemeral: Slot, path_len: usize) {
+    pub fn remove_ephemeral(&mut self, id: SessionId, ephemeral: Slot, path_len: usize) {
         if let Some(session) = self.by_id.get_mut(&id)
             && session.ephemerals.remove(&ephemeral)
         {
@@ -256,7 +256,7 @@ mod tests {
         assert_eq!(own(&mut sessions, 10), EPHEMERALS_MAX);
         (0..EPHEMERALS_MAX as u32)
             .filter_map(Slot::from_index)
-            .for_each(|slot| sessions.disown(id, slot, 10));
+            .for_each(|slot| sessions.remove_ephemeral(id, slot, 10));
         assert_eq!(own(&mut sessions, 1 << 20), 2);
     }
 

@@ -137,7 +137,7 @@ impl Transaction<'_> {
         // Report only refused writes. Warnings no longer apply, because their writes are rolled back.
         self.over_quota.retain(|over| over.refused);
         for undo in self.undo.take().into_iter().flatten().rev() {
-            undo.take_back(self.tree, self.sessions);
+            undo.revert(self.tree, self.sessions);
         }
     }
 
@@ -316,7 +316,7 @@ impl Transaction<'_> {
             return Err(ErrorCode::NotEmpty);
         }
         if let Some(session) = extra.owner().session() {
-            self.sessions.disown(session, node.slot, node.path_len());
+            self.sessions.remove_ephemeral(session, node.slot, node.path_len());
         }
         self.remove(parent, node, path);
         Ok(Reply::Done)

@@ -30,14 +30,14 @@ impl Undo {
     }
 
     /// Undoes the change. Call this after every later change was undone.
-    pub fn take_back(self, tree: &mut Tree, sessions: &mut Sessions) {
+    pub fn revert(self, tree: &mut Tree, sessions: &mut Sessions) {
         match self {
             Self::Create { path, parent: before } => {
                 let (parent, place) = tree.find_with_parent(&path).expect(AS_IT_WAS);
                 let removed = tree.remove(parent, place, Zxid(before.pzxid));
                 tree.forget(&removed);
                 if let Some(session) = removed.session() {
-                    sessions.disown(session, place.slot, place.path_len());
+                    sessions.remove_ephemeral(session, place.slot, place.path_len());
                 }
                 tree.put_back_extra(parent, &before);
             }

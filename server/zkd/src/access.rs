@@ -13,7 +13,7 @@ use parking_lot::RwLock;
 use rustls_pki_types::CertificateDer;
 use tokio::time::sleep;
 use zke_admin::users::{SuperUser, UserCertificates, UsersFile};
-use zke_front::known::{Accounts, Known, SharedCredentials, Users};
+use zke_front::auth_config::{Accounts, AuthConfig, SharedCredentials, Users};
 use zke_front::secret::Secret;
 use zke_front::token::Tokens;
 
@@ -121,7 +121,7 @@ impl Contents {
         })
     }
 
-    fn known(&self, security: &Security) -> Result<Known, AccessError> {
+    fn known(&self, security: &Security) -> Result<AuthConfig, AccessError> {
         let mut super_digests = Vec::from_iter(security.super_digest.clone());
         if let Some((path, text)) = security.super_digest_file.as_ref().zip(self.super_digest.as_ref()) {
             let digest = text.trim();
@@ -130,7 +130,7 @@ impl Contents {
             }
             super_digests.push(Secret::new(digest));
         }
-        let known = Known {
+        let known = AuthConfig {
             digest: security.digest,
             digest_algorithm: security.digest_algorithm,
             ensembles: security.ensembles.clone(),
@@ -161,7 +161,7 @@ impl Contents {
     }
 }
 
-fn with_accounts(mut known: Known, file: &UsersFile) -> Known {
+fn with_accounts(mut known: AuthConfig, file: &UsersFile) -> AuthConfig {
     for (user, password) in file.passwords() {
         known.sasl_users.get_or_insert_default().insert(user, Secret::new(password));
     }
@@ -172,7 +172,7 @@ fn with_accounts(mut known: Known, file: &UsersFile) -> Known {
     let tokens =
         file.tokens.clone().map(|it| Tokens::new(it.audience, it.namespaces, &it.jwks, SystemTime::now));
     let removed = file.removed.iter().cloned().collect();
-    Known {
+    AuthConfig {
         accounts: Some(Accounts { revision: file.revision.clone(), super_user, removed }),
         tokens,
         ..known

@@ -109,7 +109,7 @@ impl Service {
     }
 
     /// Returns the ensemble, if the caller is allowed to use `method`.
-    fn ensemble<T>(&self, request: &Request<T>, method: Method) -> Result<&MemberHandle, Status> {
+    fn member<T>(&self, request: &Request<T>, method: Method) -> Result<&MemberHandle, Status> {
         Ok(&self.front(request, method)?.daemon.clients.member)
     }
 
@@ -275,23 +275,23 @@ impl Admin for Service {
         &self,
         request: Request<api::BootstrapRequest>,
     ) -> Result<Response<api::BootstrapResponse>, Status> {
-        let ensemble = self.ensemble(&request, Method::Bootstrap)?;
+        let member = self.member(&request, Method::Bootstrap)?;
         let asked = request.get_ref();
-        let own_pod = ensemble.status().name;
+        let own_pod = member.status().name;
         if asked.pod != own_pod {
             return Err(Status::failed_precondition(format!("this is member {own_pod}")));
         }
         let id = ensemble_id(&asked.ensemble_id)?;
         let expect = MemberId(asked.expect_member_id);
-        ensemble.bootstrap(id, expect, asked.peer_address.clone()).await.map_err(refused)?;
+        member.bootstrap(id, expect, asked.peer_address.clone()).await.map_err(refused)?;
         Ok(Response::new(api::BootstrapResponse {}))
     }
 
     async fn join(&self, request: Request<api::JoinRequest>) -> Result<Response<api::JoinResponse>, Status> {
-        let ensemble = self.ensemble(&request, Method::Join)?;
+        let member = self.member(&request, Method::Join)?;
         let asked = request.get_ref();
         let id = ensemble_id(&asked.ensemble_id)?;
-        ensemble.join(id, MemberId(asked.expect_member_id)).map_err(refused)?;
+        member.join(id, MemberId(asked.expect_member_id)).map_err(refused)?;
         Ok(Response::new(api::JoinResponse {}))
     }
 
@@ -299,8 +299,8 @@ impl Admin for Service {
         &self,
         request: Request<api::TakeControlRequest>,
     ) -> Result<Response<api::TakeControlResponse>, Status> {
-        let ensemble = self.ensemble(&request, Method::TakeControl)?;
-        let control_epoch = ensemble.take_control().await.map_err(refused)?;
+        let member = self.member(&request, Method::TakeControl)?;
+        let control_epoch = member.take_control().await.map_err(refused)?;
         tracing::info!(holder = ?request.get_ref().holder, control_epoch, "an operator took control");
         Ok(Response::new(api::TakeControlResponse { control_epoch }))
     }
@@ -309,14 +309,13 @@ impl Admin for Service {
         &self,
         request: Request<api::AddLearnerRequest>,
     ) -> Result<Response<api::MembershipResponse>, Status> {
-        let ensemble = self.ensemble(&request, Method::AddLearner)?;
+        let member = self.member(&request, Method::AddLearner)?;
         let asked = request.get_ref();
         let learner =
             asked.member.as_ref().ok_or_else(|| Status::invalid_argument("the request names no member"))?;
         let node = PeerNode { name: learner.pod.clone(), address: learner.peer_address.clone() };
         let expect = LogIndex(asked.expect_config_index);
-        let added =
-            ensemble.add_learner(asked.control_epoch, expect, MemberId(learner.member_id), node).await;
+        let added = member.add_learner(asked.control_epoch, expect, MemberId(learner.member_id), node).await;
         let config_index = added.map_err(refused)?.0;
         Ok(Response::new(api::MembershipResponse { config_index }))
     }
@@ -325,12 +324,12 @@ impl Admin for Service {
         &self,
         request: Request<api::ChangeVotersRequest>,
     ) -> Result<Response<api::MembershipResponse>, Status> {
-        let ensemble = self.ensemble(&request, Method::ChangeVoters)?;
+        let member = self.member(&request, Method::ChangeVoters)?;
         let asked = request.get_ref();
         let ids = |ids: &[u64]| ids.iter().copied().map(MemberId).collect();
         let (voters, retire) = (ids(&asked.voter_member_ids), ids(&asked.retire_member_ids));
         let expect = LogIndex(asked.expect_config_index);
-        let changed = ensemble.change_voters(asked.control_epoch, expect, voters, retire).await;
+        let changed = member.change_voters(asked.control_epoch, expect, voters, retire).await;
         let config_index = changed.map_err(refused)?.0;
         Ok(Response::new(api::MembershipResponse { config_index }))
     }
@@ -339,10 +338,10 @@ impl Admin for Service {
         &self,
         request: Request<api::TransferLeadershipRequest>,
     ) -> Result<Response<api::TransferLeadershipResponse>, Status> {
-        let ensemble = self.ensemble(&request, Method::TransferLeadership)?;
+        let member = self.member(&request, Method::TransferLeadership)?;
         let asked = request.get_ref();
         let to = (asked.to_member_id != 0).then_some(MemberId(asked.to_member_id));
-        let moved = ensemble.transfer_leadership(asked.control_epoch, Term(asked.expect_term), to).await;
+        let moved = member.transfer_leadership(asked.control_epoch, Term(asked.expect_term), to).await;
         moved.map_err(refused)?;
         Ok(Response::new(api::TransferLeadershipResponse {}))
     }
@@ -351,9 +350,9 @@ impl Admin for Service {
         &self,
         request: Request<api::SetServingRequest>,
     ) -> Result<Response<api::SetServingResponse>, Status> {
-        let ensemble = self.ensemble(&request, Method::SetServing)?;
+        let member = self.member(&request, Method::SetServing)?;
         let asked = request.get_ref();
-        ensemble.set_serving(asked.control_epoch, asked.serving).await.map_err(refused)?;
+        member.set_serving(asked.control_epoch, asked.serving).await.map_err(refused)?;
         Ok(Response::new(api::SetServingResponse {}))
     }
 
@@ -361,9 +360,9 @@ impl Admin for Service {
         &self,
         request: Request<api::RaiseApplyLevelRequest>,
     ) -> Result<Response<api::RaiseApplyLevelResponse>, Status> {
-        let ensemble = self.ensemble(&request, Method::RaiseApplyLevel)?;
+        let member = self.member(&request, Method::RaiseApplyLevel)?;
         let asked = request.get_ref();
-        ensemble.raise_apply_level(asked.control_epoch, asked.to).await.map_err(refused)?;
+        member.raise_apply_level(asked.control_epoch, asked.to).await.map_err(refused)?;
         Ok(Response::new(api::RaiseApplyLevelResponse {}))
     }
 
@@ -380,7 +379,7 @@ impl Admin for Service {
         &self,
         request: Request<api::RecoverRequest>,
     ) -> Result<Response<api::RecoverResponse>, Status> {
-        let status = self.ensemble(&request, Method::Recover)?.status();
+        let status = self.member(&request, Method::Recover)?.status();
         let asked = request.get_ref();
         let ensemble = ensemble_id(&asked.ensemble_id)?;
         if disk_state(&status) != api::DiskState::Member || status.identity.ensemble == Some(ensemble) {
@@ -431,16 +430,16 @@ impl Admin for Service {
         &self,
         request: Request<api::SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        let ensemble = self.ensemble(&request, Method::Snapshot)?;
-        archives::snapshot(ensemble, &self.data_dir).await.map(Response::new)
+        let member = self.member(&request, Method::Snapshot)?;
+        archives::snapshot(member, &self.data_dir).await.map(Response::new)
     }
 
     async fn restore(
         &self,
         request: Request<Streaming<api::RestoreChunk>>,
     ) -> Result<Response<api::RestoreResponse>, Status> {
-        let ensemble = self.ensemble(&request, Method::Restore)?;
-        archives::restore(ensemble, request.into_inner()).await?;
+        let member = self.member(&request, Method::Restore)?;
+        archives::restore(member, request.into_inner()).await?;
         Ok(Response::new(api::RestoreResponse {}))
     }
 }

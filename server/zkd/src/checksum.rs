@@ -39,12 +39,12 @@ impl<R: Read> Read for Hashing<R> {
 #[error(
     "its SHA-256 checksum is {found} instead of {expected}: the file changed during the restore; try again"
 )]
-pub struct Changed {
+pub struct ChecksumMismatch {
     found: String,
     expected: String,
 }
 
-/// A reader that fails at the end with [`Changed`] unless the bytes have the expected checksum. A caller that reads to
+/// A reader that fails at the end with [`ChecksumMismatch`] unless the bytes have the expected checksum. A caller that reads to
 /// the end before it uses the data therefore uses only verified bytes.
 pub struct VerifyingReader<R> {
     source: Hashing<R>,
@@ -65,7 +65,7 @@ impl<R: Read> Read for VerifyingReader<R> {
             let found = hex(self.source.hash.clone());
             if !found.eq_ignore_ascii_case(&self.expected) {
                 let expected = self.expected.clone();
-                return Err(io::Error::new(io::ErrorKind::InvalidData, Changed { found, expected }));
+                return Err(io::Error::new(io::ErrorKind::InvalidData, ChecksumMismatch { found, expected }));
             }
         }
         Ok(len)
@@ -90,7 +90,7 @@ mod tests {
         for other in ["abd", "ab", "abcd", ""] {
             let error = VerifyingReader::new(other.as_bytes(), OF_ABC).read_to_string(&mut String::new());
             let error = error.expect_err(other);
-            assert!(error.get_ref().is_some_and(|inner| inner.is::<Changed>()), "{other}: {error}");
+            assert!(error.get_ref().is_some_and(|inner| inner.is::<ChecksumMismatch>()), "{other}: {error}");
         }
     }
 }

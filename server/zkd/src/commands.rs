@@ -105,23 +105,25 @@ pub fn run(command: Command) -> ExitCode {
         Command::Export(export) => (export.report.clone(), export.run()),
         Command::Recover(recover) => (recover.report.clone(), recover.run()),
         Command::Prune(prune) => (prune.report.clone(), prune.run()),
-        Command::Inspect(inspect) => return look(&inspect),
+        Command::Inspect(inspect) => return run_inspect(&inspect),
         Command::Check { file } => return check(&file),
         Command::Status(arguments) => return status::run(&arguments),
     };
     let report = outcome.unwrap_or_else(|failure| Report::from(*failure));
-    let written = report.tell(report_to.report.as_deref());
+    let written = report.print_and_write(report_to.report.as_deref());
     if written && report.reason == Reason::Succeeded { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn look(inspect: &inspect::Inspect) -> ExitCode {
+fn run_inspect(inspect: &inspect::Inspect) -> ExitCode {
     let mut out = BufWriter::new(io::stdout().lock());
     let inspected = inspect.run(&mut out);
     // A reader that stopped early, such as head, is no error.
     let _ = out.flush();
     match inspected {
         Ok(()) => ExitCode::SUCCESS,
-        Err(inspect::Flaw::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
+        Err(inspect::InspectError::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
+            ExitCode::SUCCESS
+        }
         Err(flaw) => {
             let cause = flaw.source().map(|cause| format!(": {cause}")).unwrap_or_default();
             eprintln!("{flaw}{cause}");

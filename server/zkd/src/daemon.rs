@@ -16,9 +16,9 @@ use crate::access::Access;
 use crate::config::{Config, Listen, Live};
 use crate::followed_files::FollowedFiles;
 use crate::insight::Insight;
+use crate::list_limiter::ListLimiter;
 use crate::slots::ConnectionSlots;
-use crate::turns::ListLimiter;
-use crate::view::Findings;
+use crate::view::CachedStats;
 use crate::{logging, open_files};
 
 /// ZooKeeper's initial trace mask: client requests, server packets, sessions and warnings.
@@ -36,8 +36,8 @@ pub struct Daemon {
     pub access: Arc<Access>,
     pub slots: Arc<ConnectionSlots>,
     /// Limits requests for long lists.
-    pub turns: ListLimiter,
-    pub findings: Findings,
+    pub list_limiter: ListLimiter,
+    pub findings: CachedStats,
     pub(crate) insight: Insight,
     /// Notified when an administrator asks for a restart.
     pub(crate) restart: Notify,
@@ -67,8 +67,8 @@ impl Daemon {
             config,
             access: Arc::new(access),
             slots,
-            turns: ListLimiter::default(),
-            findings: Findings::default(),
+            list_limiter: ListLimiter::default(),
+            findings: CachedStats::default(),
             insight: Insight::default(),
             restart: Notify::new(),
             trace_mask: AtomicI64::new(TRACE_MASK),

@@ -2,7 +2,7 @@
 //!
 //! The words and the texts are exactly those of ZooKeeper 3.9: clients, probes and dashboards parse them. The whitelist
 //! alone decides which words are answered, in any state of the server. Long lists are built one at a time and truncated
-//! (see [`crate::turns`] and [`crate::view::lists`]), so that a flood of words cannot slow down writes.
+//! (see [`crate::list_limiter`] and [`crate::view::lists`]), so that a flood of words cannot slow down writes.
 //!
 //! Three additional words serve the queries of `zke`: see [`crate::insight`].
 
@@ -16,8 +16,8 @@ mod watches;
 use std::sync::atomic::Ordering::Relaxed;
 
 use zke_admin::insight::Question;
+use zke_front::client_origin::ClientOrigin;
 use zke_front::clients::Clients;
-use zke_front::guest::ClientOrigin;
 
 use crate::daemon::Daemon;
 use crate::insight::{self, Caller};
@@ -75,7 +75,7 @@ pub async fn answer(word: [u8; 4], argument: &[u8], daemon: &Daemon, asker: &Cli
         "srvr" => summary::srvr(&view::server(daemon).await),
         "stat" => {
             let view = view::server(daemon).await;
-            in_turn(word, daemon, || summary::stat(&view, &all_clients())).await
+            run_limited(word, daemon, || summary::stat(&view, &all_clients())).await
         }
         "mntr" => monitor::mntr(&view::server(daemon).await, &clients.stats),
         "conf" => {
@@ -83,14 +83,14 @@ pub async fn answer(word: [u8; 4], argument: &[u8], daemon: &Daemon, asker: &Cli
             configuration::conf(&daemon.current_config(), &view::server(daemon).await, configuration.as_ref())
         }
         "dirs" => dirs(&view::server(daemon).await),
-        "cons" => in_turn(word, daemon, || sessions::cons(&all_clients())).await,
+        "cons" => run_limited(word, daemon, || sessions::cons(&all_clients())).await,
         "dump" => {
             let made = || sessions::dump(&lists::sessions(clients), &all_clients());
-            in_turn(word, daemon, made).await
+            run_limited(word, daemon, made).await
         }
-        "wchs" => in_turn(word, daemon, || watches::wchs(lists::watch_summary(clients))).await,
-        "wchc" => in_turn(word, daemon, || watches::wchc(&lists::watches_by_session(clients))).await,
-        "wchp" => in_turn(word, daemon, || watches::wchp(&lists::watches_by_path(clients))).await,
+        "wchs" => run_limited(word, daemon, || watches::wchs(lists::watch_summary(clients))).await,
+        "wchc" => run_limited(word, daemon, || watches::wchc(&lists::watches_by_session(clients))).await,
+        "wchp" => run_limited(word, daemon, || watches::wchp(&lists::watches_by_path(clients))).await,
         "hash" => hash(clients),
         "crst" => {
             reset_connections(clients);
@@ -118,8 +118,8 @@ pub fn reset_connections(clients: &Clients) {
     clients.hub.connections().iter().for_each(|connection| connection.reset_stats());
 }
 
-async fn in_turn(word: &str, daemon: &Daemon, make: impl FnOnce() -> String) -> String {
-    let made = daemon.turns.take(make).await;
+async fn run_limited(word: &str, daemon: &Daemon, make: impl FnOnce() -> String) -> String {
+    let made = daemon.list_limiter.take(make).await;
     made.unwrap_or_else(|| {
         format!(
             "{word} is not executed because too many requests for long lists are in progress: try again.\n"

@@ -8,7 +8,7 @@ use std::path::Path;
 use bytes::BytesMut;
 use sha1::{Digest as _, Sha1};
 use zke_front::connection::{ConnectionId, Watches};
-use zke_front::reads::{self, Answered, Requester};
+use zke_front::reads::{self, ReadContext, ReadOutcome};
 use zke_front::replies;
 use zke_front::requests::{self, Action};
 use zke_front::stats::{Amounts, Namespaces};
@@ -48,7 +48,7 @@ pub fn conversation(bytes: &[u8]) {
     let mut stream = BytesMut::from(bytes);
     let decoder = FrameDecoder::new(FrameDecoder::DEFAULT_MAX_LEN);
     while let Ok(Some(frame)) = decoder.next(&mut stream) {
-        if !server.is_asked(frame) {
+        if !server.handle_frame(frame) {
             break;
         }
     }
@@ -83,7 +83,7 @@ impl Server {
     }
 
     /// Handles one frame. Returns whether the connection stays open.
-    fn is_asked(&mut self, frame: bytes::Bytes) -> bool {
+    fn handle_frame(&mut self, frame: bytes::Bytes) -> bool {
         self.out.clear();
         let Ok((xid, action)) = requests::decode(frame) else { return false };
         match action {
@@ -96,7 +96,7 @@ impl Server {
                 return false;
             }
             Action::Read(mut read) => {
-                let requester = Requester {
+                let context = ReadContext {
                     connection: CONNECTION,
                     session: SESSION,
                     identities: &self.identities,
@@ -105,8 +105,8 @@ impl Server {
                 };
                 let (state, out) = (&self.state, &mut self.out);
                 let mut answer =
-                    || reads::answer(&mut read, xid, state, &requester, usize::MAX, out, &mut None);
-                while let Answered::Part(_) = answer() {}
+                    || reads::answer(&mut read, xid, state, &context, usize::MAX, out, &mut None);
+                while let ReadOutcome::Part(_) = answer() {}
             }
             Action::Sync { .. } | Action::Auth { .. } | Action::Sasl { .. } => {}
             Action::Foreign => return false,
@@ -222,18 +222,18 @@ mod tests {
         }
 
         #[test]
-        fn believable_configurations(text in lines()) {
+        fn plausible_configurations(text in lines()) {
             zoo_cfg(&text);
         }
 
         #[test]
-        fn believable_logins(text in "([{};=\"a-z/*\\\\\n ]|Server|DigestLoginModule|required){0,40}") {
+        fn plausible_logins(text in "([{};=\"a-z/*\\\\\n ]|Server|DigestLoginModule|required){0,40}") {
             jaas(&text);
         }
 
         /// Valid requests, some with a changed byte.
         #[test]
-        fn believable_conversations(
+        fn plausible_conversations(
             requests in vec(request(), 0..20),
             damage in vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
         ) {

@@ -58,7 +58,7 @@ impl Insight {
     /// Closes up to `count` connections, and returns their number. Returns `None` if the ticket is not the current one.
     pub fn close_connections(&self, clients: &Clients, expect_ticket: u32, count: usize) -> Option<usize> {
         let mut closing = self.closing.lock();
-        let closed = (closing.0 == expect_ticket).then(|| clients.send_away(count))?;
+        let closed = (closing.0 == expect_ticket).then(|| clients.close_to_rebalance(count))?;
         *closing = (ticket(), closing.1 + closed as u64);
         tracing::info!(closed, "closed connections to balance the load, as requested through the admin API");
         Some(closed)
@@ -78,10 +78,12 @@ pub async fn answer(daemon: &Daemon, question: Question, caller: Caller) -> Stri
         Question::Sessions if !may_see("cons") => {
             return "cons is not executed because it is not in the whitelist.\n".to_owned();
         }
-        Question::Sessions => match daemon.turns.take(|| to_string(&sessions(&daemon.clients))).await {
-            Some(json) => json,
-            None => return "too many requests for long lists are in progress: try again\n".to_owned(),
-        },
+        Question::Sessions => {
+            match daemon.list_limiter.take(|| to_string(&sessions(&daemon.clients))).await {
+                Some(json) => json,
+                None => return "too many requests for long lists are in progress: try again\n".to_owned(),
+            }
+        }
         Question::Load => {
             let with_paths = may_see("wchp");
             let recent = if with_paths { &daemon.insight.load_with_paths } else { &daemon.insight.load };
@@ -94,9 +96,9 @@ pub async fn answer(daemon: &Daemon, question: Question, caller: Caller) -> Stri
 }
 
 async fn summary(daemon: &Daemon) -> Summary {
-    let ensemble = &daemon.clients.member;
-    let (view, peers) = tokio::join!(view::server(daemon), daemon.insight.peers.get(peers(ensemble)));
-    let status = ensemble.status();
+    let member = &daemon.clients.member;
+    let (view, peers) = tokio::join!(view::server(daemon), daemon.insight.peers.get(peers(member)));
+    let status = member.status();
     let problem = match (status.serving, status.stalled) {
         (Serving::No(reason), _) => Some(reason.to_string()),
         (_, Some(stalled)) => Some(stalled.to_string()),
@@ -116,7 +118,7 @@ async fn summary(daemon: &Daemon) -> Summary {
             None => format!("localhost:{}", listen.port),
         }),
         uptime_ms: Some(view.uptime_ms),
-        incarnation: ensemble.origin().incarnation,
+        incarnation: member.origin().incarnation,
         term: status.term.0,
         zxid: view.zxid.0,
         nodes: view.node_count,
@@ -129,9 +131,9 @@ async fn summary(daemon: &Daemon) -> Summary {
     }
 }
 
-async fn peers(ensemble: &MemberHandle) -> Vec<Peer> {
-    let status = ensemble.status();
-    let progress = timeout(PROGRESS_TIMEOUT, ensemble.progress()).await;
+async fn peers(member: &MemberHandle) -> Vec<Peer> {
+    let status = member.status();
+    let progress = timeout(PROGRESS_TIMEOUT, member.progress()).await;
     let progress = progress.ok().and_then(Result::ok).unwrap_or_default();
     let peers = status.members.iter().map(|(id, node)| Peer {
         name: node.name.clone(),

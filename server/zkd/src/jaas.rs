@@ -14,7 +14,7 @@
 use std::iter::Peekable;
 use std::str::Chars;
 
-use zke_front::known::Users;
+use zke_front::auth_config::Users;
 use zke_front::secret::Secret;
 
 const DIGEST: &str = "DigestLoginModule";

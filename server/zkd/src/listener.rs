@@ -15,9 +15,9 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use zke_front::refusal_log::Reason;
 
+use crate::accept::{self, ConnectionResources, PortProtocol};
 use crate::config::Listen;
 use crate::daemon::Daemon;
-use crate::entrance::{self, ConnectionResources, Entrance};
 use crate::workers::Workers;
 
 /// Connections that the kernel queues while we are busy: all clients of a failed member connect at once.
@@ -78,7 +78,7 @@ pub fn bind_address(address: SocketAddr) -> io::Result<TcpListener> {
 
 /// Serves clients on `socket` until `Clients::stop` is cancelled. Then accepts no more connections, answers the
 /// requests that were read, and returns when all connections are closed, after [`DRAIN_TIMEOUT`] at the latest.
-pub async fn run(socket: TcpListener, entrance: Entrance, daemon: Arc<Daemon>, workers: Arc<Workers>) {
+pub async fn run(socket: TcpListener, protocol: PortProtocol, daemon: Arc<Daemon>, workers: Arc<Workers>) {
     let clients = &daemon.clients;
     let mut connections = JoinSet::new();
     let mut port = Port::Open(socket);
@@ -91,14 +91,14 @@ pub async fn run(socket: TcpListener, entrance: Entrance, daemon: Arc<Daemon>, w
             biased;
             () = clients.stop.cancelled() => break,
             Some(ended) = connections.join_next() => report(ended),
-            Ok(()) = address.changed(), if entrance != Entrance::Tls => {
+            Ok(()) = address.changed(), if protocol != PortProtocol::Tls => {
                 if let Some(address) = address.borrow_and_update().clone() {
                     // The old socket is closed first, because the new address may have the same port.
                     port = Port::Opening(Box::pin(bind_when_free(address)));
                 }
             }
             accepted = port.accept() => match accepted {
-                Ok((stream, peer)) => admit(&mut connections, &daemon, &workers, entrance, stream, peer),
+                Ok((stream, peer)) => admit(&mut connections, &daemon, &workers, protocol, stream, peer),
                 Err(error) => {
                     clients.refusal_log.log(None, &Reason::System(error));
                     sleep(ACCEPT_RETRY).await;
@@ -160,14 +160,14 @@ fn admit(
     connections: &mut JoinSet<()>,
     daemon: &Arc<Daemon>,
     workers: &Workers,
-    entrance: Entrance,
+    protocol: PortProtocol,
     stream: TcpStream,
     peer: SocketAddr,
 ) {
     // On a dual-stack socket, an IPv4 client is shown, counted and identified by its IPv4 address.
     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-    let seat = match daemon.slots.take(peer.ip()) {
-        Ok(seat) => seat,
+    let slot = match daemon.slots.take(peer.ip()) {
+        Ok(slot) => slot,
         Err(reason) => {
             daemon.clients.stats.connections_rejected.add(1);
             return daemon.clients.refusal_log.log(Some(peer.ip()), &reason);
@@ -187,8 +187,8 @@ fn admit(
         Err(error) => return tracing::debug!(%peer, %error, "cannot hand a client to its thread"),
     };
     let (worker, place) = workers.place();
-    let stay = ConnectionResources { seat, _place: place };
-    connections.spawn_on(entrance::serve(Arc::clone(daemon), stream, peer, entrance, stay), worker);
+    let resources = ConnectionResources { slot, _worker_token: place };
+    connections.spawn_on(accept::serve(Arc::clone(daemon), stream, peer, protocol, resources), worker);
 }
 
 fn report(ended: Result<(), tokio::task::JoinError>) {

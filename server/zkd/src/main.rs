@@ -10,7 +10,7 @@ use clap::Parser as _;
 use zkd::commands;
 use zkd::config::{CommandLine, Config};
 use zkd::logging;
-use zkd::start::{self, Ended};
+use zkd::start::{self, StopReason};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -25,8 +25,8 @@ fn main() -> anyhow::Result<ExitCode> {
     // Read the path now, because the system no longer reports it after an upgrade has replaced the file.
     let program = env::current_exe();
     match start::run(Config::load(&serve)?)? {
-        Ended::Stopped => Ok(ExitCode::SUCCESS),
-        Ended::Restart => restart(&program.context("cannot find this program to start it again")?),
+        StopReason::Stopped => Ok(ExitCode::SUCCESS),
+        StopReason::Restart => restart(&program.context("cannot find this program to start it again")?),
     }
 }
 

@@ -34,7 +34,7 @@ pub(crate) async fn bind(listen: &Listen, retry: BindRetry) -> anyhow::Result<Tc
             Err(error) => error,
         };
         failures += 1;
-        if !tries_again(retry, failures, may_appear(&error)) {
+        if !should_retry(retry, failures, may_appear(&error)) {
             return Err(error).with_context(|| format!("cannot listen for members on {listen}"));
         }
         if failures == 1 {
@@ -53,7 +53,7 @@ fn is_hidden(listen: &Listen, bound: IpAddr) -> bool {
     bound.is_loopback() && listen.host.as_ref().is_some_and(|host| !host.is_loopback())
 }
 
-fn tries_again(retry: BindRetry, failures: u32, may_appear: bool) -> bool {
+fn should_retry(retry: BindRetry, failures: u32, may_appear: bool) -> bool {
     match retry {
         BindRetry::UntilThere => may_appear,
         BindRetry::Always => true,
@@ -84,7 +84,7 @@ mod tests {
             (times, 2, false, true),
             (times, 3, true, false),
         ] {
-            assert_eq!(tries_again(retry, failures, may_appear), again, "{retry:?} {failures} {may_appear}");
+            assert_eq!(should_retry(retry, failures, may_appear), again, "{retry:?} {failures} {may_appear}");
         }
     }
 

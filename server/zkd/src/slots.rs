@@ -28,11 +28,11 @@ pub struct ConnectionSlots {
     by_files: usize,
     /// `maxCnxns`.
     in_all_max: Option<NonZeroU32>,
-    taken: Mutex<Taken>,
+    taken: Mutex<SlotState>,
     stats: Arc<Stats>,
 }
 
-struct Taken {
+struct SlotState {
     /// `maxClientCnxns`.
     per_address_max: Option<NonZeroU32>,
     total: usize,
@@ -72,7 +72,7 @@ impl ConnectionSlots {
         per_address_max: Option<NonZeroU32>,
         stats: Arc<Stats>,
     ) -> Arc<Self> {
-        let taken = Taken {
+        let taken = SlotState {
             per_address_max,
             total: 0,
             per_address: HashMap::new(),
@@ -135,7 +135,7 @@ impl ConnectionSlots {
     }
 
     /// Evicts an unfinished connection. Its slot is free at once, but its socket stays open until its task runs.
-    fn close(&self, taken: &mut Taken, unfinished: &Unfinished) {
+    fn close(&self, taken: &mut SlotState, unfinished: &Unfinished) {
         taken.give_back(unfinished.address);
         unfinished.closed.cancel();
         self.stats.handshakes.sub(1);
@@ -143,7 +143,7 @@ impl ConnectionSlots {
     }
 }
 
-impl Taken {
+impl SlotState {
     fn give_back(&mut self, address: IpAddr) {
         self.total -= 1;
         if let Entry::Occupied(mut from_there) = self.per_address.entry(address) {
@@ -197,8 +197,8 @@ mod tests {
         [10, 0, 0, host].into()
     }
 
-    fn is_closed(seat: &ConnectionSlot) -> bool {
-        !seat.is_kept || seat.unfinished.as_ref().is_some_and(|unfinished| unfinished.1.is_cancelled())
+    fn is_closed(slot: &ConnectionSlot) -> bool {
+        !slot.is_kept || slot.unfinished.as_ref().is_some_and(|unfinished| unfinished.1.is_cancelled())
     }
 
     #[test]
@@ -243,7 +243,7 @@ mod tests {
         assert_eq!(flood.len(), 10, "each closes one before it");
         assert!(!is_closed(&honest));
         let late = slots.take(from(2)).expect("a place of the flood");
-        assert_eq!(flood.iter().filter(|seat| !is_closed(seat)).count(), 1);
+        assert_eq!(flood.iter().filter(|slot| !is_closed(slot)).count(), 1);
         drop((flood, honest, late));
         let taken = slots.taken.lock();
         assert_eq!((taken.total, taken.per_address.len(), taken.unfinished.len()), (0, 0, 0));

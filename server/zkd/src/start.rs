@@ -27,6 +27,7 @@ use zke_front::stats::Stats;
 use zke_storage::{RealDisk, StorageError};
 use zke_tree::{EnsembleId, MemberId, newest_apply_level};
 
+use crate::accept::PortProtocol;
 use crate::access::Access;
 use crate::admin::{self, Disk, Front};
 use crate::commands::finish_recovery;
@@ -35,10 +36,9 @@ use crate::config::{
     Role, Server, ServerId,
 };
 use crate::daemon::Daemon;
-use crate::entrance::Entrance;
 use crate::tls::{TlsError, member};
 use crate::workers::{self, Workers};
-use crate::{http, listener, old_data, own_line, peer_port, shutdown};
+use crate::{http, listener, old_data, peer_port, reconfig_ports, shutdown};
 
 /// The number of threads for Raft. On one thread, tasks wake each other without a system call. With two threads, a
 /// single write on three members took a tenth more CPU, and was answered in 0.49 ms instead of 0.46. Long tasks run on
@@ -62,7 +62,7 @@ const AUDIT_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Why a server ended without an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum StopReason {
     /// The server received a signal to stop.
     Stopped,
     /// The server must restart: on request, or because its disk now has a new member identity.
@@ -70,7 +70,7 @@ pub enum Ended {
 }
 
 /// Runs a server until it is asked to stop, or cannot continue.
-pub fn run(loaded: Loaded) -> anyhow::Result<Ended> {
+pub fn run(loaded: Loaded) -> anyhow::Result<StopReason> {
     abort_on_panic();
     let Loaded { config, warnings } = loaded;
     crate::logging::set_filter(config.log_filter.as_deref());
@@ -105,7 +105,7 @@ fn runtime(name: &str, threads: usize) -> anyhow::Result<Runtime> {
     builder.build().with_context(|| format!("cannot start the {name} runtime"))
 }
 
-async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<Ended> {
+async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<StopReason> {
     let stats = Arc::new(Stats::default());
     let hub = Arc::new(Hub::new(Arc::clone(&stats)));
     // Load these files before the disk is changed, because an error in them needs a manual fix.
@@ -132,8 +132,8 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<Ended> {
         }
         Err(error) => Err(error),
     };
-    let ensemble = match started {
-        Ok(ensemble) => ensemble,
+    let member = match started {
+        Ok(member) => member,
         Err(StartError::Storage(error)) if error.damage().is_some() && members.managed().is_some() => {
             return serve_corrupt(&config, &members, &disk, error).await;
         }
@@ -146,20 +146,20 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<Ended> {
         }
         Err(error) => return Err(error).context("cannot start this server"),
     };
-    members.expect_own_disk(ensemble.status().identity.member, &ensemble.members().await)?;
+    members.expect_own_disk(member.status().identity.member, &member.members().await)?;
     if let Some(peers) = peers {
-        raft.spawn(grpc::serve(peers, security.clone(), ensemble.clone()));
+        raft.spawn(grpc::serve(peers, security.clone(), member.clone()));
     }
-    let patience_ms = i64::from(config.client_options.tick_ms) * i64::from(config.init_limit_ticks);
-    let patience = Duration::from_millis(patience_ms.unsigned_abs());
-    raft.spawn(first_start(ensemble.clone(), members.clone(), patience));
+    let wait_max_ms = i64::from(config.client_options.tick_ms) * i64::from(config.init_limit_ticks);
+    let wait_max = Duration::from_millis(wait_max_ms.unsigned_abs());
+    raft.spawn(first_start(member.clone(), members.clone(), wait_max));
     let stop = CancellationToken::new();
     if config.audit {
         let audit = Audit::start(Arc::clone(&stats)).context("cannot start the thread of the audit log")?;
         audit.server("serverStart");
         hub.audit.get_or_init(|| audit);
     }
-    let daemon = Daemon::new(ensemble.clone(), hub, stats, config, access);
+    let daemon = Daemon::new(member.clone(), hub, stats, config, access);
     let (resets, mut requested_resets) = mpsc::channel(1);
     let open = Disk::Open(Front { daemon: Arc::clone(&daemon), runtime: Handle::current() });
     let administration = admin::serve(open, members.clone(), daemon.config.data_dir.clone(), resets);
@@ -172,15 +172,15 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<Ended> {
         && let Some((peers, _)) = members.peer_address()
         && daemon.config.reconfig_enabled
     {
-        raft.spawn(own_line::follow(Arc::clone(&daemon), *my_id, peers, security));
+        raft.spawn(reconfig_ports::follow(Arc::clone(&daemon), *my_id, peers, security));
     }
     let clients = &daemon.clients;
-    let entrances = entrances(&daemon.config).await?;
+    let client_ports = client_ports(&daemon.config).await?;
     let workers = Arc::new(Workers::start().context("cannot start the threads that serve clients")?);
     let http = tokio::spawn(http::run(Arc::clone(&daemon), stop.clone()));
     let mut accepting = JoinSet::new();
-    for (socket, entrance) in entrances {
-        accepting.spawn(listener::run(socket, entrance, Arc::clone(&daemon), Arc::clone(&workers)));
+    for (socket, protocol) in client_ports {
+        accepting.spawn(listener::run(socket, protocol, Arc::clone(&daemon), Arc::clone(&workers)));
     }
     tokio::spawn(Arc::clone(&daemon).follow_settings());
     let running = Arc::clone(&daemon);
@@ -190,26 +190,26 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<Ended> {
     let outcome = tokio::select! {
         signal = shutdown::requested() => {
             tracing::info!(signal = signal.context("cannot wait for signals")?, "stopping");
-            leave(&ensemble, clients).await;
-            Ok(Ended::Stopped)
+            leave(&member, clients).await;
+            Ok(StopReason::Stopped)
         }
         () = daemon.restart.notified() => {
             tracing::info!("restarting, as requested through the admin API");
-            leave(&ensemble, clients).await;
-            Ok(Ended::Restart)
+            leave(&member, clients).await;
+            Ok(StopReason::Restart)
         }
-        () = ensemble.restart_wanted() => Ok(Ended::Restart),
+        () = member.restart_wanted() => Ok(StopReason::Restart),
         Some(requested) = requested_resets.recv() => {
             reset = Some(requested);
-            Ok(Ended::Restart)
+            Ok(StopReason::Restart)
         }
-        reason = ensemble.failed() => Err(anyhow::anyhow!("this server must stop: {reason}")),
+        reason = member.failed() => Err(anyhow::anyhow!("this server must stop: {reason}")),
     };
     clients.stop.cancel();
     while let Some(ended) = accepting.join_next().await {
         ended.context("serving clients failed")?;
     }
-    if tokio::time::timeout(SHUTDOWN_DEADLINE, ensemble.shutdown()).await.is_err() {
+    if tokio::time::timeout(SHUTDOWN_DEADLINE, member.shutdown()).await.is_err() {
         tracing::warn!("Raft did not stop in time: it waits for the disk");
     }
     if let Some(audit) = clients.hub.audit.get() {
@@ -226,27 +226,27 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<Ended> {
 }
 
 /// Opens the ports for clients.
-async fn entrances(config: &Config) -> anyhow::Result<Vec<(TcpListener, Entrance)>> {
+async fn client_ports(config: &Config) -> anyhow::Result<Vec<(TcpListener, PortProtocol)>> {
     let plain = match (config.security.requires_tls, config.security.unified) {
-        (true, _) => Entrance::Tls,
-        (false, true) => Entrance::Unified,
-        (false, false) => Entrance::Plain,
+        (true, _) => PortProtocol::Tls,
+        (false, true) => PortProtocol::Unified,
+        (false, false) => PortProtocol::Plain,
     };
-    let wanted = [(&config.clients, plain), (&config.security.secure_clients, Entrance::Tls)];
-    let mut entrances = Vec::new();
-    for (listen, entrance) in wanted {
+    let wanted = [(&config.clients, plain), (&config.security.secure_clients, PortProtocol::Tls)];
+    let mut client_ports = Vec::new();
+    for (listen, protocol) in wanted {
         let Some(listen) = listen else { continue };
         let socket = listener::bind(listen).await;
         let socket = socket.with_context(|| format!("cannot listen for clients on {listen}"))?;
-        tracing::info!(address = %listen, ?entrance, "waiting for clients");
-        entrances.push((socket, entrance));
+        tracing::info!(address = %listen, entrance = ?protocol, "waiting for clients");
+        client_ports.push((socket, protocol));
     }
-    Ok(entrances)
+    Ok(client_ports)
 }
 
 /// Hands over leadership before the sockets close, while this member still takes part in Raft.
-async fn leave(ensemble: &MemberHandle, clients: &Clients) {
-    match tokio::time::timeout(HAND_OVER_DEADLINE, ensemble.hand_over()).await {
+async fn leave(member: &MemberHandle, clients: &Clients) {
+    match tokio::time::timeout(HAND_OVER_DEADLINE, member.hand_over()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::warn!(%error, "stopping without a transfer of leadership"),
         Err(_) => tracing::warn!("stopping without a transfer of leadership: it took too long"),
@@ -261,15 +261,15 @@ async fn serve_corrupt(
     members: &Membership,
     disk: &RealDisk,
     error: StorageError,
-) -> anyhow::Result<Ended> {
+) -> anyhow::Result<StopReason> {
     tracing::error!(%error, "the disk is corrupt: only the admin API is available");
     let (resets, mut requested_resets) = mpsc::channel(1);
     let administration =
         admin::serve(Disk::Corrupt(error.to_string()), members.clone(), config.data_dir.clone(), resets);
     tokio::select! {
-        signal = shutdown::requested() => signal.map(|_| Ended::Stopped).context("cannot wait for signals"),
-        served = administration => served.map(|()| Ended::Stopped),
-        Some(reset) = requested_resets.recv() => Ok(reset.record(disk).map(|()| Ended::Restart)?),
+        signal = shutdown::requested() => signal.map(|_| StopReason::Stopped).context("cannot wait for signals"),
+        served = administration => served.map(|()| StopReason::Stopped),
+        Some(reset) = requested_resets.recv() => Ok(reset.record(disk).map(|()| StopReason::Restart)?),
         () = http::serve_corrupt(config.admin_http.as_ref(), error.to_string()) => bail!("cannot serve probes"),
     }
 }
@@ -326,7 +326,7 @@ fn setup(
 }
 
 /// Brings a blank disk into its ensemble when there is no operator, and logs differences from the configuration file.
-async fn first_start(ensemble: MemberHandle, members: Membership, patience: Duration) {
+async fn first_start(member: MemberHandle, members: Membership, wait_max: Duration) {
     let listed: Vec<Listed> = match &members {
         Membership::Managed(_) => return,
         Membership::Alone => vec![Listed { node: members.own_node(), votes: true }],
@@ -339,12 +339,12 @@ async fn first_start(ensemble: MemberHandle, members: Membership, patience: Dura
         }
     };
     let random = EnsembleId(rand::random::<u128>().max(1).to_be_bytes());
-    if let Err(error) = ensemble.first_start(random, &listed, patience).await {
+    if let Err(error) = member.first_start(random, &listed, wait_max).await {
         tracing::error!(error = &error as &dyn std::error::Error, "cannot add this disk to its ensemble");
         return;
     }
-    ensemble.find_ensemble(&listed).await;
-    ensemble.compare_with_file().await;
+    member.find_ensemble(&listed).await;
+    member.compare_with_file().await;
 }
 
 fn own_server(my_id: ServerId, servers: &[Server]) -> &Server {

@@ -128,7 +128,7 @@ impl ClientTls {
 ///
 /// # Errors
 /// An error of the socket.
-pub async fn speaks_tls(stream: &TcpStream) -> io::Result<bool> {
+pub async fn starts_with_tls(stream: &TcpStream) -> io::Result<bool> {
     let mut first = [0];
     Ok(stream.peek(&mut first).await? == 1 && first == [HANDSHAKE])
 }

@@ -30,12 +30,12 @@ const LEADER_AGE_MAX: Duration = Duration::from_millis(200);
 
 /// Figures that are expensive to collect.
 #[derive(Debug)]
-pub struct Findings {
+pub struct CachedStats {
     files: Recent<Files>,
     leader: Recent<LeaderView>,
 }
 
-impl Default for Findings {
+impl Default for CachedStats {
     fn default() -> Self {
         Self { files: Recent::new(FILES_AGE_MAX), leader: Recent::new(LEADER_AGE_MAX) }
     }

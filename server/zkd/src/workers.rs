@@ -27,11 +27,11 @@ pub struct Workers {
 struct Worker {
     runtime: Handle,
     /// Cloned for each connection: the clones are counted.
-    place: Place,
+    place: WorkerToken,
 }
 
 /// A token that counts a connection on a thread. The connection holds it for as long as it is served.
-pub type Place = Arc<()>;
+pub type WorkerToken = Arc<()>;
 
 impl Workers {
     /// Starts as many threads as the machine can run at the same time.
@@ -46,7 +46,7 @@ impl Workers {
     }
 
     /// Returns the thread for the next connection, and a place on it.
-    pub fn place(&self) -> (&Handle, Place) {
+    pub fn place(&self) -> (&Handle, WorkerToken) {
         let fewest = self.workers.iter().min_by_key(|worker| worker.connections());
         let worker = fewest.unwrap_or(&self.workers[0]);
         (&worker.runtime, worker.place.clone())
@@ -61,7 +61,7 @@ impl Worker {
         let runtime = runtime.enable_all().global_queue_interval(2).build()?;
         let handle = runtime.handle().clone();
         Builder::new().name(NAME.to_owned()).spawn(move || runtime.block_on(stop.cancelled()))?;
-        Ok(Worker { runtime: handle, place: Place::default() })
+        Ok(Worker { runtime: handle, place: WorkerToken::default() })
     }
 
     fn connections(&self) -> usize {

@@ -80,7 +80,7 @@ impl Snapshot {
     /// # Errors
     /// Those of `to`, and an error if a node has no access control list.
     pub fn write(&self, to: impl Write) -> io::Result<()> {
-        let mut to = Sealed { to, sum: Adler32::new(), buffer: BytesMut::new() };
+        let mut to = ChecksumWriter { to, sum: Adler32::new(), buffer: BytesMut::new() };
         to.fields(|to| {
             to.int(i32::from_be_bytes(MAGIC));
             to.int(VERSION);
@@ -200,13 +200,13 @@ fn read_digest<R: BufRead>(from: Stream<R>) -> Result<Option<TreeDigest>, Damage
 }
 
 /// A writer that calculates the checksum of everything it writes.
-struct Sealed<W> {
+struct ChecksumWriter<W> {
     to: W,
     sum: Adler32,
     buffer: BytesMut,
 }
 
-impl<W: Write> Sealed<W> {
+impl<W: Write> ChecksumWriter<W> {
     fn fields(&mut self, put: impl FnOnce(&mut Writer<'_>)) -> io::Result<()> {
         self.buffer.clear();
         put(&mut Writer::new(&mut self.buffer));

@@ -13,7 +13,7 @@ use crate::types::PeerNode;
 
 /// One member, as the leader sees it.
 #[derive(Clone, Debug)]
-pub(super) struct Known {
+pub(super) struct MemberView {
     pub node: PeerNode,
     pub votes: bool,
     /// Whether it had all entries that were committed 640 ms earlier.
@@ -39,7 +39,7 @@ pub(super) enum Change {
 /// The next step for the leader `me`. `unfinished` has the new voters of a joint change that was interrupted.
 pub(super) fn next(
     configuration: &Configuration,
-    members: &BTreeMap<u64, Known>,
+    members: &BTreeMap<u64, MemberView>,
     unfinished: Option<&BTreeSet<u64>>,
     me: u64,
 ) -> Plan {
@@ -72,7 +72,7 @@ pub(super) fn is_settled<'a>(
 }
 
 /// Finds a member whose address in the configuration is different.
-fn moved(configuration: &Configuration, members: &BTreeMap<u64, Known>) -> Option<Change> {
+fn moved(configuration: &Configuration, members: &BTreeMap<u64, MemberView>) -> Option<Change> {
     // A server that listens at all addresses has a wildcard address in its own line. Others cannot connect to it.
     let placed = configuration.servers().filter(|server| !server.peer.host.is_unspecified());
     let nodes: BTreeMap<String, PeerNode> =
@@ -83,11 +83,11 @@ fn moved(configuration: &Configuration, members: &BTreeMap<u64, Known>) -> Optio
     })
 }
 
-fn voters(configuration: &Configuration, members: &BTreeMap<u64, Known>, me: u64) -> Option<Change> {
+fn voters(configuration: &Configuration, members: &BTreeMap<u64, MemberView>, me: u64) -> Option<Change> {
     let participants: BTreeSet<String> =
         configuration.voters().map(|server| PeerNode::of(server).name).collect();
     let named: BTreeSet<String> = configuration.servers().map(|server| PeerNode::of(server).name).collect();
-    let ids = |wanted: &dyn Fn(&Known) -> bool| -> BTreeSet<u64> {
+    let ids = |wanted: &dyn Fn(&MemberView) -> bool| -> BTreeSet<u64> {
         members.iter().filter(|(_, known)| wanted(known)).map(|(id, _)| *id).collect()
     };
     let current = ids(&|known| known.votes);
@@ -137,13 +137,13 @@ mod tests {
 
     /// Members from words such as `1` (a voter that keeps up), `2-` (a voter that does not), `3~` (a learner
     /// that keeps up) and `4=` (a learner in sync).
-    fn members(words: &str) -> BTreeMap<u64, Known> {
+    fn members(words: &str) -> BTreeMap<u64, MemberView> {
         let member = |word: &str| {
             let id: u64 = word.trim_end_matches(['-', '~', '=']).parse().expect("a number");
             let node = PeerNode { name: format!("server.{id}"), address: format!("h{id}:1") };
             let votes = !word.ends_with(['~', '=']);
             let keeps_up = !word.ends_with('-');
-            (id, Known { node, votes, keeps_up, in_sync: keeps_up && !word.ends_with('~') })
+            (id, MemberView { node, votes, keeps_up, in_sync: keeps_up && !word.ends_with('~') })
         };
         words.split_whitespace().map(member).collect()
     }

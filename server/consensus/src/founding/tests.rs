@@ -18,12 +18,12 @@ fn a_founding_record_keeps_its_highest_promise_and_ignores_lower_ballots() {
     let mut record = Record::new(member(1));
     let [first, second, third] = [1, 2, 3].map(|round| Ballot { round, by: member(2) });
     let charter = Charter { ensemble: RANDOM, voters: BTreeMap::from([(member(2), node(2))]) };
-    record.hear(&Question::Promise(second));
-    record.hear(&Question::Promise(first));
-    record.hear(&Question::Agree(first, charter.clone()));
+    record.apply(&Question::Promise(second));
+    record.apply(&Question::Promise(first));
+    record.apply(&Question::Agree(first, charter.clone()));
     assert_eq!((record.promised, &record.agreed), (second, &None));
-    record.hear(&Question::Agree(second, charter.clone()));
-    record.hear(&Question::Promise(third));
+    record.apply(&Question::Agree(second, charter.clone()));
+    record.apply(&Question::Promise(third));
     assert_eq!((record.promised, &record.agreed), (third, &Some((second, charter))));
     assert_eq!(Record::decode(record.encode()).expect("own encoding"), record);
     // A replacement disk records only that there was an ensemble.
@@ -92,7 +92,7 @@ struct Network {
 struct Attempt {
     ballot: Ballot,
     charter: Option<Charter>,
-    heard: BTreeMap<usize, Record>,
+    replies: BTreeMap<usize, Record>,
 }
 
 #[derive(Clone)]
@@ -113,7 +113,7 @@ impl Network {
 
     fn begin(&mut self, by: usize) {
         let ballot = Ballot { round: self.records[by].promised.round + 1, by: member(by) };
-        self.attempts[by] = Some(Attempt { ballot, charter: None, heard: BTreeMap::new() });
+        self.attempts[by] = Some(Attempt { ballot, charter: None, replies: BTreeMap::new() });
         self.ask(by, &Question::Promise(ballot));
     }
 
@@ -122,9 +122,9 @@ impl Network {
     fn ask(&mut self, by: usize, question: &Question) {
         let others = (0..self.records.len()).filter(|to| *to != by);
         self.flying.extend(others.map(|to| Message::Asks { from: by, to, question: question.clone() }));
-        self.records[by].hear(question);
+        self.records[by].apply(question);
         if let Some(attempt) = self.attempts[by].as_mut() {
-            attempt.heard.insert(by, self.records[by].clone());
+            attempt.replies.insert(by, self.records[by].clone());
             self.go_on(by);
         }
     }
@@ -132,7 +132,7 @@ impl Network {
     fn deliver(&mut self, message: Message) {
         match message {
             Message::Asks { from, to, question } => {
-                self.records[to].hear(&question);
+                self.records[to].apply(&question);
                 let (Question::Promise(ballot) | Question::Agree(ballot, _)) = question else { return };
                 let record = self.records[to].clone();
                 self.flying.push(Message::Answers { from: to, to: from, ballot, record });
@@ -141,7 +141,7 @@ impl Network {
                 let Some(attempt) = self.attempts[to].as_mut().filter(|it| it.ballot == ballot) else {
                     return;
                 };
-                attempt.heard.insert(from, record);
+                attempt.replies.insert(from, record);
                 self.go_on(to);
             }
         }
@@ -150,16 +150,16 @@ impl Network {
     fn go_on(&mut self, by: usize) {
         let servers = self.records.len();
         let Some(attempt) = self.attempts[by].as_mut() else { return };
-        let heard: Vec<_> =
-            attempt.heard.iter().map(|(server, record)| (node(*server), record.clone())).collect();
+        let replies: Vec<_> =
+            attempt.replies.iter().map(|(server, record)| (node(*server), record.clone())).collect();
         match &attempt.charter {
             None => {
-                let Some(charter) = charter(servers, attempt.ballot, &heard, RANDOM) else { return };
+                let Some(charter) = charter(servers, attempt.ballot, &replies, RANDOM) else { return };
                 attempt.charter = Some(charter.clone());
                 let question = Question::Agree(attempt.ballot, charter);
                 self.ask(by, &question);
             }
-            Some(charter) if is_agreed(servers, attempt.ballot, &heard) => {
+            Some(charter) if is_agreed(servers, attempt.ballot, &replies) => {
                 self.founded.push(charter.clone());
                 self.attempts[by] = None;
             }

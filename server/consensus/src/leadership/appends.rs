@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use zke_tree::{CorruptProposal, MemberId, Origin, Proposal, State};
 
 use super::{Leadership, TermState};
-use crate::claims;
+use crate::batch_check;
 use crate::core::detach;
 use crate::link_frame::FromLeader;
 use crate::sequencer::Verdict;
@@ -48,7 +48,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         let encoded = if origin.member == self.core.member.id() {
             encoded
         } else {
-            match claims::check(encoded, origin, span.0, span.1) {
+            match batch_check::check(encoded, origin, span.0, span.1) {
                 Ok(checked) => checked,
                 Err(error) => {
                     tracing::error!(member = %origin.member, %error, "refused a batch of writes from a member");
@@ -86,7 +86,7 @@ impl<R: AsyncRuntime> Leadership<R> {
 
     /// Waits for the result of each append, in the order of the log. If Raft refused one, tells its origin where to
     /// continue.
-    pub(super) async fn resolve_fates(
+    pub(super) async fn await_append_results(
         self: Arc<Self>,
         term: u64,
         mut fates: mpsc::Receiver<(Origin, AppendResult<R>)>,

@@ -159,7 +159,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// Compares the report of a member with those of the others.
     fn on_state_report(&self, term: u64, member: MemberId, seen: DigestReport) {
         let voters = self.core.raft.voter_ids().map(MemberId).collect();
-        let wrong = self.in_term(term, |state| match state.agreement.hear(&voters, member, seen) {
+        let wrong = self.in_term(term, |state| match state.agreement.compare(&voters, member, seen) {
             Verdict::Alike => Vec::new(),
             Verdict::Unclear => {
                 self.disagreements.fetch_add(1, Relaxed);

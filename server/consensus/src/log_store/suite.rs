@@ -38,9 +38,9 @@ type Config = TypeConfig<TokioRuntime>;
 const SEGMENT_BYTES: u64 = 64 << 10;
 const MEMBER: MemberId = MemberId(1);
 
-struct Nobody;
+struct NoopObserver;
 
-impl Observer for Nobody {
+impl Observer for NoopObserver {
     fn applied(&self, _: &State, _: &Applied<'_>, _: bool) {}
     fn entry_done(&self, _: &State, _: LogIndex) {}
     fn replaced(&self, _: &State) {}
@@ -51,7 +51,15 @@ pub(crate) fn blank_replica() -> Arc<Replica> {
     let origin = Origin { member: MEMBER, incarnation: 1 };
     let proposals = Arc::new(Proposals::new(origin));
     let age = AgeClock::new(Arc::new(SystemClock));
-    Arc::new(Replica::new(State::new(), Default::default(), origin, 1, age, proposals, Arc::new(Nobody)))
+    Arc::new(Replica::new(
+        State::new(),
+        Default::default(),
+        origin,
+        1,
+        age,
+        proposals,
+        Arc::new(NoopObserver),
+    ))
 }
 
 /// Creates a store for each test of the suite, on an empty disk of its own and with the given driver.

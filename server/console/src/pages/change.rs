@@ -15,11 +15,11 @@ use serde::Deserialize;
 use zke_wire::{CreateMode, ErrorCode, Request, path};
 
 use super::{Route, page};
+use crate::context::{RequestContext, decode};
 use crate::data::{self, Format};
 use crate::layout::respond;
 use crate::problem::Problem;
 use crate::text::{self, url};
-use crate::visit::{Visit, decode};
 use crate::{acl_text, client};
 use subtree::Subtree;
 
@@ -51,16 +51,16 @@ struct Fields {
 
 impl Change {
     pub fn route(self) -> Route {
-        page(move |visit| form::render(visit, self, &self.current(visit)?, None)).post(
-            move |visit: Visit, body: Bytes| async move {
-                self.submit(&visit, body).await.unwrap_or_else(|problem| respond(&visit, Err(problem)))
+        page(move |context| form::render(context, self, &self.current(context)?, None)).post(
+            move |context: RequestContext, body: Bytes| async move {
+                self.submit(&context, body).await.unwrap_or_else(|problem| respond(&context, Err(problem)))
             },
         )
     }
 
     /// A link to the form, if the console allows changes.
-    pub fn button(self, visit: &Visit, path: &str) -> Markup {
-        html! { @if visit.may_write() { a.button.danger[self == Self::Delete] href=(self.url(path)) { (self.names().1) } } }
+    pub fn button(self, context: &RequestContext, path: &str) -> Markup {
+        html! { @if context.may_write() { a.button.danger[self == Self::Delete] href=(self.url(path)) { (self.names().1) } } }
     }
 
     pub fn confirmation(self) -> &'static str {
@@ -87,8 +87,8 @@ impl Change {
     }
 
     /// Returns the fields of a form that was just opened.
-    fn current(self, visit: &Visit) -> Result<Fields, Problem> {
-        let (reader, query) = (visit.writer()?, visit.query::<Fields>()?);
+    fn current(self, context: &RequestContext) -> Result<Fields, Problem> {
+        let (reader, query) = (context.writer()?, context.query::<Fields>()?);
         let path = text::node_path(&query.path)?;
         let mut fields = Fields { path: path.to_owned(), ..Fields::default() };
         match self {
@@ -111,34 +111,35 @@ impl Change {
         Ok(fields)
     }
 
-    async fn submit(self, visit: &Visit, body: Bytes) -> Result<Response, Problem> {
-        if !visit.may_write() {
+    async fn submit(self, context: &RequestContext, body: Bytes) -> Result<Response, Problem> {
+        if !context.may_write() {
             return Err(Problem::ReadOnly);
         }
-        let fields: Arc<Fields> = visit.in_turn(move |_| decode(&body).map(Arc::new)).await?;
-        match self.apply(visit, Arc::clone(&fields)).await {
+        let fields: Arc<Fields> = context.run_queued(move |_| decode(&body).map(Arc::new)).await?;
+        match self.apply(context, Arc::clone(&fields)).await {
             Ok(next) => {
                 Ok(Redirect::to(&url("tree", &[("path", &next), ("done", self.names().0)])).into_response())
             }
             Err(problem) => {
-                let again = visit.in_turn(move |visit| form::render(visit, self, &fields, Some(&problem)));
-                Ok(respond(visit, again.await))
+                let again =
+                    context.run_queued(move |context| form::render(context, self, &fields, Some(&problem)));
+                Ok(respond(context, again.await))
             }
         }
     }
 
     /// Makes the change, and returns the path to show next.
-    async fn apply(self, visit: &Visit, fields: Arc<Fields>) -> Result<String, Problem> {
-        let (request, path) = visit.in_turn(move |visit| self.request(visit, &fields)).await?;
-        client::send(visit, request).await?;
-        let user = visit.login.as_ref().map(|login| login.user.as_str());
+    async fn apply(self, context: &RequestContext, fields: Arc<Fields>) -> Result<String, Problem> {
+        let (request, path) = context.run_queued(move |context| self.request(context, &fields)).await?;
+        client::send(context, request).await?;
+        let user = context.login.as_ref().map(|login| login.user.as_str());
         tracing::info!(change = self.names().0, path, user, "a node was changed in the console");
         Ok(path::parent(&path).filter(|_| self == Self::Delete).unwrap_or(&path).to_owned())
     }
 
     /// Returns the request, and the path that it changes.
-    fn request(self, visit: &Visit, fields: &Fields) -> Result<(Request, String), Problem> {
-        let reader = visit.writer()?;
+    fn request(self, context: &RequestContext, fields: &Fields) -> Result<(Request, String), Problem> {
+        let reader = context.writer()?;
         let node = match self {
             Self::Create if fields.name.is_empty() || fields.name.contains('/') => {
                 return Err(Problem::Invalid("Type a name without a slash.".to_owned()));

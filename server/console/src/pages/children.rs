@@ -3,11 +3,11 @@
 use maud::{Markup, html};
 use zke_wire::{ErrorCode, Stat, path};
 
+use crate::context::Reader;
 use crate::layout::{node_link, table};
 use crate::paging::{Paged, ROWS};
 use crate::problem::Problem;
 use crate::text::{self, url};
-use crate::visit::Reader;
 
 /// Shorter lists are shown without a filter.
 const FILTER_FROM: usize = 10;

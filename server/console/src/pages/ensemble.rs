@@ -8,24 +8,24 @@ use axum::response::Response;
 use maud::{Markup, html};
 use zke_consensus::{MemberStatus, Serving};
 
+use crate::context::RequestContext;
 use crate::layout::{Page, respond, table};
 use crate::members::{self, Member, Role};
-use crate::visit::Visit;
 use crate::{chart, text};
 
-pub async fn show(visit: Visit) -> Response {
-    let survey = visit.console.clients.member.survey().await;
-    let page = visit.in_turn(move |visit| {
-        let status = visit.console.clients.member.status();
-        Ok(render(visit, &status, &members::of(&status, &survey)))
+pub async fn show(context: RequestContext) -> Response {
+    let survey = context.console.clients.member.survey().await;
+    let page = context.run_queued(move |context| {
+        let status = context.console.clients.member.status();
+        Ok(render(context, &status, &members::of(&status, &survey)))
     });
-    respond(&visit, page.await)
+    respond(&context, page.await)
 }
 
-fn render(visit: &Visit, status: &MemberStatus, members: &[Member]) -> Page {
+fn render(context: &RequestContext, status: &MemberStatus, members: &[Member]) -> Page {
     let (class, word, sentence) = members::verdict(members);
-    let history = visit.console.history.lock().clone();
-    let uptime_ms = visit.console.clients.stats.uptime().as_millis() as i64;
+    let history = context.console.history.lock().clone();
+    let uptime_ms = context.console.clients.stats.uptime().as_millis() as i64;
     let rows = html! { @for member in members { (row(member)) } };
     let body = html! {
         div.heading {
@@ -44,7 +44,7 @@ fn render(visit: &Visit, status: &MemberStatus, members: &[Member]) -> Page {
             }
         }
         section #members .card.members data-live {
-            (picture(members))
+            (diagram(members))
             div {
                 (table("Members", &["Member", "Role", "State", "Entries behind", "Last zxid"], 3, rows))
                 dl.figures {
@@ -61,8 +61,8 @@ fn render(visit: &Visit, status: &MemberStatus, members: &[Member]) -> Page {
 }
 
 fn row(member: &Member) -> Markup {
-    let (class, state) = member.health.look();
-    let standing = member.standing.as_ref();
+    let (class, state) = member.health.class_and_label();
+    let report = member.report.as_ref();
     html! {
         tr {
             th scope="row" title=(member.address) {
@@ -72,16 +72,16 @@ fn row(member: &Member) -> Markup {
             td { (member.role.name()) }
             td {
                 span.badge.(class) { (state) }
-                @if standing.is_some_and(|known| known.low_on_space) { " " span.badge.warn { "disk nearly full" } }
+                @if report.is_some_and(|known| known.low_on_space) { " " span.badge.warn { "disk nearly full" } }
             }
             td.number { (member.health.lag()) }
-            td.number.mono { @if let Some(known) = standing { (known.last_zxid) } @else { "–" } }
+            td.number.mono { @if let Some(known) = report { (known.last_zxid) } @else { "–" } }
         }
     }
 }
 
 /// Draws the members at fixed positions on an ellipse, with lines from the leader.
-fn picture(members: &[Member]) -> Markup {
+fn diagram(members: &[Member]) -> Markup {
     let count = members.len() as f64;
     let radius = if members.len() == 1 { 0.0 } else { (count * 18.0).max(76.0) };
     let place = |at: usize| {
@@ -91,7 +91,7 @@ fn picture(members: &[Member]) -> Markup {
     let (half_width, top) = ((1.6 * radius + 70.0).max(190.0), -radius - 58.0);
     let height = place(members.len() / 2).1 + 58.0 - top;
     let leader = members.iter().position(|member| member.role == Role::Leader).map(place);
-    let words = |member: &Member| format!("{}, {}", member.role.name(), member.health.look().1);
+    let words = |member: &Member| format!("{}, {}", member.role.name(), member.health.class_and_label().1);
     let label: String =
         members.iter().map(|member| format!("{}: {}. ", member.name, words(member))).collect();
     html! {
@@ -99,12 +99,12 @@ fn picture(members: &[Member]) -> Markup {
             viewBox=(format!("{} {top} {} {height}", -half_width, 2.0 * half_width)) {
             @for (at, member) in members.iter().enumerate() {
                 @if let (Some((x1, y1)), (x2, y2)) = (leader, place(at)) {
-                    line class=(member.health.look().0) x1=(x1) y1=(y1) x2=(x2) y2=(y2) {}
+                    line class=(member.health.class_and_label().0) x1=(x1) y1=(y1) x2=(x2) y2=(y2) {}
                 }
             }
             @for (at, member) in members.iter().enumerate() {
                 @let (x, y) = place(at);
-                g.(member.health.look().0).(member.role.name()) transform=(format!("translate({x} {y})")) {
+                g.(member.health.class_and_label().0).(member.role.name()) transform=(format!("translate({x} {y})")) {
                     circle r="29" {}
                     @if member.role == Role::Leader { path d="M-8-11l-2-10 6 4 4-6 4 6 6-4-2 10z" {} }
                     text.ordinal y=(if member.role == Role::Leader { 13 } else { 7 }) {

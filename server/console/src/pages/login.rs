@@ -7,13 +7,13 @@ use axum::response::{IntoResponse, Redirect, Response};
 use bytes::Bytes;
 use maud::html;
 use serde::Deserialize;
-use zke_front::known::Switch;
+use zke_front::auth_config::Switch;
 use zke_front::login::{Login, Scheme};
 use zke_front::secret::Secret;
 
+use crate::context::{RequestContext, decode};
 use crate::layout::{Page, respond};
 use crate::problem::Problem;
-use crate::visit::{Visit, decode};
 
 /// The size limit for user and password together. They stay in memory, and are hashed for each page.
 const CREDENTIALS_MAX_BYTES: usize = 2 << 10;
@@ -29,39 +29,39 @@ struct Fields {
     next: String,
 }
 
-pub fn show(visit: &Visit) -> Result<Page, Problem> {
-    form(visit, &visit.query()?, None)
+pub fn show(context: &RequestContext) -> Result<Page, Problem> {
+    form(context, &context.query()?, None)
 }
 
-pub async fn log_in(visit: Visit, body: Bytes) -> Response {
-    let response = visit.in_turn(move |visit| {
+pub async fn log_in(context: RequestContext, body: Bytes) -> Response {
+    let response = context.run_queued(move |context| {
         let fields: Fields = decode(&body)?;
-        Ok(match check(visit, &fields) {
-            Ok(login) => begin(visit, login, &fields.next),
-            Err(problem) => respond(visit, form(visit, &fields, Some(&problem))),
+        Ok(match check(context, &fields) {
+            Ok(login) => begin(context, login, &fields.next),
+            Err(problem) => respond(context, form(context, &fields, Some(&problem))),
         })
     });
-    response.await.unwrap_or_else(|problem| respond(&visit, Err(problem)))
+    response.await.unwrap_or_else(|problem| respond(&context, Err(problem)))
 }
 
-pub async fn log_out(visit: Visit) -> Response {
-    end(&visit);
-    let cookie = format!("{}=; Max-Age=0; {COOKIE_RULES}", visit.cookie_name);
+pub async fn log_out(context: RequestContext) -> Response {
+    end(&context);
+    let cookie = format!("{}=; Max-Age=0; {COOKIE_RULES}", context.cookie_name);
     ([("set-cookie", cookie)], Redirect::to("/console")).into_response()
 }
 
-fn check(visit: &Visit, fields: &Fields) -> Result<Login, Problem> {
+fn check(context: &RequestContext, fields: &Fields) -> Result<Login, Problem> {
     let failed = |reason: &str| Problem::LoginFailed(reason.to_owned());
-    visit.expect_passwords()?;
+    context.expect_passwords()?;
     let scheme = Scheme::ALL.into_iter().find(|scheme| scheme.name() == fields.scheme);
     let scheme = scheme.ok_or_else(|| failed("the scheme must be digest or sasl"))?;
     if fields.user.is_empty() || fields.user.len() + fields.password.len() > CREDENTIALS_MAX_BYTES {
         return Err(failed("the user is empty, or user and password are too long"));
     }
     let login = Login { scheme, user: fields.user.clone(), password: Secret::new(&fields.password) };
-    let clients = &visit.console.clients;
-    let reason = match login.identities(visit.peer.ip(), clients) {
-        Ok(identities) if visit.admits(&identities) => return Ok(login),
+    let clients = &context.console.clients;
+    let reason = match login.identities(context.peer.ip(), clients) {
+        Ok(identities) if context.admits(&identities) => return Ok(login),
         Ok(_) => format!(
             "the user is unknown, or must authenticate by {}",
             clients.options.required_schemes.join(" or ")
@@ -72,24 +72,24 @@ fn check(visit: &Visit, fields: &Fields) -> Result<Login, Problem> {
     Err(failed(&reason))
 }
 
-fn begin(visit: &Visit, login: Login, next: &str) -> Response {
-    end(visit);
+fn begin(context: &RequestContext, login: Login, next: &str) -> Response {
+    end(context);
     let token: u128 = rand::random();
-    visit.console.logins.lock().add(token, login, Instant::now());
+    context.console.logins.lock().add(token, login, Instant::now());
     let is_own = next.starts_with("/console") && next.bytes().all(|byte| byte.is_ascii_graphic());
-    let cookie = format!("{}={token:032x}; {COOKIE_RULES}", visit.cookie_name);
+    let cookie = format!("{}={token:032x}; {COOKIE_RULES}", context.cookie_name);
     ([("set-cookie", cookie)], Redirect::to(if is_own { next } else { "/console" })).into_response()
 }
 
-fn end(visit: &Visit) {
-    if let Some(token) = visit.token {
-        visit.console.logins.lock().remove(token);
+fn end(context: &RequestContext) {
+    if let Some(token) = context.token {
+        context.console.logins.lock().remove(token);
     }
 }
 
-fn form(visit: &Visit, fields: &Fields, problem: Option<&Problem>) -> Result<Page, Problem> {
-    visit.expect_passwords()?;
-    let (mut schemes, known) = (Scheme::ALL.to_vec(), visit.console.clients.known());
+fn form(context: &RequestContext, fields: &Fields, problem: Option<&Problem>) -> Result<Page, Problem> {
+    context.expect_passwords()?;
+    let (mut schemes, known) = (Scheme::ALL.to_vec(), context.console.clients.known());
     schemes.retain(|scheme| match scheme {
         Scheme::Digest => known.digest == Switch::On,
         Scheme::Sasl => known.sasl_users.is_some(),

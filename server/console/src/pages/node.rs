@@ -9,11 +9,11 @@ use zke_wire::{Acl, Stat, path};
 use super::change::Change;
 use super::children;
 use crate::acl_text;
+use crate::context::{Reader, RequestContext};
 use crate::data::Format;
-use crate::layout::{Page, respond, session_link, table, trail};
+use crate::layout::{Page, breadcrumbs, respond, session_link, table};
 use crate::problem::Problem;
 use crate::text::{self, url};
-use crate::visit::{Reader, Visit};
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -26,21 +26,21 @@ struct Query {
     done: Option<Change>,
 }
 
-pub fn show(visit: &Visit) -> Result<Page, Problem> {
-    let (reader, query) = (visit.reader()?, visit.query::<Query>()?);
+pub fn show(context: &RequestContext) -> Result<Page, Problem> {
+    let (reader, query) = (context.reader()?, context.query::<Query>()?);
     let path = text::node_path(&query.path)?;
-    let page = render(visit, reader, path, &query).unwrap_or_else(|problem| problem.page(visit));
+    let page = render(context, reader, path, &query).unwrap_or_else(|problem| problem.page(context));
     let body = html! {
         @if let Some(change) = query.done { p.notice.good role="status" { (change.confirmation()) } }
-        (trail(path))
+        (breadcrumbs(path))
         (page.body)
     };
     Ok(Page { body, ..page })
 }
 
-pub async fn download(visit: Visit) -> Response {
-    let file = visit.in_turn(|visit| {
-        let (reader, query) = (visit.reader()?, visit.query::<Query>()?);
+pub async fn download(context: RequestContext) -> Response {
+    let file = context.run_queued(|context| {
+        let (reader, query) = (context.reader()?, context.query::<Query>()?);
         let path = text::node_path(&query.path)?;
         let (data, _) = reader.state.read().get_data(path, reader.identities)?;
         let name =
@@ -49,10 +49,10 @@ pub async fn download(visit: Visit) -> Response {
         let disposition = [("content-disposition", format!("attachment; filename=\"{name}\""))];
         Ok((disposition, data.unwrap_or_default()).into_response())
     });
-    file.await.unwrap_or_else(|problem| respond(&visit, Err(problem)))
+    file.await.unwrap_or_else(|problem| respond(&context, Err(problem)))
 }
 
-fn render(visit: &Visit, reader: Reader<'_>, path: &str, query: &Query) -> Result<Page, Problem> {
+fn render(context: &RequestContext, reader: Reader<'_>, path: &str, query: &Query) -> Result<Page, Problem> {
     let state = reader.state.read();
     let (data, stat) = state.get_data(path, reader.identities)?;
     let owner = state.owner(path, reader.identities)?;
@@ -67,17 +67,17 @@ fn render(visit: &Visit, reader: Reader<'_>, path: &str, query: &Query) -> Resul
         div.heading {
             h1.mono.grow { (text::short(path)) }
             @if below > 0 { a.button href=(url("search", &[("path", path)])) { "Search below" } }
-            @if visit.is_super() { a.button href=(url("sessions", &[("filter", path)])) { "Watchers" } }
-            @if owner.session().is_none() { (Change::Create.button(visit, path)) }
-            @if path != "/" { (Change::Delete.button(visit, path)) }
+            @if context.is_super() { a.button href=(url("sessions", &[("filter", path)])) { "Watchers" } }
+            @if owner.session().is_none() { (Change::Create.button(context, path)) }
+            @if path != "/" { (Change::Delete.button(context, path)) }
         }
         div.columns {
             (list)
             div {
-                (data_card(visit, path, &data.unwrap_or_default(), query.format))
+                (data_card(context, path, &data.unwrap_or_default(), query.format))
                 (stat_card(&stat, owner, below))
                 section.card {
-                    div.heading { h2 { "ACL" } (Change::Acl.button(visit, path)) }
+                    div.heading { h2 { "ACL" } (Change::Acl.button(context, path)) }
                     @match acl {
                         Ok((acl, _)) => (acl_table(&acl)),
                         Err(code) => (Problem::from(code).alert()),
@@ -89,7 +89,7 @@ fn render(visit: &Visit, reader: Reader<'_>, path: &str, query: &Query) -> Resul
     Ok(Page::new(path, body))
 }
 
-fn data_card(visit: &Visit, path: &str, data: &[u8], wanted: Option<Format>) -> Markup {
+fn data_card(context: &RequestContext, path: &str, data: &[u8], wanted: Option<Format>) -> Markup {
     let formats = Format::of(data);
     let chosen = wanted.filter(|wanted| formats.contains(wanted)).unwrap_or(formats[0]);
     let (shown, shown_bytes) = chosen.show(data);
@@ -107,7 +107,7 @@ fn data_card(visit: &Visit, path: &str, data: &[u8], wanted: Option<Format>) -> 
                     }
                     a.button href=(url("tree/download", &[("path", path)])) { "Download" }
                 }
-                (Change::Data.button(visit, path))
+                (Change::Data.button(context, path))
             }
             @if data.is_empty() {
                 p.muted { "This node has no data." }

@@ -5,11 +5,11 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use zke_wire::path;
 
+use crate::context::{Reader, RequestContext};
 use crate::layout::{Page, node_link, node_url, table};
 use crate::paging::ROWS;
 use crate::problem::Problem;
 use crate::text::{self, url};
-use crate::visit::{Reader, Visit};
 use crate::walk::Walk;
 
 /// The work for one page: this many nodes, or 12 MiB of data.
@@ -31,14 +31,14 @@ struct Query {
 }
 
 /// Handles the search field in the page header: opens a path, or searches for any other text.
-pub async fn go(visit: Visit) -> Redirect {
-    let Query { q, .. } = visit.query().unwrap_or_default();
+pub async fn go(context: RequestContext) -> Redirect {
+    let Query { q, .. } = context.query().unwrap_or_default();
     let typed = q.trim();
     Redirect::to(&if typed.starts_with('/') { node_url(typed) } else { url("search", &[("q", typed)]) })
 }
 
-pub fn show(visit: &Visit) -> Result<Page, Problem> {
-    let (reader, query) = (visit.reader()?, visit.query::<Query>()?);
+pub fn show(context: &RequestContext) -> Result<Page, Problem> {
+    let (reader, query) = (context.reader()?, context.query::<Query>()?);
     let root = text::node_path(&query.path)?;
     let found = (!query.q.is_empty()).then(|| results(reader, root, &query));
     let body = html! {

@@ -10,11 +10,11 @@ use zke_tree::WatchKind;
 use zke_wire::SessionId;
 
 use super::sessions::users;
+use crate::context::RequestContext;
 use crate::layout::{Page, node_link, table};
 use crate::paging::Paged;
 use crate::problem::Problem;
 use crate::text::{self, url};
-use crate::visit::Visit;
 
 /// The maximum number of watches to copy. Writes wait during the copy, which takes less than a millisecond.
 const WATCHES_MAX: usize = 20_000;
@@ -28,8 +28,8 @@ struct Query {
     watches: usize,
 }
 
-pub fn show(visit: &Visit) -> Result<Page, Problem> {
-    let (reader, query) = (visit.super_reader()?, visit.query::<Query>()?);
+pub fn show(context: &RequestContext) -> Result<Page, Problem> {
+    let (reader, query) = (context.super_reader()?, context.query::<Query>()?);
     let id = u64::from_str_radix(query.id.trim_start_matches("0x"), 16).map_err(|_| Problem::NoSession)?;
     let id = SessionId(id.cast_signed());
     let state = reader.state.read();
@@ -37,7 +37,7 @@ pub fn show(visit: &Visit) -> Result<Page, Problem> {
     // The state limits the number and total size of a session's ephemeral nodes.
     let ephemerals: Vec<String> = state.ephemerals_of(id).collect();
     drop(state);
-    let hub = &visit.console.clients.hub;
+    let hub = &context.console.clients.hub;
     let connection = hub.connections().into_iter().rfind(|connection| connection.session() == id);
     let body = html! {
         div.heading { h1 { "Session " span.mono { (id) } } }

@@ -10,11 +10,11 @@ use zke_front::hub::Hub;
 use zke_tree::WatchKind;
 use zke_wire::SessionId;
 
+use crate::context::RequestContext;
 use crate::layout::{Page, session_link, table};
 use crate::paging::Paged;
 use crate::problem::Problem;
 use crate::text::{self, url};
-use crate::visit::Visit;
 
 /// The value in the query and the label of each order. The first one is the default.
 const ORDERS: [(&str, &str); 4] = [
@@ -48,11 +48,11 @@ struct Local {
     requests: u64,
 }
 
-pub fn show(visit: &Visit) -> Result<Page, Problem> {
-    let query: Query = visit.query()?;
-    let (hub, filter) = (&visit.console.clients.hub, query.filter.trim());
+pub fn show(context: &RequestContext) -> Result<Page, Problem> {
+    let query: Query = context.query()?;
+    let (hub, filter) = (&context.console.clients.hub, query.filter.trim());
     let filter = if filter.starts_with('/') { text::node_path(filter)? } else { filter };
-    let mut rows = rows(visit)?;
+    let mut rows = rows(context)?;
     let (all, here) = (rows.len(), rows.iter().filter(|row| row.local.is_some()).count());
     rows.retain(|row| filter.is_empty() || row.matches(filter, hub));
     let weight: fn(&Row) -> Option<u64> = match query.order.as_str() {
@@ -89,12 +89,12 @@ pub fn show(visit: &Visit) -> Result<Page, Problem> {
     Ok(Page::new("Sessions", body))
 }
 
-fn rows(visit: &Visit) -> Result<Vec<Row>, Problem> {
-    let state = visit.super_reader()?.state.read();
+fn rows(context: &RequestContext) -> Result<Vec<Row>, Problem> {
+    let state = context.super_reader()?.state.read();
     let sessions: Vec<_> =
         state.sessions().map(|one| (one.id, one.timeout_ms, one.num_ephemerals())).collect();
     drop(state);
-    let hub = &visit.console.clients.hub;
+    let hub = &context.console.clients.hub;
     let locals = hub.connections().into_iter().map(|connection| {
         let watches = hub.watches.lock().count_of(connection.id());
         (connection.session(), Local { watches, requests: connection.received.get(), connection })

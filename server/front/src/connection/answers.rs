@@ -8,11 +8,14 @@ use zke_wire::{ConnectResponse, ErrorCode, SessionId, Zxid};
 
 use super::signals::Signal;
 use super::unsent::LongText;
-use super::{Arrival, Attached, Connection, DeferredReply, Ending, Inner, PendingRead, Proposed, Watches};
+use super::{
+    Arrival, AttachedSession, CloseStage, Connection, DeferredReply, Inner, PendingRead, ProposedWrite,
+    Watches,
+};
 use crate::activity;
 use crate::endings::{Cause, CloseReason};
 use crate::fifo::CHEAP_COST_MAX;
-use crate::reads::{self, Answered, Requester};
+use crate::reads::{self, ReadContext, ReadOutcome};
 use crate::replies;
 
 /// An upper bound on the size of every answer of a fixed length.
@@ -31,13 +34,13 @@ impl Connection {
     ) -> Option<SessionId> {
         let mut inner = self.inner.lock();
         let request = inner.request.take()?;
-        if inner.ending > Ending::Open {
+        if inner.ending > CloseStage::Open {
             return None;
         }
         let attached = match *result {
             Ok(Reply::Session { session, password, timeout_ms, attach_epoch }) => {
                 inner.identities_in_log = state.keeps_identities().then_some(0);
-                inner.session = Some(Attached { id: session, epoch: attach_epoch, timeout_ms });
+                inner.session = Some(AttachedSession { id: session, epoch: attach_epoch, timeout_ms });
                 inner.activity.answered("SESS", 0, zxid, self.stats.uptime(), Duration::ZERO);
                 let read_only = request.read_only.map(|_| false);
                 let response = ConnectResponse { timeout_ms, session_id: session, password, read_only };
@@ -46,13 +49,13 @@ impl Connection {
             }
             Err(ErrorCode::SessionExpired) => {
                 self.push(&mut inner, 1, |_, out| ConnectResponse::expired(&request).encode(out));
-                inner.end(Ending::Flushing, &self.signals, &self.stats);
+                inner.end(CloseStage::Flushing, &self.signals, &self.stats);
                 None
             }
             // The client would interpret any answer as the end of its session. Without an answer it tries another
             // server.
             _ => {
-                inner.end(Ending::Cut, &self.signals, &self.stats);
+                inner.end(CloseStage::Cut, &self.signals, &self.stats);
                 None
             }
         };
@@ -69,21 +72,21 @@ impl Connection {
     /// Answers the oldest write of this connection, which was just applied, and the cheap reads after it.
     pub fn complete(&self, applied: &Applied<'_>, state: &State, watches: &Watches) -> bool {
         let mut inner = self.inner.lock();
-        if inner.ending == Ending::Cut {
+        if inner.ending == CloseStage::Cut {
             return false;
         }
-        let Proposed { arrival, closes } = match inner.fifo.complete_write() {
+        let ProposedWrite { arrival, closes } = match inner.fifo.complete_write() {
             Ok(write) => write,
             Err(error) => {
                 tracing::error!(peer = %self.peer, %error, "closing a connection");
-                inner.end(Ending::Cut, &self.signals, &self.stats);
+                inner.end(CloseStage::Cut, &self.signals, &self.stats);
                 return true;
             }
         };
         inner.release_outstanding(arrival, &self.stats);
         // The session has ended or has moved to another connection.
         if matches!(applied.result, Err(ErrorCode::SessionMoved | ErrorCode::SessionExpired)) {
-            inner.end(Ending::Cut, &self.signals, &self.stats);
+            inner.end(CloseStage::Cut, &self.signals, &self.stats);
             return true;
         }
         if inner.identities_in_log.is_none() && state.keeps_identities() {
@@ -103,7 +106,7 @@ impl Connection {
         let uptime = self.stats.uptime_at(received) + took;
         inner.activity.answered(operation, xid, applied.zxid, uptime, took);
         if closes {
-            inner.end(Ending::Flushing, &self.signals, &self.stats);
+            inner.end(CloseStage::Flushing, &self.signals, &self.stats);
         }
         self.answer_ready(&mut inner, state, watches);
         inner.wake(&self.signals)
@@ -139,7 +142,7 @@ impl Connection {
             // proposed.
             let left = (before + CHEAP_COST_MAX).saturating_sub(inner.unwritten_bytes);
             let max_bytes = if inner.fifo.has_writes() { usize::MAX } else { left.max(SMALL_ANSWER_BYTES) };
-            if self.answer(inner, &mut asked, state, watches, max_bytes) == Answered::TooLong {
+            if self.answer(inner, &mut asked, state, watches, max_bytes) == ReadOutcome::TooLong {
                 inner.waits(asked.arrival, &self.stats);
                 inner.fifo.put_back(asked);
             }
@@ -157,40 +160,40 @@ impl Connection {
         state: &State,
         watches: &Watches,
         max_bytes: usize,
-    ) -> Answered {
+    ) -> ReadOutcome {
         // A connection that is ending must not arm a watch, since nothing would remove it.
-        if inner.ending >= Ending::Flushing {
-            return Answered::Whole(0);
+        if inner.ending >= CloseStage::Flushing {
+            return ReadOutcome::Whole(0);
         }
         let PendingRead { arrival: Arrival { xid, received, .. }, read } = asked;
         let operation = read.operation();
-        let mut answered = Answered::Whole(0);
+        let mut answered = ReadOutcome::Whole(0);
         let mut long = None;
         let session = inner.session.map_or(SessionId::NONE, |attached| attached.id);
         self.push(inner, 0, |identities, out| {
             let identities = identities.as_slice();
             let reads = &self.stats.reads_by_namespace;
-            let requester = Requester { connection: self.id, session, identities, watches, reads };
-            answered = reads::answer(read, *xid, state, &requester, max_bytes, out, &mut long);
+            let context = ReadContext { connection: self.id, session, identities, watches, reads };
+            answered = reads::answer(read, *xid, state, &context, max_bytes, out, &mut long);
         });
         if let Some(text) = long {
             self.push_text(inner, LongText::Children(text));
         }
         match answered {
-            Answered::Whole(messages) => {
+            ReadOutcome::Whole(messages) => {
                 self.count_sent(messages);
                 let took = received.elapsed();
                 self.stats.reads.record(took);
                 let uptime = self.stats.uptime_at(*received) + took;
                 inner.activity.answered(operation, *xid, state.last_zxid(), uptime, took);
             }
-            Answered::Part(messages) => self.count_sent(messages),
-            Answered::TooLong => {}
-            Answered::WatchesLost => {
+            ReadOutcome::Part(messages) => self.count_sent(messages),
+            ReadOutcome::TooLong => {}
+            ReadOutcome::WatchesLost => {
                 tracing::warn!(peer = %self.peer, "closing a connection: there is no memory for its watches");
-                inner.trace.blame(Cause::Member(CloseReason::Watches));
-                inner.end(Ending::Cut, &self.signals, &self.stats);
-                return Answered::Whole(0);
+                inner.trace.record_cause(Cause::Member(CloseReason::Watches));
+                inner.end(CloseStage::Cut, &self.signals, &self.stats);
+                return ReadOutcome::Whole(0);
             }
         }
         answered

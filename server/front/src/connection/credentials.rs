@@ -5,11 +5,11 @@ use zke_consensus::{AsyncRuntime, MemberHandle};
 use zke_tree::{Command, State};
 use zke_wire::{ErrorCode, Response, Zxid};
 
-use super::{Attached, Connection, Ending, Inner};
+use super::{AttachedSession, CloseStage, Connection, Inner};
+use crate::auth_config::AuthConfig;
 use crate::clients::Random;
 use crate::endings::{Cause, CloseReason};
 use crate::identity::{AuthError, Identities};
-use crate::known::Known;
 use crate::options::SaslOptions;
 use crate::sasl::{Passwords, SaslError, Step};
 use crate::token::{TokenError, Tokens};
@@ -22,7 +22,13 @@ const IGNORED_PASSWORDS_MAX: u8 = 64;
 impl Connection {
     /// Adds an identity and answers at once, before pending requests. Wrong credentials end the connection after the
     /// answer, except for a few wrong passwords after a reconnect.
-    pub fn authenticate(&self, xid: i32, scheme: &str, auth: &Bytes, known: &Known) -> Result<(), AuthError> {
+    pub fn authenticate(
+        &self,
+        xid: i32,
+        scheme: &str,
+        auth: &Bytes,
+        known: &AuthConfig,
+    ) -> Result<(), AuthError> {
         self.add_identity(xid, |identities| identities.add(scheme, auth, known))
     }
 
@@ -67,8 +73,8 @@ impl Connection {
         };
         if matches!(added, Err(AuthError::OtherEnsemble | AuthError::SchemeTooNew)) {
             // As in ZooKeeper: after AuthFailed the client would give up. Without an answer it tries the next server.
-            inner.trace.blame(Cause::Member(CloseReason::Credentials));
-            inner.end(Ending::Cut, &self.signals, &self.stats);
+            inner.trace.record_cause(Cause::Member(CloseReason::Credentials));
+            inner.end(CloseStage::Cut, &self.signals, &self.stats);
             return added;
         }
         let response = match added {
@@ -77,8 +83,8 @@ impl Connection {
         };
         self.answer_credentials(&mut inner, xid, &response);
         if added.is_err() {
-            inner.trace.blame(Cause::Member(CloseReason::Credentials));
-            inner.end(Ending::Flushing, &self.signals, &self.stats);
+            inner.trace.record_cause(Cause::Member(CloseReason::Credentials));
+            inner.end(CloseStage::Flushing, &self.signals, &self.stats);
         }
         added
     }
@@ -93,7 +99,7 @@ impl Connection {
         xid: i32,
         token: &[u8],
         options: Option<&SaslOptions>,
-        known: &Known,
+        known: &AuthConfig,
         refusal: ErrorCode,
         random: &Random,
     ) -> Result<(), SaslError> {
@@ -118,8 +124,8 @@ impl Connection {
             Err(_) if options.failed_clients_stay && refusal == ErrorCode::AuthFailed => None,
             Err(_) => {
                 self.push(inner, 1, |_, out| Response::encode_sasl_error(refusal, xid, out));
-                inner.trace.blame(Cause::Member(CloseReason::Credentials));
-                inner.end(Ending::Flushing, &self.signals, &self.stats);
+                inner.trace.record_cause(Cause::Member(CloseReason::Credentials));
+                inner.end(CloseStage::Flushing, &self.signals, &self.stats);
                 return step.map(|_| ());
             }
         };
@@ -129,14 +135,14 @@ impl Connection {
 
     /// Whether the client has authenticated by one of these schemes. If not, the request `xid` is refused and the
     /// connection ends.
-    pub fn has_proven_itself(&self, xid: i32, schemes: &[String]) -> bool {
+    pub fn check_authenticated(&self, xid: i32, schemes: &[String]) -> bool {
         let mut inner = self.inner.lock();
         if inner.identities.has_any(schemes) {
             return true;
         }
         self.answer_credentials(&mut inner, xid, &Response::Error(ErrorCode::SessionClosedRequireSaslAuth));
-        inner.trace.blame(Cause::Member(CloseReason::Credentials));
-        inner.end(Ending::Flushing, &self.signals, &self.stats);
+        inner.trace.record_cause(Cause::Member(CloseReason::Credentials));
+        inner.end(CloseStage::Flushing, &self.signals, &self.stats);
         false
     }
 
@@ -145,7 +151,7 @@ impl Connection {
     ///
     /// # Errors
     /// [`AuthError::TooMany`]; the caller ends the connection.
-    pub fn add_first_identities(&self, subject: Option<String>, known: &Known) -> Result<(), AuthError> {
+    pub fn add_first_identities(&self, subject: Option<String>, known: &AuthConfig) -> Result<(), AuthError> {
         let identities = &mut self.inner.lock().identities;
         if known.skips_acl {
             identities.add_super()?;
@@ -159,7 +165,7 @@ impl Connection {
     pub fn withdraw_identities<R: AsyncRuntime>(&self, member: &MemberHandle<R>) {
         const FEW_BYTES: usize = 1 << 10;
         let inner = self.inner.lock();
-        let Some(Attached { id: session, epoch: attach_epoch, .. }) = inner.session else { return };
+        let Some(AttachedSession { id: session, epoch: attach_epoch, .. }) = inner.session else { return };
         let in_log = &inner.identities.as_slice()[..inner.identities_in_log.unwrap_or(0).into()];
         if in_log.iter().map(|identity| identity.scheme.len() + identity.id.len()).sum::<usize>() > FEW_BYTES
         {

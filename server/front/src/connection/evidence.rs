@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use super::{Connection, Ending};
+use super::{CloseStage, Connection};
 use crate::endings::{Cause, CloseReason, Evidence, Facts};
 
 /// The part of the measurements that is under the connection's lock.
@@ -18,14 +18,14 @@ pub(super) struct Trace {
 
 impl Trace {
     /// Records why the connection ends. The first cause is kept: later ones are its effects.
-    pub fn blame(&mut self, cause: Cause) {
+    pub fn record_cause(&mut self, cause: Cause) {
         self.cause.get_or_insert(cause);
     }
 }
 
 impl Connection {
     /// Records that bytes have arrived.
-    pub(crate) fn heard(&self, now: Duration) {
+    pub(crate) fn record_received(&self, now: Duration) {
         self.last_in_ms.store(u64::try_from(now.as_millis()).unwrap_or(u64::MAX), Relaxed);
     }
 
@@ -34,8 +34,8 @@ impl Connection {
         now.saturating_sub(Duration::from_millis(self.last_in_ms.load(Relaxed)))
     }
 
-    pub(crate) fn blame(&self, cause: Cause) {
-        self.inner.lock().trace.blame(cause);
+    pub(crate) fn record_cause(&self, cause: Cause) {
+        self.inner.lock().trace.record_cause(cause);
     }
 
     /// Runs `wait` before a request is queued, and records the request as unanswered. The socket is not read meanwhile,
@@ -44,17 +44,17 @@ impl Connection {
         self.inner.lock().trace.has_unanswered = true;
         let result = wait.await;
         let mut inner = self.inner.lock();
-        inner.trace.has_unanswered = inner.ending == Ending::Cut;
+        inner.trace.has_unanswered = inner.ending == CloseStage::Cut;
         result
     }
 
     /// Closes the connection after its answers, so that its client chooses a member again. Returns false and does
     /// nothing if a write is pending, because that may create an ephemeral node.
-    pub(crate) fn send_away(&self) -> bool {
+    pub(crate) fn close_to_rebalance(&self) -> bool {
         let mut inner = self.inner.lock();
         let is_free = inner.trace.cause.is_none() && !inner.fifo.has_writes() && !inner.trace.has_unanswered;
         if is_free {
-            inner.trace.blame(Cause::Member(CloseReason::Balance));
+            inner.trace.record_cause(Cause::Member(CloseReason::Balance));
             self.stop_reading();
         }
         is_free

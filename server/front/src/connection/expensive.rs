@@ -9,7 +9,7 @@ use zke_tree::State;
 
 use super::signals::Signal;
 use super::{Connection, OUTBOX_PAUSE_BYTES, Watches};
-use crate::reads::Answered;
+use crate::reads::ReadOutcome;
 use crate::requests::Read;
 
 /// Limit on the unwritten bytes of all clients at which the longest answers (of a multiRead, or of a huge list) are
@@ -63,14 +63,14 @@ impl Connection {
         inner.release_outstanding(arrival, &self.stats);
         let max_bytes = room(self.stats.unwritten_bytes.get());
         let answered = self.answer(&mut inner, &mut asked, state, watches, max_bytes);
-        if let Answered::Whole(_) = answered {
+        if let ReadOutcome::Whole(_) = answered {
             self.answer_ready(&mut inner, state, watches);
         } else {
             inner.fifo.put_back(asked);
             inner.waits(arrival, &self.stats);
         }
         inner.wake(&self.signals);
-        if answered == Answered::TooLong { Err(NoRoom) } else { Ok(()) }
+        if answered == ReadOutcome::TooLong { Err(NoRoom) } else { Ok(()) }
     }
 }
 

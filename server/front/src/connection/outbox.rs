@@ -10,7 +10,7 @@ use zke_tree::EventList;
 use super::event_text::{EventText, SharedEvents};
 use super::signals::Signal;
 use super::unsent::LongText;
-use super::{Connection, Ending, Inner};
+use super::{CloseStage, Connection, Inner};
 use crate::endings::Cause;
 use crate::identity::Identities;
 
@@ -54,7 +54,7 @@ impl Connection {
         messages: u64,
         encode: impl FnOnce(&Identities, &mut BytesMut),
     ) {
-        if inner.ending >= Ending::Flushing {
+        if inner.ending >= CloseStage::Flushing {
             return;
         }
         let waiting = inner.outbox.ready_bytes();
@@ -84,7 +84,7 @@ impl Connection {
 
     /// Queues a long text, which is encoded while it is being sent.
     pub(super) fn push_text(&self, inner: &mut Inner, text: LongText) {
-        if inner.ending >= Ending::Flushing {
+        if inner.ending >= CloseStage::Flushing {
             return;
         }
         let before = inner.outbox.own_bytes();
@@ -117,10 +117,10 @@ impl Connection {
     }
 
     fn close_unread(&self, inner: &mut Inner) {
-        if inner.ending < Ending::Cut {
+        if inner.ending < CloseStage::Cut {
             tracing::warn!(peer = %self.peer, bytes = inner.outbox.len(), "closing a connection that does not read");
-            inner.trace.blame(Cause::Unread);
-            inner.end(Ending::Cut, &self.signals, &self.stats);
+            inner.trace.record_cause(Cause::Unread);
+            inner.end(CloseStage::Cut, &self.signals, &self.stats);
         }
     }
 
@@ -171,9 +171,9 @@ impl Connection {
             return Outbox::Yield;
         }
         match inner.ending {
-            Ending::Open => Outbox::Wait,
-            Ending::Draining if !inner.fifo.is_empty() => Outbox::Wait,
-            Ending::Draining | Ending::Flushing | Ending::Cut => Outbox::End,
+            CloseStage::Open => Outbox::Wait,
+            CloseStage::Draining if !inner.fifo.is_empty() => Outbox::Wait,
+            CloseStage::Draining | CloseStage::Flushing | CloseStage::Cut => Outbox::End,
         }
     }
 

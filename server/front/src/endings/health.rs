@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::keep;
-use super::verdict::{self, Facts, Reason, Trouble, TroubleKind};
+use super::verdict::{self, Facts, Incident, IncidentKind, Reason};
 
 /// The shortest delay that counts as a stall. A busy machine delays timers and flushes by less than this.
 const STALL_MIN: Duration = Duration::from_millis(500);
@@ -28,33 +28,33 @@ pub struct Sample {
 #[derive(Debug, Default)]
 pub struct Health {
     samples: VecDeque<Sample>,
-    troubles: VecDeque<Trouble>,
+    incidents: VecDeque<Incident>,
 }
 
 impl Health {
     pub fn note(&mut self, sample: Sample) {
         let before = self.samples.back().copied().unwrap_or(sample);
-        for (kind, lasts) in [(TroubleKind::Processor, sample.late), (TroubleKind::Disk, sample.disk)] {
+        for (kind, lasts) in [(IncidentKind::Processor, sample.late), (IncidentKind::Disk, sample.disk)] {
             if lasts >= STALL_MIN {
                 self.add(kind, sample.at.saturating_sub(lasts), sample.at);
             }
         }
         if sample.elections > before.elections {
-            self.add(TroubleKind::Election, before.at, sample.at);
+            self.add(IncidentKind::Election, before.at, sample.at);
         }
         keep(&mut self.samples, sample, KEPT_MAX);
     }
 
-    fn add(&mut self, kind: TroubleKind, start: Duration, end: Duration) {
-        match self.troubles.iter_mut().rfind(|known| known.kind == kind && known.during.end >= start) {
+    fn add(&mut self, kind: IncidentKind, start: Duration, end: Duration) {
+        match self.incidents.iter_mut().rfind(|known| known.kind == kind && known.during.end >= start) {
             Some(lasting) => lasting.during.end = end,
-            None => keep(&mut self.troubles, Trouble { kind, during: start..end }, KEPT_MAX),
+            None => keep(&mut self.incidents, Incident { kind, during: start..end }, KEPT_MAX),
         }
     }
 
     pub fn judge(&mut self, facts: &Facts) -> (Reason, String) {
         let others = self.latency_between(facts.at.saturating_sub(facts.silent), facts.at);
-        verdict::judge(facts, self.troubles.make_contiguous(), others)
+        verdict::judge(facts, self.incidents.make_contiguous(), others)
     }
 
     /// Returns the mean latency, or `None` if nothing was answered.

@@ -80,7 +80,7 @@ pub enum CloseReason {
 /// The state of a connection at its end.
 #[derive(Debug, Clone, Default)]
 pub struct Facts {
-    /// The time of the end, on the clock of [`Trouble::during`].
+    /// The time of the end, on the clock of [`Incident::during`].
     pub at: Duration,
     pub cause: Option<Cause>,
     pub timeout: Duration,
@@ -96,54 +96,55 @@ pub struct Facts {
 
 /// A time in which this member did not work normally.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Trouble {
-    pub kind: TroubleKind,
+pub struct Incident {
+    pub kind: IncidentKind,
     pub during: Range<Duration>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TroubleKind {
+pub enum IncidentKind {
     Processor,
     Disk,
     Election,
 }
 
 /// Returns the reason with a human-readable explanation. `others` is the mean latency of the other clients meanwhile.
-pub fn judge(facts: &Facts, troubles: &[Trouble], others: Option<Duration>) -> (Reason, String) {
+pub fn judge(facts: &Facts, incidents: &[Incident], others: Option<Duration>) -> (Reason, String) {
     let Facts { at, cause, timeout, silent, unread, unanswered, latency } = *facts;
     // A little less than two thirds, because the client's clock started earlier than ours.
-    let patience = timeout * 3 / 5;
+    let threshold = timeout * 3 / 5;
     // The total length of the troubles that overlap the last `period` of the connection.
     let lasted = |kind, period| -> Duration {
-        let near = |one: &&Trouble| one.during.start <= at && at <= one.during.end + period;
-        let near = troubles.iter().filter(|one| one.kind == kind).filter(near);
+        let near = |one: &&Incident| one.during.start <= at && at <= one.during.end + period;
+        let near = incidents.iter().filter(|one| one.kind == kind).filter(near);
         near.map(|one| one.during.end.saturating_sub(one.during.start)).sum()
     };
-    let (processor, disk) = (lasted(TroubleKind::Processor, patience), lasted(TroubleKind::Disk, patience));
+    let (processor, disk) =
+        (lasted(IncidentKind::Processor, threshold), lasted(IncidentKind::Disk, threshold));
     let is_cut = cause == Some(Cause::NotServing);
     // The lease is shorter than most timeouts, so even a short stall can end it, but only if the stall was recent.
-    let ended_lease = |kind| is_cut && !lasted(kind, AFTERMATH.min(patience)).is_zero();
+    let ended_lease = |kind| is_cut && !lasted(kind, AFTERMATH.min(threshold)).is_zero();
     let is_long = |stall: Duration| !is_cut && stall >= timeout / 4;
     // A slow answer explains nothing if the client has missed a ping since it.
     let latency = if silent > latency + timeout / 3 { Duration::ZERO } else { latency };
-    let has_waited = unanswered >= patience || latency >= patience / 2;
+    let has_waited = unanswered >= threshold || latency >= threshold / 2;
     // A stall is not the reason if the connection has worked after it.
-    let was_hit = has_waited || !lasted(TroubleKind::Processor, silent + AFTERMATH).is_zero();
+    let was_hit = has_waited || !lasted(IncidentKind::Processor, silent + AFTERMATH).is_zero();
 
     let (reason, mut text) = if let Some(Cause::Member(objection)) = cause {
         (Reason::ClosedByMember, format!("the member closed the connection because {objection}"))
-    } else if cause == Some(Cause::Unread) || unread >= patience + processor {
+    } else if cause == Some(Cause::Unread) || unread >= threshold + processor {
         (Reason::ClientNotReading, format!("the client did not read its answers for {}", span(unread)))
-    } else if silent >= patience + processor && unanswered.is_zero() && !has_waited {
+    } else if silent >= threshold + processor && unanswered.is_zero() && !has_waited {
         let member =
             others.map_or("was ready".to_owned(), |took| format!("answered others in {}", span(took)));
         (
             Reason::ClientSilent,
             format!("the client sent nothing for {} while its member {member}", span(silent)),
         )
-    } else if ended_lease(TroubleKind::Processor) || is_long(processor) && was_hit {
+    } else if ended_lease(IncidentKind::Processor) || is_long(processor) && was_hit {
         (Reason::MemberStalled, format!("the member's process did not run for {}", span(processor)))
-    } else if ended_lease(TroubleKind::Disk) || is_long(disk) && has_waited {
+    } else if ended_lease(IncidentKind::Disk) || is_long(disk) && has_waited {
         (Reason::DiskStalled, format!("the member's disk finished no write for {}", span(disk)))
     } else if is_cut {
         (
@@ -162,7 +163,7 @@ pub fn judge(facts: &Facts, troubles: &[Trouble], others: Option<Duration>) -> (
     } else {
         (Reason::Unknown, format!("the connection ended {} after the last request", span(silent)))
     };
-    if !lasted(TroubleKind::Election, patience).is_zero() {
+    if !lasted(IncidentKind::Election, threshold).is_zero() {
         text.push_str(" (a leader was elected at that time)");
     }
     (reason, text)
@@ -189,15 +190,15 @@ mod tests {
         Facts { at: s(100), cause: Some(cause), timeout: s(30), ..Facts::default() }
     }
 
-    fn with(facts: &Facts, kind: TroubleKind, from: u64, to: u64) -> Reason {
-        judge(facts, &[Trouble { kind, during: s(from)..s(to) }], None).0
+    fn with(facts: &Facts, kind: IncidentKind, from: u64, to: u64) -> Reason {
+        judge(facts, &[Incident { kind, during: s(from)..s(to) }], None).0
     }
 
     #[test]
     fn an_earlier_slow_answer_is_not_the_reason_for_a_silent_client() {
         let after = |latency| Facts { silent: s(31), latency, ..ended(Cause::Expiry) };
-        assert_eq!(with(&after(s(10)), TroubleKind::Disk, 69, 79), Reason::ClientSilent);
-        assert_eq!(with(&after(s(30)), TroubleKind::Disk, 69, 99), Reason::DiskStalled);
+        assert_eq!(with(&after(s(10)), IncidentKind::Disk, 69, 79), Reason::ClientSilent);
+        assert_eq!(with(&after(s(30)), IncidentKind::Disk, 69, 99), Reason::DiskStalled);
     }
 
     #[test]
@@ -205,27 +206,27 @@ mod tests {
         let silent = Facts { silent: s(31), ..ended(Cause::Expiry) };
         let (_, text) = judge(&silent, &[], Some(Duration::from_millis(2)));
         assert_eq!(text, "the client sent nothing for 31 s while its member answered others in 2 ms");
-        assert_eq!(with(&silent, TroubleKind::Processor, 90, 91), Reason::ClientSilent);
-        assert_eq!(with(&silent, TroubleKind::Processor, 10, 50), Reason::ClientSilent);
-        assert_eq!(with(&silent, TroubleKind::Processor, 70, 100), Reason::MemberStalled);
+        assert_eq!(with(&silent, IncidentKind::Processor, 90, 91), Reason::ClientSilent);
+        assert_eq!(with(&silent, IncidentKind::Processor, 10, 50), Reason::ClientSilent);
+        assert_eq!(with(&silent, IncidentKind::Processor, 70, 100), Reason::MemberStalled);
     }
 
     #[test]
     fn a_stall_is_not_the_reason_if_the_connection_worked_after_it() {
         let (cut, killed) = (ended(Cause::NotServing), ended(Cause::Client));
-        assert_eq!(with(&cut, TroubleKind::Processor, 98, 100), Reason::MemberStalled);
-        assert_eq!(with(&cut, TroubleKind::Disk, 98, 99), Reason::DiskStalled);
-        assert_eq!(with(&cut, TroubleKind::Processor, 80, 90), Reason::NoQuorum);
-        assert_eq!(with(&cut, TroubleKind::Disk, 89, 90), Reason::NoQuorum);
-        assert_eq!(with(&killed, TroubleKind::Processor, 80, 90), Reason::ClientDisconnected);
-        assert_eq!(with(&killed, TroubleKind::Processor, 80, 100), Reason::MemberStalled);
+        assert_eq!(with(&cut, IncidentKind::Processor, 98, 100), Reason::MemberStalled);
+        assert_eq!(with(&cut, IncidentKind::Disk, 98, 99), Reason::DiskStalled);
+        assert_eq!(with(&cut, IncidentKind::Processor, 80, 90), Reason::NoQuorum);
+        assert_eq!(with(&cut, IncidentKind::Disk, 89, 90), Reason::NoQuorum);
+        assert_eq!(with(&killed, IncidentKind::Processor, 80, 90), Reason::ClientDisconnected);
+        assert_eq!(with(&killed, IncidentKind::Processor, 80, 100), Reason::MemberStalled);
     }
 
     #[test]
     fn a_disk_is_the_reason_only_for_a_client_that_waited_during_its_stall() {
         let waiting = Facts { unanswered: s(20), ..ended(Cause::Client) };
-        assert_eq!(with(&waiting, TroubleKind::Disk, 80, 100), Reason::DiskStalled);
-        assert_eq!(with(&waiting, TroubleKind::Disk, 101, 130), Reason::Unknown);
-        assert_eq!(with(&ended(Cause::Client), TroubleKind::Disk, 80, 100), Reason::ClientDisconnected);
+        assert_eq!(with(&waiting, IncidentKind::Disk, 80, 100), Reason::DiskStalled);
+        assert_eq!(with(&waiting, IncidentKind::Disk, 101, 130), Reason::Unknown);
+        assert_eq!(with(&ended(Cause::Client), IncidentKind::Disk, 80, 100), Reason::ClientDisconnected);
     }
 }

@@ -13,7 +13,7 @@ use super::Point;
 #[cfg(not(debug_assertions))]
 compile_error!("the feature `fault` is for tests: it must not be in a program without debug assertions");
 
-struct Asked {
+struct CrashPoint {
     file: String,
     line: u32,
     hits: u64,
@@ -21,7 +21,7 @@ struct Asked {
 
 /// Ends the process if `point` is the chosen one. Must be called before every change to a real disk.
 pub(super) fn reached(point: Point) {
-    static ASKED: OnceLock<Option<Asked>> = OnceLock::new();
+    static ASKED: OnceLock<Option<CrashPoint>> = OnceLock::new();
     static HITS: AtomicU64 = AtomicU64::new(0);
     let asked = ASKED.get_or_init(|| {
         let text = env::var("ZKE_CRASH_AT").ok()?;
@@ -29,7 +29,7 @@ pub(super) fn reached(point: Point) {
         assert!(asked.is_some(), "ZKE_CRASH_AT is FILE:LINE or FILE:LINE:N, and not {text}");
         asked
     });
-    if let Some(Asked { file, line, hits }) = asked
+    if let Some(CrashPoint { file, line, hits }) = asked
         && (*line, file.as_str()) == (point.line, point.file)
         && HITS.fetch_add(1, Relaxed) + 1 == *hits
     {
@@ -38,11 +38,11 @@ pub(super) fn reached(point: Point) {
     }
 }
 
-fn parse(text: &str) -> Option<Asked> {
+fn parse(text: &str) -> Option<CrashPoint> {
     let mut parts = text.split(':');
     let (file, line) = (parts.next()?.to_owned(), parts.next()?.parse().ok()?);
     let hits = parts.next().map_or(Some(1), |hits| hits.parse().ok())?;
-    parts.next().is_none().then_some(Asked { file, line, hits })
+    parts.next().is_none().then_some(CrashPoint { file, line, hits })
 }
 
 #[cfg(test)]
@@ -51,7 +51,7 @@ mod tests {
 
     #[test]
     fn the_setting_has_a_line_and_an_optional_number() {
-        let parsed = |text| parse(text).map(|Asked { file, line, hits }| (file, line, hits));
+        let parsed = |text| parse(text).map(|CrashPoint { file, line, hits }| (file, line, hits));
         assert_eq!(parsed("a/b.rs:7"), Some(("a/b.rs".to_owned(), 7, 1)));
         assert_eq!(parsed("a/b.rs:7:3"), Some(("a/b.rs".to_owned(), 7, 3)));
         for wrong in ["", "a/b.rs", "a/b.rs:x", "a/b.rs:7:x", "a/b.rs:7:3:1"] {

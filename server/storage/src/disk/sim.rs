@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 
 use super::{Disk, DiskFile, Point};
 use inode::{Inode, Write};
-use state::{Awaited, NameChange, Random, State};
+use state::{NameChange, PendingFault, Random, State};
 
 /// A handle to a simulated disk. Clones share the disk. After [`SimDisk::crash`] and
 /// [`SimDisk::kill`], all operations on old handles fail.
@@ -106,7 +106,7 @@ impl SimDisk {
 
     /// Makes an operation at `point` fail after `hits` successful ones. A restart of the disk cancels the fault.
     pub fn inject_at(&self, point: Point, hits: u64, fault: Fault) {
-        self.state.lock().awaited.push(Awaited { point, hits, fault });
+        self.state.lock().awaited.push(PendingFault { point, hits, fault });
     }
 
     /// Limits the total size of all files. Writes that would exceed the limit fail with ENOSPC.
@@ -148,10 +148,10 @@ impl SimDisk {
         SimDisk { state: self.state.clone(), boot: state.boot }
     }
 
-    fn seen<T>(&self, look: impl FnOnce(&State) -> io::Result<T>) -> io::Result<T> {
+    fn with_state<T>(&self, read: impl FnOnce(&State) -> io::Result<T>) -> io::Result<T> {
         let state = self.state.lock();
         state.alive(self.boot)?;
-        look(&state)
+        read(&state)
     }
 
     /// Runs one changing operation with the fault that was injected for it, if any.
@@ -208,12 +208,12 @@ impl Disk for SimDisk {
     }
 
     fn open(&self, name: &str) -> io::Result<SimFile> {
-        let inode = self.seen(|state| state.named(name))?;
+        let inode = self.with_state(|state| state.named(name))?;
         Ok(SimFile { disk: self.clone(), inode })
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        self.seen(|state| Ok(state.names.keys().cloned().collect()))
+        self.with_state(|state| Ok(state.names.keys().cloned().collect()))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
@@ -243,7 +243,7 @@ impl Disk for SimDisk {
     }
 
     fn available_bytes(&self) -> io::Result<u64> {
-        self.seen(|state| Ok(state.capacity_bytes.saturating_sub(state.used_bytes())))
+        self.with_state(|state| Ok(state.capacity_bytes.saturating_sub(state.used_bytes())))
     }
 }
 
@@ -275,7 +275,7 @@ impl DiskFile for SimFile {
     }
 
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
-        self.disk.seen(|state| {
+        self.disk.with_state(|state| {
             let visible = &state.inodes[self.inode].visible;
             let from = usize::try_from(offset).unwrap_or(usize::MAX).min(visible.len());
             let read = buf.len().min(visible.len() - from);
@@ -285,7 +285,7 @@ impl DiskFile for SimFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        self.disk.seen(|state| Ok(state.inodes[self.inode].visible.len() as u64))
+        self.disk.with_state(|state| Ok(state.inodes[self.inode].visible.len() as u64))
     }
 
     fn sync_data(&self) -> io::Result<()> {

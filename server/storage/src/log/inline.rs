@@ -8,7 +8,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::driver::{Done, LogDriver};
-use super::writer::Ticketed;
+use super::writer::NumberedRecord;
 use super::{Entry, Log, LogId, LogReader, Vote};
 use crate::Disk;
 
@@ -38,7 +38,7 @@ struct State<D: Disk> {
 
 /// The operations of one flush.
 struct Batch {
-    records: Vec<Ticketed>,
+    records: Vec<NumberedRecord>,
     done: Vec<Done>,
 }
 

@@ -20,7 +20,7 @@ use super::segment::{self, Segment, Window};
 use crate::{Disk, DiskFile, StorageError};
 
 /// A log after recovery. All of it is durable.
-pub(super) struct Found<F> {
+pub(super) struct RecoveredLog<F> {
     pub index: Index,
     /// The segments, oldest first. Never empty.
     pub segments: Vec<Segment<F>>,
@@ -28,12 +28,12 @@ pub(super) struct Found<F> {
     /// The offset of the next record in the last segment.
     pub end: u64,
     /// Set if the remains of an unfinished flush were erased.
-    pub torn: Option<Torn>,
+    pub torn: Option<TornTail>,
 }
 
 /// The place where an unfinished flush was removed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Torn {
+pub struct TornTail {
     pub file: String,
     pub offset: u64,
 }
@@ -53,7 +53,7 @@ pub(super) struct ReadBack<F> {
 pub(super) fn recover<D: Disk>(
     disk: &D,
     options: &LogOptions,
-) -> Result<Option<Found<D::File>>, StorageError> {
+) -> Result<Option<RecoveredLog<D::File>>, StorageError> {
     let Some(ReadBack { index, segments, next_seq, tail, leftovers }) = read_back(disk, options.member)?
     else {
         return Ok(None);
@@ -62,13 +62,13 @@ pub(super) fn recover<D: Disk>(
     make_durable(last(&segments), &tail, &leftovers)?;
     // The previous process may have ended between a rename and its sync.
     disk.sync_dir().map_err(|e| StorageError::io("sync", "the data directory", e))?;
-    Ok(Some(Found { index, next_seq, end: tail.offset, torn, segments }))
+    Ok(Some(RecoveredLog { index, next_seq, end: tail.offset, torn, segments }))
 }
 
 /// The place of the unfinished flush that recovery removes, if any.
-pub(super) fn torn<F>(segments: &[Segment<F>], tail: &Tail, leftovers: &[u64]) -> Option<Torn> {
+pub(super) fn torn<F>(segments: &[Segment<F>], tail: &Tail, leftovers: &[u64]) -> Option<TornTail> {
     (!leftovers.is_empty() || tail.started)
-        .then(|| Torn { file: segment::name(last(segments).first_seq), offset: tail.offset })
+        .then(|| TornTail { file: segment::name(last(segments).first_seq), offset: tail.offset })
 }
 
 fn last<F>(segments: &[Segment<F>]) -> &Segment<F> {

@@ -15,7 +15,7 @@ use parking_lot::{Condvar, Mutex};
 use super::driver::{Done, LogDriver};
 use super::record::Record;
 use super::view::View;
-use super::writer::{Ticketed, Writer};
+use super::writer::{NumberedRecord, Writer};
 use super::{Entry, Log, LogId, LogReader, Vote};
 use crate::{Disk, StorageError};
 
@@ -58,7 +58,7 @@ struct Queue {
 
 #[derive(Default)]
 struct Waiting {
-    records: Vec<Ticketed>,
+    records: Vec<NumberedRecord>,
     done: Vec<Report>,
     bytes: usize,
     /// Whether a batch is being written, by the log's thread or by a caller. New operations are
@@ -99,7 +99,7 @@ impl<D: Disk> LogThread<D> {
     fn submit(
         &self,
         bytes: usize,
-        change: impl FnOnce(&View<D::File>) -> Result<Vec<Ticketed>, StorageError>,
+        change: impl FnOnce(&View<D::File>) -> Result<Vec<NumberedRecord>, StorageError>,
         done: Done,
     ) {
         if self.accept(bytes, change, done) {
@@ -112,7 +112,7 @@ impl<D: Disk> LogThread<D> {
     fn accept(
         &self,
         bytes: usize,
-        change: impl FnOnce(&View<D::File>) -> Result<Vec<Ticketed>, StorageError>,
+        change: impl FnOnce(&View<D::File>) -> Result<Vec<NumberedRecord>, StorageError>,
         done: Done,
     ) -> bool {
         let mut waiting = self.queue.state.lock();
@@ -241,7 +241,7 @@ fn write<D: Disk>(
 /// written.
 fn wait_for_space<D: Disk>(
     writer: &mut Writer<D>,
-    rest: &[Ticketed],
+    rest: &[NumberedRecord],
     view: &View<D::File>,
     queue: &Queue,
 ) -> Result<(), StorageError> {
@@ -273,7 +273,7 @@ fn wait_for_space<D: Disk>(
 
 /// The newest purge that can be done before the other operations in `records`. Purges after a truncation are ignored,
 /// because their indexes refer to new entries, not to those on disk.
-fn first_purge<'a>(records: impl Iterator<Item = &'a Ticketed>) -> Option<LogId> {
+fn first_purge<'a>(records: impl Iterator<Item = &'a NumberedRecord>) -> Option<LogId> {
     let same_log = records.take_while(|given| !matches!(given.record, Record::TruncateAfter(_)));
     let purges = same_log.filter_map(|given| match given.record {
         Record::Purge(upto) => Some(upto),

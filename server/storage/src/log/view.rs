@@ -15,7 +15,7 @@ use super::entry::{Entry, LogId, Vote};
 use super::index::{Index, InvalidOperation, Position, Slot};
 use super::record::{self, Head, Record};
 use super::segment::{self, Segment};
-use super::writer::Ticketed;
+use super::writer::NumberedRecord;
 use crate::disk::read_exact_at;
 use crate::{DiskFile, StorageError};
 
@@ -87,7 +87,7 @@ impl<F: DiskFile> View<F> {
     }
 
     /// Appends all entries, or none.
-    pub fn append(&self, entries: &[Entry]) -> Result<Vec<Ticketed>, StorageError> {
+    pub fn append(&self, entries: &[Entry]) -> Result<Vec<NumberedRecord>, StorageError> {
         let mut inner = self.inner.write();
         inner.index.check_append(entries.iter().map(|entry| entry.id))?;
         let mut records = Vec::with_capacity(entries.len());
@@ -99,29 +99,29 @@ impl<F: DiskFile> View<F> {
             inner.tail.push_back(entry.clone());
             let record = Record::Entry(entry.clone());
             inner.unwritten_bytes += record.encoded_bytes() as u64;
-            records.push(Ticketed { ticket, record });
+            records.push(NumberedRecord { ticket, record });
         }
         inner.evict(self.tail_cache_bytes);
         Ok(records)
     }
 
-    pub fn save_vote(&self, vote: Vote) -> Result<Vec<Ticketed>, StorageError> {
+    pub fn save_vote(&self, vote: Vote) -> Result<Vec<NumberedRecord>, StorageError> {
         self.inner.write().index.save_vote(vote)?;
-        Ok(vec![Ticketed { ticket: 0, record: Record::Vote(vote) }])
+        Ok(vec![NumberedRecord { ticket: 0, record: Record::Vote(vote) }])
     }
 
-    pub fn truncate_after(&self, after: Option<LogId>) -> Result<Vec<Ticketed>, StorageError> {
+    pub fn truncate_after(&self, after: Option<LogId>) -> Result<Vec<NumberedRecord>, StorageError> {
         let mut inner = self.inner.write();
         inner.index.truncate_after(after)?;
         inner.trim_tail();
-        Ok(vec![Ticketed { ticket: 0, record: Record::TruncateAfter(after) }])
+        Ok(vec![NumberedRecord { ticket: 0, record: Record::TruncateAfter(after) }])
     }
 
-    pub fn purge(&self, upto: LogId) -> Result<Vec<Ticketed>, StorageError> {
+    pub fn purge(&self, upto: LogId) -> Result<Vec<NumberedRecord>, StorageError> {
         let mut inner = self.inner.write();
         inner.index.purge(upto)?;
         inner.trim_tail();
-        Ok(vec![Ticketed { ticket: 0, record: Record::Purge(upto) }])
+        Ok(vec![NumberedRecord { ticket: 0, record: Record::Purge(upto) }])
     }
 
     /// Records the positions of written entries: (ticket, index, position). Skips entries that were truncated in the

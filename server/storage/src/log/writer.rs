@@ -11,7 +11,7 @@ use super::LogOptions;
 use super::entry::LogId;
 use super::index::Position;
 use super::record::{self, Head, Record};
-use super::recovery::Found;
+use super::recovery::RecoveredLog;
 use super::reserve::Reserve;
 use super::segment::{self, Segment};
 use super::spare::{SPARE, Spare};
@@ -54,7 +54,7 @@ impl<D: Disk> Writer<D> {
         disk: D,
         options: LogOptions,
         head: Head,
-        found: Found<D::File>,
+        found: RecoveredLog<D::File>,
         reserve: Reserve<D>,
     ) -> Result<Writer<D>, StorageError> {
         let mut writer = Writer {
@@ -104,7 +104,7 @@ impl<D: Disk> Writer<D> {
     ///
     /// After an error, every later call fails with [`StorageError::Poisoned`]. The state of the
     /// files is unknown until the log is read again.
-    pub fn write(&mut self, records: &[Ticketed], view: &View<D::File>) -> Result<(), StorageError> {
+    pub fn write(&mut self, records: &[NumberedRecord], view: &View<D::File>) -> Result<(), StorageError> {
         if self.failed {
             return Err(StorageError::Poisoned);
         }
@@ -112,7 +112,7 @@ impl<D: Disk> Writer<D> {
         // state.
         self.failed = true;
         let mut placed = Vec::with_capacity(records.len());
-        for Ticketed { ticket, record } in records {
+        for NumberedRecord { ticket, record } in records {
             let position = self.put(record)?;
             if let Record::Entry(entry) = record {
                 placed.push((*ticket, entry.id.index, position));
@@ -133,9 +133,9 @@ impl<D: Disk> Writer<D> {
     }
 
     /// The number of `records` that fit into the current segment and need no space on the volume.
-    pub fn fitting(&self, records: &[Ticketed]) -> usize {
+    pub fn fitting(&self, records: &[NumberedRecord]) -> usize {
         let mut bytes = 0;
-        let fits = |Ticketed { record, .. }: &&Ticketed| {
+        let fits = |NumberedRecord { record, .. }: &&NumberedRecord| {
             bytes += record.encoded_bytes() as u64;
             self.fits(bytes)
         };
@@ -163,7 +163,7 @@ impl<D: Disk> Writer<D> {
             return Ok(false);
         }
         let kept_bytes = std::mem::replace(&mut self.kept_bytes, CLOSED_BYTES);
-        let purged = self.write(&[Ticketed { ticket: 0, record: purge }], view);
+        let purged = self.write(&[NumberedRecord { ticket: 0, record: purge }], view);
         self.kept_bytes = kept_bytes;
         purged.map(|()| true)
     }
@@ -344,7 +344,7 @@ impl<D: Disk> Writer<D> {
 
 /// A record and, if it is an entry, the number of its append operation.
 #[derive(Debug, Clone)]
-pub(super) struct Ticketed {
+pub(super) struct NumberedRecord {
     pub ticket: u64,
     pub record: Record,
 }

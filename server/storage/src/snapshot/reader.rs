@@ -4,7 +4,7 @@ use std::io;
 
 use super::format::{FORMAT, decode_content};
 use super::{SnapshotFingerprint, SnapshotMeta};
-use crate::blocks::{BlockError, BlockReader, Flaw, TRAILER_BYTES};
+use crate::blocks::{BlockError, BlockErrorKind, BlockReader, TRAILER_BYTES};
 use crate::codec::Fields;
 use crate::disk::read_exact_at;
 use crate::log::LogId;
@@ -50,14 +50,14 @@ impl<F: DiskFile> io::Read for SnapshotReader<F> {
 
 fn into_storage(name: &str, BlockError { offset, flaw }: BlockError) -> StorageError {
     let what = match flaw {
-        Flaw::Io(source) => return StorageError::io("read", name, source),
-        Flaw::Newer { found } => {
+        BlockErrorKind::Io(source) => return StorageError::io("read", name, source),
+        BlockErrorKind::Newer { found } => {
             return StorageError::Version { file: name.to_owned(), found, supported: FORMAT.version };
         }
-        Flaw::OtherFormat => "this is not a snapshot",
-        Flaw::Short => "the file ends too early",
-        Flaw::Excess => "there are bytes after the trailer",
-        Flaw::Damaged(what) => what,
+        BlockErrorKind::OtherFormat => "this is not a snapshot",
+        BlockErrorKind::Short => "the file ends too early",
+        BlockErrorKind::Excess => "there are bytes after the trailer",
+        BlockErrorKind::Damaged(what) => what,
     };
     StorageError::corrupt(name, offset, what)
 }

@@ -11,7 +11,7 @@ use std::io;
 
 use super::reader::{FromStart, SnapshotReader, SnapshotSource};
 use super::{FORMAT, SnapshotFingerprint, SnapshotMeta, SnapshotStore, remove};
-use crate::blocks::{BlockError, BlockReader, Flaw};
+use crate::blocks::{BlockError, BlockErrorKind, BlockReader};
 use crate::disk::read_exact_at;
 use crate::{Disk, DiskFile, StorageError};
 
@@ -25,13 +25,13 @@ pub struct SnapshotReceiver<D: Disk> {
     store: SnapshotStore<D>,
     of: SnapshotFingerprint,
     turn: u64,
-    place: Place<D::File>,
+    place: Destination<D::File>,
     offset: u64,
     synced: u64,
 }
 
 /// The place of the received bytes.
-enum Place<F> {
+enum Destination<F> {
     Partial(F),
     /// An earlier transfer was complete and became a snapshot of this disk, but the sender did not
     /// get the confirmation.
@@ -48,10 +48,10 @@ impl<D: Disk> SnapshotReceiver<D> {
         let mut turn = receiving.lock();
         *turn += 1;
         let mut receiver =
-            SnapshotReceiver { store, of, turn: *turn, place: Place::Lost, offset: 0, synced: 0 };
+            SnapshotReceiver { store, of, turn: *turn, place: Destination::Lost, offset: 0, synced: 0 };
         match receiver.find_snapshot() {
             Some(meta) => {
-                receiver.place = Place::Snapshot(meta);
+                receiver.place = Destination::Snapshot(meta);
                 receiver.offset = of.file_bytes;
             }
             None => {
@@ -111,7 +111,7 @@ impl<D: Disk> SnapshotReceiver<D> {
         if self.offset < self.of.file_bytes {
             return Err(StorageError::Incomplete { bytes: self.offset, of: self.of.file_bytes });
         }
-        if let Place::Snapshot(meta) = &self.place {
+        if let Destination::Snapshot(meta) = &self.place {
             return Ok(VerifiedSnapshot { meta: meta.clone(), receiver: self });
         }
         match self.read_back() {
@@ -138,7 +138,7 @@ impl<D: Disk> SnapshotReceiver<D> {
                 let file = disk.create(&name).map_err(|e| StorageError::io("create", &name, e))?;
                 // Without this, a power loss could remove the name, and with it all synced data.
                 disk.sync_dir().map_err(|e| StorageError::io("sync the directory of", &name, e))?;
-                self.place = Place::Partial(file);
+                self.place = Destination::Partial(file);
                 Ok(())
             }
             Err(source) => Err(StorageError::io("open", &name, source)),
@@ -157,7 +157,7 @@ impl<D: Disk> SnapshotReceiver<D> {
         let from = good.saturating_sub(UNSYNCED_BYTES_MAX);
         let mut end = vec![0; (good - from) as usize];
         read_exact_at(&file, from, &mut end).map_err(|e| StorageError::io("read", name, e))?;
-        self.place = Place::Partial(file);
+        self.place = Destination::Partial(file);
         self.offset = good;
         self.attempt("write", |file| file.write_at(from, &end))?;
         self.sync()
@@ -184,7 +184,7 @@ impl<D: Disk> SnapshotReceiver<D> {
         attempt: &'static str,
         act: impl FnOnce(&D::File) -> io::Result<()>,
     ) -> Result<(), StorageError> {
-        let Place::Partial(file) = &self.place else { return Err(StorageError::Poisoned) };
+        let Destination::Partial(file) = &self.place else { return Err(StorageError::Poisoned) };
         act(file).map_err(|source| {
             self.remove_received();
             StorageError::io(attempt, &self.of.partial_name(), source)
@@ -194,7 +194,7 @@ impl<D: Disk> SnapshotReceiver<D> {
     /// Removes the received bytes after a disk error. If the removal fails too, the next transfer
     /// checks the blocks and does not trust the end.
     fn remove_received(&mut self) {
-        if let Place::Partial(_) = std::mem::replace(&mut self.place, Place::Lost) {
+        if let Destination::Partial(_) = std::mem::replace(&mut self.place, Destination::Lost) {
             let _ = remove(&self.store.disk, &self.of.partial_name());
         }
     }
@@ -222,7 +222,7 @@ impl<D: Disk> VerifiedSnapshot<D> {
         let receiving = receiver.store.receiving.clone();
         let current = receiving.lock();
         receiver.check_turn(*current)?;
-        if let Place::Partial(_) = receiver.place {
+        if let Destination::Partial(_) = receiver.place {
             receiver.sync()?;
             receiver.store.publish(&receiver.of.partial_name(), receiver.of.last)?;
         }
@@ -240,7 +240,7 @@ fn good_bytes<F: DiskFile>(file: F) -> io::Result<u64> {
     let opened = BlockReader::open(FromStart::new(file), &FORMAT);
     match opened.and_then(|(mut blocks, _)| blocks.skip_good()) {
         Ok(bytes) => Ok(bytes),
-        Err(BlockError { flaw: Flaw::Io(source), .. }) => Err(source),
+        Err(BlockError { flaw: BlockErrorKind::Io(source), .. }) => Err(source),
         // Not even the header is valid.
         Err(_) => Ok(0),
     }

@@ -12,7 +12,7 @@ use zke_storage::{
 use crate::model::{MEMBER, small};
 
 /// The timeout for operations that take milliseconds on an idle machine.
-const PATIENCE: std::time::Duration = std::time::Duration::from_secs(20);
+const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);
 
 fn entry(index: u64) -> Entry {
     let payload = Payload::Proposal(Bytes::from(format!("entry {index}")));
@@ -253,7 +253,7 @@ fn the_thread_waits_until_a_full_volume_has_space() {
 
     disk.set_capacity_bytes(1 << 20);
     for _ in reported..200 {
-        answers.recv_timeout(PATIENCE).expect("the log continues").expect("nothing failed");
+        answers.recv_timeout(TIMEOUT).expect("the log continues").expect("nothing failed");
     }
     assert!(!thread.reader().waits_for_space());
     drop(thread);
@@ -287,7 +287,7 @@ fn large(index: u64) -> Entry {
 fn wait_until_full(thread: &LogThread<SimDisk>) {
     let since = std::time::Instant::now();
     while !thread.reader().waits_for_space() {
-        assert!(since.elapsed() < PATIENCE, "the volume is full, and the log does not say so");
+        assert!(since.elapsed() < TIMEOUT, "the volume is full, and the log does not say so");
         std::thread::sleep(std::time::Duration::from_millis(5));
     }
 }
@@ -309,7 +309,7 @@ fn a_purge_frees_space_for_earlier_appends() {
     // submitted.
     let mut written = 0;
     while written < LAST {
-        let (index, result) = answers.recv_timeout(PATIENCE).expect("a purge makes room");
+        let (index, result) = answers.recv_timeout(TIMEOUT).expect("a purge makes room");
         result.expect("a full volume is no failure");
         written = index;
         thread.purge(large(index).id, Box::new(|result| result.expect("durable")));
@@ -334,7 +334,7 @@ fn a_purge_beyond_the_written_entries_keeps_the_later_entries() {
     wait_until_full(&thread);
     thread.purge(large(11).id, Box::new(|result| result.expect("durable")));
     for _ in 0..15 {
-        answers.recv_timeout(PATIENCE).expect("a purge makes room").expect("nothing failed");
+        answers.recv_timeout(TIMEOUT).expect("a purge makes room").expect("nothing failed");
     }
     drop(thread);
     let (log, _) = Log::open(disk.crash(), LogOptions { must_exist: true, ..small() }).unwrap();
@@ -358,8 +358,8 @@ fn an_entry_longer_than_a_segment_can_use_the_reserve() {
         let sender = sender.clone();
         thread.append(vec![long(index)], Box::new(move |result| drop(sender.send(result))));
     }
-    answers.recv_timeout(PATIENCE).expect("the reserve is long enough").expect("durable");
+    answers.recv_timeout(TIMEOUT).expect("the reserve is long enough").expect("durable");
     wait_until_full(&thread);
     disk.set_capacity_bytes(u64::MAX);
-    answers.recv_timeout(PATIENCE).expect("there is room").expect("durable");
+    answers.recv_timeout(TIMEOUT).expect("there is room").expect("durable");
 }

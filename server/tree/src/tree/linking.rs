@@ -34,7 +34,7 @@ impl Tree {
         if !are_distinct {
             return Err("name: two children share it");
         }
-        let Counted { parents, size_bytes, digest, large } = counted.ok_or("parents: they form a cycle")?;
+        let Totals { parents, size_bytes, digest, large } = counted.ok_or("parents: they form a cycle")?;
         self.children = children;
         self.size_bytes += size_bytes;
         self.digest = digest;
@@ -62,8 +62,8 @@ impl Tree {
     }
 
     /// Computes the sums over all nodes. Returns `None` if a node cannot be reached from the root.
-    fn count(&self, slots: impl Iterator<Item = Slot>) -> Option<Counted> {
-        let mut counted = Counted { parents: Parents::new(), size_bytes: 0, digest: 0, large: Vec::new() };
+    fn count(&self, slots: impl Iterator<Item = Slot>) -> Option<Totals> {
+        let mut counted = Totals { parents: Parents::new(), size_bytes: 0, digest: 0, large: Vec::new() };
         for slot in slots {
             let node = &self.nodes[slot];
             let place = match node.parent {
@@ -82,7 +82,7 @@ impl Tree {
 }
 
 /// Sums over all nodes of a tree.
-struct Counted {
+struct Totals {
     parents: Parents,
     /// The total size of all paths and all data.
     size_bytes: u64,

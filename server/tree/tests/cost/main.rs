@@ -126,7 +126,7 @@ fn try_all(
     seed: u64,
     size: usize,
     times: usize,
-    look: &mut dyn FnMut(&requests::Request, &Cost, f64),
+    on_result: &mut dyn FnMut(&requests::Request, &Cost, f64),
 ) -> Scene {
     let mut random_numbers = StdRng::seed_from_u64(seed);
     let mut scene = Scene::prepare(size);
@@ -135,7 +135,7 @@ fn try_all(
         for kind in KINDS {
             let request = random(kind, size, &mut random_numbers);
             let cost = scene.cost_of(&request);
-            look(&request, &cost, ns_per_byte);
+            on_result(&request, &cost, ns_per_byte);
         }
     }
     scene

@@ -112,11 +112,11 @@ impl Model {
         time_ms: i64,
     ) -> (Vec<Notification>, String) {
         let before = self.nodes.clone();
-        let (mut heard, mut shown) = (vec![], vec![]);
+        let (mut notifications, mut shown) = (vec![], vec![]);
         for op in ops {
             match self.write(session, attach_epoch, op, zxid, time_ms) {
                 Ok((events, reply)) => {
-                    heard.extend(events);
+                    notifications.extend(events);
                     shown.push(reply);
                 }
                 Err(code) => {
@@ -125,7 +125,7 @@ impl Model {
                 }
             }
         }
-        (heard, shown.join("; "))
+        (notifications, shown.join("; "))
     }
 
     fn write(
@@ -307,7 +307,7 @@ fn check_version(asked: i32, actual: i32) -> Result<(), ErrorCode> {
     if asked == -1 || asked == actual { Ok(()) } else { Err(ErrorCode::BadVersion) }
 }
 
-fn heard(events: &[Event]) -> Vec<Notification> {
+fn notifications(events: &[Event]) -> Vec<Notification> {
     events.iter().map(|event| (event.kind, event.path.to_string())).collect()
 }
 
@@ -360,7 +360,7 @@ proptest! {
             ensemble.now.wall_ms = time_ms;
             let outcome = ensemble.apply(command.clone());
             let expected = model.apply(&command, outcome.zxid, time_ms);
-            let actual = outcome.result.map(|reply| (heard(&outcome.events), show(reply)));
+            let actual = outcome.result.map(|reply| (notifications(&outcome.events), show(reply)));
             prop_assert_eq!(actual, expected, "{:?}", command);
         }
         assert_same_tree(&ensemble.state, &model);

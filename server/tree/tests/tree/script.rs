@@ -144,7 +144,7 @@ impl Player {
             }
             ["reap", path] => drop(self.apply(Command::DeleteContainer { path: path.into() }, out)),
             ["outlived"] => {
-                let found = self.ensemble.state.outlived(self.ensemble.now, 0);
+                let found = self.ensemble.state.expired_nodes(self.ensemble.now, 0);
                 _ = writeln!(out, "outlived: {}", found.paths.join(" "));
             }
             ["refuse", code] => {

@@ -25,7 +25,7 @@ proptest! {
 
     /// Small numbers, so that lengths and counts are often plausible.
     #[test]
-    fn believable_bytes(words in vec(-2..40i32, 0..80)) {
+    fn plausible_bytes(words in vec(-2..40i32, 0..80)) {
         decode_as_everything(&words.iter().flat_map(|word| word.to_be_bytes()).collect::<Bytes>());
     }
 

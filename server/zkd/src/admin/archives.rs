@@ -35,9 +35,9 @@ const SPARE_BYTES_MAX: u64 = 256 << 20;
 pub(super) type Snapshot = ReceiverStream<Result<api::SnapshotChunk, Status>>;
 
 /// Captures the current state and begins to send it.
-pub(super) async fn snapshot(ensemble: &MemberHandle, data_dir: &Path) -> Result<Snapshot, Status> {
-    make_room(ensemble, data_dir).await?;
-    let capture = ensemble.capture().await.map_err(refused)?;
+pub(super) async fn snapshot(member: &MemberHandle, data_dir: &Path) -> Result<Snapshot, Status> {
+    make_room(member, data_dir).await?;
+    let capture = member.capture().await.map_err(refused)?;
     tracing::info!(index = %capture.index, zxid = %capture.zxid, bytes = capture.content_bytes, "sending the state");
     let (chunks, stream) = mpsc::channel(CHUNKS_WAITING_MAX);
     let runtime = Handle::current();
@@ -84,15 +84,15 @@ fn send_all(
 
 /// Deletes older snapshots if the volume is too full for a capture, and fails if that is not enough. The state is written
 /// to this member's disk before it is sent, and must leave space for the log.
-async fn make_room(ensemble: &MemberHandle, data_dir: &Path) -> Result<(), Status> {
-    let state_bytes = ensemble.status().snapshot_bytes;
+async fn make_room(member: &MemberHandle, data_dir: &Path) -> Result<(), Status> {
+    let state_bytes = member.status().snapshot_bytes;
     let volume = rustix::fs::statvfs(data_dir);
     let volume = volume
         .map_err(|error| Status::internal(format!("cannot read the free space of the volume: {error}")))?;
     let free_bytes = volume.f_bavail.saturating_mul(volume.f_frsize);
     let spare_bytes = (volume.f_blocks.saturating_mul(volume.f_frsize) / 8).min(SPARE_BYTES_MAX);
     let needed_bytes = state_bytes.saturating_add(spare_bytes);
-    if free_bytes >= needed_bytes || ensemble.make_room(needed_bytes).await.is_ok() {
+    if free_bytes >= needed_bytes || member.make_room(needed_bytes).await.is_ok() {
         return Ok(());
     }
     Err(Status::resource_exhausted(format!(
@@ -102,7 +102,7 @@ async fn make_room(ensemble: &MemberHandle, data_dir: &Path) -> Result<(), Statu
 
 /// Receives an archive and restores it to this blank disk.
 pub(super) async fn restore(
-    ensemble: &MemberHandle,
+    member: &MemberHandle,
     mut stream: Streaming<api::RestoreChunk>,
 ) -> Result<(), Status> {
     let first = timeout(CHUNK_DEADLINE, stream.message()).await;
@@ -110,7 +110,7 @@ pub(super) async fn restore(
     let Some(RestorePart::Request(asked)) = first.and_then(|chunk| chunk.part) else {
         return Err(Status::invalid_argument("the first message must be the request"));
     };
-    let own_pod = ensemble.status().name;
+    let own_pod = member.status().name;
     if asked.pod != own_pod {
         return Err(Status::failed_precondition(format!("this is member {own_pod}")));
     }
@@ -126,7 +126,7 @@ pub(super) async fn restore(
         "" => Box::new(archive),
         sha256 => Box::new(VerifyingReader::new(archive, sha256)),
     };
-    let restoring = ensemble.restore(MemberId(asked.expect_member_id), restoration, archive);
+    let restoring = member.restore(MemberId(asked.expect_member_id), restoration, archive);
     tokio::pin!(restoring);
     let restored = tokio::select! {
         restored = &mut restoring => restored,

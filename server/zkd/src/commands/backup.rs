@@ -140,16 +140,16 @@ impl Stream {
     async fn next(&mut self) -> Outcome<Option<Vec<u8>>> {
         match within(CHUNK_DEADLINE, "the next part", self.chunks.message()).await? {
             Some(SnapshotChunk { part: Some(Part::Data(data)) }) => {
-                self.left_bytes = self.left_bytes.checked_sub(data.len() as u64).ok_or_else(not_whole)?;
+                self.left_bytes = self.left_bytes.checked_sub(data.len() as u64).ok_or_else(size_mismatch)?;
                 Ok(Some(data))
             }
             None if self.left_bytes == 0 => Ok(None),
-            _ => Err(not_whole()),
+            _ => Err(size_mismatch()),
         }
     }
 }
 
-fn not_whole() -> Box<Failure> {
+fn size_mismatch() -> Box<Failure> {
     Failure::new(Reason::MemberSilent, "the member sent more or fewer bytes than it announced")
 }
 

@@ -92,13 +92,13 @@ impl BlankMember {
         write: impl FnOnce(&mut Chunks) -> io::Result<()> + Send + 'static,
     ) -> Outcome<String> {
         let mut member = self.door.open().await?;
-        let before = Found::judge(&status(&mut member).await?, &request)?;
+        let before = DiskStatus::judge(&status(&mut member).await?, &request)?;
         let ensemble = request.ensemble_id.clone();
-        if before == Found::Restored {
+        if before == DiskStatus::Restored {
             return Ok(format!("the member has this data already, and belongs to ensemble {ensemble}"));
         }
         let mut sent = Ok(());
-        if before == Found::Blank {
+        if before == DiskStatus::Blank {
             let (chunks, stream) = mpsc::channel(CHUNKS_WAITING_MAX);
             let asked = request.clone();
             let feeding = tokio::task::spawn_blocking(move || feed(asked, chunks, write));
@@ -123,12 +123,12 @@ async fn wait_restored(
 ) -> Outcome<String> {
     let begun = Instant::now();
     loop {
-        match status(member).await.and_then(|status| Found::judge(&status, request)) {
-            Ok(Found::Restored) => {
+        match status(member).await.and_then(|status| DiskStatus::judge(&status, request)) {
+            Ok(DiskStatus::Restored) => {
                 return Ok(format!("the member is the only one of ensemble {}", request.ensemble_id));
             }
             // The stream broke before the member had the archive.
-            Ok(Found::Blank) if sent.is_err() => return sent.map(|()| String::new()),
+            Ok(DiskStatus::Blank) if sent.is_err() => return sent.map(|()| String::new()),
             Err(failure) if failure.reason != Reason::MemberSilent => return Err(failure),
             Ok(_) | Err(_) => {}
         }
@@ -143,15 +143,15 @@ async fn wait_restored(
 
 /// The state of the member's disk.
 #[derive(Debug, PartialEq, Eq)]
-enum Found {
+enum DiskStatus {
     Blank,
     /// The member has received the archive and restarts.
     Joining,
     Restored,
 }
 
-impl Found {
-    fn judge(status: &StatusResponse, asked: &RestoreRequest) -> Outcome<Found> {
+impl DiskStatus {
+    fn judge(status: &StatusResponse, asked: &RestoreRequest) -> Outcome<DiskStatus> {
         if status.disk_state() == DiskState::Corrupt {
             return Err(Failure::new(
                 Reason::MemberRefused,
@@ -167,9 +167,9 @@ impl Found {
         }
         let same = status.ensemble_id == asked.ensemble_id;
         match status.disk_state() {
-            DiskState::Blank => Ok(Found::Blank),
-            DiskState::Member if same => Ok(Found::Restored),
-            DiskState::Joining if same => Ok(Found::Joining),
+            DiskState::Blank => Ok(DiskStatus::Blank),
+            DiskState::Member if same => Ok(DiskStatus::Restored),
+            DiskState::Joining if same => Ok(DiskStatus::Joining),
             _ => {
                 let message = format!(
                     "the member's disk belongs to ensemble {} already: use a blank disk",

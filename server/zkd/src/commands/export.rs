@@ -18,7 +18,7 @@ use zke_zookeeper_files::{
 
 use super::ReportTo;
 use super::folder::storage;
-use super::inspect::Flaw;
+use super::inspect::InspectError;
 use super::replay::replayed;
 use super::report::{Failure, Outcome, Reason, Report};
 use super::restore::expect_empty;
@@ -84,14 +84,14 @@ impl Export {
         })?;
         expect_exportable(&self.data_dir, identity.state)?;
         let state = replayed(&disk, &log_disk, &identity).map_err(|flaw| match flaw {
-            Flaw::Storage(StorageError::Missing { .. }) if self.log_dir.is_none() => {
+            InspectError::Storage(StorageError::Missing { .. }) if self.log_dir.is_none() => {
                 let message = format!(
                     "{} contains no log: if the configuration of the server has a dataLogDir, name it with --log-dir",
                     self.data_dir.display()
                 );
                 Failure::new(Reason::NotFound, message)
             }
-            Flaw::Storage(error) => storage(&error),
+            InspectError::Storage(error) => storage(&error),
             flaw => Failure::new(Reason::Corrupt, flaw.to_string()),
         })?;
         // A disk keeps the state `Joining` after it has caught up, so that state alone is no reason to refuse it.

@@ -32,7 +32,7 @@ pub struct Inspect {
 
 /// Why an inspection failed.
 #[derive(Debug, thiserror::Error)]
-pub enum Flaw {
+pub enum InspectError {
     #[error(transparent)]
     Storage(#[from] StorageError),
     #[error(
@@ -55,8 +55,8 @@ impl Inspect {
     /// Prints the contents of the disk, as far as they can be read.
     ///
     /// # Errors
-    /// The first [`Flaw`]. Everything before the flaw is still printed.
-    pub fn run(&self, out: &mut impl Write) -> Result<(), Flaw> {
+    /// The first [`InspectError`]. Everything before the flaw is still printed.
+    pub fn run(&self, out: &mut impl Write) -> Result<(), InspectError> {
         let disk = ReadOnlyDisk::open(&self.directory)?;
         let Some(identity) = Identity::load(&disk)? else {
             let names = disk.list()?;
@@ -87,7 +87,7 @@ impl Inspect {
         identity.expect_agreement()?;
         match log.recovered.purged {
             Some(purged) if newest.is_none_or(|newest| newest < purged) => {
-                Err(Flaw::Gap { purged: purged.index })
+                Err(InspectError::Gap { purged: purged.index })
             }
             _ => Ok(writeln!(out, "no damage found")?),
         }
@@ -101,8 +101,8 @@ fn print_identity(out: &mut impl Write, identity: &Identity) -> io::Result<()> {
 }
 
 /// Reads each snapshot to its end, and returns the last entry of the newest.
-fn print_snapshots(out: &mut impl Write, disk: &ReadOnlyDisk) -> Result<Option<LogId>, Flaw> {
-    let store = SnapshotStore::look(disk.clone());
+fn print_snapshots(out: &mut impl Write, disk: &ReadOnlyDisk) -> Result<Option<LogId>, InspectError> {
+    let store = SnapshotStore::open_read_only(disk.clone());
     let snapshots = store.list()?;
     for last in &snapshots {
         let bytes = store.source(*last)?.file_bytes();
@@ -121,8 +121,9 @@ fn print_snapshots(out: &mut impl Write, disk: &ReadOnlyDisk) -> Result<Option<L
     Ok(snapshots.first().copied())
 }
 
-pub(super) fn read_snapshot(store: &SnapshotStore<impl Disk>, last: LogId) -> Result<State, Flaw> {
-    let flaw = |problem: &dyn Display| Flaw::Snapshot { last: last.index, problem: problem.to_string() };
+pub(super) fn read_snapshot(store: &SnapshotStore<impl Disk>, last: LogId) -> Result<State, InspectError> {
+    let flaw =
+        |problem: &dyn Display| InspectError::Snapshot { last: last.index, problem: problem.to_string() };
     let mut content = store.read(last)?;
     let mut state = SnapshotReader::new();
     let mut chunk = vec![0; SNAPSHOT_CHUNK_BYTES];
@@ -130,7 +131,7 @@ pub(super) fn read_snapshot(store: &SnapshotStore<impl Disk>, last: LogId) -> Re
         let read = content.read(&mut chunk).map_err(|error| {
             // The reader wraps errors of the storage.
             let storage = error.get_ref().and_then(|inner| inner.downcast_ref::<StorageError>());
-            storage.map_or_else(|| flaw(&error), |storage| Flaw::Storage(storage.clone()))
+            storage.map_or_else(|| flaw(&error), |storage| InspectError::Storage(storage.clone()))
         })?;
         if read == 0 {
             return state.finish().map_err(|error| flaw(&error));
@@ -140,7 +141,7 @@ pub(super) fn read_snapshot(store: &SnapshotStore<impl Disk>, last: LogId) -> Re
 }
 
 /// Prints the unfinished and staged files.
-fn print_others(out: &mut impl Write, disk: &ReadOnlyDisk) -> Result<(), Flaw> {
+fn print_others(out: &mut impl Write, disk: &ReadOnlyDisk) -> Result<(), InspectError> {
     for name in disk.list()? {
         if name.ends_with(".tmp") {
             writeln!(out, "{name}: an unfinished file of an earlier process; it is ignored")?;
@@ -151,7 +152,9 @@ fn print_others(out: &mut impl Write, disk: &ReadOnlyDisk) -> Result<(), Flaw> {
             )?;
         }
     }
-    if let Some(SnapshotFingerprint { last, file_bytes, .. }) = SnapshotStore::look(disk.clone()).partial()? {
+    if let Some(SnapshotFingerprint { last, file_bytes, .. }) =
+        SnapshotStore::open_read_only(disk.clone()).partial()?
+    {
         writeln!(
             out,
             "partial: an unfinished transfer of the snapshot of entry {} of term {}, {file_bytes} bytes; the next \
@@ -199,7 +202,11 @@ fn print_log(out: &mut impl Write, log: &LogInspection<ReadOnlyDisk>) -> io::Res
 }
 
 /// Reads and decodes every entry of the log.
-fn check_entries(out: &mut impl Write, log: &LogInspection<ReadOnlyDisk>, print: bool) -> Result<(), Flaw> {
+fn check_entries(
+    out: &mut impl Write,
+    log: &LogInspection<ReadOnlyDisk>,
+    print: bool,
+) -> Result<(), InspectError> {
     let Some(last) = log.recovered.last else { return Ok(()) };
     let mut next = log.recovered.purged.map_or(0, |purged| purged.index + 1);
     while next <= last.index {
@@ -207,7 +214,7 @@ fn check_entries(out: &mut impl Write, log: &LogInspection<ReadOnlyDisk>, print:
         let Some(end) = entries.last().map(|entry| entry.id.index + 1) else { break };
         for entry in entries {
             let index = entry.id.index;
-            let shown = Shown::of(entry).map_err(|problem| Flaw::Entry { index, problem })?;
+            let shown = EntryLine::of(entry).map_err(|problem| InspectError::Entry { index, problem })?;
             if print {
                 writeln!(out, "{shown}")?;
             }
@@ -218,7 +225,7 @@ fn check_entries(out: &mut impl Write, log: &LogInspection<ReadOnlyDisk>, print:
 }
 
 /// Formats a log entry on one line.
-struct Shown {
+struct EntryLine {
     id: LogId,
     content: Content,
 }
@@ -229,8 +236,8 @@ enum Content {
     Proposal(Box<Proposal>),
 }
 
-impl Shown {
-    fn of(entry: Entry) -> Result<Shown, String> {
+impl EntryLine {
+    fn of(entry: Entry) -> Result<EntryLine, String> {
         let content = match entry.payload {
             Payload::Blank => Content::Blank,
             Payload::Membership(bytes) => Content::Membership { bytes: bytes.len() },
@@ -238,11 +245,11 @@ impl Shown {
                 Content::Proposal(Box::new(Proposal::decode(bytes).map_err(|error| error.to_string())?))
             }
         };
-        Ok(Shown { id: entry.id, content })
+        Ok(EntryLine { id: entry.id, content })
     }
 }
 
-impl Display for Shown {
+impl Display for EntryLine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} of term {}: ", self.id.index, self.id.term)?;
         match &self.content {
@@ -251,20 +258,20 @@ impl Display for Shown {
             Content::Proposal(proposal) => {
                 let Proposal { now, origin, first_sequence, commands, .. } = &**proposal;
                 write!(f, "{} ms, from {} number {first_sequence}:", now.wall_ms, origin.member)?;
-                commands.iter().try_for_each(|command| write!(f, " {};", Short(command)))
+                commands.iter().try_for_each(|command| write!(f, " {};", CommandSummary(command)))
             }
         }
     }
 }
 
 /// Formats a command without its data, identities, ACLs and passwords.
-struct Short<'a>(&'a Command);
+struct CommandSummary<'a>(&'a Command);
 
-impl Display for Short<'_> {
+impl Display for CommandSummary<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Command::Client { session, op, .. } | Command::Write { session, op, .. } => {
-                write!(f, "session {session} {}", ShortOp(op))
+                write!(f, "session {session} {}", OpSummary(op))
             }
             Command::CreateSession { session, timeout_ms, .. } => {
                 write!(f, "create session {session} of {timeout_ms} ms")
@@ -294,9 +301,9 @@ impl Display for Short<'_> {
     }
 }
 
-struct ShortOp<'a>(&'a WriteOp);
+struct OpSummary<'a>(&'a WriteOp);
 
-impl Display for ShortOp<'_> {
+impl Display for OpSummary<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let size = |data: &Option<bytes::Bytes>| data.as_ref().map_or(0, bytes::Bytes::len);
         match self.0 {
@@ -315,7 +322,7 @@ impl Display for ShortOp<'_> {
             WriteOp::Multi { ops } => {
                 f.write_str("multi(")?;
                 for (at, op) in ops.iter().enumerate() {
-                    write!(f, "{}{}", if at > 0 { ", " } else { "" }, ShortOp(op))?;
+                    write!(f, "{}{}", if at > 0 { ", " } else { "" }, OpSummary(op))?;
                 }
                 f.write_str(")")
             }
@@ -333,6 +340,6 @@ mod tests {
     fn identities_are_not_printed() {
         let (session, identities) = (SessionId(7), vec![Id::new("digest", "alice:secret")]);
         let command = Command::Identify { session, attach_epoch: 1, identities };
-        assert_eq!(Short(&command).to_string(), format!("identify session {session}"));
+        assert_eq!(CommandSummary(&command).to_string(), format!("identify session {session}"));
     }
 }

@@ -12,7 +12,7 @@ use zke_tree::EnsembleId;
 
 use super::ReportTo;
 use super::folder::storage;
-use super::inspect::Flaw;
+use super::inspect::InspectError;
 use super::replay::replayed;
 use super::report::{Failure, Outcome, Reason, Report};
 
@@ -86,7 +86,7 @@ pub(crate) fn finish_recovery(
     };
     old.finish_recovery(disk, log_disk, |member| {
         let state = replayed(disk, log_disk, &old).map_err(|flaw| match flaw {
-            Flaw::Storage(error) => StartError::Storage(error),
+            InspectError::Storage(error) => StartError::Storage(error),
             flaw => StartError::Recovery(io::Error::other(flaw)),
         })?;
         tracing::warn!(zxid = %state.last_zxid(), "recovering from a lost majority: later writes are lost");

@@ -131,7 +131,7 @@ impl Report {
     }
 
     /// Prints the report to stderr, and writes it to `file` if there is one. Returns false if that failed.
-    pub fn tell(&self, file: Option<&Path>) -> bool {
+    pub fn print_and_write(&self, file: Option<&Path>) -> bool {
         eprintln!("{:?}: {}", self.reason, self.message);
         let Some(file) = file else { return true };
         match std::fs::write(file, self.to_json()) {

@@ -21,7 +21,7 @@ use super::file::{Verified, verify};
 use super::folder::storage;
 use super::member::chain;
 use super::report::{Failure, Outcome, Reason, Report};
-use crate::checksum::{Changed, VerifyingReader};
+use crate::checksum::{ChecksumMismatch, VerifyingReader};
 use crate::start::{ALONE_NAME, LOG_SEGMENT_BYTES};
 
 /// Large enough to read a network volume at full speed.
@@ -140,7 +140,7 @@ fn has_changed(error: &io::Error) -> bool {
     // `source()` of an `io::Error` skips the wrapped error, which may be the one that we need.
     let mut cause = error.get_ref().map(|inner| inner as &(dyn std::error::Error + 'static));
     while let Some(error) = cause {
-        if error.is::<Changed>() {
+        if error.is::<ChecksumMismatch>() {
             return true;
         }
         cause = match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {

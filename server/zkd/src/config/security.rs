@@ -5,8 +5,8 @@
 
 use std::path::{Path, PathBuf};
 
+use zke_front::auth_config::Switch;
 use zke_front::digest_algorithm::DigestAlgorithm;
-use zke_front::known::Switch;
 use zke_front::options::SaslOptions;
 use zke_front::secret::Secret;
 use zke_wire::Listen;

@@ -144,14 +144,16 @@ async fn answer(
 ) -> Result<Map<String, Value>, String> {
     let too_many = || TOO_MANY.to_owned();
     let clients = &*daemon.clients;
-    let turns = &daemon.turns;
+    let list_limiter = &daemon.list_limiter;
     Ok(match name {
         "configuration" => answers::configuration(&daemon.current_config()),
         "connections" => {
-            turns.take(|| answers::connections(&lists::clients(clients))).await.ok_or_else(too_many)?
+            list_limiter.take(|| answers::connections(&lists::clients(clients))).await.ok_or_else(too_many)?
         }
         "dirs" => answers::dirs(&view::server(daemon).await),
-        "dump" => turns.take(|| answers::dump(&lists::sessions(clients))).await.ok_or_else(too_many)?,
+        "dump" => {
+            list_limiter.take(|| answers::dump(&lists::sessions(clients))).await.ok_or_else(too_many)?
+        }
         "environment" => answers::environment(),
         "get_trace_mask" => answers::trace_mask(daemon.trace_mask.load(Relaxed)),
         "set_trace_mask" => {
@@ -174,7 +176,7 @@ async fn answer(
         "server_stats" => answers::server_stats(&view::server(daemon).await, &clients.stats),
         "stats" => {
             let mut answer = answers::server_stats(&view::server(daemon).await, &clients.stats);
-            let listed = turns.take(|| lists::clients(clients)).await.ok_or_else(too_many)?;
+            let listed = list_limiter.take(|| lists::clients(clients)).await.ok_or_else(too_many)?;
             answer.extend(answers::brief_connections(&listed));
             answer
         }
@@ -183,14 +185,16 @@ async fn answer(
             let configuration = clients.member.state().read().configuration();
             answers::voting_view(&daemon.config, &clients.member.status(), configuration.as_ref())
         }
-        "watch_summary" => {
-            turns.take(|| answers::watch_summary(lists::watch_summary(clients))).await.ok_or_else(too_many)?
-        }
-        "watches" => {
-            turns.take(|| answers::watches(&lists::watches_by_session(clients))).await.ok_or_else(too_many)?
-        }
+        "watch_summary" => list_limiter
+            .take(|| answers::watch_summary(lists::watch_summary(clients)))
+            .await
+            .ok_or_else(too_many)?,
+        "watches" => list_limiter
+            .take(|| answers::watches(&lists::watches_by_session(clients)))
+            .await
+            .ok_or_else(too_many)?,
         "watches_by_path" => {
-            let made = turns.take(|| answers::watches_by_path(&lists::watches_by_path(clients)));
+            let made = list_limiter.take(|| answers::watches_by_path(&lists::watches_by_path(clients)));
             made.await.ok_or_else(too_many)?
         }
         "zabstate" => answers::zabstate(&daemon.current_config(), &clients.member.status()),

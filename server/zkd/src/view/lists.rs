@@ -1,4 +1,4 @@
-//! The long lists: every client, every watch, every session. Make them one at a time (see [`crate::turns`]).
+//! The long lists: every client, every watch, every session. Make them one at a time (see [`crate::list_limiter`]).
 //!
 //! Each is truncated at [`MAX_ENTRIES`] and [`MAX_BYTES`]. A lock that writes need is held only during that bounded
 //! copy.

@@ -42,14 +42,14 @@ mod tests {
     async fn concurrent_requests_share_one_cached_result() {
         let recent = Recent::new(Duration::from_millis(500));
         let looks = Cell::new(0);
-        let look = || async {
+        let collect = || async {
             tokio::task::yield_now().await;
             looks.set(looks.get() + 1);
             looks.get()
         };
-        let found = futures::future::join_all((0..100).map(|_| recent.get(look()))).await;
+        let found = futures::future::join_all((0..100).map(|_| recent.get(collect()))).await;
         assert!(found.iter().all(|value| *value == 1));
         tokio::time::sleep(Duration::from_millis(500)).await;
-        assert_eq!(recent.get(look()).await, 2);
+        assert_eq!(recent.get(collect()).await, 2);
     }
 }

@@ -14,7 +14,7 @@ use crate::server::Server;
 
 const OPEN: (&str, &str) = ("4lw.commands.whitelist", "*");
 
-fn say(server: &Server, word: &[u8]) -> String {
+fn send_word(server: &Server, word: &[u8]) -> String {
     let mut raw = Raw::dial(server.address);
     raw.write(word);
     raw.rest()
@@ -23,14 +23,14 @@ fn say(server: &Server, word: &[u8]) -> String {
 #[test]
 fn only_words_of_the_whitelist_are_answered() {
     let server = Server::start();
-    assert!(say(&server, b"srvr").contains("Mode: standalone\n"));
+    assert!(send_word(&server, b"srvr").contains("Mode: standalone\n"));
     for word in ["ruok", "mntr", "wchc", "isro", "stmk"] {
         let refusal = format!("{word} is not executed because it is not in the whitelist.\n");
-        assert_eq!(say(&server, word.as_bytes()), refusal);
+        assert_eq!(send_word(&server, word.as_bytes()), refusal);
     }
     // ZooKeeper's code names these words, but it does not answer them.
     for word in [b"lead", b"orst", b"abcd"] {
-        assert_eq!(say(&server, word), "");
+        assert_eq!(send_word(&server, word), "");
     }
 }
 
@@ -45,29 +45,29 @@ fn four_letter_words_report_sessions_and_watches_as_in_zookeeper() {
     client.call(raw::watching(raw::exists("/nope"))).unwrap_err();
     let sid = format!("0x{:x}", granted.session_id.0);
 
-    assert_eq!(say(&server, b"wchs"), "1 connections watching 2 paths\nTotal watches:2\n");
-    assert_eq!(say(&server, b"wchc"), format!("{sid}\n\t/a\n\t/nope\n\n"));
-    assert_eq!(say(&server, b"wchp"), format!("/a\n\t{sid}\n/nope\n\t{sid}\n\n"));
-    let dump = say(&server, b"dump");
+    assert_eq!(send_word(&server, b"wchs"), "1 connections watching 2 paths\nTotal watches:2\n");
+    assert_eq!(send_word(&server, b"wchc"), format!("{sid}\n\t/a\n\t/nope\n\n"));
+    assert_eq!(send_word(&server, b"wchp"), format!("/a\n\t{sid}\n/nope\n\t{sid}\n\n"));
+    let dump = send_word(&server, b"dump");
     let begins = format!(
         "SessionTracker dump:\nGlobal Sessions(1):\n{sid}\t10000ms\nephemeral nodes dump:\n\
          Sessions with Ephemerals (1):\n{sid}:\n\t/e\nConnections dump:\n"
     );
     assert!(dump.starts_with(&begins), "{dump}");
-    let cons = say(&server, b"cons");
+    let cons = send_word(&server, b"cons");
     assert!(cons.contains(&format!("(queued=0,recved=6,sent=6,sid={sid},lop=EXIS,est=")), "{cons}");
     assert!(cons.contains(",to=10000,lcxid=0x1,lzxid=0x"), "{cons}");
 
-    assert_eq!(say(&server, b"crst"), "Connection stats reset.\n");
-    assert!(say(&server, b"cons").contains(&format!("recved=0,sent=0,sid={sid},lop=NA,")));
-    assert_eq!(say(&server, b"srst"), "Server stats reset.\n");
-    assert!(say(&server, b"srvr").contains("\nReceived: 0\nSent: 0\n"));
+    assert_eq!(send_word(&server, b"crst"), "Connection stats reset.\n");
+    assert!(send_word(&server, b"cons").contains(&format!("recved=0,sent=0,sid={sid},lop=NA,")));
+    assert_eq!(send_word(&server, b"srst"), "Server stats reset.\n");
+    assert!(send_word(&server, b"srvr").contains("\nReceived: 0\nSent: 0\n"));
 
-    assert_eq!(say(&server, b"gtmk"), "306");
-    assert_eq!(say(&server, b"stmk\0\0\0\0\0\0\x01\x2c"), "300");
-    assert_eq!(say(&server, b"gtmk\r\n"), "300");
-    assert!(say(&server, b"dirs").starts_with("datadir_size: "));
-    assert_eq!((say(&server, b"isro").as_str(), say(&server, b"ruok").as_str()), ("rw", "imok"));
+    assert_eq!(send_word(&server, b"gtmk"), "306");
+    assert_eq!(send_word(&server, b"stmk\0\0\0\0\0\0\x01\x2c"), "300");
+    assert_eq!(send_word(&server, b"gtmk\r\n"), "300");
+    assert!(send_word(&server, b"dirs").starts_with("datadir_size: "));
+    assert_eq!((send_word(&server, b"isro").as_str(), send_word(&server, b"ruok").as_str()), ("rw", "imok"));
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn hash_lists_the_digest_of_every_128th_zxid() {
     for _ in &writes {
         client.frame();
     }
-    let text = say(&server, b"hash");
+    let text = send_word(&server, b"hash");
     let zxids: Vec<&str> =
         text.lines().filter_map(|line| line.split_once(": ")).map(|(zxid, _)| zxid).collect();
     assert_eq!(zxids, ["100000080", "100000100"], "{text}");
@@ -315,7 +315,7 @@ fn monitor_and_mntr_report_the_same_keys() {
     let (mut client, _) = Raw::connect(server.address);
     client.call(raw::create("/a", "x", 0)).unwrap();
     client.call(raw::get("/a")).unwrap();
-    let text = say(&server, b"mntr");
+    let text = send_word(&server, b"mntr");
     let of_mntr: BTreeSet<String> = text
         .lines()
         .map(|line| line.split('\t').next().unwrap().strip_prefix("zk_").unwrap().to_owned())

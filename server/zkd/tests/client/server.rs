@@ -8,10 +8,10 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
+use zkd::accept::PortProtocol;
 use zkd::access::Access;
 use zkd::config::{Arguments, Config};
 use zkd::daemon::Daemon;
-use zkd::entrance::Entrance;
 use zkd::listener;
 use zkd::workers::Workers;
 use zke_consensus::Serving;
@@ -55,7 +55,7 @@ impl Server {
             let ensemble = ensemble::standalone(&config, Arc::clone(&hub)).await;
             ensemble.serving().until(|serving| (serving == Serving::Yes).then_some(())).await;
             let access = Access::load(&config.security).unwrap();
-            let plain = if config.security.unified { Entrance::Unified } else { Entrance::Plain };
+            let plain = if config.security.unified { PortProtocol::Unified } else { PortProtocol::Plain };
             let has_tls = config.security.secure_clients.is_some();
             let daemon = Daemon::new(ensemble, hub, stats, config, access);
             let aside = Arc::clone(&daemon);
@@ -65,14 +65,14 @@ impl Server {
             }
             let workers = Arc::new(Workers::start().unwrap());
             let mut listeners = JoinSet::new();
-            let mut listen = |entrance| {
+            let mut listen = |protocol| {
                 let socket = listener::bind_address(([127, 0, 0, 1], 0).into()).unwrap();
                 let address = socket.local_addr().unwrap();
-                listeners.spawn(listener::run(socket, entrance, Arc::clone(&daemon), Arc::clone(&workers)));
+                listeners.spawn(listener::run(socket, protocol, Arc::clone(&daemon), Arc::clone(&workers)));
                 address
             };
             let address = listen(plain);
-            let secure = has_tls.then(|| listen(Entrance::Tls));
+            let secure = has_tls.then(|| listen(PortProtocol::Tls));
             (daemon, listeners, address, secure)
         });
         let clients = Arc::clone(&daemon.clients);

@@ -216,7 +216,7 @@ fn a_client_that_connects_during_a_short_pause_in_serving_waits_and_is_admitted(
         new_session().encode(&mut out);
         early.write(&out);
         let begun = Instant::now();
-        while server.clients.waiting_room.waiting() == 0 && begun.elapsed() < Duration::from_millis(400) {
+        while server.clients.admission_queue.waiting() == 0 && begun.elapsed() < Duration::from_millis(400) {
             std::thread::yield_now();
         }
         server.clients.hub.serve(true);

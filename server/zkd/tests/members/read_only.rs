@@ -13,7 +13,7 @@ fn asking_for_reads() -> ConnectRequest {
     ConnectRequest { read_only: Some(true), ..new_session() }
 }
 
-fn say(members: &Members, member: usize, word: &[u8]) -> String {
+fn send_word(members: &Members, member: usize, word: &[u8]) -> String {
     let mut raw = Raw::dial(members.client(member));
     raw.write(word);
     raw.rest()
@@ -29,7 +29,7 @@ fn wait_for(members: &Members, member: usize, state: &str) {
     let begun = Instant::now();
     // A member that was just started does not listen yet.
     let listens = || TcpStream::connect(members.client(member)).is_ok();
-    while !listens() || say(members, member, b"isro") != state {
+    while !listens() || send_word(members, member, b"isro") != state {
         assert!(begun.elapsed() < Duration::from_secs(20), "member {member} does not become {state}");
         std::thread::sleep(Duration::from_millis(50));
     }
@@ -41,7 +41,7 @@ fn a_member_without_a_quorum_serves_reads_to_read_only_clients() {
     let (mut client, granted) = Raw::connect(members.client(0));
     client.call(raw::create("/kept", "x", 0)).unwrap();
     client.call(Request::Sync { path: "/".to_owned() }).unwrap();
-    assert_eq!(say(&members, 0, b"isro"), "rw");
+    assert_eq!(send_word(&members, 0, b"isro"), "rw");
     assert!(is_healthy(&members, 0));
     // With a quorum, a client that accepts read-only mode may write.
     let mut content = Raw::dial(members.client(0));
@@ -53,10 +53,10 @@ fn a_member_without_a_quorum_serves_reads_to_read_only_clients() {
     assert!(client.hung_up() && content.hung_up());
     wait_for(&members, 0, "ro");
     assert!(!is_healthy(&members, 0) && !is_healthy(&members, 1));
-    let srvr = say(&members, 0, b"srvr");
+    let srvr = send_word(&members, 0, b"srvr");
     assert!(srvr.contains("\nREAD-ONLY mode; serving only read-only clients\n"), "{srvr}");
     assert!(srvr.contains("\nMode: read-only\n"), "{srvr}");
-    assert!(say(&members, 0, b"mntr").contains("zk_server_state\tread-only\n"));
+    assert!(send_word(&members, 0, b"mntr").contains("zk_server_state\tread-only\n"));
 
     // A client that does not accept read-only mode is disconnected without an answer, and so is one that has seen a
     // later state.
@@ -120,12 +120,12 @@ fn without_read_only_mode_a_member_without_a_quorum_refuses_read_only_clients() 
     members[1].kill().unwrap();
     members[2].kill().unwrap();
     let begun = Instant::now();
-    while say(&members, 0, b"isro") == "rw" {
+    while send_word(&members, 0, b"isro") == "rw" {
         assert!(begun.elapsed() < Duration::from_secs(20));
         std::thread::sleep(Duration::from_millis(50));
     }
     std::thread::sleep(Duration::from_secs(3));
-    assert_eq!(say(&members, 0, b"isro"), "null");
+    assert_eq!(send_word(&members, 0, b"isro"), "null");
     let mut reader = Raw::dial(members.client(0));
     let mut out = bytes::BytesMut::new();
     asking_for_reads().encode(&mut out);

@@ -15,7 +15,7 @@ use zke_client::raw::{self, Raw};
 use zke_kit::server::{self, Server};
 use zke_wire::{OpCode, Response};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// The process dies long before this number of writes.
 const WRITES_MAX: i32 = 500;
 
@@ -66,7 +66,7 @@ fn write_until_it_ends(server: &mut Server) -> i32 {
         return 0;
     }
     let Ok(stream) = TcpStream::connect(server.address) else { return 0 };
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut client = Raw::over(stream);
     let mut hello = bytes::BytesMut::new();
     raw::new_session().encode(&mut hello);

@@ -21,7 +21,7 @@ pub struct Progress<'a> {
 
 pub(super) fn read(path: &Path, progress: &mut dyn FnMut(Progress<'_>)) -> Result<Bytes, DirectoryError> {
     let mut bytes = Vec::new();
-    Watched::open(path, progress)?.read_to_end(&mut bytes).map_err(unreadable(path))?;
+    ProgressReader::open(path, progress)?.read_to_end(&mut bytes).map_err(unreadable(path))?;
     Ok(bytes.into())
 }
 
@@ -36,7 +36,7 @@ pub(super) fn open_regular(path: &Path) -> io::Result<File> {
 }
 
 /// A file that reports its progress while it is read.
-pub(super) struct Watched<'a> {
+pub(super) struct ProgressReader<'a> {
     path: &'a Path,
     file: File,
     file_bytes: u64,
@@ -45,22 +45,22 @@ pub(super) struct Watched<'a> {
     progress: &'a mut dyn FnMut(Progress<'_>),
 }
 
-impl<'a> Watched<'a> {
+impl<'a> ProgressReader<'a> {
     pub fn open(path: &'a Path, progress: &'a mut dyn FnMut(Progress<'_>)) -> Result<Self, DirectoryError> {
         let file = open_regular(path).map_err(unreadable(path))?;
         let file_bytes = file.metadata().map_err(unreadable(path))?.len();
         progress(Progress { file: path, read_bytes: 0, file_bytes });
-        Ok(Watched { path, file, file_bytes, read_bytes: 0, reported_bytes: 0, progress })
+        Ok(ProgressReader { path, file, file_bytes, read_bytes: 0, reported_bytes: 0, progress })
     }
 }
 
-impl Read for Watched<'_> {
+impl Read for ProgressReader<'_> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         let len = self.file.read(buf)?;
         self.read_bytes += len as u64;
         if self.read_bytes - self.reported_bytes >= PROGRESS_EVERY_BYTES {
             self.reported_bytes = self.read_bytes;
-            let Watched { path: file, read_bytes, file_bytes, .. } = *self;
+            let ProgressReader { path: file, read_bytes, file_bytes, .. } = *self;
             (self.progress)(Progress { file, read_bytes, file_bytes });
         }
         Ok(len)

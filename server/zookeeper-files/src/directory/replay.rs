@@ -7,7 +7,7 @@ use std::sync::Arc;
 use zke_wire::{Acl, Zxid};
 
 use super::missing::Loss;
-use super::progress::{Progress, Watched, read};
+use super::progress::{Progress, ProgressReader, read};
 use super::{Directory, DirectoryError, FileDamage, epoch_of};
 use crate::compression::decompressed;
 use crate::damage::Damage;
@@ -167,7 +167,7 @@ fn read_snapshot(
     path: &Path,
     progress: &mut dyn FnMut(Progress<'_>),
 ) -> Result<Result<Snapshot, Damage>, DirectoryError> {
-    let file = BufReader::with_capacity(1 << 20, Watched::open(path, progress)?);
+    let file = BufReader::with_capacity(1 << 20, ProgressReader::open(path, progress)?);
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     Ok(Snapshot::read(decompressed(name, file)))
 }

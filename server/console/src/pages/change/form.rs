@@ -5,14 +5,14 @@ use maud::{Markup, html};
 
 use super::subtree::Subtree;
 use super::{Change, Fields};
+use crate::context::RequestContext;
 use crate::data::Format;
-use crate::layout::{Page, node_url, trail};
+use crate::layout::{Page, breadcrumbs, node_url};
 use crate::problem::Problem;
 use crate::text;
-use crate::visit::Visit;
 
 pub(super) fn render(
-    visit: &Visit,
+    context: &RequestContext,
     change: Change,
     fields: &Fields,
     problem: Option<&Problem>,
@@ -27,13 +27,13 @@ pub(super) fn render(
         Change::Data => (data(fields, 18), "Save".to_owned()),
         Change::Acl => (acl(fields), "Save".to_owned()),
         Change::Delete => {
-            let subtree = visit.writer().and_then(|reader| Subtree::read(reader, path));
+            let subtree = context.writer().and_then(|reader| Subtree::read(reader, path));
             let subtree = subtree.map_err(|later| problem.cloned().unwrap_or(later))?;
             (deletion(&subtree), format!("Delete {}", text::counted(subtree.0.len(), "node")))
         }
     };
     let body = html! {
-        (trail(path))
+        (breadcrumbs(path))
         div.heading { h1 { (title) " " span.mono.muted { (text::short(path)) } } }
         form.card.stack method="post" action=(change.url(path)) {
             @if let Some(problem) = problem { (problem.alert()) }

@@ -4,9 +4,9 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use zke_wire::{ErrorCode, Request, Stat, path};
 
+use crate::context::Reader;
 use crate::problem::Problem;
 use crate::text;
-use crate::visit::Reader;
 use crate::walk::Walk;
 
 /// One transaction of this size delays other clients for a few milliseconds.

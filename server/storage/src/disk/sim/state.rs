@@ -19,14 +19,14 @@ pub(super) struct State {
     pub points: Vec<Point>,
     /// Faults by the number of the operation.
     pub faults: BTreeMap<u64, Fault>,
-    pub awaited: Vec<Awaited>,
+    pub awaited: Vec<PendingFault>,
     pub capacity_bytes: u64,
     pub boot: u64,
     pub powered: bool,
 }
 
 #[derive(Clone)]
-pub(super) struct Awaited {
+pub(super) struct PendingFault {
     pub point: Point,
     /// The number of operations at this point that still succeed.
     pub hits: u64,

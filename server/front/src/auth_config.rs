@@ -11,7 +11,7 @@ use crate::token::Tokens;
 
 /// The credentials that this server accepts, at one moment.
 #[derive(Debug, Default)]
-pub struct Known {
+pub struct AuthConfig {
     pub digest: Switch,
     pub digest_algorithm: DigestAlgorithm,
     /// Names of this ensemble; `None` if the scheme `ensemble` is not served.
@@ -42,7 +42,7 @@ pub struct Accounts {
     pub removed: HashSet<String>,
 }
 
-impl Known {
+impl AuthConfig {
     /// Whether this ACL scheme is optional and is not enabled.
     pub fn lacks_scheme(&self, scheme: &str) -> bool {
         scheme == "key" && !self.has_key_scheme || scheme == "k8s" && self.tokens.is_none()
@@ -54,7 +54,7 @@ impl Known {
 }
 
 /// The credentials that are accepted now. The daemon replaces them when its files have changed.
-pub type SharedCredentials = RwLock<Arc<Known>>;
+pub type SharedCredentials = RwLock<Arc<AuthConfig>>;
 
 /// Users of SASL by name, with their passwords.
 pub type Users = HashMap<String, Secret>;

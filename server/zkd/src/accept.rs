@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::server::TlsStream;
-use zke_front::guest::ClientOrigin;
+use zke_front::client_origin::ClientOrigin;
 use zke_front::handshake;
 use zke_front::refusal_log::Reason;
 use zke_front::socket::{self, FLUSH_TIMEOUT};
@@ -21,12 +21,12 @@ use zke_wire::{ConnectRequest, FirstBytes};
 
 use crate::daemon::Daemon;
 use crate::slots::ConnectionSlot;
-use crate::workers::Place;
+use crate::workers::WorkerToken;
 use crate::{four_letter, tls};
 
 /// The protocol of a port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Entrance {
+pub enum PortProtocol {
     Plain,
     Tls,
     /// Plain text or TLS, depending on the client's first byte.
@@ -59,14 +59,16 @@ pub fn serve(
     daemon: Arc<Daemon>,
     stream: std::net::TcpStream,
     peer: SocketAddr,
-    entrance: Entrance,
-    stay: ConnectionResources,
+    protocol: PortProtocol,
+    resources: ConnectionResources,
 ) -> impl Future<Output = ()> {
-    let begun = Box::pin(begin(daemon, stream, peer, entrance, stay));
+    let begun = Box::pin(begin(daemon, stream, peer, protocol, resources));
     async move {
         match begun.await {
-            Some(AcceptedClient::Plain(client, greeting)) => serve_session(client, greeting).await,
-            Some(AcceptedClient::Tls(client, greeting)) => Box::pin(serve_session(client, greeting)).await,
+            Some(AcceptedClient::Plain(client, first_message)) => serve_session(client, first_message).await,
+            Some(AcceptedClient::Tls(client, first_message)) => {
+                Box::pin(serve_session(client, first_message)).await
+            }
             None => {}
         }
     }
@@ -74,28 +76,28 @@ pub fn serve(
 
 /// The resources that a connection holds until it is closed.
 pub struct ConnectionResources {
-    pub seat: ConnectionSlot,
-    pub _place: Place,
+    pub slot: ConnectionSlot,
+    pub _worker_token: WorkerToken,
 }
 
 /// The connection of a client that asks for a session.
 struct Client<S> {
     daemon: Arc<Daemon>,
-    _stay: ConnectionResources,
+    _resources: ConnectionResources,
     stream: S,
 }
 
 /// The data and credentials received from a client so far.
-struct Greeting {
-    guest: ClientOrigin,
+struct FirstMessage {
+    client_origin: ClientOrigin,
     request: ConnectRequest,
     /// The bytes after the request.
     buffer: BytesMut,
 }
 
 enum AcceptedClient {
-    Plain(Box<Client<TcpStream>>, Box<Greeting>),
-    Tls(Box<Client<TlsStream<TcpStream>>>, Box<Greeting>),
+    Plain(Box<Client<TcpStream>>, Box<FirstMessage>),
+    Tls(Box<Client<TlsStream<TcpStream>>>, Box<FirstMessage>),
 }
 
 /// Returns the client if it requests a session. All other connections are served or refused here.
@@ -103,8 +105,8 @@ async fn begin(
     daemon: Arc<Daemon>,
     stream: std::net::TcpStream,
     peer: SocketAddr,
-    entrance: Entrance,
-    stay: ConnectionResources,
+    protocol: PortProtocol,
+    resources: ConnectionResources,
 ) -> Option<AcceptedClient> {
     // Register the socket with the runtime of the client's thread, because that runtime must receive its events.
     let stream = TcpStream::from_std(stream)
@@ -112,23 +114,23 @@ async fn begin(
         .ok()?;
     let until = Instant::now() + daemon.config.client_options.sessionless_timeout;
     let accepted = tokio::select! {
-        accepted = timeout_at(until, accept(&daemon, stream, entrance)) => accepted,
-        () = stay.seat.closed() => return silent(peer),
+        accepted = timeout_at(until, accept(&daemon, stream, protocol)) => accepted,
+        () = resources.slot.closed() => return silent(peer),
         () = daemon.clients.stop.cancelled() => return None,
     };
     let rejected = &daemon.clients.stats.connections_rejected;
     match accepted {
         Ok(Ok(Accepted::Plain(stream))) => {
-            let guest = ClientOrigin { peer, encrypted: false, subject: None };
-            listen(daemon, stream, guest, until, stay)
+            let client_origin = ClientOrigin { peer, encrypted: false, subject: None };
+            listen(daemon, stream, client_origin, until, resources)
                 .await
-                .map(|(client, greeting)| AcceptedClient::Plain(client, greeting))
+                .map(|(client, first_message)| AcceptedClient::Plain(client, first_message))
         }
         Ok(Ok(Accepted::Tls(stream))) => {
-            let guest = ClientOrigin { peer, encrypted: true, subject: tls::client_subject(&stream) };
-            listen(daemon, *stream, guest, until, stay)
+            let client_origin = ClientOrigin { peer, encrypted: true, subject: tls::client_subject(&stream) };
+            listen(daemon, *stream, client_origin, until, resources)
                 .await
-                .map(|(client, greeting)| AcceptedClient::Tls(client, greeting))
+                .map(|(client, first_message)| AcceptedClient::Tls(client, first_message))
         }
         Ok(Err(error)) => {
             // The health checks of load balancers only connect and disconnect.
@@ -157,11 +159,11 @@ enum Accepted {
     Tls(Box<TlsStream<TcpStream>>),
 }
 
-async fn accept(daemon: &Daemon, stream: TcpStream, entrance: Entrance) -> io::Result<Accepted> {
-    let is_encrypted = match entrance {
-        Entrance::Plain => false,
-        Entrance::Tls => true,
-        Entrance::Unified => tls::speaks_tls(&stream).await?,
+async fn accept(daemon: &Daemon, stream: TcpStream, protocol: PortProtocol) -> io::Result<Accepted> {
+    let is_encrypted = match protocol {
+        PortProtocol::Plain => false,
+        PortProtocol::Tls => true,
+        PortProtocol::Unified => tls::starts_with_tls(&stream).await?,
     };
     match daemon.access.tls.as_ref().filter(|_| is_encrypted) {
         Some(tls) => {
@@ -173,7 +175,7 @@ async fn accept(daemon: &Daemon, stream: TcpStream, entrance: Entrance) -> io::R
             }
             Ok(Accepted::Tls(stream))
         }
-        None if entrance == Entrance::Tls => Err(io::ErrorKind::Unsupported.into()),
+        None if protocol == PortProtocol::Tls => Err(io::ErrorKind::Unsupported.into()),
         None => Ok(Accepted::Plain(stream)),
     }
 }
@@ -182,23 +184,23 @@ async fn accept(daemon: &Daemon, stream: TcpStream, entrance: Entrance) -> io::R
 async fn listen<S: Transport>(
     daemon: Arc<Daemon>,
     mut stream: S,
-    guest: ClientOrigin,
+    client_origin: ClientOrigin,
     until: Instant,
-    mut stay: ConnectionResources,
-) -> Option<(Box<Client<S>>, Box<Greeting>)> {
+    mut resources: ConnectionResources,
+) -> Option<(Box<Client<S>>, Box<FirstMessage>)> {
     let mut buffer = BytesMut::new();
     let first = tokio::select! {
         first = timeout_at(until, handshake::first_bytes(&mut stream, &mut buffer)) => first.ok().flatten(),
-        () = stay.seat.closed() => return silent(guest.peer),
+        () = resources.slot.closed() => return silent(client_origin.peer),
         () = daemon.clients.stop.cancelled() => None,
     };
-    if !stay.seat.finish() {
-        return silent(guest.peer);
+    if !resources.slot.finish() {
+        return silent(client_origin.peer);
     }
     match first? {
         FirstBytes::FourLetter(word) => {
             let argument = argument(&mut stream, buffer, word).await;
-            if let Some(text) = four_letter::answer(word, &argument, &daemon, &guest).await {
+            if let Some(text) = four_letter::answer(word, &argument, &daemon, &client_origin).await {
                 // An error means that the peer did not wait for the answer.
                 let _ = timeout(FLUSH_TIMEOUT, async {
                     stream.write_all(text.as_bytes()).await?;
@@ -206,27 +208,27 @@ async fn listen<S: Transport>(
                 })
                 .await;
             }
-            hang_up(&mut stream).await;
+            close_gracefully(&mut stream).await;
             None
         }
         FirstBytes::Frame(frame) => {
             let request = ConnectRequest::decode(frame).ok()?;
-            let client = Client { daemon, _stay: stay, stream };
-            Some((Box::new(client), Box::new(Greeting { guest, request, buffer })))
+            let client = Client { daemon, _resources: resources, stream };
+            Some((Box::new(client), Box::new(FirstMessage { client_origin, request, buffer })))
         }
     }
 }
 
 /// Serves a client that asks for a session.
-async fn serve_session<S: Transport>(mut client: Box<Client<S>>, greeting: Box<Greeting>) {
+async fn serve_session<S: Transport>(mut client: Box<Client<S>>, first_message: Box<FirstMessage>) {
     let Client { daemon, stream, .. } = &mut *client;
     let (from, to) = stream.halves();
     let served = {
-        let Greeting { guest, request, buffer } = *greeting;
-        socket::serve(&daemon.clients, guest, request, buffer, from, to)
+        let FirstMessage { client_origin, request, buffer } = *first_message;
+        socket::serve(&daemon.clients, client_origin, request, buffer, from, to)
     };
     if served.await {
-        Box::pin(hang_up(stream)).await;
+        Box::pin(close_gracefully(stream)).await;
     }
 }
 
@@ -244,7 +246,7 @@ async fn argument(stream: &mut impl Transport, mut buffer: BytesMut, word: [u8; 
 
 /// Shuts down the sending side, then reads the peer's remaining bytes. Closing a socket with unread bytes would reset
 /// the connection, and the last answer could be lost.
-async fn hang_up(stream: &mut impl Transport) {
+async fn close_gracefully(stream: &mut impl Transport) {
     let drained = async {
         stream.shutdown().await?;
         let mut scratch = [0; 512];
@@ -271,7 +273,7 @@ mod tests {
     /// memory of the runtime, the socket and the replicated session.
     #[test]
     fn a_silent_client_needs_less_than_a_kibibyte_for_its_task() {
-        let size = size_of_future(|| serve(any(), any(), any(), Entrance::Plain, any()));
+        let size = size_of_future(|| serve(any(), any(), any(), PortProtocol::Plain, any()));
         assert!(size < 1 << 10, "{size}");
     }
 }

@@ -29,13 +29,13 @@ const PAUSE_FACTOR: u32 = 3;
 /// A page that was slow because the machine is busy must not delay the next one for seconds.
 const PAUSE_MAX: Duration = Duration::from_millis(300);
 /// The longest time that a request waits for its turn.
-const PATIENCE: Duration = Duration::from_secs(10);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The identities with which nodes are read if `skipACL` is set. Sessions still need the real super user.
 static SKIP_ACL: LazyLock<[Id; 1]> = LazyLock::new(|| [Id::new("super", "")]);
 
 #[derive(Clone)]
-pub struct Visit {
+pub struct RequestContext {
     pub console: Arc<Console>,
     pub peer: SocketAddr,
     pub uri: Uri,
@@ -54,7 +54,7 @@ pub struct Reader<'a> {
     pub identities: &'a [Id],
 }
 
-impl FromRequestParts<Arc<Console>> for Visit {
+impl FromRequestParts<Arc<Console>> for RequestContext {
     type Rejection = ExtensionRejection;
 
     async fn from_request_parts(parts: &mut Parts, console: &Arc<Console>) -> Result<Self, Self::Rejection> {
@@ -73,7 +73,7 @@ impl FromRequestParts<Arc<Console>> for Visit {
     }
 }
 
-impl Visit {
+impl RequestContext {
     pub fn query<T: DeserializeOwned>(&self) -> Result<T, Problem> {
         decode(self.uri.query().unwrap_or_default().as_bytes())
     }
@@ -133,17 +133,17 @@ impl Visit {
     }
 
     /// Runs `work` after all earlier requests, on a thread that serves neither clients nor probes.
-    pub async fn in_turn<T: Send + 'static>(
+    pub async fn run_queued<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Visit) -> Result<T, Problem> + Send + 'static,
+        work: impl FnOnce(&RequestContext) -> Result<T, Problem> + Send + 'static,
     ) -> Result<T, Problem> {
-        let turn = timeout(PATIENCE, Arc::clone(&self.console.turn).acquire_owned()).await;
+        let turn = timeout(QUEUE_TIMEOUT, Arc::clone(&self.console.turn).acquire_owned()).await;
         let turn = turn.map_err(|_| Problem::Busy)?;
-        let (visit, (answer, answered)) = (self.clone(), oneshot::channel());
+        let (context, (answer, answered)) = (self.clone(), oneshot::channel());
         // The thread holds the permit, so that a caller cannot start a second thread by disconnecting.
         spawn_blocking(move || {
             let begun = Instant::now();
-            let _ = answer.send(work(&visit));
+            let _ = answer.send(work(&context));
             std::thread::sleep(PAUSE_MAX.min(begun.elapsed() * PAUSE_FACTOR));
             drop(turn);
         });

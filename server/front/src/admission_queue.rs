@@ -11,45 +11,45 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use zke_consensus::AsyncRuntime;
 
+use crate::client_origin::ClientOrigin;
 use crate::clients::Clients;
 use crate::connection::Connection;
-use crate::guest::ClientOrigin;
 
 /// The longest time that a client may wait. An election after the leader was killed takes half of this time. The
 /// clients' own timeout for each server is longer.
-const PATIENCE: Duration = Duration::from_millis(500);
+const WAIT_MAX: Duration = Duration::from_millis(500);
 /// The number of clients that may wait: as many as connect at once when a member has failed. More would only fill the
 /// memory.
 const WAITING_MAX: usize = 4_096;
 
-pub struct WaitingRoom(Semaphore);
+pub struct AdmissionQueue(Semaphore);
 
-impl Default for WaitingRoom {
+impl Default for AdmissionQueue {
     fn default() -> Self {
         Self(Semaphore::new(WAITING_MAX))
     }
 }
 
-impl WaitingRoom {
+impl AdmissionQueue {
     /// Returns the number of clients that wait now.
     pub fn waiting(&self) -> usize {
         WAITING_MAX - self.0.available_permits()
     }
 
-    /// Admits a client, now or within [`PATIENCE`]. Returns `None` if it has to try another server. See
+    /// Admits a client, now or within [`WAIT_MAX`]. Returns `None` if it has to try another server. See
     /// [`Hub::admit`](crate::hub::Hub::admit).
     pub async fn admit<R: AsyncRuntime>(
         &self,
         clients: &Clients<R>,
-        guest: &ClientOrigin,
+        client_origin: &ClientOrigin,
         may_read_only: bool,
     ) -> Option<Arc<Connection>> {
-        let admit = || clients.hub.admit(guest, may_read_only);
+        let admit = || clients.hub.admit(client_origin, may_read_only);
         if let Some(connection) = admit() {
             return Some(connection);
         }
         let _place = self.0.try_acquire().ok()?;
-        let mut patience = pin!(R::sleep(PATIENCE));
+        let mut deadline = pin!(R::sleep(WAIT_MAX));
         loop {
             let mut opened = pin!(clients.hub.opened());
             // No change is missed from here on, so this is the time to check.
@@ -60,7 +60,7 @@ impl WaitingRoom {
             tokio::select! {
                 biased;
                 () = opened => {}
-                () = &mut patience => return None,
+                () = &mut deadline => return None,
                 () = clients.stop.cancelled() => return None,
             }
         }

@@ -21,7 +21,7 @@ pub struct ExpiredNodes {
 
 impl State {
     /// Searches for nodes that have expired at `now`. Pass 0 as `from` to begin a search.
-    pub fn outlived(&self, now: Now, from: u32) -> ExpiredNodes {
+    pub fn expired_nodes(&self, now: Now, from: u32) -> ExpiredNodes {
         let mut found = ExpiredNodes::default();
         let mut bytes = 0;
         for (seen, slot) in self.tree.transient_from(from).enumerate() {
@@ -66,7 +66,7 @@ mod tests {
     fn steps(state: &State, now: Now) -> Vec<usize> {
         let mut next = Some(0);
         let step = || {
-            let found = state.outlived(now, next?);
+            let found = state.expired_nodes(now, next?);
             next = found.next;
             Some(found.paths.len())
         };

@@ -9,7 +9,7 @@ use zke_tree::{Age, Command, Now, Session};
 use super::Leadership;
 use crate::lease::renew_interval_ms;
 use crate::reaper::Reaper;
-use crate::session_clock::Timed;
+use crate::session_clock::SessionTiming;
 use crate::sync_tracker::SAMPLE_INTERVAL_MS;
 
 /// The maximum time, in milliseconds, by which the age in the log may lag while there are TTL nodes. If all members
@@ -43,7 +43,7 @@ impl<R: AsyncRuntime> Leadership<R> {
                 let elapsed_ms = now_ms.saturating_sub(before_ms);
                 self.expire_sessions(term, elapsed_ms, 2 * interval_ms).await;
                 self.remove_expired(&mut reaper, elapsed_ms);
-                self.keep_age(&mut proposed_age);
+                self.persist_age(&mut proposed_age);
             }
             (before, before_ms) = (R::Instant::now(), now_ms);
             // Samples are taken at the check that is nearest to their time.
@@ -94,7 +94,7 @@ impl<R: AsyncRuntime> Leadership<R> {
                 let now = self.now();
                 // Before apply level 2, apply compares with a wall clock that never runs backwards.
                 let wall_ms = now.wall_ms.max(state.now().wall_ms);
-                state.outlived(Now { wall_ms, ..now }, from)
+                state.expired_nodes(Now { wall_ms, ..now }, from)
             })
         };
         for path in reaper.check(elapsed_ms, search) {
@@ -107,7 +107,7 @@ impl<R: AsyncRuntime> Leadership<R> {
 
     /// Writes the age into the log if no other entry has done so for a while and TTL nodes need it. `proposed` is the
     /// age that this function wrote last.
-    fn keep_age(&self, proposed: &mut Age) {
+    fn persist_age(&self, proposed: &mut Age) {
         let (ttl_nodes, written) = {
             let known = self.core.replica.summary();
             (known.ttl_nodes, known.age)
@@ -136,8 +136,8 @@ impl<R: AsyncRuntime> Leadership<R> {
     }
 }
 
-fn timed(session: &Session) -> Timed {
-    Timed {
+fn timed(session: &Session) -> SessionTiming {
+    SessionTiming {
         id: session.id,
         timeout_ms: session.timeout_ms,
         attach_epoch: session.attach_epoch,

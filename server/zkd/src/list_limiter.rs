@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 /// many clients ask.
 const PAUSE_FACTOR: u32 = 9;
 /// The longest time that a request waits for its turn before it is refused. Acceptable for a person at a terminal.
-const PATIENCE: Duration = Duration::from_secs(2);
+const WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The queue of requests. Holds the time when the next list may begin.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ impl Default for ListLimiter {
 impl ListLimiter {
     /// Waits for earlier requests, then runs `work`. Returns `None` if the wait is too long.
     pub async fn take<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
-        let turn = timeout(PATIENCE, async {
+        let turn = timeout(WAIT_MAX, async {
             let next = self.0.lock().await;
             sleep_until(*next).await;
             next
@@ -49,9 +49,9 @@ mod tests {
 
     #[tokio::test]
     async fn lists_get_a_tenth_of_the_time_and_excess_requests_are_refused() {
-        let turns = ListLimiter::default();
+        let list_limiter = ListLimiter::default();
         let begun = Instant::now();
-        let work = || turns.take(|| sleep(Duration::from_millis(50)));
+        let work = || list_limiter.take(|| sleep(Duration::from_millis(50)));
         let (first, second, ..) = tokio::join!(work(), work());
         assert_eq!((first, second), (Some(()), Some(())));
         assert!(begun.elapsed() >= Duration::from_millis(550), "the second came {:?}", begun.elapsed());
