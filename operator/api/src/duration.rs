@@ -41,14 +41,14 @@ impl Duration {
 
 /// Returns the schema of a field for durations from `least` to `most`.
 pub(crate) fn schema_between(least: &str, most: &str, message: &str) -> Schema {
-    let is_one = is_one("self");
+    let is_one = validation_rule("self");
     let rule =
         format!("{is_one} && duration(self) >= duration('{least}') && duration(self) <= duration('{most}')");
     schema(&rule, message)
 }
 
 /// Returns a rule that holds if `field` is a valid duration.
-pub(crate) fn is_one(field: &str) -> String {
+pub(crate) fn validation_rule(field: &str) -> String {
     format!("{field}.matches('{PATTERN}')")
 }
 
@@ -102,7 +102,7 @@ impl JsonSchema for Duration {
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         let message = "must be a whole number and a unit, at most 31 years: for example 500ms, 2s, 5m or 1h";
-        schema(&is_one("self"), message)
+        schema(&validation_rule("self"), message)
     }
 }
 

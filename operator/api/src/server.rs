@@ -195,11 +195,11 @@ fn max_request_bytes_schema(_: &mut SchemaGenerator) -> Schema {
 /// refused by the rule of its own field.
 fn session_timeouts_in_order() -> String {
     let fields = ["self.session.minTimeout", "self.session.maxTimeout"];
-    let [least, most] = fields.map(|field| format!("!has({field}) || {}", duration::is_one(field)));
+    let [least, most] = fields.map(|field| format!("!has({field}) || {}", duration::validation_rule(field)));
     let ms = |field: &str| format!("duration({field}).getMilliseconds()");
     let [min_ms, max_ms] = [(fields[0], 2), (fields[1], 20)]
         .map(|(field, ticks)| format!("(has({field}) ? {} : {ticks} * {})", ms(field), ms("self.tickTime")));
-    let tick = duration::is_one("self.tickTime");
+    let tick = duration::validation_rule("self.tickTime");
     format!("!({tick} && ({least}) && ({most})) || {min_ms} <= {max_ms}")
 }
 

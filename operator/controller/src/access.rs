@@ -20,7 +20,7 @@ use zke_api::{Auth, ClientTls, SecretRef, ServiceAccounts};
 
 pub use report::Report;
 
-use crate::apply::{apply, as_operator};
+use crate::apply::{apply, patch_params};
 use crate::certificates::Pair;
 use crate::ensemble::Ensemble;
 use crate::error::Error;
@@ -204,7 +204,7 @@ async fn notify_kubelets(
     for pod in observation.pods.values().filter(|pod| status.waiting_for.contains(&pod.name_any())) {
         if pod.annotations().get(REVISION_ANNOTATION) != Some(&status.revision) {
             // If the patch fails, the kubelet still updates the files within a minute.
-            let _ = api.patch_metadata(&pod.name_any(), &as_operator(), &patch).await;
+            let _ = api.patch_metadata(&pod.name_any(), &patch_params(), &patch).await;
         }
     }
 }

@@ -21,7 +21,7 @@ use zke_api::{ENSEMBLE_ID_ANNOTATION, INITIALIZED_ANNOTATION, RESTORED_FROM_ANNO
 use zke_plan::{ClaimMark, EnsembleId, MemberId, Revision, Step};
 
 use crate::admin::Member;
-use crate::apply::{apply, as_operator};
+use crate::apply::{apply, patch_params};
 use crate::build;
 use crate::ensemble::Ensemble;
 use crate::error::Error;
@@ -131,7 +131,7 @@ impl Actor<'_> {
         };
         let patch = json!({"metadata": {"uid": set.uid()}, "spec": {"template": template}});
         let api: Api<StatefulSet> = Api::namespaced(self.client.clone(), namespace);
-        let params = as_operator();
+        let params = patch_params();
         let patched = api.patch(&set.name_any(), &params, &Patch::Strategic(patch)).await;
         let patched = patched.map_err(Error::kubernetes("restoring the last good pod template"))?;
         if is_template(&patched, &template) {
@@ -175,7 +175,7 @@ impl Actor<'_> {
                 "resourceVersion": seen,
                 "annotations": annotations,
             }});
-            let params = as_operator();
+            let params = patch_params();
             api.patch(&self.ensemble.names.claim(mark.ordinal), &params, &Patch::Merge(patch))
                 .await
                 .map_err(Error::kubernetes("marking a claim"))?;

@@ -21,7 +21,7 @@ use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::names::{FIELD_MANAGER, INSTANCE_LABEL};
 use crate::observe::Observation;
-use crate::template::{Kept, Revisions, WantedTemplate};
+use crate::template::{Revisions, StoredTemplate, WantedTemplate};
 
 /// Applies the objects that pods need, but that do not change any pod or member, unless the ensemble is suspended.
 /// The plan controls the StatefulSet and the budget.
@@ -61,18 +61,18 @@ pub async fn apply_for_clients(client: &Client, ensemble: &Ensemble) -> Result<(
 }
 
 /// Returns the parameters of a patch under the operator's field manager.
-pub fn as_operator() -> PatchParams {
+pub fn patch_params() -> PatchParams {
     PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() }
 }
 
 /// Makes sure that the claims are kept or deleted with the ZkEnsemble, as the spec asks now.
-pub async fn tie_claims(
+pub async fn patch_claim_owners(
     client: &Client,
     ensemble: &Ensemble,
     observation: &Observation,
 ) -> Result<(), Error> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &ensemble.names.namespace);
-    let params = as_operator();
+    let params = patch_params();
     for claim in observation.claims.values() {
         let Some(patch) = claim_correction(ensemble, claim) else { continue };
         let name = claim.name_any();
@@ -136,7 +136,7 @@ async fn apply_templates(
     template: &WantedTemplate,
     revisions: &Revisions,
 ) -> Result<(), Error> {
-    for Kept { status, template } in &template.in_use {
+    for StoredTemplate { status, template } in &template.in_use {
         if !is_owned(ensemble, revisions.config_maps.get(&template.zoo_cfg.hash)) {
             apply(client, ensemble, &config_map::config_map(ensemble, &template.zoo_cfg)).await?;
         }
@@ -232,7 +232,7 @@ pub async fn apply_checked<K: Object>(
             "resourceVersion": live.resource_version,
             "managedFields": fields,
         }});
-        let params = as_operator();
+        let params = patch_params();
         live = api.patch_metadata(&name, &params, &Patch::Merge(patch)).await.map_err(failed())?.metadata;
     }
     let metadata = wanted.meta_mut();

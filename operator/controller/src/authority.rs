@@ -104,7 +104,7 @@ fn is_replaced(
 /// Creates a CA, also after its Secret was deleted. Fails if the Secret exists, so that two operators cannot create
 /// two.
 async fn create(client: &Client, ensemble: &Ensemble, now: Timestamp) -> Result<Pair, Error> {
-    let (ca, secret) = another(ensemble, now)?;
+    let (ca, secret) = generate(ensemble, now)?;
     let api: Api<Secret> = Api::namespaced(client.clone(), &ensemble.names.namespace);
     let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
     api.create(&params, &secret).await.map_err(Error::kubernetes("creating the internal CA"))?;
@@ -118,7 +118,7 @@ async fn replace(
     found: &Secret,
     now: Timestamp,
 ) -> Result<Pair, Error> {
-    let (ca, mut secret) = another(ensemble, now)?;
+    let (ca, mut secret) = generate(ensemble, now)?;
     // If another operator has replaced it in between, this fails.
     secret.metadata.resource_version = found.resource_version();
     apply(client, ensemble, &secret).await?;
@@ -126,7 +126,7 @@ async fn replace(
     Ok(ca)
 }
 
-fn another(ensemble: &Ensemble, now: Timestamp) -> Result<(Pair, Secret), Error> {
+fn generate(ensemble: &Ensemble, now: Timestamp) -> Result<(Pair, Secret), Error> {
     let names = &ensemble.names;
     let ca = new_ca(&format!("{}/{}", names.namespace, names.name), now)?;
     let data = [("ca.crt".to_owned(), bytes(&ca.certificate)), ("ca.key".to_owned(), bytes(&ca.key))];
@@ -156,7 +156,7 @@ mod tests {
         let now = Timestamp::now();
         let at = |days| Timestamp::from_second(now.as_second() + days * DAY).unwrap();
         let first = ensemble("", "");
-        let (ca, secret) = another(&first, now).unwrap();
+        let (ca, secret) = generate(&first, now).unwrap();
         let known = Certificates { trusted: vec![ca.authority()], ..Certificates::default() };
         let is_replaced =
             |ensemble: &Ensemble, secret: &Secret, days| is_replaced(ensemble, secret, &ca, &known, at(days));
@@ -165,7 +165,7 @@ mod tests {
 
         let asked = ensemble("zkensemble.dev/caRotatedAt: today", "");
         assert!(is_replaced(&asked, &secret, 0));
-        let (_, answered) = another(&asked, now).unwrap();
+        let (_, answered) = generate(&asked, now).unwrap();
         assert!(!is_replaced(&asked, &answered, 0));
         assert!(!is_replaced(&first, &answered, 0), "the annotation was removed");
         assert!(is_replaced(&ensemble("zkensemble.dev/caRotatedAt: tomorrow", ""), &answered, 0));

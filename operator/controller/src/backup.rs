@@ -4,9 +4,9 @@
 //! The Job is created before the status mentions it, and always has the same name. If the operator stops in between, it
 //! finds the Job again and creates no second one. The result of the Job becomes the status, which is then final.
 
+mod finalizer;
 mod job;
-mod last;
-mod leave;
+mod metrics;
 mod observe;
 mod request;
 mod status;
@@ -28,7 +28,7 @@ use kube::{Api, Resource, ResourceExt};
 use zke_api::{BackupPhase, DeletionPolicy, ZkBackup, ZkBackupStatus};
 use zke_plan::backup::{JobState, Verdict, judge};
 
-use crate::backup::last::LastBackups;
+use crate::backup::metrics::LastBackups;
 use crate::backup::observe::Observation;
 use crate::backup::request::Request;
 use crate::error::Error;
@@ -78,9 +78,9 @@ fn controller(context: &Context, namespace: Option<&str>) -> Controller<Guarded>
 async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action, Error> {
     if let Err(invalid) = &object.0 {
         let error = Error::Invalid(Box::new(invalid.clone()));
-        malformed::tell(&context, &object, &error).await;
+        malformed::report_error(&context, &object, &error).await;
         if object.meta().deletion_timestamp.is_some() {
-            leave::drop_finalizer(&context.client, &*object).await?;
+            finalizer::remove_finalizer(&context.client, &*object).await?;
         }
         return Err(error);
     }
@@ -91,7 +91,7 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
     let request = Request::resolve(object.clone());
     let run = Run { context: &context, backups: &backups, object, request };
     let result = match run.object.metadata.deletion_timestamp {
-        Some(_) => leave::leave(&context, &run.object).await,
+        Some(_) => finalizer::finalize(&context, &run.object).await,
         None => run.once().await,
     };
     match result {
@@ -127,7 +127,7 @@ impl Run<'_> {
     async fn once(&self) -> Result<Action, Error> {
         let (client, request) = (&self.context.client, &self.request);
         if request.phase().is_final() {
-            return self.tidy_up().await;
+            return self.clean_up().await;
         }
         let now = Timestamp::now();
         let observation = Observation::take(client, request).await?;
@@ -154,28 +154,28 @@ impl Run<'_> {
             return Err(Error::LeaseLost { step: "StartBackup" });
         }
         if request.spec.deletion_policy == DeletionPolicy::Delete {
-            leave::hold_back(client, &self.object).await?;
+            finalizer::add_finalizer(client, &self.object).await?;
         }
         let mut job = job::backup(request, ensemble, member, now);
         if let Some(pod) = observe::member(client, ensemble, member).await? {
-            job::run_like(&mut job, &pod);
+            job::copy_image_and_placement(&mut job, &pod);
         }
         let jobs: Api<Job> = Api::namespaced(client.clone(), &request.namespace);
-        leave::create(&jobs, &job, "making the backup's Job").await?;
+        finalizer::create(&jobs, &job, "making the backup's Job").await?;
         tracing::info!(backup = request.name, member, "a backup begins");
         Ok(())
     }
 
     /// Deletes the Job of a backup that has ended. A failed Job is kept for the logs of its pods. Pods that are left
     /// would prevent the deletion of their claim.
-    async fn tidy_up(&self) -> Result<Action, Error> {
+    async fn clean_up(&self) -> Result<Action, Error> {
         let (client, request) = (&self.context.client, &self.request);
         let job = observe::job(client, &request.namespace, &request.job()).await?;
         let job = job.filter(|job| job.owner_references().iter().any(|owner| owner.uid == request.uid));
         let useless =
             |job: &Job| request.phase() == BackupPhase::Succeeded || outcome::state(job) == JobState::Active;
         if let Some(job) = job.filter(useless) {
-            leave::delete_job(client, &job, PropagationPolicy::Background).await?;
+            finalizer::delete_job(client, &job, PropagationPolicy::Background).await?;
         }
         Ok(Action::await_change())
     }
@@ -191,7 +191,12 @@ impl Run<'_> {
             .replace_status(&self.request.name, &PostParams::default(), &object)
             .await
             .map_err(Error::kubernetes("writing the status"))?;
-        publish(&self.context.recorder, &self.object, status::news(before, next).into_iter().collect()).await;
+        publish(
+            &self.context.recorder,
+            &self.object,
+            status::events_for_change(before, next).into_iter().collect(),
+        )
+        .await;
         self.count(next);
         Ok(())
     }

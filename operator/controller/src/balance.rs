@@ -9,7 +9,7 @@ use zke_admin::v1::CloseConnectionsRequest;
 use crate::ensemble::Ensemble;
 use crate::events;
 use crate::observe::Observation;
-use crate::status::counted;
+use crate::status::pluralize;
 
 /// Returns the event that reports the result, or `None` if there is no open request.
 pub async fn close_connections(ensemble: &Ensemble, observation: &Observation) -> Option<Event> {
@@ -22,8 +22,11 @@ pub async fn close_connections(ensemble: &Ensemble, observation: &Observation) -
         .change("CloseConnections", |mut client| async move { client.close_connections(request).await });
     Some(match call.await {
         Ok(answer) => {
-            let note =
-                format!("{} closed {} on request", asked.pod, counted(answer.closed as usize, "connection"));
+            let note = format!(
+                "{} closed {} on request",
+                asked.pod,
+                pluralize(answer.closed as usize, "connection")
+            );
             events::event(EventType::Normal, "ConnectionsClosed", note)
         }
         Err(error) => events::of_error(&error),

@@ -9,7 +9,7 @@ use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
 use zke_api::{Quantity, REPLACE_ANNOTATION, Storage};
 
-use crate::apply::as_operator;
+use crate::apply::patch_params;
 use crate::build::stateful_set::has_outdated_claims;
 use crate::ensemble::Ensemble;
 use crate::error::Error;
@@ -42,7 +42,7 @@ pub async fn adjust(client: &Client, ensemble: &Ensemble, observation: &Observat
         };
         let is_adjustment = patch.get("spec").is_some();
         let name = claim.name_any();
-        result = result.and(match api.patch(&name, &as_operator(), &Patch::Merge(patch)).await {
+        result = result.and(match api.patch(&name, &patch_params(), &Patch::Merge(patch)).await {
             Ok(patched) if is_adjustment && adjustment(storage, &patched).is_some() => Err(Error::Spec(
                 "this cluster ignores spec.storage.volumeAttributesClassName: remove the field, or use Kubernetes 1.34 or later".to_owned(),
             )),
@@ -112,7 +112,7 @@ pub fn is_outdated(storage: &Storage, claim: &PersistentVolumeClaim) -> bool {
         || spec.volume_name.is_none() && *asked != created_for(storage)
 }
 
-pub fn is_replace_asked(claim: &PersistentVolumeClaim) -> bool {
+pub fn is_replace_requested(claim: &PersistentVolumeClaim) -> bool {
     claim.annotations().get(REPLACE_ANNOTATION).is_some_and(|value| value == "true")
 }
 
@@ -126,7 +126,7 @@ fn phase(claim: &PersistentVolumeClaim) -> Option<&str> {
 
 /// Whether the claim's own state is a reason to replace it.
 pub fn may_be_replaced(storage: &Storage, claim: &PersistentVolumeClaim) -> bool {
-    is_replace_asked(claim) || is_outdated(storage, claim) || claim.metadata.deletion_timestamp.is_some()
+    is_replace_requested(claim) || is_outdated(storage, claim) || claim.metadata.deletion_timestamp.is_some()
 }
 
 /// The name of the claim's PersistentVolume, if the claim is bound. An unbound claim may name a volume of another

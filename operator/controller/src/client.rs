@@ -31,13 +31,13 @@ impl Clients {
     pub async fn infer() -> anyhow::Result<Self> {
         let config = Config::infer().await?;
         Ok(Self {
-            calls: Client::try_from(once(config.clone(), ANSWER_TIMEOUT))?,
-            watches: Client::try_from(once(config, WATCH_TIMEOUT))?,
+            calls: Client::try_from(without_retries(config.clone(), ANSWER_TIMEOUT))?,
+            watches: Client::try_from(without_retries(config, WATCH_TIMEOUT))?,
         })
     }
 }
 
-fn once(mut config: Config, answer_timeout: Duration) -> Config {
+fn without_retries(mut config: Config, answer_timeout: Duration) -> Config {
     config.default_retry = false;
     config.connect_timeout = Some(CONNECT_TIMEOUT);
     config.read_timeout = Some(answer_timeout);
@@ -75,7 +75,7 @@ mod tests {
                 open.push(connection);
             }
         });
-        let client = Client::try_from(once(Config::new(url), Duration::from_millis(200))).unwrap();
+        let client = Client::try_from(without_retries(Config::new(url), Duration::from_millis(200))).unwrap();
         let pods: Api<Pod> = Api::namespaced(client, "retail");
         let error =
             tokio::time::timeout(Duration::from_secs(10), pods.get("zk-0")).await.unwrap().unwrap_err();

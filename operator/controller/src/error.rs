@@ -175,7 +175,7 @@ impl Error {
         match self {
             Self::Kubernetes { what, source } => {
                 let said = match source.as_ref() {
-                    kube::Error::Api(status) => in_words(status),
+                    kube::Error::Api(status) => describe_status(status),
                     kube::Error::Service(source) => with_causes(source.as_ref()),
                     other => with_causes(other),
                 };
@@ -215,7 +215,7 @@ fn kind_of(error: &kube::Error) -> Kind {
     }
 }
 
-fn in_words(status: &Status) -> String {
+fn describe_status(status: &Status) -> String {
     let words = if status.message.is_empty() { &status.reason } else { &status.message };
     words.trim_end_matches('.').to_owned()
 }

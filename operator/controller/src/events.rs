@@ -6,7 +6,7 @@ use zke_api::{CaPhase, ZkEnsembleStatus, condition};
 use zke_plan::{Reason, Step};
 
 use crate::error::Error;
-use crate::status::counted;
+use crate::status::pluralize;
 
 /// Publishes events about `object`. Best effort: an event that cannot be written is only logged.
 pub async fn publish<K>(recorder: &Recorder, object: &K, events: Vec<Event>)
@@ -90,11 +90,11 @@ pub fn of_change(before: &ZkEnsembleStatus, after: &ZkEnsembleStatus) -> Vec<Eve
 pub fn of_step(step: &Step, target: Option<&str>) -> Event {
     let note = match (step, target) {
         (Step::Begin(operation), _) => {
-            let members = counted(operation.replicas as usize, "member");
+            let members = pluralize(operation.replicas as usize, "member");
             format!("the operation {} begins: {members}", operation.kind.name())
         }
         (Step::Finish { replicas, .. }, _) => {
-            format!("the operation is done: {}", counted(*replicas as usize, "member"))
+            format!("the operation is done: {}", pluralize(*replicas as usize, "member"))
         }
         (step, Some(target)) => format!("{}: {target}", step.name()),
         (step, None) => step.name().to_owned(),

@@ -34,9 +34,9 @@ impl LeaseTimes {
 
 /// Whether we hold the lease now. This check is cheap, and is made before every write.
 #[derive(Clone, Debug, Default)]
-pub struct Held(Arc<Mutex<Option<Instant>>>);
+pub struct LeaseValidity(Arc<Mutex<Option<Instant>>>);
 
-impl Held {
+impl LeaseValidity {
     pub fn is_held(&self) -> bool {
         let until = *self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
         until.is_some_and(|until| Instant::now() < until)
@@ -54,12 +54,12 @@ pub struct Candidate {
     namespace: String,
     identity: String,
     times: LeaseTimes,
-    held: Held,
-    seen: Option<Seen>,
+    held: LeaseValidity,
+    seen: Option<ObservedLease>,
 }
 
 /// A state of the Lease, and when it was first seen.
-struct Seen {
+struct ObservedLease {
     resource_version: Option<String>,
     at: Instant,
 }
@@ -72,12 +72,12 @@ impl Candidate {
             namespace: namespace.to_owned(),
             identity: identity.to_owned(),
             times,
-            held: Held::default(),
+            held: LeaseValidity::default(),
             seen: None,
         }
     }
 
-    pub fn held(&self) -> Held {
+    pub fn held(&self) -> LeaseValidity {
         self.held.clone()
     }
 
@@ -142,18 +142,18 @@ impl Candidate {
                 ..ObjectMeta::default()
             };
             let lease = Lease { metadata, spec: Some(self.claimed(None)) };
-            return won(self.api.create(&params, &lease).await);
+            return is_written(self.api.create(&params, &lease).await);
         };
         if self.seen.as_ref().is_none_or(|seen| seen.resource_version != lease.metadata.resource_version) {
             let resource_version = lease.metadata.resource_version.clone();
-            self.seen = Some(Seen { resource_version, at: Instant::now() });
+            self.seen = Some(ObservedLease { resource_version, at: Instant::now() });
         }
         let since = self.seen.as_ref().map_or(Duration::ZERO, |seen| seen.at.elapsed());
         if !may_take(lease.spec.as_ref(), &self.identity, since) {
             return Ok(false);
         }
         lease.spec = Some(self.claimed(lease.spec.as_ref()));
-        won(self.api.replace(&self.name, &params, &lease).await)
+        is_written(self.api.replace(&self.name, &params, &lease).await)
     }
 
     fn claimed(&self, before: Option<&LeaseSpec>) -> LeaseSpec {
@@ -185,7 +185,7 @@ fn may_take(spec: Option<&LeaseSpec>, identity: &str, unchanged_for: Duration) -
 }
 
 /// Returns whether the write succeeded. A conflict means that another process was faster, which is not an error.
-fn won(written: kube::Result<Lease>) -> kube::Result<bool> {
+fn is_written(written: kube::Result<Lease>) -> kube::Result<bool> {
     match written {
         Ok(_) => Ok(true),
         Err(kube::Error::Api(status)) if status.is_conflict() || status.is_already_exists() => Ok(false),
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn a_lease_is_held_only_from_acquisition_to_expiry() {
-        let held = Held::default();
+        let held = LeaseValidity::default();
         assert!(!held.is_held());
         held.extend(Instant::now() + Duration::from_secs(60));
         assert!(held.is_held());

@@ -25,7 +25,7 @@ pub const AGAIN: Duration = Duration::from_secs(600);
 
 /// Reports the problem once, in an event and in the object's conditions. Best effort: the API server may refuse a
 /// status if it also finds the object invalid.
-pub async fn tell<K>(context: &Context, object: &DeserializeGuard<K>, error: &Error)
+pub async fn report_error<K>(context: &Context, object: &DeserializeGuard<K>, error: &Error)
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Debug,
 {

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use zke_plan::FaultClocks;
 
-use crate::observe::Silence;
+use crate::observe::Backoff;
 use crate::pod_state::PodClocks;
-use crate::rest::Standstill;
+use crate::requeue::DecisionAge;
 use crate::second_operator::Writers;
 use crate::status::Failure;
 
@@ -25,22 +25,22 @@ pub struct Memory {
     /// The zero of the clock that measures faults.
     pub started: Instant,
     /// The entry of each ensemble by uid, with the time of the last access.
-    ensembles: Mutex<HashMap<String, (Instant, Remembered)>>,
+    ensembles: Mutex<HashMap<String, (Instant, EnsembleMemory)>>,
 }
 
 #[derive(Debug, Default)]
-pub struct Remembered {
+pub struct EnsembleMemory {
     /// Our control epoch for the ensemble, if we have taken control.
     pub control_epoch: Option<u64>,
     /// The failure of the last round or step.
     pub failure: Option<Failure>,
     /// A problem that does not stop any step: a pod template that the API server refuses, or an unusable CA.
-    pub complaint: Option<Failure>,
+    pub problem: Option<Failure>,
     /// The members that did not answer, by ordinal.
-    pub silences: BTreeMap<u32, Silence>,
+    pub silences: BTreeMap<u32, Backoff>,
     pub pods: PodClocks,
     pub faults: FaultClocks,
-    pub standstill: Standstill,
+    pub decision_age: DecisionAge,
     /// Other releases of the operator that write the same status.
     pub writers: Writers,
 }
@@ -55,20 +55,22 @@ impl Memory {
     pub fn resume_after(&self, interruption: Duration) {
         let mut all = self.ensembles.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, (_, known)| {
-            *known = Remembered { faults: std::mem::take(&mut known.faults), ..Remembered::default() };
+            *known =
+                EnsembleMemory { faults: std::mem::take(&mut known.faults), ..EnsembleMemory::default() };
             interruption < INTERRUPTION_MAX
         });
     }
 
     /// Reads or changes the in-memory state of the ensemble with this uid.
-    pub fn of<T>(&self, uid: &str, access: impl FnOnce(&mut Remembered) -> T) -> T {
+    pub fn of<T>(&self, uid: &str, access: impl FnOnce(&mut EnsembleMemory) -> T) -> T {
         self.at(Instant::now(), uid, access)
     }
 
-    fn at<T>(&self, now: Instant, uid: &str, access: impl FnOnce(&mut Remembered) -> T) -> T {
+    fn at<T>(&self, now: Instant, uid: &str, access: impl FnOnce(&mut EnsembleMemory) -> T) -> T {
         let mut all = self.ensembles.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, (looked, _)| now.duration_since(*looked) < KEPT);
-        let (looked, remembered) = all.entry(uid.to_owned()).or_insert_with(|| (now, Remembered::default()));
+        let (looked, remembered) =
+            all.entry(uid.to_owned()).or_insert_with(|| (now, EnsembleMemory::default()));
         *looked = now;
         access(remembered)
     }

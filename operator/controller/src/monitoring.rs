@@ -13,7 +13,7 @@ use crate::build::pod_monitor::{PodMonitor, pod_monitor};
 use crate::ensemble::Ensemble;
 use crate::error::{Error, Kind};
 use crate::ownership::Ownership;
-use crate::status::trouble::shortened;
+use crate::status::diagnosis::shortened;
 
 const KIND_MISSING: &str = "the cluster does not have the kind PodMonitor: install the Prometheus operator, or set spec.monitoring.podMonitor.enabled to false";
 

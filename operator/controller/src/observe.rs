@@ -3,11 +3,11 @@
 //! Nothing that a step depends on comes from a cache. A member that does not answer is missing from the result; no
 //! value is assumed for it.
 
+mod backoff;
 mod backups;
-pub mod complaints;
-mod seen;
-mod silence;
+mod plan_input;
 mod volumes;
+pub mod warnings;
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -28,10 +28,10 @@ use crate::admin::Member;
 use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::network_policies::Policies;
+pub use crate::observe::backoff::Backoff;
 pub use crate::observe::backups::Backups;
-pub use crate::observe::complaints::Complaints;
-pub use crate::observe::silence::Silence;
 use crate::observe::volumes::Volumes;
+pub use crate::observe::warnings::Warnings;
 use crate::ownership::Ownership;
 use crate::restore::Restoration;
 use crate::{pod_state, recovery};
@@ -49,7 +49,7 @@ pub struct Observation {
     pub answers: BTreeMap<u32, StatusResponse>,
     /// The error of each member that did not answer.
     pub silent: BTreeMap<u32, String>,
-    pub complaints: Complaints,
+    pub warnings: Warnings,
     pub restoration: Restoration,
     /// The backups of this ensemble, including failed ones. `None` until they are known.
     pub backups: Option<Vec<ZkBackup>>,
@@ -73,7 +73,7 @@ impl Observation {
         ensemble: &Ensemble,
         identity: &ClientIdentity,
         backups: &Backups,
-        silences: &mut BTreeMap<u32, Silence>,
+        silences: &mut BTreeMap<u32, Backoff>,
     ) -> Result<Self, Error> {
         let names = &ensemble.names;
         let namespace = &names.namespace;
@@ -109,9 +109,9 @@ impl Observation {
         let seed = ensemble.status.operation.as_ref().and_then(|operation| operation.seed_member_id.as_ref());
         let seed = seed.and_then(|seed| seed.parse().ok());
         let first_pod = pods.get(&0).and_then(ResourceExt::uid);
-        let (restoration, complaints, (members, answers)) = tokio::join!(
+        let (restoration, warnings, (members, answers)) = tokio::join!(
             Restoration::read(client, ensemble, seed, first_pod),
-            Complaints::read(client, namespace, stateful_set.as_ref(), &pods, &claims),
+            Warnings::read(client, namespace, stateful_set.as_ref(), &pods, &claims),
             ask_members(ensemble, identity, &pods, silences),
         );
         let restoration = restoration?;
@@ -126,7 +126,7 @@ impl Observation {
             members,
             answers,
             silent,
-            complaints,
+            warnings,
             restoration,
             backups,
             leader: None,
@@ -239,7 +239,7 @@ async fn ask_members(
     ensemble: &Ensemble,
     identity: &ClientIdentity,
     pods: &BTreeMap<u32, Pod>,
-    silences: &mut BTreeMap<u32, Silence>,
+    silences: &mut BTreeMap<u32, Backoff>,
 ) -> (BTreeMap<u32, Member>, BTreeMap<u32, StatusResponse>) {
     let asked = Instant::now();
     let to_ask: Vec<_> = pods
@@ -255,7 +255,7 @@ async fn ask_members(
     silences.retain(|ordinal, _| to_ask.iter().any(|(present, ..)| present == ordinal));
     let answers = to_ask.into_iter().filter(|(ordinal, pod, _)| {
         let version = pod.metadata.resource_version.as_deref();
-        !silences.get(ordinal).is_some_and(|silence| silence.lasts(version, asked))
+        !silences.get(ordinal).is_some_and(|silence| silence.is_active(version, asked))
     });
     let answers = answers.map(|(ordinal, pod, address)| async move {
         let answer = Member::ask(&ensemble.names, &pod.name_any(), address, identity).await;
@@ -274,7 +274,7 @@ async fn ask_members(
             Err(error) => {
                 tracing::debug!(ensemble = ensemble.names.name, error = error.chain(), "a member is silent");
                 let seen = (pod.metadata.resource_version.clone(), pod_state::is_ready(pod));
-                let silence = Silence::new(silences.get(&ordinal), seen, error.cause(), asked, now);
+                let silence = Backoff::new(silences.get(&ordinal), seen, error.cause(), asked, now);
                 silences.insert(ordinal, silence);
             }
         }

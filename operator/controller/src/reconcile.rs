@@ -18,23 +18,23 @@ use zke_api::{ZkEnsemble, ZkEnsembleStatus};
 use zke_plan::{Decision, Desired, EnsembleId, OperationKind, Step, plan};
 
 use crate::act::Actor;
-use crate::apply::{apply, apply_for_clients, apply_passive, tie_claims};
+use crate::apply::{apply, apply_for_clients, apply_passive, patch_claim_owners};
 use crate::balance::close_connections;
 use crate::build;
 use crate::build::network_policy::OperatorPods;
 use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::leadership::Leadership;
-use crate::lease::Held;
+use crate::lease::LeaseValidity;
 use crate::memory::Memory;
 use crate::metrics::Metrics;
 use crate::observe::{Backups, Observation};
 use crate::pod_ids::PodIds;
-use crate::status::{Chosen, Failure};
-use crate::template::{Revisions, Template, WantedTemplate, asked_of_pods};
+use crate::status::{Failure, StepOutcome};
+use crate::template::{Revisions, Template, WantedTemplate, effective_ensemble};
 use crate::update_gate::{self, UpdateSlots};
 use crate::{
-    access, claims, events, malformed, monitoring, network_policies, resize, rest, restore, secrets,
+    access, claims, events, malformed, monitoring, network_policies, requeue, resize, restore, secrets,
     set_renewal, status,
 };
 
@@ -55,7 +55,7 @@ pub struct Context {
     pub watches: Client,
     pub recorder: Recorder,
     pub metrics: Metrics,
-    pub held: Held,
+    pub held: LeaseValidity,
     /// This operator's name in the logs of the ensembles.
     pub holder: String,
     /// The field manager under which this release writes statuses.
@@ -76,7 +76,7 @@ pub async fn reconcile(
     context.metrics.reconciles.inc();
     if let Err(invalid) = &object.0 {
         let error = Error::Invalid(Box::new(invalid.clone()));
-        malformed::tell(&context, &object, &error).await;
+        malformed::report_error(&context, &object, &error).await;
         return Err(error);
     }
     let namespace = object.namespace().unwrap_or_default();
@@ -93,7 +93,7 @@ pub async fn reconcile(
         run.once().await
     };
     match reconciled.await {
-        Ok(rest) => Ok(Action::requeue(rest)),
+        Ok(interval) => Ok(Action::requeue(interval)),
         Err(error) => Ok(Action::requeue(run.failed(&error, None).await)),
     }
 }
@@ -148,7 +148,7 @@ impl Run<'_> {
             guarded => guarded,
         };
         // This protects data, so it must not depend on the other calls. If the API server refuses it, they continue.
-        let tied = tie_claims(client, ensemble, &observation).await;
+        let tied = patch_claim_owners(client, ensemble, &observation).await;
         let passive = apply_passive(client, ensemble, &template, &revisions, &observation).await;
         let renewable = set_renewal::check(client, ensemble, &template, &observation).await;
         observation.is_next_set_refused = set_renewal::is_due(ensemble, &observation)
@@ -156,7 +156,7 @@ impl Run<'_> {
         let decision = self.decide(&observation, &template, begun, now);
 
         let adjusted = claims::adjust(client, ensemble, &observation).await;
-        let certificates = match present(&observation, &decision) {
+        let certificates = match pods_needing_certificates(&observation, &decision) {
             Some(present) => keys.follow_members(client, ensemble, &present, &observation.answers, now).await,
             None => Ok(None),
         };
@@ -174,7 +174,7 @@ impl Run<'_> {
         let applied = match &decision {
             Decision::Act(Step::SetReplicas { .. }) => Ok(()),
             _ if prepared.is_err() || ensemble.spec.suspend => Ok(()),
-            Decision::Done => self.tidy_up(&template, &observation).await,
+            Decision::Done => self.clean_up(&template, &observation).await,
             _ => self.apply_template(&template, &observation).await,
         };
         let step = match &decision {
@@ -190,11 +190,11 @@ impl Run<'_> {
             prepared => (prepared, applied),
         };
         let failure = match &prepared {
-            Ok(_) => self.standing_failure(step),
+            Ok(_) => self.previous_failure(step),
             Err(error) => Some(self.remember(error, None, now)),
         };
         let windows = update_gate::check(&ensemble.spec.update_policy, now);
-        let complaint = accepted
+        let problem = accepted
             .and(tied)
             .and(guarded)
             .and(applied)
@@ -203,12 +203,12 @@ impl Run<'_> {
             .and(adjusted)
             .and(windows)
             .err()
-            .or_else(|| keys.complaint());
-        let failures: Vec<_> =
-            self.record_problem(complaint, now).into_iter().chain(failure.clone()).collect();
+            .or_else(|| keys.blocking_error());
+        let failures: Vec<_> = self.record_problem(problem, now).into_iter().chain(failure.clone()).collect();
         let due = failure.is_none_or(|failure| failure.wait(now).is_zero());
         let recent = begun.elapsed() < OBSERVATION_AGE_MAX;
-        let chosen = if prepared.is_ok() && due && recent { Chosen::Taken } else { Chosen::HeldBack };
+        let chosen =
+            if prepared.is_ok() && due && recent { StepOutcome::Taken } else { StepOutcome::HeldBack };
         let mut next = status::next(ensemble, &observation, &template, &decision, chosen, &failures, now);
         if let Ok(Some(certificates)) = &prepared {
             next.tls = Some(certificates.status.clone());
@@ -218,23 +218,23 @@ impl Run<'_> {
         let fields = self.object.managed_fields();
         let unchanged = memory.of(&ensemble.uid, |known| {
             known.writers.report(fields, &self.context.release, &mut next, (now, begun));
-            known.standstill.note(ensemble.generation, &decision, begun)
+            known.decision_age.note(ensemble.generation, &decision, begun)
         });
-        if let (Some(step), Chosen::Taken) = (step, chosen) {
+        if let (Some(step), StepOutcome::Taken) = (step, chosen) {
             return self.take(step, next, &template, &mut observation, begun).await;
         }
         self.without_step(&observation, now).await;
-        let doubtful = status::is_doubtful(ensemble, &observation, &just_silent);
+        let doubtful = status::needs_confirmation(ensemble, &observation, &just_silent);
         if status::has_relevant_change(&ensemble.status, &next) && !doubtful {
             self.write(&next).await?;
         }
         let arriving = matches!(&prepared, Ok(Some(certificates)) if certificates.is_pending);
-        let rest = rest::after(&decision, &next, unchanged, arriving, rand::random(), now);
+        let interval = requeue::after(&decision, &next, unchanged, arriving, rand::random(), now);
         let attempts = failures.iter().map(|failure| failure.wait(now).max(AFTER_STEP));
         let outdated = (step.is_some() && !recent).then_some(AFTER_STEP);
         let again = doubtful.then_some(AFTER_MISSED_ANSWER);
-        let sources = access.and_then(|_| access::Report::rest(&next, now));
-        Ok(attempts.chain(sources).chain(outdated).chain(again).fold(rest, Duration::min))
+        let sources = access.and_then(|_| access::Report::requeue_after(&next, now));
+        Ok(attempts.chain(sources).chain(outdated).chain(again).fold(interval, Duration::min))
     }
 
     /// Returns an observation, and the members that did not answer for the first time.
@@ -256,7 +256,7 @@ impl Run<'_> {
         revisions: &Revisions,
         access: Option<&access::Report>,
     ) -> Result<(WantedTemplate, Result<(), Error>), Error> {
-        let mut asked = asked_of_pods(&self.ensemble, observation, revisions);
+        let mut asked = effective_ensemble(&self.ensemble, observation, revisions);
         asked.spec.tls.client.take_if(|_| access.is_some_and(|report| !report.has_certificate()));
         let (rendered, accepted) = match (Template::try_render(&asked), revisions.latched(&self.ensemble)) {
             (Err(refusal), Some(latched)) => (latched, Err(refusal)),
@@ -324,7 +324,7 @@ impl Run<'_> {
     }
 
     /// Returns the failure of an earlier attempt, if it belongs to the same step of the same spec.
-    fn standing_failure(&self, step: Option<&Step>) -> Option<Failure> {
+    fn previous_failure(&self, step: Option<&Step>) -> Option<Failure> {
         let generation = self.ensemble.generation;
         self.context.memory.of(&self.ensemble.uid, |known| {
             known.failure.take_if(|failure| !failure.concerns(step.map(Step::name), generation));
@@ -340,9 +340,9 @@ impl Run<'_> {
             tracing::info!(ensemble = name, error = error.chain(), "a part of the spec cannot be applied");
         }
         self.context.memory.of(&self.ensemble.uid, |known| {
-            let new = |error| self.failure(known.complaint.as_ref(), &error, None, now);
-            known.complaint = error.map(new);
-            known.complaint.clone()
+            let new = |error| self.failure(known.problem.as_ref(), &error, None, now);
+            known.problem = error.map(new);
+            known.problem.clone()
         })
     }
 
@@ -364,7 +364,7 @@ impl Run<'_> {
             known.failure.insert(failure).clone()
         });
         let (name, text) = (&self.ensemble.names.name, error.chain());
-        if failure.is_told(now) {
+        if failure.should_report(now) {
             tracing::warn!(ensemble = name, error = text, "the reconciliation failed");
         } else {
             tracing::info!(ensemble = name, error = text, "the reconciliation is tried again");
@@ -394,9 +394,9 @@ impl Run<'_> {
     }
 
     /// Deletes objects that are no longer needed once the ensemble matches the spec.
-    async fn tidy_up(&self, template: &WantedTemplate, observation: &Observation) -> Result<(), Error> {
+    async fn clean_up(&self, template: &WantedTemplate, observation: &Observation) -> Result<(), Error> {
         self.apply_template(template, observation).await?;
-        restore::tidy_up(&self.context.client, &self.ensemble).await
+        restore::clean_up(&self.context.client, &self.ensemble).await
     }
 
     async fn take(
@@ -460,9 +460,9 @@ impl Run<'_> {
     async fn failed(&self, error: &Error, step: Option<&'static str>) -> Duration {
         let now = Timestamp::now();
         let failure = self.remember(error, step, now);
-        if failure.is_told(now)
+        if failure.should_report(now)
             && self.context.held.is_held()
-            && let Err(unwritten) = self.tell(&failure, error, now).await
+            && let Err(unwritten) = self.report_error(&failure, error, now).await
         {
             tracing::info!(
                 ensemble = self.ensemble.names.name,
@@ -474,7 +474,7 @@ impl Run<'_> {
     }
 
     /// Adds the failure to the newest status, even if another client wrote that status.
-    async fn tell(&self, failure: &Failure, error: &Error, now: Timestamp) -> Result<(), Error> {
+    async fn report_error(&self, failure: &Failure, error: &Error, now: Timestamp) -> Result<(), Error> {
         let name = &self.ensemble.names.name;
         for _ in 0..WRITES_MAX {
             let found = self.api.get_opt(name).await.map_err(Error::kubernetes("reading the ZkEnsemble"))?;
@@ -526,7 +526,7 @@ impl Run<'_> {
 
 /// Returns the pods that need a certificate: those that exist, and those that the StatefulSet creates, now or after
 /// this decision. `None` while that is not known, because there is no StatefulSet.
-fn present(observation: &Observation, decision: &Decision) -> Option<BTreeSet<u32>> {
+fn pods_needing_certificates(observation: &Observation, decision: &Decision) -> Option<BTreeSet<u32>> {
     let next = match decision {
         Decision::Act(Step::SetReplicas { to, .. }) => Some(*to),
         _ => None,

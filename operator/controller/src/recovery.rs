@@ -69,7 +69,7 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
     let recovery = match &object.0 {
         Ok(recovery) => recovery,
         Err(invalid) => {
-            malformed::tell(&context, &object, &Error::Invalid(Box::new(invalid.clone()))).await;
+            malformed::report_error(&context, &object, &Error::Invalid(Box::new(invalid.clone()))).await;
             return Ok(Action::requeue(malformed::AGAIN));
         }
     };

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use zke_api::Quantity;
 use zke_plan::{Resize, Revision};
 
-use crate::apply::as_operator;
+use crate::apply::patch_params;
 use crate::build::pod_template::CONTAINER;
 use crate::ensemble::Ensemble;
 use crate::error::Error;
@@ -44,7 +44,7 @@ pub async fn examine(
         if *own == template.pods && !has_begun(pod) || !differs_only_in_amounts(own, &template.pods) {
             return None;
         }
-        let resize = match send(api, pod, &template.pods, as_operator().dry_run()).await {
+        let resize = match send(api, pod, &template.pods, patch_params().dry_run()).await {
             Ok(resized) if has_begun(pod) && amounts_of(&resized.spec) == amounts_of(&pod.spec) => {
                 progress(pod)
             }
@@ -66,7 +66,7 @@ pub fn has_begun(pod: &Pod) -> bool {
 
 pub async fn begin(api: &Api<Pod>, pod: &Pod, wanted: &PodTemplateSpec) -> Result<(), Error> {
     annotate(api, pod, json!({RESIZING_ANNOTATION: "true"})).await?;
-    let resized = send(api, pod, wanted, as_operator()).await;
+    let resized = send(api, pod, wanted, patch_params()).await;
     resized.map(drop).map_err(Error::kubernetes(format!("resizing pod {}", pod.name_any())))
 }
 
@@ -76,7 +76,7 @@ pub async fn finish(api: &Api<Pod>, pod: &Pod, revision: &Revision) -> Result<()
 
 pub async fn annotate(api: &Api<Pod>, pod: &Pod, annotations: Value) -> Result<(), Error> {
     let (name, patch) = (pod.name_any(), json!({"metadata": {"uid": pod.uid(), "annotations": annotations}}));
-    let patched = api.patch(&name, &as_operator(), &Patch::Merge(patch)).await;
+    let patched = api.patch(&name, &patch_params(), &Patch::Merge(patch)).await;
     patched.map(drop).map_err(Error::kubernetes(format!("annotating pod {name}")))
 }
 

@@ -94,19 +94,19 @@ impl Restoration {
         let mut seen =
             Self { restore: state(restore), given_up: given_up.cloned(), first_pod, ..Self::default() };
         match found {
-            Found::Data(all) => {
+            ArchiveLookup::Data(all) => {
                 let named = all.into_iter().map(|data| (check_job(ensemble, &source, &data.files), data));
                 seen.checks = named.collect();
-                seen.check = together(seen.checks.keys().map(|name| state(jobs.get(name))));
+                seen.check = combined_state(seen.checks.keys().map(|name| state(jobs.get(name))));
             }
-            Found::Changing(message) => {
+            ArchiveLookup::Changing(message) => {
                 let is_check = |job: &Job| job.name_any().starts_with(&ensemble.names.check_archive_job(""));
                 seen.outdated = jobs.values().filter(|job| is_check(job)).cloned().collect();
                 seen.check = if seen.outdated.is_empty() { JobState::Running } else { JobState::Absent };
                 seen.message = Some(message);
             }
-            Found::NotYet(message) => (seen.check, seen.message) = (JobState::Running, Some(message)),
-            Found::Never(message) => (seen.check, seen.message) = (JobState::Failed, Some(message)),
+            ArchiveLookup::NotYet(message) => (seen.check, seen.message) = (JobState::Running, Some(message)),
+            ArchiveLookup::Never(message) => (seen.check, seen.message) = (JobState::Failed, Some(message)),
         }
         seen.source = Some(source);
         if let Some(job) = restore {
@@ -213,7 +213,7 @@ fn check_job(ensemble: &Ensemble, source: &Source, files: &Files) -> String {
 }
 
 /// Returns the combined state of Jobs that are all needed.
-fn together(states: impl Iterator<Item = JobState>) -> JobState {
+fn combined_state(states: impl Iterator<Item = JobState>) -> JobState {
     let states: Vec<_> = states.collect();
     let lasting = [JobState::Failed, JobState::Absent, JobState::Waiting, JobState::Running];
     lasting.into_iter().find(|state| states.contains(state)).unwrap_or(JobState::Succeeded)
@@ -226,17 +226,17 @@ async fn explain(client: &Client, subject: &str, job: &Job) -> Result<Option<Str
     }
     let pods = pods_of(client, job).await?;
     if outcome::state(job) == OfJob::Failed {
-        let complaint = outcome::complaint_of(job, &pods);
+        let failure = outcome::failure_of(job, &pods);
         let again = "; correct the spec, or delete the Job to try again";
-        return Ok(Some(format!("{subject}: {}: {}{again}", complaint.reason, complaint.message)));
+        return Ok(Some(format!("{subject}: {}: {}{again}", failure.reason, failure.message)));
     }
     let told = obstacle::read(client, job, &pods).await;
-    let hindrance = outcome::hindrance(&pods, told.as_deref());
+    let hindrance = outcome::blocking_problem(&pods, told.as_deref());
     Ok(hindrance.map(|hindrance| format!("{subject}: {hindrance}")))
 }
 
 /// Deletes the Jobs of an ensemble that already has its data.
-pub async fn tidy_up(client: &Client, ensemble: &Ensemble) -> Result<(), Error> {
+pub async fn clean_up(client: &Client, ensemble: &Ensemble) -> Result<(), Error> {
     if ensemble.spec.bootstrap.is_none() {
         return Ok(());
     }
@@ -256,7 +256,7 @@ async fn delete(client: &Client, job: &Job) -> Result<(), Error> {
     deleted.map(drop).map_err(Error::kubernetes(format!("deleting Job {name}")))
 }
 
-enum Found {
+enum ArchiveLookup {
     /// All of this data must be checked.
     Data(Vec<Data>),
     /// Servers may still write to the data.
@@ -281,11 +281,13 @@ async fn find(
     ensemble: &Ensemble,
     bootstrap: &Bootstrap,
     backup: Option<ZkBackup>,
-) -> Result<Found, Error> {
+) -> Result<ArchiveLookup, Error> {
     match (&bootstrap.restore, &bootstrap.import) {
         (Some(restore), _) => find_archive(client, ensemble, restore, backup).await,
         (None, Some(import)) => import::find(client, &ensemble.names.namespace, import).await,
-        (None, None) => Ok(Found::Never("set spec.bootstrap.restore or spec.bootstrap.import".to_owned())),
+        (None, None) => {
+            Ok(ArchiveLookup::Never("set spec.bootstrap.restore or spec.bootstrap.import".to_owned()))
+        }
     }
 }
 
@@ -294,17 +296,19 @@ async fn find_archive(
     ensemble: &Ensemble,
     restore: &Restore,
     backup: Option<ZkBackup>,
-) -> Result<Found, Error> {
+) -> Result<ArchiveLookup, Error> {
     if let Some(source) = &restore.persistent_volume_claim {
         let files = Files::Archive {
             claim: source.claim_name.clone(),
             file: source.path.clone(),
             sha256: source.sha256.clone(),
         };
-        return Ok(Found::Data(vec![Data { files, epoch_above: 0 }]));
+        return Ok(ArchiveLookup::Data(vec![Data { files, epoch_above: 0 }]));
     }
     let name = restore.backup_ref.as_ref().map(|reference| reference.name.clone()).unwrap_or_default();
-    let Some(backup) = backup else { return Ok(Found::NotYet(format!("there is no ZkBackup {name} yet"))) };
+    let Some(backup) = backup else {
+        return Ok(ArchiveLookup::NotYet(format!("there is no ZkBackup {name} yet")));
+    };
     let status = backup.status.unwrap_or_default();
     match (status.phase, status.artifact) {
         (Some(BackupPhase::Succeeded), Some(artifact)) => {
@@ -319,12 +323,12 @@ async fn find_archive(
                 ),
                 sha256: Some(artifact.sha256),
             };
-            Ok(Found::Data(vec![Data { files, epoch_above }]))
+            Ok(ArchiveLookup::Data(vec![Data { files, epoch_above }]))
         }
         (Some(BackupPhase::Failed), _) => {
-            Ok(Found::Never(format!("ZkBackup {name} has failed: name one that has succeeded")))
+            Ok(ArchiveLookup::Never(format!("ZkBackup {name} has failed: name one that has succeeded")))
         }
-        _ => Ok(Found::NotYet(format!("ZkBackup {name} has not succeeded yet"))),
+        _ => Ok(ArchiveLookup::NotYet(format!("ZkBackup {name} has not succeeded yet"))),
     }
 }
 
@@ -437,7 +441,7 @@ mod tests {
             ([Succeeded, Running, Absent], Absent),
             ([Running, Absent, Failed], Failed),
         ] {
-            assert_eq!(together(states.into_iter()), expected, "{states:?}");
+            assert_eq!(combined_state(states.into_iter()), expected, "{states:?}");
         }
     }
 

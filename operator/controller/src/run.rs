@@ -27,7 +27,7 @@ use crate::certificate_expiry::CertificateExpiry;
 use crate::client::Clients;
 use crate::http::{Readiness, router};
 use crate::leadership::Leadership;
-use crate::lease::{Candidate, Held};
+use crate::lease::{Candidate, LeaseValidity};
 use crate::memory::Memory;
 use crate::metrics::{Metrics, ensembles};
 use crate::names::{FIELD_MANAGER, MANAGED_BY_LABEL};
@@ -113,7 +113,7 @@ async fn lead(
     }
 }
 
-async fn watch(args: &Args, clients: &Clients, metrics: &Metrics, memory: &Arc<Memory>, held: Held) {
+async fn watch(args: &Args, clients: &Clients, metrics: &Metrics, memory: &Arc<Memory>, held: LeaseValidity) {
     let namespaces: Vec<Option<&str>> = match args.watch_namespaces.as_slice() {
         [] => vec![None],
         namespaces => namespaces.iter().map(|namespace| Some(namespace.as_str())).collect(),

@@ -6,8 +6,8 @@
 //! written.
 
 mod observe;
+mod ownership;
 mod status;
-mod tie;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,8 +25,10 @@ use kube::{Api, Resource, ResourceExt};
 use zke_api::{
     SCHEDULE_LABEL, ZkBackup, ZkBackupSchedule, ZkBackupScheduleSpec, ZkBackupScheduleStatus, ZkBackupSpec,
 };
-use zke_plan::retention::{Retention, superfluous};
-use zke_plan::schedule::{Progress, Timetable, Turn, backup_name, is_slot, next_slot, slot_of, turn};
+use zke_plan::retention::{Retention, expired_backups};
+use zke_plan::schedule::{
+    Progress, ScheduleAction, Timetable, backup_name, is_slot, next_slot, slot_of, turn,
+};
 use zke_plan::{Cron, time_zone};
 
 use crate::error::Error;
@@ -37,7 +39,7 @@ use crate::names::FIELD_MANAGER;
 use crate::reconcile::Context;
 use crate::run::CONCURRENCY;
 use crate::schedule::observe::Observation;
-use crate::schedule::tie::{follows_template, is_tied};
+use crate::schedule::ownership::{follows_template, is_linked};
 use crate::status::Failure;
 use crate::watches::{self, changes};
 
@@ -78,7 +80,7 @@ pub async fn watch(namespaces: &[Option<&str>], context: &Arc<Context>) {
 async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action, Error> {
     if let Err(invalid) = &object.0 {
         let error = Error::Invalid(Box::new(invalid.clone()));
-        malformed::tell(&context, &object, &error).await;
+        malformed::report_error(&context, &object, &error).await;
         return Err(error);
     }
     let namespace = object.namespace().unwrap_or_default();
@@ -99,11 +101,11 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
         Err(error) => {
             let now = Timestamp::now();
             let generation = run.schedule.metadata.generation.unwrap_or_default();
-            let is_told = context.memory.of(&uid, |known| {
+            let is_reported = context.memory.of(&uid, |known| {
                 let failure = Failure::new(known.failure.as_ref(), &error, None, generation, now);
-                known.failure.insert(failure).is_told(now)
+                known.failure.insert(failure).should_report(now)
             });
-            if is_told
+            if is_reported
                 && let Err(error) = run.write(&status::observation_failed(&run.schedule, &error, now)).await
             {
                 tracing::debug!(error = error.chain(), "the failure could not be reported");
@@ -139,7 +141,7 @@ impl Run<'_> {
         let now = Timestamp::now();
         // This comes first, because an invalid schedule can be deleted too.
         let mut observation = Observation::take(&self.context.client, schedule).await?;
-        self.tie(&observation).await?;
+        self.patch_owners(&observation).await?;
         let asked = match timetable(&schedule.spec) {
             Ok(timetable) => timetable,
             Err(message) => {
@@ -149,7 +151,7 @@ impl Run<'_> {
         };
         let timetable = Timetable { suspend: asked.suspend || observation.hibernates, ..asked.clone() };
         let mut turn = turn(&timetable, &progress(schedule, &observation), now);
-        if let Turn::Start(slot) = turn {
+        if let ScheduleAction::Start(slot) = turn {
             match self.start(slot).await? {
                 Some(backup)
                     if !observation.backups.iter().any(|known| known.metadata.uid == backup.metadata.uid) =>
@@ -157,13 +159,13 @@ impl Run<'_> {
                     observation.backups.push(backup);
                 }
                 Some(_) => {}
-                None => turn = Turn::Miss(slot),
+                None => turn = ScheduleAction::Miss(slot),
             }
         }
         let next = next_slot(&timetable, now);
         self.write(&status::next(schedule, &observation, turn, next, now)).await?;
-        self.remove_superfluous(&asked, &observation, now).await?;
-        Ok(Action::requeue(rest(&asked, turn, now)))
+        self.prune(&asked, &observation, now).await?;
+        Ok(Action::requeue(requeue_after(&asked, turn, now)))
     }
 
     /// Creates the backup of a slot, or finds it if it exists. `None` if a backup that is not ours has its name.
@@ -177,19 +179,19 @@ impl Run<'_> {
         match self.backups.create(&params, &backup).await {
             Ok(made) => {
                 let note = format!("{name} was made for {slot}");
-                self.say(EventType::Normal, "BackupCreated", note).await;
+                self.publish_event(EventType::Normal, "BackupCreated", note).await;
                 Ok(Some(made))
             }
             Err(kube::Error::Api(refusal)) if refusal.is_already_exists() => {
                 let found =
                     self.backups.get_opt(&name).await.map_err(Error::kubernetes("reading a backup"))?;
                 let found = found.filter(|backup| {
-                    is_tied(backup, &self.schedule) && follows_template(backup, &self.schedule)
+                    is_linked(backup, &self.schedule) && follows_template(backup, &self.schedule)
                 });
                 if found.is_none() {
                     let note =
                         format!("there is a ZkBackup {name} already, and this schedule did not make it");
-                    self.say(EventType::Warning, "BackupNameTaken", note).await;
+                    self.publish_event(EventType::Warning, "BackupNameTaken", note).await;
                 }
                 Ok(found)
             }
@@ -198,10 +200,10 @@ impl Run<'_> {
     }
 
     /// Makes sure that the backups are kept or deleted with this schedule, as the spec asks now.
-    async fn tie(&self, observation: &Observation) -> Result<(), Error> {
+    async fn patch_owners(&self, observation: &Observation) -> Result<(), Error> {
         let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
         for backup in observation.backups.iter().chain(&observation.others) {
-            let Some(patch) = tie::correction(backup, &self.schedule) else { continue };
+            let Some(patch) = ownership::correction(backup, &self.schedule) else { continue };
             self.backups
                 .patch_metadata(&backup.name_any(), &params, &Patch::Merge(patch))
                 .await
@@ -210,13 +212,13 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn remove_superfluous(
+    async fn prune(
         &self,
         timetable: &Timetable,
         observation: &Observation,
         now: Timestamp,
     ) -> Result<(), Error> {
-        for name in unwanted(&self.schedule, timetable, observation, now) {
+        for name in backups_to_delete(&self.schedule, timetable, observation, now) {
             let Some(backup) = observation.backups.iter().find(|backup| backup.name_any() == name) else {
                 continue;
             };
@@ -231,7 +233,7 @@ impl Run<'_> {
                 deleted => {
                     deleted.map_err(Error::kubernetes("removing a backup"))?;
                     let note = format!("{name} was deleted because of spec.retention");
-                    self.say(EventType::Normal, "BackupRemoved", note).await;
+                    self.publish_event(EventType::Normal, "BackupRemoved", note).await;
                 }
             }
         }
@@ -248,11 +250,11 @@ impl Run<'_> {
             .replace_status(&self.schedule.name_any(), &PostParams::default(), &object)
             .await
             .map_err(Error::kubernetes("writing the status"))?;
-        publish(&self.context.recorder, &self.schedule, status::news(&before, next)).await;
+        publish(&self.context.recorder, &self.schedule, status::events_for_change(&before, next)).await;
         Ok(())
     }
 
-    async fn say(&self, type_: EventType, reason: &str, note: String) {
+    async fn publish_event(&self, type_: EventType, reason: &str, note: String) {
         publish(&self.context.recorder, &self.schedule, vec![event(type_, reason, note)]).await;
     }
 }
@@ -296,14 +298,14 @@ fn retention(spec: &ZkBackupScheduleSpec) -> Retention {
 /// Returns the names of the backups to delete. A regular backup, which has a slot of the timetable and the destination
 /// of the template, is replaced only by other regular backups. The others are from an earlier spec or from a user, and
 /// these two cannot be told apart.
-fn unwanted(
+fn backups_to_delete(
     schedule: &ZkBackupSchedule,
     timetable: &Timetable,
     observation: &Observation,
     now: Timestamp,
 ) -> Vec<String> {
     let retention = retention(&schedule.spec);
-    let mut names = superfluous(&observation.kept(|_| true), &retention, now);
+    let mut names = expired_backups(&observation.kept(|_| true), &retention, now);
     if names.is_empty() {
         return names;
     }
@@ -311,7 +313,7 @@ fn unwanted(
         follows_template(backup, schedule)
             && slot_of(&backup.name_any()).is_some_and(|slot| is_slot(timetable, slot))
     });
-    let replaced = superfluous(&regular, &retention, now);
+    let replaced = expired_backups(&regular, &retention, now);
     names.retain(|name| replaced.contains(name) || regular.iter().all(|backup| backup.name != *name));
     names
 }
@@ -330,9 +332,9 @@ fn backup_of(schedule: &ZkBackupSchedule, slot: Timestamp) -> ZkBackup {
         metadata: ObjectMeta {
             name: Some(backup_name(&name, slot)),
             namespace: schedule.namespace(),
-            labels: Some(tie::labels(schedule)),
+            labels: Some(ownership::labels(schedule)),
             annotations: Some(BTreeMap::from([(SCHEDULED_AT_ANNOTATION.to_owned(), slot.to_string())])),
-            owner_references: tie::owner(schedule).map(|owner| vec![owner]),
+            owner_references: ownership::owner(schedule).map(|owner| vec![owner]),
             ..ObjectMeta::default()
         },
         spec,
@@ -342,9 +344,9 @@ fn backup_of(schedule: &ZkBackupSchedule, slot: Timestamp) -> ZkBackup {
 
 /// Returns the pause. `asked` is the timetable of the spec, also while the ensemble hibernates: no watch reports that
 /// the ensemble has woken, so this is checked at each slot.
-fn rest(asked: &Timetable, turn: Turn, now: Timestamp) -> Duration {
+fn requeue_after(asked: &Timetable, turn: ScheduleAction, now: Timestamp) -> Duration {
     match turn {
-        Turn::Hold(_) => WHILE_HELD,
+        ScheduleAction::Hold(_) => WHILE_HELD,
         _ => next_slot(asked, now).map_or(LONGEST_REST, |next| until(next).min(LONGEST_REST)),
     }
 }
@@ -403,12 +405,15 @@ spec:
             let progress = Progress { created: at("00:00:00"), settled: None, under_way: false };
             turn(&timetable(&schedule(more).spec).unwrap(), &progress, at(time))
         };
-        assert_eq!(turn_at("", "04:29:59"), Turn::Rest);
-        assert_eq!(turn_at("", "05:00:00"), Turn::Start(at("04:30:00")));
-        assert_eq!(turn_at("  timeZone: Europe/Berlin", "03:00:00"), Turn::Start(at("02:30:00")));
-        assert_eq!(turn_at("  suspend: true", "05:00:00"), Turn::Pass(at("04:30:00")));
-        assert_eq!(turn_at("  immediate: true", "00:00:01"), Turn::Start(at("00:00:00")));
-        assert_eq!(turn_at("  startingDeadlineSeconds: 60", "05:00:00"), Turn::Miss(at("04:30:00")));
+        assert_eq!(turn_at("", "04:29:59"), ScheduleAction::Rest);
+        assert_eq!(turn_at("", "05:00:00"), ScheduleAction::Start(at("04:30:00")));
+        assert_eq!(turn_at("  timeZone: Europe/Berlin", "03:00:00"), ScheduleAction::Start(at("02:30:00")));
+        assert_eq!(turn_at("  suspend: true", "05:00:00"), ScheduleAction::Pass(at("04:30:00")));
+        assert_eq!(turn_at("  immediate: true", "00:00:01"), ScheduleAction::Start(at("00:00:00")));
+        assert_eq!(
+            turn_at("  startingDeadlineSeconds: 60", "05:00:00"),
+            ScheduleAction::Miss(at("04:30:00"))
+        );
     }
 
     /// The slot of a hibernating ensemble is skipped. The next one must not be missed if the ensemble wakes before it.
@@ -416,9 +421,9 @@ spec:
     fn the_schedule_is_reconciled_in_time_for_the_slot_after_a_skipped_slot() {
         let (now, mut asked) = (Timestamp::now(), timetable(&schedule("").spec).unwrap());
         asked.cron = "* * * * *".parse().unwrap();
-        assert!(rest(&asked, Turn::Pass(now), now) <= Duration::from_secs(61));
+        assert!(requeue_after(&asked, ScheduleAction::Pass(now), now) <= Duration::from_secs(61));
         asked.suspend = true;
-        assert_eq!(rest(&asked, Turn::Pass(now), now), LONGEST_REST);
+        assert_eq!(requeue_after(&asked, ScheduleAction::Pass(now), now), LONGEST_REST);
     }
 
     #[test]
@@ -438,7 +443,7 @@ spec:
             referenced: Default::default(),
             hibernates: false,
         };
-        let deleted = |added: ZkBackup| unwanted(&schedule, &hourly, &with(added), at("05:30:00"));
+        let deleted = |added: ZkBackup| backups_to_delete(&schedule, &hourly, &with(added), at("05:30:00"));
         assert_eq!(deleted(good("04:00:00", "04:01:00")), ["nightly-20260601-0300"]);
 
         let late = good("01:00:00", "05:20:00");

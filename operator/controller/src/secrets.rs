@@ -86,7 +86,7 @@ pub async fn read_own(client: &Client, ensemble: &Ensemble, name: &str) -> Resul
 
 impl Keys {
     /// Returns the problem that a user must fix before more certificates can be signed.
-    pub fn complaint(&self) -> Option<Error> {
+    pub fn blocking_error(&self) -> Option<Error> {
         self.ca.as_ref().err().map(NoCa::error)
     }
 

@@ -2,10 +2,10 @@
 
 mod backups;
 mod conditions;
+pub mod diagnosis;
 mod failure;
 mod latch;
 mod members;
-pub mod trouble;
 mod upgrade;
 
 use jiff::Timestamp;
@@ -28,7 +28,7 @@ use crate::template::WantedTemplate;
 
 /// The outcome of the step that the plan has chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Chosen {
+pub enum StepOutcome {
     /// The step is taken as soon as this status is written.
     Taken,
     /// Something failed, so the step is not taken now and the latch stays as it is.
@@ -41,7 +41,7 @@ pub fn next(
     observation: &Observation,
     template: &WantedTemplate,
     decision: &Decision,
-    step: Chosen,
+    step: StepOutcome,
     failures: &[Failure],
     now: Timestamp,
 ) -> ZkEnsembleStatus {
@@ -66,11 +66,11 @@ pub fn next(
         template.latch(&mut status, observation.update_revision(template));
     }
     follow_spec(&mut status, ensemble, now);
-    if step == Chosen::Taken {
+    if step == StepOutcome::Taken {
         latch(&mut status, ensemble, observation, template, decision, now);
     }
     let members = members(ensemble, observation, now);
-    let cut_off = trouble::cut_off(ensemble, observation);
+    let cut_off = diagnosis::cut_off(ensemble, observation);
     report_members(&mut status, observation, &members, &cut_off);
     upgrade::report_upgrade(&mut status, ensemble, observation, decision, now);
     let size = &ensemble.spec.storage.size;
@@ -114,7 +114,7 @@ pub fn keep_unchanged(before: &[Condition], next: &mut [Condition]) {
 }
 
 /// Returns a number with its noun, for example "1 member" or "3 members".
-pub fn counted(number: usize, what: &str) -> String {
+pub fn pluralize(number: usize, what: &str) -> String {
     let plural = if number == 1 { "" } else { "s" };
     format!("{number} {what}{plural}")
 }
@@ -134,8 +134,8 @@ pub fn has_relevant_change(now: &ZkEnsembleStatus, next: &ZkEnsembleStatus) -> b
 
 /// Whether the observation may be wrong because of a single missed answer: the ensemble was Ready, and the silent
 /// members were asked only once and their pods are still Ready. The next observation decides.
-pub fn is_doubtful(ensemble: &Ensemble, observation: &Observation, just_silent: &[u32]) -> bool {
-    let is_ready = |ordinal| observation.pods.get(ordinal).is_some_and(trouble::is_ready);
+pub fn needs_confirmation(ensemble: &Ensemble, observation: &Observation, just_silent: &[u32]) -> bool {
+    let is_ready = |ordinal| observation.pods.get(ordinal).is_some_and(diagnosis::is_ready);
     ensemble.is_ready() && !just_silent.is_empty() && just_silent.iter().all(is_ready)
 }
 

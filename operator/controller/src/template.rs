@@ -8,9 +8,9 @@
 //! Every template in use is kept in a ControllerRevision of the ensemble, because those of the StatefulSet are deleted
 //! with it.
 
-mod asked;
 mod release_0_1;
 mod revisions;
+mod spec_digest;
 #[cfg(test)]
 mod tests;
 
@@ -44,7 +44,7 @@ pub struct WantedTemplate {
     /// The ControllerRevision of the template for the present spec, even if that is not the wanted template.
     pub rendered: String,
     /// The template for the present spec, followed by those that pods still have or that may be restored.
-    pub in_use: Vec<Kept>,
+    pub in_use: Vec<StoredTemplate>,
     /// The mark that release 0.1 gave to the template for the present spec.
     release_0_1: String,
     /// The template for the present spec has failed, and there is no other one that could be restored.
@@ -55,7 +55,7 @@ pub struct WantedTemplate {
 
 /// A template with its entry in the status.
 #[derive(Clone, Debug)]
-pub struct Kept {
+pub struct StoredTemplate {
     pub status: TemplateStatus,
     pub template: Template,
 }
@@ -66,7 +66,7 @@ pub struct Kept {
 /// removal must not restart them again, so the annotation that all pods have is kept. If some have not restarted, the
 /// removal stops the restart. If there is no pod, for example because a user has deleted the StatefulSet, the
 /// annotation in the latched template counts.
-pub fn asked_of_pods(ensemble: &Ensemble, observation: &Observation, revisions: &Revisions) -> Ensemble {
+pub fn effective_ensemble(ensemble: &Ensemble, observation: &Observation, revisions: &Revisions) -> Ensemble {
     let mut ensemble = ensemble.clone();
     if ensemble.restarted_at.is_some() {
         return ensemble;
@@ -97,9 +97,9 @@ impl WantedTemplate {
         let names = &ensemble.names;
         let release_0_1 = release_0_1::mark(ensemble, observation.stateful_set.as_ref());
         let used = used_revisions(ensemble, observation);
-        let mut in_use = known(ensemble, revisions, &used);
-        let rendered = Kept::new(names, rendered, None);
-        let earlier = asked::digest_with_live_settings(ensemble);
+        let mut in_use = stored_templates(ensemble, revisions, &used);
+        let rendered = StoredTemplate::new(names, rendered, None);
+        let earlier = spec_digest::digest_with_live_settings(ensemble);
         let made_for = |digests: &[&String]| {
             let failed = ensemble.status.rejected.as_ref().map(|rejected| &rejected.template);
             let same =
@@ -121,7 +121,7 @@ impl WantedTemplate {
             // Release 0.1 created this template. From now on it is identified by the digest of the spec.
             Some(kept) => {
                 let template = Template { spec_digest: earlier, ..kept.template };
-                Kept::new(names, template, kept.status.pod_revision)
+                StoredTemplate::new(names, template, kept.status.pod_revision)
             }
             None => rendered,
         };
@@ -140,8 +140,8 @@ impl WantedTemplate {
         }
     }
 
-    fn of(in_use: Vec<Kept>, wanted: usize, release_0_1: String, deadline_s: u32) -> Self {
-        let Kept { status, template } = &in_use[wanted];
+    fn of(in_use: Vec<StoredTemplate>, wanted: usize, release_0_1: String, deadline_s: u32) -> Self {
+        let StoredTemplate { status, template } = &in_use[wanted];
         Self {
             pods: template.pods.clone(),
             mark: status.revision.clone(),
@@ -157,7 +157,7 @@ impl WantedTemplate {
     /// Returns the template that this release renders for a new ensemble.
     #[cfg(test)]
     pub fn of_spec(ensemble: &Ensemble) -> Self {
-        let rendered = Kept::new(&ensemble.names, Template::try_render(ensemble).unwrap(), None);
+        let rendered = StoredTemplate::new(&ensemble.names, Template::try_render(ensemble).unwrap(), None);
         let deadline_s = ensemble.spec.progress_deadline_seconds;
         Self::of(vec![rendered], 0, release_0_1::mark(ensemble, None), deadline_s)
     }
@@ -198,7 +198,7 @@ impl WantedTemplate {
     }
 }
 
-impl Kept {
+impl StoredTemplate {
     fn new(names: &Names, template: Template, pod_revision: Option<String>) -> Self {
         let revision = names.template(&digest(&template));
         let spec_digest = template.spec_digest.clone();
@@ -219,16 +219,21 @@ impl Kept {
 
 /// Returns the templates in the status, and those in `used` that are missing there: release 0.1 wrote none into the
 /// status, and the last status may not have been written.
-fn known(ensemble: &Ensemble, revisions: &Revisions, used: &BTreeSet<String>) -> Vec<Kept> {
+fn stored_templates(
+    ensemble: &Ensemble,
+    revisions: &Revisions,
+    used: &BTreeSet<String>,
+) -> Vec<StoredTemplate> {
     let mut known = Vec::new();
     for status in &ensemble.status.templates {
         // A user may have deleted our ControllerRevision.
         let of_pods = || {
-            let Kept { template, .. } = revisions.find(&ensemble.names, status.pod_revision.as_deref()?)?;
+            let StoredTemplate { template, .. } =
+                revisions.find(&ensemble.names, status.pod_revision.as_deref()?)?;
             Some(Template { spec_digest: status.spec_digest.clone(), ..template })
         };
         if let Some(template) = revisions.kept(&status.revision).or_else(of_pods) {
-            known.push(Kept { status: status.clone(), template });
+            known.push(StoredTemplate { status: status.clone(), template });
         }
     }
     for revision in used {

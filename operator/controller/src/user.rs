@@ -26,7 +26,7 @@ use crate::ensemble::Ensemble;
 use crate::error::{Error, Kind};
 use crate::names::{FIELD_MANAGER, MANAGED_BY_LABEL};
 use crate::reconcile::Context;
-use crate::{malformed, rest, secrets, watches};
+use crate::{malformed, requeue, secrets, watches};
 use status::State;
 
 /// The maximum number of ZkUsers per ensemble. Each reconciliation of the ensemble reads all their Secrets.
@@ -74,7 +74,7 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
         Ok(user) if user.metadata.deletion_timestamp.is_some() => return Ok(Action::await_change()),
         Ok(user) => user,
         Err(invalid) => {
-            malformed::tell(&context, &object, &Error::Invalid(Box::new(invalid.clone()))).await;
+            malformed::report_error(&context, &object, &Error::Invalid(Box::new(invalid.clone()))).await;
             return Ok(Action::requeue(malformed::AGAIN));
         }
     };
@@ -84,14 +84,14 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
         state => state.unwrap_or_else(State::Failed),
     };
     state.report(user, &mut next, now);
-    let rest = rest::until_true(&next.conditions, condition::READY, now);
+    let interval = requeue::until_true(&next.conditions, condition::READY, now);
     if user.status.as_ref() != Some(&next) {
         let api: Api<ZkUser> = Api::namespaced(context.client.clone(), &user.namespace().unwrap_or_default());
         let changed = ZkUser { status: Some(next), ..user.clone() };
         let written = api.replace_status(&user.name_any(), &PostParams::default(), &changed).await;
         written.map_err(Error::kubernetes("writing the status"))?;
     }
-    Ok(rest.map_or_else(Action::await_change, Action::requeue))
+    Ok(interval.map_or_else(Action::await_change, Action::requeue))
 }
 
 /// Writes the Secret. It is complete from the start, because pods may be waiting for it.

@@ -38,7 +38,7 @@ where
     let (reader, writer) = reflector::store();
     let events = watcher(api::<K>(client, namespace), watcher::Config::default());
     Controller::for_stream(
-        unbroken(events.backoff(Pause::default()).reflect(writer).applied_objects()),
+        skip_errors(events.backoff(Pause::default()).reflect(writer).applied_objects()),
         reader,
     )
 }
@@ -71,11 +71,11 @@ where
 {
     let config = watcher::Config::default().labels(labels);
     let events = watcher(api::<K>(client, namespace), config);
-    unbroken(events.backoff(Pause::default()).touched_objects())
+    skip_errors(events.backoff(Pause::default()).touched_objects())
 }
 
 /// Removes errors from the stream. The watch is opened again after each error.
-fn unbroken<K: Send>(
+fn skip_errors<K: Send>(
     changes: impl Stream<Item = watcher::Result<K>> + Send,
 ) -> impl Stream<Item = watcher::Result<K>> + Send {
     changes.filter(|change| {
@@ -136,9 +136,10 @@ mod tests {
         let begin = stream::iter([Ok(Event::Init), Ok(Event::InitDone)]);
         let changes = begin.chain(stream::iter(0..4).then(change)).chain(stream::pending());
         let broken = stream::repeat_with(|| Err::<Event<Pod>, _>(watcher::Error::NoResourceVersion));
-        let broken = unbroken(broken.backoff(Pause::default()).touched_objects());
-        let controller = Controller::for_stream(unbroken(changes.reflect(writer).applied_objects()), reader)
-            .watches_stream(broken, |_| None::<ObjectRef<ConfigMap>>);
+        let broken = skip_errors(broken.backoff(Pause::default()).touched_objects());
+        let controller =
+            Controller::for_stream(skip_errors(changes.reflect(writer).applied_objects()), reader)
+                .watches_stream(broken, |_| None::<ObjectRef<ConfigMap>>);
         let reconcile = |_, _| async { Ok::<_, Infallible>(Action::await_change()) };
         let reconciled = controller.run(reconcile, |_, _, _| Action::await_change(), Arc::new(()));
         // With one shared pause, the fourth change would wait for more than five seconds.

@@ -137,7 +137,7 @@ fn prefer_follower<'a>(sources: &[Source<'a>]) -> Option<&'a str> {
 pub struct OtherBackup<'a> {
     pub name: &'a str,
     pub created: Timestamp,
-    pub standing: QueueState,
+    pub queue_state: QueueState,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -152,9 +152,9 @@ pub enum QueueState {
 /// If two backups still start at the same moment, they only share the volume's bandwidth: no two archives have the same
 /// name.
 pub fn ahead_of<'a>(created: Timestamp, name: &str, rivals: &[OtherBackup<'a>]) -> Option<&'a str> {
-    let running = rivals.iter().find(|rival| rival.standing == QueueState::Running);
+    let running = rivals.iter().find(|rival| rival.queue_state == QueueState::Running);
     let oldest = || {
-        let in_line = rivals.iter().filter(|rival| rival.standing == QueueState::InLine);
+        let in_line = rivals.iter().filter(|rival| rival.queue_state == QueueState::InLine);
         let first = in_line.min_by_key(|rival| (rival.created, rival.name));
         first.filter(|rival| (rival.created, rival.name) < (created, name))
     };
@@ -176,7 +176,7 @@ impl Waiting<'_> {
     }
 
     /// Returns whether a backup that waits for the reason `name` keeps its place in the queue.
-    pub fn standing(name: &str) -> QueueState {
+    pub fn queue_state(name: &str) -> QueueState {
         let ensemble = [
             Self::EnsembleMissing,
             Self::NotInitialized,
@@ -273,7 +273,7 @@ mod tests {
 
     #[test]
     fn backups_to_one_claim_run_one_at_a_time_oldest_first() {
-        let rival = |name, created, standing| OtherBackup { name, created: at(created), standing };
+        let rival = |name, created, queue_state| OtherBackup { name, created: at(created), queue_state };
         let ahead = |rivals: &[OtherBackup<'static>]| ahead_of(at(50), "me", rivals);
         assert_eq!(ahead(&[]), None);
         assert_eq!(ahead(&[rival("young", 60, QueueState::InLine)]), None);
@@ -288,8 +288,8 @@ mod tests {
 
     #[test]
     fn a_backup_that_waits_for_its_ensemble_does_not_block_the_queue() {
-        assert_eq!(Waiting::standing(Waiting::NotAvailable.name()), QueueState::Aside);
-        assert_eq!(Waiting::standing(Waiting::Turn { ahead: "x" }.name()), QueueState::InLine);
-        assert_eq!(Waiting::standing("anything new"), QueueState::InLine);
+        assert_eq!(Waiting::queue_state(Waiting::NotAvailable.name()), QueueState::Aside);
+        assert_eq!(Waiting::queue_state(Waiting::Turn { ahead: "x" }.name()), QueueState::InLine);
+        assert_eq!(Waiting::queue_state("anything new"), QueueState::InLine);
     }
 }

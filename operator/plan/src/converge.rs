@@ -6,9 +6,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::decide::raise;
+use crate::decide::raise_replicas;
 use crate::running::{Candidate, set_budget};
-use crate::update::out;
+use crate::update::pending_removal;
 use crate::{
     Claim, ClaimMark, ClaimRetention, Decision, Desired, Disk, DiskState, EnsembleId, Fault, Leader,
     MemberId, Observed, Operation, OperationKind, Reason, Step, min_available,
@@ -68,9 +68,9 @@ fn obstacle(
         // The remaining members may soon have the only copies.
         return Some(Reason::ClaimsBeingDeleted { ordinals: leaving });
     }
-    let renewed = out(observed, latched, leader).map(|removal| removal.ordinal);
+    let renewed = pending_removal(observed, latched, leader).map(|removal| removal.ordinal);
     let ordinals: Vec<_> = (0..stay)
-        .filter(|ordinal| Some(*ordinal) == renewed || !observed.is_well(leader, *ordinal))
+        .filter(|ordinal| Some(*ordinal) == renewed || !observed.is_healthy(leader, *ordinal))
         .collect();
     observed.unusable(leader, stay).or((!ordinals.is_empty()).then_some(Reason::NotInSync { ordinals }))
 }
@@ -102,7 +102,7 @@ pub(crate) fn converge(
     ensemble_id: EnsembleId,
     leader: &Leader,
 ) -> Option<Decision> {
-    raise(observed, replicas)
+    raise_replicas(observed, replicas)
         .or_else(|| remove_lost_learners(observed, leader))
         .or_else(|| correct_address(observed, leader))
         // This comes before new members join, because pods that are not needed may occupy the nodes of new pods.
@@ -188,7 +188,7 @@ fn change_voters(observed: &Observed, desired: &Desired, replicas: u32, leader: 
     if leader.is_exactly(&voters) {
         return set_budget(observed, desired, leader);
     }
-    if let Some(wait) = behind(observed, leader, &voters) {
+    if let Some(wait) = wait_for_lagging(observed, leader, &voters) {
         return Some(wait);
     }
     if !voters.contains(&leader.member_id)
@@ -218,7 +218,7 @@ pub(crate) fn set_voters(
     Decision::Act(Step::ChangeVoters { config_index: leader.config_index, voters, retire })
 }
 
-fn behind(observed: &Observed, leader: &Leader, voters: &BTreeSet<MemberId>) -> Option<Decision> {
+fn wait_for_lagging(observed: &Observed, leader: &Leader, voters: &BTreeSet<MemberId>) -> Option<Decision> {
     let members = voters.iter().filter_map(|id| Some((*id, leader.members.get(id)?.ordinal)));
     let mut ordinals: Vec<_> =
         members.filter(|(id, _)| !observed.in_sync(leader, *id)).map(|(_, ordinal)| ordinal).collect();

@@ -1,12 +1,12 @@
 //! The entry point of the plan. It finds out to which ensemble the data on the volumes belongs, and whether the
-//! ensemble has to be started (`found`) or is running (`running`).
+//! ensemble has to be started (`bootstrap`) or is running (`running`).
 
 use std::collections::BTreeSet;
 
-use crate::found::{prove_archive, start};
+use crate::bootstrap::{start, verify_archive};
 use crate::hibernate::hibernate;
 use crate::recover::recover;
-use crate::replace::with_stand_ins;
+use crate::replace::with_surge;
 use crate::running::run;
 use crate::template::renew_stuck;
 use crate::{Decision, Desired, EnsembleId, Observed, Operation, OperationKind, PodState, Reason, Step};
@@ -25,13 +25,13 @@ pub fn plan(observed: &Observed, desired: &Desired, operation: Option<&Operation
     let Some(ensemble_id) = observed.ensemble_id else {
         return choose_identity(observed, desired);
     };
-    if let Some(adopt) = recognize(observed, desired, operation) {
+    if let Some(adopt) = adopt_unmarked(observed, desired, operation) {
         return adopt;
     }
     if let Some(conflict) = foreign(observed, ensemble_id, operation) {
         return Decision::Wait(conflict);
     }
-    let desired = &with_stand_ins(observed, desired);
+    let desired = &with_surge(observed, desired);
     if let Some(renew) = renew_stuck(observed, desired, operation) {
         return renew;
     }
@@ -39,7 +39,7 @@ pub fn plan(observed: &Observed, desired: &Desired, operation: Option<&Operation
         return recovery;
     }
     match operation {
-        Some(operation) if !operation.kind.is_of_running() => start(observed, desired, operation),
+        Some(operation) if !operation.kind.requires_initialized() => start(observed, desired, operation),
         _ if observed.initialized && observed.replicas.is_some() => {
             run(observed, desired, operation, ensemble_id)
         }
@@ -56,7 +56,7 @@ fn choose_identity(observed: &Observed, desired: &Desired) -> Decision {
     let known: BTreeSet<_> = marked(observed).map(|(_, id)| id).collect();
     let mut known = known.into_iter();
     match (known.next(), known.next()) {
-        (None, _) => prove_archive(observed, desired)
+        (None, _) => verify_archive(observed, desired)
             .unwrap_or_else(|| begin(OperationKind::Bootstrap, desired.replicas, observed.fresh_ensemble_id)),
         (Some(_), None) if desired.restore && !observed.claims.values().any(|claim| claim.restored) => {
             let ordinals = marked(observed).map(|(ordinal, _)| ordinal).collect();
@@ -72,7 +72,7 @@ fn choose_identity(observed: &Observed, desired: &Desired) -> Decision {
 
 /// Adopts the ensemble whose data is on volumes without marks, for example volumes restored from snapshots. Only their
 /// disks show to which ensemble they belong, and disks can be read only after a new ensemble has begun.
-fn recognize(observed: &Observed, desired: &Desired, operation: Option<&Operation>) -> Option<Decision> {
+fn adopt_unmarked(observed: &Observed, desired: &Desired, operation: Option<&Operation>) -> Option<Decision> {
     let begun = operation.filter(|begun| begun.kind == OperationKind::Bootstrap && begun.seed.is_none())?;
     if observed.initialized || desired.restore || marked(observed).next().is_some() {
         return None;
@@ -96,7 +96,7 @@ fn foreign(observed: &Observed, ours: EnsembleId, operation: Option<&Operation>)
 }
 
 /// Raises the number of pods of the StatefulSet. This is always safe, because new members wait until they are joined.
-pub(crate) fn raise(observed: &Observed, replicas: u32) -> Option<Decision> {
+pub(crate) fn raise_replicas(observed: &Observed, replicas: u32) -> Option<Decision> {
     let from = observed.stateful_set;
     // A new StatefulSet adopts the pods of its predecessor, and would delete those beyond its replica count.
     let orphans = observed.pods.iter().filter(|(_, pod)| from.is_none() && pod.state != PodState::Leaving);

@@ -32,7 +32,7 @@ pub enum Fault {
 
 impl Fault {
     /// The time after which the member is replaced. `None` if only a user can start the replacement.
-    pub(crate) fn patience(self, policy: ReplacePolicy) -> Option<Duration> {
+    pub(crate) fn replace_after(self, policy: ReplacePolicy) -> Option<Duration> {
         let ReplacePolicy::Automatic { node_lost_after } = policy else { return None };
         match self {
             Self::DiskBlank | Self::DiskCorrupt | Self::ClaimLost | Self::NodeGone => Some(LOST_AFTER),
@@ -42,7 +42,7 @@ impl Fault {
     }
 
     /// Whether the volume itself can be used for the next member.
-    pub(crate) fn spares_claim(self) -> bool {
+    pub(crate) fn can_reuse_claim(self) -> bool {
         matches!(self, Self::DiskBlank | Self::DiskCorrupt)
     }
 }
@@ -63,14 +63,16 @@ impl Observed {
         }
         Some(match self.nodes.get(&ordinal)? {
             NodeState::Gone => Fault::NodeGone,
-            _ if !self.is_away(ordinal) => return None,
+            _ if !self.is_unreachable(ordinal) => return None,
             NodeState::Cordoned => Fault::Maintenance,
-            _ if self.nodes.keys().any(|other| *other != ordinal && self.is_away(*other)) => Fault::Outage,
+            _ if self.nodes.keys().any(|other| *other != ordinal && self.is_unreachable(*other)) => {
+                Fault::Outage
+            }
             NodeState::NotReady => Fault::NodeAway,
         })
     }
 
-    fn is_away(&self, ordinal: u32) -> bool {
+    fn is_unreachable(&self, ordinal: u32) -> bool {
         let mut members = self.leader().into_iter().flat_map(|leader| leader.members.values());
         let is_heard = members.any(|member| member.ordinal == ordinal && !member.silent);
         !is_heard && self.nodes.get(&ordinal).is_some_and(|node| *node != NodeState::Gone)

@@ -35,8 +35,9 @@ pub(crate) fn hibernate(observed: &Observed, latched: Option<&Operation>) -> Dec
 /// with that when it wakes.
 fn remember(observed: &Observed, latched: Option<&Operation>) -> Option<Decision> {
     let has_served = observed.initialized && observed.replicas.is_some();
-    let may_replace = latched
-        .is_none_or(|latched| latched.kind.is_of_running() && latched.kind != OperationKind::Hibernate);
+    let may_replace = latched.is_none_or(|latched| {
+        latched.kind.requires_initialized() && latched.kind != OperationKind::Hibernate
+    });
     let ensemble_id = observed.ensemble_id.filter(|_| has_served && may_replace)?;
     let before = latched.and_then(|latched| latched.good.clone());
     // The pods of an ensemble that has just woken may have a template that never worked.

@@ -25,13 +25,13 @@
 //! Backups have pure decisions of their own: [`backup`], [`removal`], [`retention`] and [`schedule`].
 
 pub mod backup;
+mod bootstrap;
 mod budget;
 mod certificates;
 mod converge;
 mod cron;
 mod decide;
 mod fault;
-mod found;
 mod hibernate;
 mod ids;
 mod leaderless;

@@ -261,7 +261,7 @@ impl Observed {
 
     /// Whether this member is in sync, or its pod is ready and only the operator cannot reach it.
     pub(crate) fn works(&self, leader: &Leader, ordinal: u32) -> bool {
-        self.is_well(leader, ordinal)
+        self.is_healthy(leader, ordinal)
             || self.pods.get(&ordinal).is_some_and(|pod| pod.state == PodState::Settled)
     }
 
@@ -307,7 +307,7 @@ impl Observed {
     }
 
     /// Whether the member with this ordinal exists and is in sync.
-    pub(crate) fn is_well(&self, leader: &Leader, ordinal: u32) -> bool {
+    pub(crate) fn is_healthy(&self, leader: &Leader, ordinal: u32) -> bool {
         leader.member_at(ordinal).is_some_and(|id| self.in_sync(leader, id))
     }
 

@@ -236,7 +236,7 @@ impl OperationKind {
     }
 
     /// Whether the ensemble has served clients under its present id before the operation begins.
-    pub(crate) const fn is_of_running(self) -> bool {
+    pub(crate) const fn requires_initialized(self) -> bool {
         !matches!(self, Self::Bootstrap | Self::Adopt | Self::Recover)
     }
 

@@ -32,9 +32,9 @@ pub enum Reason {
     SeedLost,
     /// According to the claims the ensemble has served clients, but every disk is blank.
     DataLost,
-    /// The member is replaced after its fault has lasted for `patience`. If `patience` is `None`, only a user can start
+    /// The member is replaced after its fault has lasted for `replace_after`. If that is `None`, only a user can start
     /// the replacement.
-    Faulty { ordinal: u32, fault: Fault, patience: Option<Duration> },
+    Faulty { ordinal: u32, fault: Fault, replace_after: Option<Duration> },
     /// These members have lost their disks, and the others are not a majority.
     DisksLost { ordinals: Vec<u32> },
     /// All members are up, but have elected no leader for too long.
@@ -82,7 +82,7 @@ pub enum Reason {
 impl Reason {
     /// Creates the reason for a member whose disk is not replaced automatically.
     pub const fn unusable(ordinal: u32, fault: Fault) -> Self {
-        Self::Faulty { ordinal, fault, patience: None }
+        Self::Faulty { ordinal, fault, replace_after: None }
     }
 
     /// The CamelCase reason for conditions, events and metrics.
@@ -137,7 +137,7 @@ impl Reason {
                 | Self::DataLost
                 | Self::Faulty {
                     fault: Fault::DiskBlank | Fault::DiskCorrupt | Fault::ClaimLost | Fault::NodeGone,
-                    patience: None,
+                    replace_after: None,
                     ..
                 }
                 | Self::DisksLost { .. }
@@ -193,12 +193,12 @@ impl fmt::Display for Reason {
             Self::DataLost => formatter.write_str(
                 "the claims belong to an ensemble that has served clients, but every volume is empty: restore the volumes, or delete the claims to start empty",
             ),
-            Self::Faulty { ordinal, fault, patience: Some(patience) } => write!(
+            Self::Faulty { ordinal, fault, replace_after: Some(replace_after) } => write!(
                 formatter,
                 "member {ordinal} {fault}: the operator replaces the member after this has lasted for {} s",
-                patience.as_secs()
+                replace_after.as_secs()
             ),
-            Self::Faulty { ordinal, fault, patience: None } => write!(
+            Self::Faulty { ordinal, fault, replace_after: None } => write!(
                 formatter,
                 "member {ordinal} {fault}: the operator replaces the member only if you annotate its claim"
             ),

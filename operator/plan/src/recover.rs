@@ -8,11 +8,11 @@
 use std::cmp::Reverse;
 
 use crate::converge::{finish, mark_claims};
-use crate::decide::{kept_replicas, raise};
+use crate::decide::{kept_replicas, raise_replicas};
 use crate::leaderless::has_majority;
 use crate::replace::discard;
 use crate::running::known_replicas;
-use crate::template::{has_ready_pod, put_back};
+use crate::template::{has_ready_pod, roll_back};
 use crate::{
     ClaimRetention, Decision, Desired, DiskState, EnsembleId, Fault, Leader, NodeState, Observed, Operation,
     OperationKind, PodState, Reason, Step,
@@ -34,8 +34,8 @@ pub(crate) fn recover(
     }
     let replicas = possible_voters(observed, latched);
     let old_id = begun.and_then(|begun| begun.abandoned).unwrap_or(ensemble_id);
-    let next = raise(observed, replicas)
-        .or_else(|| put_back(observed, latched))
+    let next = raise_replicas(observed, replicas)
+        .or_else(|| roll_back(observed, latched))
         .or_else(|| convert(observed, begun?));
     Some(next.unwrap_or_else(|| choose_survivor(observed, desired, replicas, old_id)))
 }
@@ -61,7 +61,8 @@ fn choose_survivor(observed: &Observed, desired: &Desired, replicas: u32, old_id
         observed.claims.get(ordinal).is_some_and(|claim| claim.ensemble_id.is_some() || !claim.created_empty)
     };
     let silent: Vec<_> = observed.silent(replicas).into_iter().filter(may_hold_data).collect();
-    let unknown: Vec<_> = silent.iter().copied().filter(|ordinal| !is_given_up(observed, *ordinal)).collect();
+    let unknown: Vec<_> =
+        silent.iter().copied().filter(|ordinal| !is_declared_lost(observed, *ordinal)).collect();
     if !unknown.is_empty() {
         // The chosen survivor is restarting. That must not cause its claim to be treated as lost.
         let restarts = observed.ensemble_id != Some(old_id) && observed.nodes.is_empty();
@@ -100,7 +101,7 @@ fn choose_survivor(observed: &Observed, desired: &Desired, replicas: u32, old_id
 
 /// Whether Kubernetes or a person has declared the volume of a silent member lost. Silence alone is not enough: the
 /// member may have the newest data, or may still serve clients.
-fn is_given_up(observed: &Observed, ordinal: u32) -> bool {
+fn is_declared_lost(observed: &Observed, ordinal: u32) -> bool {
     let is_down =
         observed.pods.get(&ordinal).is_none_or(|pod| matches!(pod.state, PodState::Down | PodState::Leaving));
     let is_asked = observed.claims.get(&ordinal).is_some_and(|claim| claim.replace_asked);

@@ -10,7 +10,7 @@ const REMOVAL_LIMIT_S: i64 = 30 * 60;
 
 /// The observed state of a backup that is being deleted.
 #[derive(Clone, Copy, Debug)]
-pub struct Leaving {
+pub struct DeletingBackup {
     pub deleted: Timestamp,
     /// The Job that makes the backup still exists, and may still write.
     pub backup_job: bool,
@@ -61,23 +61,23 @@ pub enum LeftBehind {
     TooLong,
 }
 
-pub fn removal(leaving: &Leaving, now: Timestamp) -> Removal {
-    let late = now.as_second().saturating_sub(leaving.deleted.as_second()) > REMOVAL_LIMIT_S;
-    if !leaving.archive && !leaving.backup_job {
+pub fn removal(deleting: &DeletingBackup, now: Timestamp) -> Removal {
+    let late = now.as_second().saturating_sub(deleting.deleted.as_second()) > REMOVAL_LIMIT_S;
+    if !deleting.archive && !deleting.backup_job {
         return Removal::Done(RemovalOutcome::NothingToRemove);
     }
-    match leaving.removal {
+    match deleting.removal {
         RemovalJob::Succeeded => return Removal::Done(RemovalOutcome::Removed),
         RemovalJob::Failed => return Removal::Done(RemovalOutcome::LeftBehind(LeftBehind::JobFailed)),
         RemovalJob::Absent | RemovalJob::Active => {}
     }
-    if leaving.claim == ClaimState::Gone {
+    if deleting.claim == ClaimState::Gone {
         return Removal::Done(RemovalOutcome::LeftBehind(LeftBehind::ClaimGone));
     }
-    match (leaving.removal, late) {
+    match (deleting.removal, late) {
         (_, true) => Removal::Done(RemovalOutcome::LeftBehind(LeftBehind::TooLong)),
         (RemovalJob::Active, false) => Removal::Wait,
-        _ if leaving.backup_job => Removal::StopBackup,
+        _ if deleting.backup_job => Removal::StopBackup,
         _ => Removal::Start,
     }
 }
@@ -101,7 +101,7 @@ mod tests {
         Timestamp::from_second(second).unwrap()
     }
 
-    const LEAVING: Leaving = Leaving {
+    const DELETING: DeletingBackup = DeletingBackup {
         deleted: Timestamp::UNIX_EPOCH,
         backup_job: false,
         archive: true,
@@ -111,17 +111,20 @@ mod tests {
 
     #[test]
     fn the_writer_is_stopped_before_its_archive_is_removed() {
-        let running = Leaving { backup_job: true, ..LEAVING };
+        let running = DeletingBackup { backup_job: true, ..DELETING };
         assert_eq!(removal(&running, at(1)), Removal::StopBackup);
-        assert_eq!(removal(&LEAVING, at(2)), Removal::Start);
-        assert_eq!(removal(&Leaving { removal: RemovalJob::Active, ..LEAVING }, at(3)), Removal::Wait);
-        let removed = Leaving { removal: RemovalJob::Succeeded, ..LEAVING };
+        assert_eq!(removal(&DELETING, at(2)), Removal::Start);
+        assert_eq!(
+            removal(&DeletingBackup { removal: RemovalJob::Active, ..DELETING }, at(3)),
+            Removal::Wait
+        );
+        let removed = DeletingBackup { removal: RemovalJob::Succeeded, ..DELETING };
         assert_eq!(removal(&removed, at(4)), Removal::Done(RemovalOutcome::Removed));
     }
 
     #[test]
     fn a_backup_that_never_started_has_nothing_to_remove() {
-        let fresh = Leaving { archive: false, claim: ClaimState::Gone, ..LEAVING };
+        let fresh = DeletingBackup { archive: false, claim: ClaimState::Gone, ..DELETING };
         assert_eq!(removal(&fresh, at(1)), Removal::Done(RemovalOutcome::NothingToRemove));
     }
 
@@ -133,9 +136,10 @@ mod tests {
                     for job in
                         [RemovalJob::Absent, RemovalJob::Active, RemovalJob::Succeeded, RemovalJob::Failed]
                     {
-                        let leaving = Leaving { backup_job, archive, claim, removal: job, ..LEAVING };
-                        let end = removal(&leaving, at(REMOVAL_LIMIT_S + 1));
-                        assert!(matches!(end, Removal::Done(_)), "{leaving:?}");
+                        let deleting =
+                            DeletingBackup { backup_job, archive, claim, removal: job, ..DELETING };
+                        let end = removal(&deleting, at(REMOVAL_LIMIT_S + 1));
+                        assert!(matches!(end, Removal::Done(_)), "{deleting:?}");
                     }
                 }
             }
@@ -144,7 +148,7 @@ mod tests {
 
     #[test]
     fn a_removal_does_not_wait_for_a_deleted_claim() {
-        let gone = Leaving { claim: ClaimState::Gone, removal: RemovalJob::Active, ..LEAVING };
+        let gone = DeletingBackup { claim: ClaimState::Gone, removal: RemovalJob::Active, ..DELETING };
         assert_eq!(removal(&gone, at(1)), Removal::Done(RemovalOutcome::LeftBehind(LeftBehind::ClaimGone)));
     }
 }

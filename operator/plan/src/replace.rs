@@ -9,9 +9,9 @@
 use std::collections::BTreeSet;
 
 use crate::converge::{admit, correct_address, mark_as_used, remove_from, remove_lost_learners, set_voters};
-use crate::decide::raise;
+use crate::decide::raise_replicas;
 use crate::running::{Candidate, set_budget};
-use crate::update::{has_quorum_without, out, successor};
+use crate::update::{has_quorum_without, pending_removal, successor};
 use crate::{
     ClaimRetention, Decision, Desired, Discard, DiskState, EnsembleId, Fault, Leader, MemberId, Observed,
     Operation, OperationKind, PodState, Reason, Step,
@@ -19,7 +19,7 @@ use crate::{
 
 /// Returns the desired state, raised to three members while a single member has to be replaced. The additional members
 /// hold the data meanwhile.
-pub(crate) fn with_stand_ins(observed: &Observed, desired: &Desired) -> Desired {
+pub(crate) fn with_surge(observed: &Observed, desired: &Desired) -> Desired {
     let votes = observed.leader().is_some_and(|leader| leader.serving && leader.votes_at(0));
     let is_asked = observed.claims.get(&0).is_some_and(|claim| claim.replace_asked || claim.outdated);
     let is_due = is_asked || due_fault(observed, desired, 0) == Some(Fault::ClaimLost);
@@ -96,17 +96,17 @@ impl Replacement<'_> {
         claim.replace_asked
             || claim.outdated && !self.observed.class_missing
             || claim.leaving && !self.leader.votes_at(ordinal)
-            || due_fault(self.observed, self.desired, ordinal).is_some_and(|fault| !fault.spares_claim())
+            || due_fault(self.observed, self.desired, ordinal).is_some_and(|fault| !fault.can_reuse_claim())
     }
 
-    fn is_asked_or_due(&self, ordinal: u32) -> bool {
+    fn is_requested_or_due(&self, ordinal: u32) -> bool {
         let is_asked = self.observed.claims.get(&ordinal).is_some_and(|claim| claim.replace_asked);
         is_asked || due_fault(self.observed, self.desired, ordinal).is_some()
     }
 
     fn waiting_fault(&self, ordinal: u32) -> Option<Reason> {
-        let fault = self.observed.fault(ordinal).filter(|_| !self.is_asked_or_due(ordinal))?;
-        Some(Reason::Faulty { ordinal, fault, patience: fault.patience(self.desired.replace) })
+        let fault = self.observed.fault(ordinal).filter(|_| !self.is_requested_or_due(ordinal))?;
+        Some(Reason::Faulty { ordinal, fault, replace_after: fault.replace_after(self.desired.replace) })
     }
 
     /// Completes a joint change, unless it can be left to a scaling. A scaling completes its own joint change, but
@@ -126,14 +126,14 @@ impl Replacement<'_> {
             return Some(Decision::Wait(reason));
         }
         if voters.contains(&id) {
-            let is_urgent = !observed.works(leader, ordinal) && self.is_asked_or_due(ordinal);
+            let is_urgent = !observed.works(leader, ordinal) && self.is_requested_or_due(ordinal);
             if voters.len() == 1 || !is_urgent && self.has_vacancy() {
                 return None;
             }
-            let restarted = out(observed, self.latched, leader).map(|removal| removal.ordinal);
+            let restarted = pending_removal(observed, self.latched, leader).map(|removal| removal.ordinal);
             let others = (0..self.replicas()).filter(|other| *other != ordinal && leader.votes_at(*other));
             let ordinals: Vec<_> = others
-                .filter(|other| Some(*other) == restarted || !observed.is_well(leader, *other))
+                .filter(|other| Some(*other) == restarted || !observed.is_healthy(leader, *other))
                 .collect();
             let one_is_out = ordinals.iter().any(|other| *other < desired.replicas);
             if !has_quorum_without(observed, leader, id) || !is_urgent && one_is_out {
@@ -218,8 +218,11 @@ impl Replacement<'_> {
             true => Reason::CatchingUp { ordinals },
             false => Reason::PodsPending { ordinals },
         };
-        let preparations =
-            [raise(observed, end), remove_lost_learners(observed, leader), correct_address(observed, leader)];
+        let preparations = [
+            raise_replicas(observed, end),
+            remove_lost_learners(observed, leader),
+            correct_address(observed, leader),
+        ];
         let steps = preparations.into_iter().flatten().chain(admissions).chain(promotion);
         steps.chain(budget).chain([Decision::Wait(wait)]).min_by_key(|next| !makes_progress(next))
     }
@@ -257,7 +260,7 @@ fn obstacle(observed: &Observed, desired: &Desired, ordinal: u32) -> Option<Reas
 /// Returns the fault of a member if it has lasted long enough.
 pub(crate) fn due_fault(observed: &Observed, desired: &Desired, ordinal: u32) -> Option<Fault> {
     let fault = observed.fault(ordinal)?;
-    (*observed.fault_ages.get(&ordinal)? >= fault.patience(desired.replace)?).then_some(fault)
+    (*observed.fault_ages.get(&ordinal)? >= fault.replace_after(desired.replace)?).then_some(fault)
 }
 
 /// Whether the decision is a step or a wait for the budget. A new budget takes effect quickly, and another step could

@@ -24,7 +24,7 @@ pub struct Retention {
 
 /// A backup that a schedule has created.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Kept {
+pub struct ScheduledBackup {
     pub name: String,
     pub outcome: Outcome,
     /// The id of the ensemble whose data it holds, if it is known.
@@ -41,7 +41,7 @@ pub enum Outcome {
 }
 
 /// Returns the names of the backups to delete, oldest first.
-pub fn superfluous(backups: &[Kept], retention: &Retention, now: Timestamp) -> Vec<String> {
+pub fn expired_backups(backups: &[ScheduledBackup], retention: &Retention, now: Timestamp) -> Vec<String> {
     let mut succeeded = Vec::new();
     let mut failed = Vec::new();
     for backup in backups {
@@ -69,23 +69,29 @@ pub fn superfluous(backups: &[Kept], retention: &Retention, now: Timestamp) -> V
     let mut ended: Vec<_> = succeeded.into_iter().chain(failed).collect();
     ended.sort_unstable_by(by_age);
     wanted.extend(ended.last().map(|&(_, backup)| backup.name.as_str()));
-    let unwanted =
-        |(_, backup): &(Timestamp, &Kept)| !backup.referenced && !wanted.contains(backup.name.as_str());
+    let unwanted = |(_, backup): &(Timestamp, &ScheduledBackup)| {
+        !backup.referenced && !wanted.contains(backup.name.as_str())
+    };
     ended.into_iter().filter(unwanted).map(|(_, backup)| backup.name.clone()).collect()
 }
 
 /// Orders by age. Backups that ended in the same second are ordered by name, which contains the time of their slot.
-fn by_age((at, backup): &(Timestamp, &Kept), (other_at, other): &(Timestamp, &Kept)) -> std::cmp::Ordering {
+fn by_age(
+    (at, backup): &(Timestamp, &ScheduledBackup),
+    (other_at, other): &(Timestamp, &ScheduledBackup),
+) -> std::cmp::Ordering {
     (at, &backup.name).cmp(&(other_at, &other.name))
 }
 
-fn newest<'a>(backups: &mut [(Timestamp, &'a Kept)], count: u32) -> BTreeSet<&'a str> {
+fn newest<'a>(backups: &mut [(Timestamp, &'a ScheduledBackup)], count: u32) -> BTreeSet<&'a str> {
     backups.sort_unstable_by(by_age);
     let count = usize::try_from(count).unwrap_or(usize::MAX);
     backups.iter().rev().take(count).map(|(_, backup)| backup.name.as_str()).collect()
 }
 
-fn newest_of_each_ensemble<'a>(succeeded: &[(Timestamp, &'a Kept)]) -> impl Iterator<Item = &'a str> {
+fn newest_of_each_ensemble<'a>(
+    succeeded: &[(Timestamp, &'a ScheduledBackup)],
+) -> impl Iterator<Item = &'a str> {
     let mut newest = BTreeMap::new();
     for entry in succeeded {
         let known = newest.entry(&entry.1.ensemble_id).or_insert(entry);
@@ -108,12 +114,12 @@ mod tests {
         Timestamp::from_second(NOW_S - age_s).unwrap()
     }
 
-    fn kept(name: &str, outcome: Outcome) -> Kept {
-        Kept { name: name.to_owned(), outcome, ensemble_id: None, referenced: false }
+    fn kept(name: &str, outcome: Outcome) -> ScheduledBackup {
+        ScheduledBackup { name: name.to_owned(), outcome, ensemble_id: None, referenced: false }
     }
 
-    fn gone(backups: &[Kept], keep_last: Option<u32>, keep_within_s: Option<i64>) -> Vec<String> {
-        superfluous(backups, &Retention { keep_last, keep_within_s, failed_history_limit: 1 }, at(0))
+    fn gone(backups: &[ScheduledBackup], keep_last: Option<u32>, keep_within_s: Option<i64>) -> Vec<String> {
+        expired_backups(backups, &Retention { keep_last, keep_within_s, failed_history_limit: 1 }, at(0))
     }
 
     #[test]
@@ -135,8 +141,8 @@ mod tests {
             kept("running", Outcome::Unfinished),
             kept("good", Outcome::Succeeded { at: at(10) }),
         ];
-        assert_eq!(superfluous(&backups[..3], &retention, at(0)), ["older"]);
-        assert_eq!(superfluous(&backups, &retention, at(0)), ["older", "newer"]);
+        assert_eq!(expired_backups(&backups[..3], &retention, at(0)), ["older"]);
+        assert_eq!(expired_backups(&backups, &retention, at(0)), ["older", "newer"]);
     }
 
     #[test]
@@ -151,7 +157,7 @@ mod tests {
 
     #[test]
     fn backups_of_a_new_ensemble_never_displace_the_last_backup_of_a_lost_ensemble() {
-        let of = |id: &str, age| Kept {
+        let of = |id: &str, age| ScheduledBackup {
             ensemble_id: Some(id.to_owned()),
             ..kept(&format!("{id}-{age}"), Outcome::Succeeded { at: at(age) })
         };
@@ -199,17 +205,17 @@ mod tests {
             retention in any_retention(),
             shuffled in any::<prop::sample::Index>(),
         ) {
-            let mut backups: Vec<Kept> = drawn
+            let mut backups: Vec<ScheduledBackup> = drawn
                 .into_iter()
                 .enumerate()
                 .map(|(place, (outcome, ensemble_id, referenced))| {
-                    Kept { name: format!("b{place:02}"), outcome, ensemble_id, referenced }
+                    ScheduledBackup { name: format!("b{place:02}"), outcome, ensemble_id, referenced }
                 })
                 .collect();
-            let gone = superfluous(&backups, &retention, at(0));
-            let left = |backup: &&Kept| !gone.contains(&backup.name);
-            let succeeded = |backup: &Kept| matches!(backup.outcome, Outcome::Succeeded { .. });
-            let age = |backup: &Kept| match backup.outcome {
+            let gone = expired_backups(&backups, &retention, at(0));
+            let left = |backup: &&ScheduledBackup| !gone.contains(&backup.name);
+            let succeeded = |backup: &ScheduledBackup| matches!(backup.outcome, Outcome::Succeeded { .. });
+            let age = |backup: &ScheduledBackup| match backup.outcome {
                 Outcome::Succeeded { at } | Outcome::Failed { at } => NOW_S - at.as_second(),
                 Outcome::Unfinished => 0,
             };
@@ -243,9 +249,9 @@ mod tests {
                 let middle = shuffled.index(backups.len());
                 backups.rotate_left(middle);
             }
-            prop_assert_eq!(&superfluous(&backups, &retention, at(0)), &gone);
+            prop_assert_eq!(&expired_backups(&backups, &retention, at(0)), &gone);
             backups.retain(|backup| !gone.contains(&backup.name));
-            prop_assert!(superfluous(&backups, &retention, at(0)).is_empty());
+            prop_assert!(expired_backups(&backups, &retention, at(0)).is_empty());
         }
     }
 }

@@ -5,12 +5,12 @@
 //! the first one with a step begins. An operation that waits therefore never blocks the change that would end its wait.
 
 use crate::converge::{finish, mark_as_used, scale};
-use crate::decide::{kept_replicas, raise};
+use crate::decide::{kept_replicas, raise_replicas};
 use crate::hibernate::wake;
 use crate::leaderless::without_leader;
 use crate::replace::Replacement;
-use crate::template::{good_revision, put_back};
-use crate::update::{held_update, out, update};
+use crate::template::{good_revision, roll_back};
+use crate::update::{held_update, pending_removal, update};
 use crate::{
     Decision, Desired, EnsembleId, Leader, Observed, Operation, OperationKind, PodState, Reason, Step,
     min_available,
@@ -25,7 +25,7 @@ pub(crate) struct Candidate {
 }
 
 impl Candidate {
-    fn acts(&self) -> bool {
+    fn has_step(&self) -> bool {
         matches!(self.next, Decision::Act(_))
     }
 
@@ -48,7 +48,7 @@ pub(crate) fn run(
     }
     let leader = observed.leader();
     let replicas = leader.map_or_else(|| known_replicas(observed, latched), Leader::voting_replicas);
-    if let Some(step) = raise(observed, replicas).or_else(|| put_back(observed, latched)) {
+    if let Some(step) = raise_replicas(observed, replicas).or_else(|| roll_back(observed, latched)) {
         return step;
     }
     let Some(leader) = leader else {
@@ -61,7 +61,7 @@ pub(crate) fn run(
     if observed.update_revision.is_none() && !may_replace {
         return Decision::Wait(Reason::TemplatePending);
     }
-    if let Some(wait) = prove_template(observed, latched, leader) {
+    if let Some(wait) = verify_template(observed, latched, leader) {
         return wait;
     }
 
@@ -98,19 +98,20 @@ fn choose(replacement: &Replacement<'_>) -> Decision {
         && latched.is_some()
         && let Some(replicas) = leader.settled()
     {
-        if let Some(rest) = left_by_cancelled(observed, desired, latched, replicas) {
+        if let Some(rest) = cancelled_scale_up_cleanup(observed, desired, latched, replicas) {
             return Decision::Act(Step::Begin(Operation::new(rest, replicas, ensemble_id)));
         }
         return finish(observed, replicas, ensemble_id, leader);
     }
     let changes_voters = candidates.first().is_some_and(|candidate| candidate.kind != OperationKind::Update);
-    let passing = candidates.first().is_some_and(|candidate| passes(observed, leader, &candidate.next));
+    let passing =
+        candidates.first().is_some_and(|candidate| is_short_wait(observed, leader, &candidate.next));
     candidates.extend(others);
-    let acting = candidates.iter().position(Candidate::acts).filter(|_| !passing);
+    let acting = candidates.iter().position(Candidate::has_step).filter(|_| !passing);
     if acting.is_none()
         && !changes_voters
         && is_whole
-        && let Some(step) = upkeep(observed, desired, leader)
+        && let Some(step) = maintenance_step(observed, desired, leader)
     {
         return step;
     }
@@ -118,7 +119,7 @@ fn choose(replacement: &Replacement<'_>) -> Decision {
         |candidate: &&Candidate| matches!(&candidate.next, Decision::Wait(reason) if reason.needs_help());
     let help = candidates.iter().find(needs_help).map(|candidate| candidate.next.clone());
     match candidates.into_iter().nth(acting.unwrap_or(0)) {
-        Some(candidate) if candidate.acts() => take(candidate, observed, latched, leader, ensemble_id),
+        Some(candidate) if candidate.has_step() => take(candidate, observed, latched, leader, ensemble_id),
         Some(candidate) => {
             // The pod of this member must not be replaced, because its volume would be deleted with it.
             let members = leader.members.values().map(|member| member.ordinal + 1).fold(replicas, u32::max);
@@ -126,7 +127,7 @@ fn choose(replacement: &Replacement<'_>) -> Decision {
             help.or(leaving).unwrap_or(candidate.next)
         }
         None => move_leader(observed, desired, leader)
-            .unwrap_or_else(|| rest(observed, desired, leader, ensemble_id)),
+            .unwrap_or_else(|| steady_state(observed, desired, leader, ensemble_id)),
     }
 }
 
@@ -140,7 +141,7 @@ fn move_leader(observed: &Observed, desired: &Desired, leader: &Leader) -> Optio
 
 /// Returns the operation that cleans up after a scale-up that was cancelled during hibernation. It removes pods and
 /// claims that never belonged to a member.
-fn left_by_cancelled(
+fn cancelled_scale_up_cleanup(
     observed: &Observed,
     desired: &Desired,
     latched: Option<&Operation>,
@@ -169,7 +170,7 @@ pub(crate) fn known_replicas(observed: &Observed, latched: Option<&Operation>) -
 /// A new budget takes effect within moments. Any other wait may last until another operation acts: for example, new
 /// members may find no node until the present ones run with the corrected template. The exception is a single voter:
 /// updating it interrupts all clients, so new members first get time to join.
-fn passes(observed: &Observed, leader: &Leader, next: &Decision) -> bool {
+fn is_short_wait(observed: &Observed, leader: &Leader, next: &Decision) -> bool {
     match next {
         Decision::Wait(Reason::BudgetPending) => true,
         Decision::Wait(Reason::CatchingUp { ordinals } | Reason::PodsPending { ordinals }) => {
@@ -194,14 +195,14 @@ fn take(
     }
     Decision::Act(Step::Begin(Operation {
         good: good_revision(observed).or_else(|| latched?.good.clone()),
-        removal: out(observed, latched, leader).cloned(),
+        removal: pending_removal(observed, latched, leader).cloned(),
         ..Operation::new(candidate.kind, candidate.replicas, ensemble_id)
     }))
 }
 
 /// Waits until a pod has become ready with the template used at wake-up, or until the deadline has passed. Members can
 /// elect a leader earlier, but the previous template must stay latched so that it can be restored.
-fn prove_template(observed: &Observed, latched: Option<&Operation>, leader: &Leader) -> Option<Decision> {
+fn verify_template(observed: &Observed, latched: Option<&Operation>, leader: &Leader) -> Option<Decision> {
     let good = latched.filter(|latched| latched.kind == OperationKind::Wake)?.good.as_ref()?;
     let is_new = observed.update_revision.as_ref() != Some(good);
     let is_tried = observed.outdated(u32::MAX).next().is_none();
@@ -213,7 +214,7 @@ fn prove_template(observed: &Observed, latched: Option<&Operation>, leader: &Lea
 }
 
 /// Returns a step that the present members need, independent of the next operation.
-fn upkeep(observed: &Observed, desired: &Desired, leader: &Leader) -> Option<Decision> {
+fn maintenance_step(observed: &Observed, desired: &Desired, leader: &Leader) -> Option<Decision> {
     set_budget(observed, desired, leader).or_else(|| {
         let (from, to) = (observed.stateful_set, leader.settled()?);
         (from != Some(to)).then_some(Decision::Act(Step::SetReplicas { from, to }))
@@ -228,7 +229,12 @@ pub(crate) fn set_budget(observed: &Observed, desired: &Desired, leader: &Leader
 }
 
 /// Returns the result if the spec asks for no change: `Done` if all members are well.
-fn rest(observed: &Observed, desired: &Desired, leader: &Leader, ensemble_id: EnsembleId) -> Decision {
+fn steady_state(
+    observed: &Observed,
+    desired: &Desired,
+    leader: &Leader,
+    ensemble_id: EnsembleId,
+) -> Decision {
     let replicas = leader.voting_replicas();
     if let Some(unusable) = observed.unusable(leader, replicas) {
         return Decision::Wait(unusable);
@@ -240,19 +246,19 @@ fn rest(observed: &Observed, desired: &Desired, leader: &Leader, ensemble_id: En
     if !silent.is_empty() {
         return Decision::Wait(Reason::PodsPending { ordinals: silent });
     }
-    let behind: Vec<_> = (0..replicas).filter(|ordinal| !observed.is_well(leader, *ordinal)).collect();
+    let behind: Vec<_> = (0..replicas).filter(|ordinal| !observed.is_healthy(leader, *ordinal)).collect();
     if !behind.is_empty() {
         return Decision::Wait(Reason::CatchingUp { ordinals: behind });
     }
     // A user may have created a new claim for a volume that was kept. It needs its marks.
     mark_as_used(observed, replicas, ensemble_id)
-        .or_else(|| unmet(observed, desired, leader).map(Decision::Wait))
+        .or_else(|| unmet_requirement(observed, desired, leader).map(Decision::Wait))
         .or_else(|| observed.due_apply_level.map(|to| Decision::Act(Step::RaiseApplyLevel { to })))
         .unwrap_or(Decision::Done)
 }
 
 /// Returns the part of the spec that healthy members do not meet yet.
-fn unmet(observed: &Observed, desired: &Desired, leader: &Leader) -> Option<Reason> {
+fn unmet_requirement(observed: &Observed, desired: &Desired, leader: &Leader) -> Option<Reason> {
     let changing = observed.claims.range(..leader.voting_replicas()).filter(|(_, claim)| claim.changing);
     let ordinals: Vec<_> = changing.map(|(ordinal, _)| *ordinal).collect();
     let reasons = [

@@ -37,7 +37,7 @@ pub struct Progress {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Turn {
+pub enum ScheduleAction {
     /// Create the backup of this slot now.
     Start(Timestamp),
     /// The starting deadline of this slot has passed.
@@ -51,29 +51,29 @@ pub enum Turn {
 }
 
 /// Returns what to do at the time `now`.
-pub fn turn(timetable: &Timetable, progress: &Progress, now: Timestamp) -> Turn {
+pub fn turn(timetable: &Timetable, progress: &Progress, now: Timestamp) -> ScheduleAction {
     if progress.settled.is_some_and(|settled| settled > now) {
-        return Turn::Pass(now);
+        return ScheduleAction::Pass(now);
     }
     let at_once = timetable.immediate && progress.settled.is_none();
     let since = progress.settled.unwrap_or(progress.created);
     let due = match timetable.cron.latest(since, now, &timetable.zone) {
         None if at_once => progress.created,
-        None => return Turn::Rest,
+        None => return ScheduleAction::Rest,
         Some(slot) => slot,
     };
     if timetable.suspend {
         // The immediate backup is not skipped: it is made when the schedule is resumed.
-        return if at_once { Turn::Rest } else { Turn::Pass(due) };
+        return if at_once { ScheduleAction::Rest } else { ScheduleAction::Pass(due) };
     }
     let late_s = now.as_second().saturating_sub(due.as_second());
     let too_late = timetable.starting_deadline_s.is_some_and(|limit| late_s > i64::from(limit));
     if too_late && !at_once {
-        Turn::Miss(due)
+        ScheduleAction::Miss(due)
     } else if progress.under_way {
-        Turn::Hold(due)
+        ScheduleAction::Hold(due)
     } else {
-        Turn::Start(due)
+        ScheduleAction::Start(due)
     }
 }
 
@@ -123,48 +123,48 @@ mod tests {
     #[test]
     fn a_slot_starts_once() {
         let (timetable, mut progress) = hourly();
-        assert_eq!(turn(&timetable, &progress, at("08:59:59")), Turn::Rest);
-        assert_eq!(turn(&timetable, &progress, at("09:00:00")), Turn::Start(at("09:00:00")));
+        assert_eq!(turn(&timetable, &progress, at("08:59:59")), ScheduleAction::Rest);
+        assert_eq!(turn(&timetable, &progress, at("09:00:00")), ScheduleAction::Start(at("09:00:00")));
         progress.settled = Some(at("09:00:00"));
-        assert_eq!(turn(&timetable, &progress, at("09:00:01")), Turn::Rest);
+        assert_eq!(turn(&timetable, &progress, at("09:00:01")), ScheduleAction::Rest);
         assert_eq!(next_slot(&timetable, at("09:00:01")), Some(at("10:00:00")));
     }
 
     #[test]
     fn only_the_newest_due_slot_starts_and_only_within_the_starting_deadline() {
         let (mut timetable, progress) = hourly();
-        assert_eq!(turn(&timetable, &progress, at("13:10:00")), Turn::Start(at("13:00:00")));
-        assert_eq!(turn(&timetable, &progress, at("13:15:01")), Turn::Miss(at("13:00:00")));
+        assert_eq!(turn(&timetable, &progress, at("13:10:00")), ScheduleAction::Start(at("13:00:00")));
+        assert_eq!(turn(&timetable, &progress, at("13:15:01")), ScheduleAction::Miss(at("13:00:00")));
         timetable.starting_deadline_s = None;
-        assert_eq!(turn(&timetable, &progress, at("13:59:00")), Turn::Start(at("13:00:00")));
+        assert_eq!(turn(&timetable, &progress, at("13:59:00")), ScheduleAction::Start(at("13:00:00")));
     }
 
     #[test]
     fn a_running_backup_makes_the_slot_wait_until_it_is_too_late() {
         let (timetable, mut progress) = hourly();
         progress.under_way = true;
-        assert_eq!(turn(&timetable, &progress, at("09:00:10")), Turn::Hold(at("09:00:00")));
-        assert_eq!(turn(&timetable, &progress, at("09:15:10")), Turn::Miss(at("09:00:00")));
+        assert_eq!(turn(&timetable, &progress, at("09:00:10")), ScheduleAction::Hold(at("09:00:00")));
+        assert_eq!(turn(&timetable, &progress, at("09:15:10")), ScheduleAction::Miss(at("09:00:00")));
     }
 
     #[test]
     fn a_clock_that_was_a_year_ahead_stops_no_backup() {
         let (timetable, mut progress) = hourly();
         progress.settled = Some("2027-06-01T09:00:00Z".parse().unwrap());
-        assert_eq!(turn(&timetable, &progress, at("09:30:00")), Turn::Pass(at("09:30:00")));
+        assert_eq!(turn(&timetable, &progress, at("09:30:00")), ScheduleAction::Pass(at("09:30:00")));
         progress.settled = Some(at("09:30:00"));
-        assert_eq!(turn(&timetable, &progress, at("10:00:00")), Turn::Start(at("10:00:00")));
+        assert_eq!(turn(&timetable, &progress, at("10:00:00")), ScheduleAction::Start(at("10:00:00")));
     }
 
     #[test]
     fn slots_that_pass_while_suspended_are_skipped() {
         let (mut timetable, mut progress) = hourly();
         timetable.suspend = true;
-        assert_eq!(turn(&timetable, &progress, at("09:00:10")), Turn::Pass(at("09:00:00")));
+        assert_eq!(turn(&timetable, &progress, at("09:00:10")), ScheduleAction::Pass(at("09:00:00")));
         assert_eq!(next_slot(&timetable, at("09:00:10")), None);
         progress.settled = Some(at("09:00:00"));
         timetable.suspend = false;
-        assert_eq!(turn(&timetable, &progress, at("09:00:20")), Turn::Rest);
+        assert_eq!(turn(&timetable, &progress, at("09:00:20")), ScheduleAction::Rest);
     }
 
     #[test]
@@ -172,12 +172,12 @@ mod tests {
         let (mut timetable, mut progress) = hourly();
         timetable.immediate = true;
         timetable.suspend = true;
-        assert_eq!(turn(&timetable, &progress, at("08:31:00")), Turn::Rest);
-        assert_eq!(turn(&timetable, &progress, at("09:31:00")), Turn::Rest);
+        assert_eq!(turn(&timetable, &progress, at("08:31:00")), ScheduleAction::Rest);
+        assert_eq!(turn(&timetable, &progress, at("09:31:00")), ScheduleAction::Rest);
         timetable.suspend = false;
-        assert_eq!(turn(&timetable, &progress, at("08:59:00")), Turn::Start(at("08:30:00")));
+        assert_eq!(turn(&timetable, &progress, at("08:59:00")), ScheduleAction::Start(at("08:30:00")));
         progress.settled = Some(at("08:30:00"));
-        assert_eq!(turn(&timetable, &progress, at("08:59:00")), Turn::Rest);
+        assert_eq!(turn(&timetable, &progress, at("08:59:00")), ScheduleAction::Rest);
     }
 
     #[test]

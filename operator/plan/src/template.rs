@@ -27,7 +27,7 @@ pub(crate) fn renew_stuck(
                 Some(voter) => !leader.serving && has_quorum_without(observed, leader, voter),
                 None => ordinal < desired.replicas,
             };
-            may_go && !observed.is_well(leader, ordinal)
+            may_go && !observed.is_healthy(leader, ordinal)
         }
         None => is_stuck(observed, latched, ordinal, pod) && may_try(observed, ordinal),
     };
@@ -80,7 +80,7 @@ fn holds_data(observed: &Observed, ordinal: u32) -> bool {
 
 /// Restores the last good template. This happens if a voter with the present template was not ready within its
 /// deadline, or got no pod at all, and no other pod shows that the template works.
-pub(crate) fn put_back(observed: &Observed, latched: Option<&Operation>) -> Option<Decision> {
+pub(crate) fn roll_back(observed: &Observed, latched: Option<&Operation>) -> Option<Decision> {
     // If a template was already restored, the present template has worked before, so only a change of the spec can
     // help.
     let target = observed.update_revision.as_ref().filter(|_| !observed.put_back)?;
@@ -136,7 +136,7 @@ pub(crate) fn proven_revision(observed: &Observed) -> Option<Revision> {
 fn most_used<'a>(observed: &Observed, pods: impl Iterator<Item = (u32, &'a Pod)>) -> Option<Revision> {
     // Right after a start, no pod has been ready for long enough. Without a leader, none can be ready.
     let works = |ordinal| match observed.leader() {
-        Some(leader) => observed.is_well(leader, ordinal),
+        Some(leader) => observed.is_healthy(leader, ordinal),
         None => observed.disks.contains_key(&ordinal),
     };
     let working = pods.filter(|(ordinal, pod)| pod.state == PodState::Settled || works(*ordinal));

@@ -20,7 +20,7 @@ pub(crate) fn update(
     leader: &Leader,
 ) -> Option<Candidate> {
     let replicas = leader.voting_replicas();
-    let next = match out(observed, latched, leader) {
+    let next = match pending_removal(observed, latched, leader) {
         // If the new pod has an outdated template too, it is replaced without waiting for it. The leader is replaced
         // last, unless it is the only member, or its pod does not become ready, for example because of a sidecar.
         Some(out) => {
@@ -48,7 +48,7 @@ pub(crate) fn update(
 /// Returns the last removal if its member is not back yet. Back means: on the same disk, ready, and in sync up to the
 /// latched index. The member also counts as back if its pod was not removed after all, or if it has left the ensemble
 /// or lost its disk or node.
-pub(crate) fn out<'a>(
+pub(crate) fn pending_removal<'a>(
     observed: &Observed,
     latched: Option<&'a Operation>,
     leader: &Leader,

@@ -13,9 +13,9 @@ use crate::certificates::not_after;
 use crate::ensemble::Ensemble;
 use crate::names::SECURE_CLIENT_PORT;
 use crate::observe::Observation;
-use crate::rest;
+use crate::requeue;
+use crate::status::diagnosis::shortened;
 use crate::status::keep_unchanged;
-use crate::status::trouble::shortened;
 
 pub struct Report {
     pub status: AccessStatus,
@@ -69,8 +69,8 @@ impl Report {
     }
 
     /// Returns the pause until the sources are read again. No watch reports a changed Secret.
-    pub fn rest(status: &ZkEnsembleStatus, now: Timestamp) -> Option<Duration> {
-        rest::until_true(&status.conditions, condition::ACCESS_READY, now)
+    pub fn requeue_after(status: &ZkEnsembleStatus, now: Timestamp) -> Option<Duration> {
+        requeue::until_true(&status.conditions, condition::ACCESS_READY, now)
     }
 
     fn verdict(&self) -> (bool, &'static str, String) {

@@ -8,7 +8,7 @@ use zke_admin::v1::{RecoverRequest, SetAsideRequest};
 use zke_plan::{ClaimRetention, Discard, EnsembleId, MemberId};
 
 use crate::act::Actor;
-use crate::apply::as_operator;
+use crate::apply::patch_params;
 use crate::claims::volume_name;
 use crate::error::Error;
 
@@ -21,7 +21,7 @@ impl Actor<'_> {
         {
             let patch = Patch::Merge(json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}}));
             let kept =
-                Api::<PersistentVolume>::all(self.client.clone()).patch(name, &as_operator(), &patch).await;
+                Api::<PersistentVolume>::all(self.client.clone()).patch(name, &patch_params(), &patch).await;
             kept.map_err(Error::kubernetes(format!(
                 "setting the reclaim policy of PersistentVolume {name} to Retain"
             )))?;

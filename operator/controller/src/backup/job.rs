@@ -66,7 +66,7 @@ pub fn backup(request: &Request, ensemble: &Ensemble, member: &str, now: Timesta
 
 /// Gives the Job the image and the nodes of a member that works. After a failed update, the spec still has the image
 /// and the nodes that do not work.
-pub fn run_like(job: &mut Job, member: &Pod) {
+pub fn copy_image_and_placement(job: &mut Job, member: &Pod) {
     let own = job.spec.as_mut().and_then(|spec| spec.template.spec.as_mut());
     let Some((own, theirs)) = own.zip(member.spec.as_ref()) else { return };
     job::inherit(own, theirs);

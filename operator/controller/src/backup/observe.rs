@@ -41,7 +41,7 @@ impl Observation {
         }
         observation.ensemble = ensemble(client, request).await?;
         if observation.ensemble.is_some() {
-            observation.rivals = rivals(client, request).await?;
+            observation.rivals = competing_backups(client, request).await?;
         }
         Ok(observation)
     }
@@ -85,7 +85,7 @@ impl Observation {
 
     /// Returns the input for the decision.
     pub fn attempt<'a>(&'a self, request: &Request, sources: &'a [Source<'a>]) -> Attempt<'a> {
-        let rivals: Vec<_> = self.rivals.iter().map(rival).collect();
+        let rivals: Vec<_> = self.rivals.iter().map(other_backup).collect();
         Attempt {
             deadline: request.deadline(),
             started: request.status.job.is_some(),
@@ -153,7 +153,7 @@ pub async fn ensemble(client: &Client, request: &Request) -> Result<Option<Ensem
 }
 
 /// Returns the unfinished backups for the same claim. A backup that cannot be read does not count.
-async fn rivals(client: &Client, request: &Request) -> Result<Vec<ZkBackup>, Error> {
+async fn competing_backups(client: &Client, request: &Request) -> Result<Vec<ZkBackup>, Error> {
     let backups: Api<DeserializeGuard<ZkBackup>> = Api::namespaced(client.clone(), &request.namespace);
     let all = backups.list(&ListParams::default()).await.map_err(Error::kubernetes("listing the backups"))?;
     let unfinished = |backup: &ZkBackup| {
@@ -170,7 +170,7 @@ async fn rivals(client: &Client, request: &Request) -> Result<Vec<ZkBackup>, Err
         .collect())
 }
 
-fn rival(backup: &ZkBackup) -> OtherBackup<'_> {
+fn other_backup(backup: &ZkBackup) -> OtherBackup<'_> {
     let status = backup.status.as_ref();
     let running = status.is_some_and(|status| status.phase == Some(BackupPhase::Running));
     let mut conditions = status.into_iter().flat_map(|status| &status.conditions);
@@ -178,9 +178,9 @@ fn rival(backup: &ZkBackup) -> OtherBackup<'_> {
     OtherBackup {
         name: backup.metadata.name.as_deref().unwrap_or_default(),
         created: backup.metadata.creation_timestamp.as_ref().map_or(jiff::Timestamp::MAX, |time| time.0),
-        standing: match waits_for {
+        queue_state: match waits_for {
             _ if running => QueueState::Running,
-            Some(condition) => Waiting::standing(&condition.reason),
+            Some(condition) => Waiting::queue_state(&condition.reason),
             None => QueueState::InLine,
         },
     }

@@ -27,23 +27,25 @@ pub fn next(
     recall_job(&mut status, request, observation);
     let mut report = Report { request, status, now };
     match verdict {
-        Verdict::Wait(waiting) => report.goes_on(BackupPhase::Pending, waiting.name(), waiting.to_string()),
+        Verdict::Wait(waiting) => {
+            report.set_active_phase(BackupPhase::Pending, waiting.name(), waiting.to_string())
+        }
         // This is reported when the Job has been observed.
         Verdict::Start(_) => {}
         Verdict::Running => {
             let member = report.status.member.as_deref().unwrap_or("a member");
-            let message = outcome::hindrance(&observation.pods, observation.obstacle.as_deref())
+            let message = outcome::blocking_problem(&observation.pods, observation.obstacle.as_deref())
                 .unwrap_or_else(|| format!("a snapshot is being taken from {member}"));
-            report.goes_on(BackupPhase::Running, "Running", message);
+            report.set_active_phase(BackupPhase::Running, "Running", message);
         }
         Verdict::Succeeded => {
             let ensemble_id = report.status.ensemble_id.clone().unwrap_or_default();
             match outcome::artifact(&observation.pods, &request.archive_path(&ensemble_id), &ensemble_id) {
                 Ok(artifact) => report.succeeded(artifact),
-                Err(complaint) => report.failed(&complaint),
+                Err(failure) => report.failed(&failure),
             }
         }
-        Verdict::Failed(failure) => report.failed(&complaint(request, observation, *failure)),
+        Verdict::Failed(failure) => report.failed(&job_failure(request, observation, *failure)),
     }
     report.status
 }
@@ -51,12 +53,12 @@ pub fn next(
 /// Returns the status of a backup that could not be observed. Its phase stays the same.
 pub fn observation_failed(request: &Request, error: &Error, now: Timestamp) -> ZkBackupStatus {
     let mut report = Report { request, status: request.status.clone(), now };
-    report.goes_on(request.phase(), error.reason(), error.chain());
+    report.set_active_phase(request.phase(), error.reason(), error.chain());
     report.status
 }
 
 /// Returns the event about a change, if there is one.
-pub fn news(before: &ZkBackupStatus, after: &ZkBackupStatus) -> Option<Event> {
+pub fn events_for_change(before: &ZkBackupStatus, after: &ZkBackupStatus) -> Option<Event> {
     let ready = |status: &ZkBackupStatus| {
         status.conditions.iter().find(|condition| condition.type_ == condition::READY).cloned()
     };
@@ -81,9 +83,9 @@ fn recall_job(status: &mut ZkBackupStatus, request: &Request, observation: &Obse
     status.image = containers.find(|container| container.name == CONTAINER).and_then(|it| it.image.clone());
 }
 
-fn complaint(request: &Request, observation: &Observation, failure: Failure) -> JobFailure {
+fn job_failure(request: &Request, observation: &Observation, failure: Failure) -> JobFailure {
     let failed = match failure {
-        Failure::Job => observation.own_job(request).map(|job| outcome::complaint_of(job, &observation.pods)),
+        Failure::Job => observation.own_job(request).map(|job| outcome::failure_of(job, &observation.pods)),
         Failure::Lost => Some(JobFailure {
             reason: "Lost".to_owned(),
             message: format!("Job {} was removed before its result was read", request.job()),
@@ -98,7 +100,7 @@ fn complaint(request: &Request, observation: &Observation, failure: Failure) -> 
         Failure::DeadlineExceeded => None,
     };
     // The Job controller's message about the deadline does not mention what the Job was waiting for.
-    failed.filter(|complaint| complaint.reason != "DeadlineExceeded").unwrap_or_else(|| {
+    failed.filter(|failure| failure.reason != "DeadlineExceeded").unwrap_or_else(|| {
         let mut message = format!("not done within {} s", request.spec.deadline_seconds);
         let conditions = &request.status.conditions;
         if let Some(last) = conditions.iter().find(|condition| condition.type_ == condition::READY) {
@@ -115,7 +117,7 @@ struct Report<'a> {
 }
 
 impl Report<'_> {
-    fn goes_on(&mut self, phase: BackupPhase, reason: &str, message: String) {
+    fn set_active_phase(&mut self, phase: BackupPhase, reason: &str, message: String) {
         self.status.phase = Some(phase);
         self.set(condition::READY, false, reason, message.clone());
         self.set(condition::RECONCILING, true, reason, message);
@@ -124,17 +126,17 @@ impl Report<'_> {
     fn succeeded(&mut self, artifact: zke_api::Artifact) {
         let message = format!("{} contains the data up to zxid {}", artifact.path, artifact.zxid);
         self.status.artifact = Some(artifact);
-        self.ends(BackupPhase::Succeeded);
+        self.set_final_phase(BackupPhase::Succeeded);
         self.set(condition::READY, true, "Succeeded", message);
     }
 
-    fn failed(&mut self, complaint: &JobFailure) {
-        self.ends(BackupPhase::Failed);
-        self.set(condition::READY, false, &complaint.reason, complaint.message.clone());
-        self.set(condition::STALLED, true, &complaint.reason, complaint.message.clone());
+    fn failed(&mut self, failure: &JobFailure) {
+        self.set_final_phase(BackupPhase::Failed);
+        self.set(condition::READY, false, &failure.reason, failure.message.clone());
+        self.set(condition::STALLED, true, &failure.reason, failure.message.clone());
     }
 
-    fn ends(&mut self, phase: BackupPhase) {
+    fn set_final_phase(&mut self, phase: BackupPhase) {
         self.status.phase = Some(phase);
         self.status.completion_time = Some(Time(self.now));
         condition::clear(&mut self.status.conditions, condition::RECONCILING);

@@ -137,7 +137,7 @@ fn a_backup_job_uses_the_image_of_its_member_even_if_the_spec_differs() {
     let mut job = job::backup(&request(), &ensemble(), "shop-2", at(45));
     let containers = json!([{"name": "proxy"}, {"name": "zkd", "image": "r.example/zkd:1"}]);
     let member = serde_json::from_value(json!({"metadata": {}, "spec": {"containers": containers}})).unwrap();
-    job::run_like(&mut job, &member);
+    job::copy_image_and_placement(&mut job, &member);
     let pod = job.spec.unwrap().template.spec.unwrap();
     assert_eq!(pod.containers[0].image.as_deref(), Some("r.example/zkd:1"));
     assert_eq!(pod.node_selector, None);
@@ -323,7 +323,7 @@ fn each_change_is_one_event() {
     assert!(holds(&missing, condition::RECONCILING));
     let running = seen(&request, Some(made()), Vec::new(), 2);
     let lost = seen(&Request { status: running.clone(), ..request.clone() }, None, Vec::new(), 3);
-    let reason = |before, after| status::news(before, after).map(|event| event.reason);
+    let reason = |before, after| status::events_for_change(before, after).map(|event| event.reason);
     assert_eq!(reason(&nothing, &missing).as_deref(), Some("EnsembleMissing"));
     assert_eq!(reason(&missing, &missing), None);
     assert_eq!(reason(&missing, &running).as_deref(), Some("Running"));

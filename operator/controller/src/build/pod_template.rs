@@ -117,7 +117,7 @@ fn container(ensemble: &Ensemble) -> Container {
 /// Returns the user's requests and limits, with a default request for each resource that has neither. No request
 /// therefore exceeds a limit. Where there is only a limit, Kubernetes requests the same amount.
 pub fn resources(asked: &Resources) -> ResourceRequirements {
-    let mut resources = asked_resources(asked);
+    let mut resources = requested_resources(asked);
     for (name, amount) in DEFAULT_REQUESTS {
         if !asked.requests.contains_key(name) && !asked.limits.contains_key(name) {
             let requests = resources.requests.get_or_insert_default();
@@ -128,7 +128,7 @@ pub fn resources(asked: &Resources) -> ResourceRequirements {
 }
 
 /// Returns what the user asks for, without defaults.
-pub fn asked_resources(asked: &Resources) -> ResourceRequirements {
+pub fn requested_resources(asked: &Resources) -> ResourceRequirements {
     let quantities = |amounts: &BTreeMap<String, zke_api::Quantity>| {
         let amounts = amounts.iter().map(|(name, amount)| (name.clone(), amount.into()));
         Some(amounts.collect()).filter(|amounts: &BTreeMap<_, _>| !amounts.is_empty())

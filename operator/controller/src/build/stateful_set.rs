@@ -40,7 +40,7 @@ pub fn stateful_set(
     let mut metadata = ensemble.metadata(ensemble.names.stateful_set());
     let asked = match live {
         Some(set) => set.annotations().get(CLAIMS_ANNOTATION).cloned(),
-        None => Some(asked_of_claims(ensemble)),
+        None => Some(claim_settings(ensemble)),
     };
     let annotations = asked.map(|asked| (CLAIMS_ANNOTATION.to_owned(), asked)).into_iter();
     let mark = (TEMPLATE_ANNOTATION.to_owned(), template.mark.clone());
@@ -96,7 +96,7 @@ pub fn next(
 /// Whether the claim settings of the spec have changed since the set was created.
 pub fn has_outdated_claims(ensemble: &Ensemble, set: &StatefulSet) -> bool {
     if let Some(asked) = set.annotations().get(CLAIMS_ANNOTATION) {
-        return *asked != asked_of_claims(ensemble);
+        return *asked != claim_settings(ensemble);
     }
     // Release 0.1 did not write the annotation.
     let settings = |claim: &PersistentVolumeClaim| {
@@ -107,7 +107,7 @@ pub fn has_outdated_claims(ensemble: &Ensemble, set: &StatefulSet) -> bool {
     template.is_some_and(|template| settings(template) != settings(&claim_template(ensemble)))
 }
 
-fn asked_of_claims(ensemble: &Ensemble) -> String {
+fn claim_settings(ensemble: &Ensemble) -> String {
     let storage = &ensemble.spec.storage;
     let metadata = &storage.claim_metadata;
     let asked = (&storage.size, &storage.storage_class_name, &metadata.labels, &metadata.annotations);

@@ -69,7 +69,7 @@ pub fn artifact(pods: &[Pod], path: &str, ensemble_id: &str) -> Result<Artifact,
     let reports = newest_first(pods).into_iter().filter_map(|pod| read(terminated(pod)?));
     let report = reports.into_iter().find(|report| report.result == ReportResult::Succeeded);
     let Some(artifact) = report.and_then(|report| report.artifact) else {
-        return Err(complaint(
+        return Err(job_failure(
             "ReportMissing",
             "the Job has succeeded, but the pod that held its report is gone; make another backup",
         ));
@@ -79,11 +79,11 @@ pub fn artifact(pods: &[Pod], path: &str, ensemble_id: &str) -> Result<Artifact,
     if artifact.ensemble_id != ensemble_id {
         let message =
             format!("a snapshot of ensemble {} instead of {ensemble_id} was made", artifact.ensemble_id);
-        return Err(complaint("WrongEnsemble", message));
+        return Err(job_failure("WrongEnsemble", message));
     }
     if artifact.path != path || !is_sha256 {
         let message = format!("the Job's report names {} with sha256 {}", artifact.path, artifact.sha256);
-        return Err(complaint("ReportUnreadable", message));
+        return Err(job_failure("ReportUnreadable", message));
     }
     Ok(artifact)
 }
@@ -99,25 +99,25 @@ pub fn position(pods: &[Pod]) -> Option<Position> {
 }
 
 /// Returns why a Job has failed: according to its own report, or else to the way its last pod ended.
-pub fn complaint_of(job: &Job, pods: &[Pod]) -> JobFailure {
+pub fn failure_of(job: &Job, pods: &[Pod]) -> JobFailure {
     let failed = finished(job, "Failed");
     let reason = failed.and_then(|condition| condition.reason.as_deref()).unwrap_or("JobFailed");
     if reason != "DeadlineExceeded"
-        && let Some(complaint) = newest_first(pods).into_iter().find_map(reported_failure)
+        && let Some(failure) = newest_first(pods).into_iter().find_map(reported_failure)
     {
-        return complaint;
+        return failure;
     }
     let message = failed.and_then(|condition| condition.message.as_deref()).unwrap_or("the Job has failed");
-    complaint(reason, message)
+    job_failure(reason, message)
 }
 
 /// Returns the problem that blocks the Job, if any: a claim that does not exist, an image that cannot be pulled, or a
 /// failed attempt. `told` is a problem that only events reported.
-pub fn hindrance(pods: &[Pod], told: Option<&str>) -> Option<String> {
+pub fn blocking_problem(pods: &[Pod], told: Option<&str>) -> Option<String> {
     let pods = newest_first(pods);
     let Some(newest) = pods.first() else { return told.map(str::to_owned) };
-    if let Some(complaint) = reported_failure(newest) {
-        return Some(format!("will be tried again: {}: {}", complaint.reason, complaint.message));
+    if let Some(failure) = reported_failure(newest) {
+        return Some(format!("will be tried again: {}: {}", failure.reason, failure.message));
     }
     let status = newest.status.as_ref()?;
     let unscheduled = status.conditions.iter().flatten().find(|condition| {
@@ -141,7 +141,7 @@ fn reported_failure(pod: &Pod) -> Option<JobFailure> {
     let terminated = terminated(pod);
     if let Some(report) = terminated.and_then(read) {
         return (report.result == ReportResult::Failed)
-            .then(|| complaint(word(&report.reason), report.message));
+            .then(|| job_failure(valid_reason(&report.reason), report.message));
     }
     if terminated.is_none() && status.phase.as_deref() != Some("Failed") {
         return None;
@@ -150,15 +150,15 @@ fn reported_failure(pod: &Pod) -> Option<JobFailure> {
     // The reason from the node (Evicted, Shutdown, …) explains more than the signal that ended the process.
     if let Some(reason) = status.reason.as_deref() {
         let message = status.message.as_deref().unwrap_or("no details are known");
-        return Some(complaint(word(reason), format!("pod {name} was ended: {message}")));
+        return Some(job_failure(valid_reason(reason), format!("pod {name} was ended: {message}")));
     }
     let Some(terminated) = terminated else {
-        return Some(complaint("PodDied", format!("pod {name} failed before it started")));
+        return Some(job_failure("PodDied", format!("pod {name} failed before it started")));
     };
     let code = terminated.exit_code;
     let reason = match terminated.reason.as_deref() {
         None | Some("Error" | "Completed") => "PodDied",
-        Some(reason) => word(reason),
+        Some(reason) => valid_reason(reason),
     };
     let mut message = format!("pod {name} ended without a report, with exit code {code}");
     if let Some(signal) = terminated.signal.or_else(|| (code > 128).then(|| code - 128)) {
@@ -167,7 +167,7 @@ fn reported_failure(pod: &Pod) -> Option<JobFailure> {
     if let Some(last) = terminated.message.as_deref().and_then(|text| text.trim().lines().last()) {
         message += &format!(": {last}");
     }
-    Some(complaint(reason, message))
+    Some(job_failure(reason, message))
 }
 
 fn read(terminated: &ContainerStateTerminated) -> Option<Report> {
@@ -196,12 +196,12 @@ fn finished<'a>(job: &'a Job, type_: &str) -> Option<&'a JobCondition> {
     conditions.find(|condition| condition.type_ == type_ && condition.status == "True")
 }
 
-fn complaint(reason: &str, message: impl Into<String>) -> JobFailure {
+fn job_failure(reason: &str, message: impl Into<String>) -> JobFailure {
     JobFailure { reason: reason.to_owned(), message: message.into() }
 }
 
 /// Returns the reason if the API server accepts it in a condition, and a general one otherwise.
-fn word(reason: &str) -> &str {
+fn valid_reason(reason: &str) -> &str {
     let begins = reason.bytes().next().is_some_and(|byte| byte.is_ascii_alphabetic());
     let is_word = begins && reason.len() <= 128 && reason.bytes().all(|byte| byte.is_ascii_alphanumeric());
     if is_word { reason } else { "BackupFailed" }

@@ -24,7 +24,7 @@ pub struct Gauge<K> {
 }
 
 #[derive(Clone)]
-struct Watched<K: Resource<DynamicType = ()> + 'static> {
+struct StoreCollector<K: Resource<DynamicType = ()> + 'static> {
     gauges: &'static [Gauge<K>],
     descs: Vec<Desc>,
     stores: Vec<Store<DeserializeGuard<K>>>,
@@ -39,14 +39,14 @@ impl Metrics {
     ) -> Option<Registered> {
         let descs: Result<_, _> =
             gauges.iter().map(|gauge| Opts::new(gauge.name, gauge.help).describe()).collect();
-        let registered = descs.and_then(|descs| self.register(Watched { gauges, descs, stores }));
+        let registered = descs.and_then(|descs| self.register(StoreCollector { gauges, descs, stores }));
         registered
             .inspect_err(|error| tracing::error!(%error, kind = %K::kind(&()), "metrics are missing"))
             .ok()
     }
 }
 
-impl<K: Resource<DynamicType = ()> + Clone + Send + Sync> Collector for Watched<K> {
+impl<K: Resource<DynamicType = ()> + Clone + Send + Sync> Collector for StoreCollector<K> {
     fn desc(&self) -> Vec<&Desc> {
         self.descs.iter().collect()
     }

@@ -10,9 +10,9 @@ use zke_api::{Import, ServerClaim};
 
 use crate::error::Error;
 use crate::job::outcome::Position;
-use crate::restore::{Data, Files, Found};
+use crate::restore::{ArchiveLookup, Data, Files};
 
-pub async fn find(client: &Client, namespace: &str, import: &Import) -> Result<Found, Error> {
+pub async fn find(client: &Client, namespace: &str, import: &Import) -> Result<ArchiveLookup, Error> {
     let servers = &import.persistent_volume_claims;
     let named: Vec<&str> = servers
         .iter()
@@ -26,7 +26,7 @@ pub async fn find(client: &Client, namespace: &str, import: &Import) -> Result<F
         claims.list_metadata(&all).await.map_err(Error::kubernetes("looking for claims to import"))?;
     let is_there = |name: &&str| claims.items.iter().any(|claim| claim.name_any() == **name);
     if let Some(missing) = named.iter().find(|name| !is_there(name)) {
-        return Ok(Found::Never(format!(
+        return Ok(ArchiveLookup::Never(format!(
             "there is no PersistentVolumeClaim {missing} in namespace {namespace}: correct spec.bootstrap.import"
         )));
     }
@@ -36,10 +36,10 @@ pub async fn find(client: &Client, namespace: &str, import: &Import) -> Result<F
     let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
     let pods = pods.list(&all).await.map_err(Error::kubernetes("looking for pods with claims to import"))?;
     if let Some(user) = user_of(&named, &sets.items, &pods.items) {
-        return Ok(Found::Changing(user));
+        return Ok(ArchiveLookup::Changing(user));
     }
     let data = |server: &ServerClaim| Data { files: Files::ZooKeeper(server.clone()), epoch_above: 0 };
-    Ok(Found::Data(servers.iter().map(data).collect()))
+    Ok(ArchiveLookup::Data(servers.iter().map(data).collect()))
 }
 
 /// Returns a message that names a StatefulSet or pod that may still write to one of the claims, and says what to do.

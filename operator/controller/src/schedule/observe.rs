@@ -7,11 +7,11 @@ use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
 use zke_api::{BackupPhase, SCHEDULE_LABEL, ZkBackup, ZkBackupSchedule, ZkEnsemble};
-use zke_plan::retention::{Kept, Outcome};
+use zke_plan::retention::{Outcome, ScheduledBackup};
 use zke_plan::schedule::slot_of;
 
 use crate::error::Error;
-use crate::schedule::tie::{is_own, is_tied};
+use crate::schedule::ownership::{is_linked, is_own};
 
 /// The result of the observation.
 pub struct Observation {
@@ -33,7 +33,7 @@ impl Observation {
         let listed = backups.list(&ours).await.map_err(Error::kubernetes("listing the backups"))?;
         let readable = listed.items.into_iter().filter_map(|backup| backup.0.ok());
         let (backups, others) = readable
-            .filter(|backup| is_tied(backup, schedule) && backup.metadata.deletion_timestamp.is_none())
+            .filter(|backup| is_linked(backup, schedule) && backup.metadata.deletion_timestamp.is_none())
             .partition(|backup| is_own(backup, schedule));
 
         // The objects are read without their schema: an ensemble that cannot be fully parsed must still protect its
@@ -72,19 +72,19 @@ impl Observation {
         self.backups.iter().filter_map(|backup| match outcome(backup) {
             Outcome::Unfinished => None,
             ended @ (Outcome::Succeeded { at } | Outcome::Failed { at }) => {
-                Some((dated(backup, at), backup, ended))
+                Some((retention_time(backup, at), backup, ended))
             }
         })
     }
 
     /// Returns the input for the retention rules, for the backups that `selects` accepts.
-    pub fn kept(&self, selects: impl Fn(&ZkBackup) -> bool) -> Vec<Kept> {
-        let kept = |backup: &ZkBackup| Kept {
+    pub fn kept(&self, selects: impl Fn(&ZkBackup) -> bool) -> Vec<ScheduledBackup> {
+        let kept = |backup: &ZkBackup| ScheduledBackup {
             name: backup.name_any(),
             outcome: match outcome(backup) {
                 Outcome::Unfinished => Outcome::Unfinished,
-                Outcome::Succeeded { at } => Outcome::Succeeded { at: dated(backup, at) },
-                Outcome::Failed { at } => Outcome::Failed { at: dated(backup, at) },
+                Outcome::Succeeded { at } => Outcome::Succeeded { at: retention_time(backup, at) },
+                Outcome::Failed { at } => Outcome::Failed { at: retention_time(backup, at) },
             },
             ensemble_id: backup.status.as_ref().and_then(|status| status.ensemble_id.clone()),
             referenced: self.referenced.contains(&backup.name_any()),
@@ -95,7 +95,7 @@ impl Observation {
 
 /// Returns the time from which the age of a backup counts. It is never after its slot, so that a backup that a user
 /// creates for an old slot does not replace newer ones.
-fn dated(backup: &ZkBackup, ended: jiff::Timestamp) -> jiff::Timestamp {
+fn retention_time(backup: &ZkBackup, ended: jiff::Timestamp) -> jiff::Timestamp {
     slot_of(&backup.name_any()).map_or(ended, |slot| slot.min(ended))
 }
 

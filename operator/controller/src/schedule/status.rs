@@ -7,7 +7,7 @@ use kube::runtime::events::{Event, EventType};
 use zke_api::condition::{self, condition};
 use zke_api::{ActiveBackup, ZkBackup, ZkBackupSchedule, ZkBackupScheduleStatus};
 use zke_plan::retention::Outcome;
-use zke_plan::schedule::Turn;
+use zke_plan::schedule::ScheduleAction;
 
 use crate::error::Error;
 use crate::events::event;
@@ -17,7 +17,7 @@ use crate::schedule::observe::Observation;
 pub fn next(
     schedule: &ZkBackupSchedule,
     observation: &Observation,
-    turn: Turn,
+    turn: ScheduleAction,
     next: Option<Timestamp>,
     now: Timestamp,
 ) -> ZkBackupScheduleStatus {
@@ -25,16 +25,16 @@ pub fn next(
     status.observed_generation = schedule.metadata.generation;
     status.next_schedule_time = next.map(Time);
     match turn {
-        Turn::Start(slot) => {
+        ScheduleAction::Start(slot) => {
             status.last_schedule_time = Some(Time(slot));
             status.settled_time = Some(Time(slot));
         }
-        Turn::Miss(slot) => {
+        ScheduleAction::Miss(slot) => {
             status.last_missed_time = Some(Time(slot));
             status.settled_time = Some(Time(slot));
         }
-        Turn::Pass(slot) => status.settled_time = Some(Time(slot)),
-        Turn::Hold(_) | Turn::Rest => {}
+        ScheduleAction::Pass(slot) => status.settled_time = Some(Time(slot)),
+        ScheduleAction::Hold(_) | ScheduleAction::Rest => {}
     }
     status.active = observation.active().map(|backup| ActiveBackup { name: backup.name_any() });
     let success = observation.newest_success();
@@ -80,7 +80,7 @@ pub fn observation_failed(
 }
 
 /// Returns the events for changed conditions.
-pub fn news(before: &ZkBackupScheduleStatus, after: &ZkBackupScheduleStatus) -> Vec<Event> {
+pub fn events_for_change(before: &ZkBackupScheduleStatus, after: &ZkBackupScheduleStatus) -> Vec<Event> {
     let mut news = Vec::new();
     for type_ in [condition::READY, condition::FAILING] {
         let find = |status: &ZkBackupScheduleStatus| {
@@ -110,8 +110,8 @@ struct Report<'a> {
 
 impl Report<'_> {
     /// Sets the condition Failing. It stays until a backup succeeds, even if the failed one is deleted before that.
-    fn failing(&mut self, observation: &Observation, turn: Turn) {
-        if let Turn::Miss(slot) = turn {
+    fn failing(&mut self, observation: &Observation, turn: ScheduleAction) {
+        if let ScheduleAction::Miss(slot) = turn {
             let message = format!("the backup of {slot} could not begin in time");
             return self.set(condition::FAILING, true, "SlotMissed", message);
         }
@@ -119,7 +119,7 @@ impl Report<'_> {
         let since = known.map(|condition| condition.last_transition_time.0);
         match observation.newest_ended() {
             Some((backup, Outcome::Failed { .. })) => {
-                let message = format!("{} failed: {}", backup.name_any(), why(backup));
+                let message = format!("{} failed: {}", backup.name_any(), failure_message(backup));
                 self.set(condition::FAILING, true, "LastBackupFailed", message);
             }
             Some((_, Outcome::Succeeded { at })) if since.is_some_and(|since| at >= since) => {
@@ -142,7 +142,7 @@ fn completion(backup: &ZkBackup) -> Option<Time> {
     backup.status.as_ref()?.completion_time.clone()
 }
 
-fn why(backup: &ZkBackup) -> String {
+fn failure_message(backup: &ZkBackup) -> String {
     let mut conditions = backup.status.iter().flat_map(|status| &status.conditions);
     let ready = conditions.find(|condition| condition.type_ == condition::READY);
     ready.map_or_else(String::new, |ready| format!("{}: {}", ready.reason, ready.message))
@@ -210,33 +210,35 @@ status:
             let before = schedule.status.clone().unwrap_or_default();
             let after = next(schedule, &observation(backups), turn, None, at(now));
             schedule.status = Some(after.clone());
-            let news: Vec<_> = news(&before, &after).into_iter().map(|event| event.reason).collect();
+            let news: Vec<_> =
+                events_for_change(&before, &after).into_iter().map(|event| event.reason).collect();
             (failing(&after).map(str::to_owned), news)
         };
         let good = backup("good", "Succeeded", 10);
         let bad = backup("bad", "Failed", 20);
-        let (failing, news) = step(&mut schedule, vec![good.clone()], Turn::Rest, 11);
+        let (failing, news) = step(&mut schedule, vec![good.clone()], ScheduleAction::Rest, 11);
         assert_eq!((failing, news), (None, vec!["Scheduled".to_owned()]));
-        let (failing, news) = step(&mut schedule, vec![good.clone(), bad], Turn::Rest, 21);
+        let (failing, news) = step(&mut schedule, vec![good.clone(), bad], ScheduleAction::Rest, 21);
         assert_eq!(failing.as_deref(), Some("LastBackupFailed"));
         assert_eq!(news, ["LastBackupFailed"]);
         let status = schedule.status.as_ref().unwrap();
         assert_eq!(status.last_successful_backup.as_deref(), Some("good"));
         assert_eq!(status.last_successful_time, Some(Time(at(10))));
         // The deletion of the failed backup does not solve the problem.
-        let (failing, _) = step(&mut schedule, vec![good.clone()], Turn::Rest, 30);
+        let (failing, _) = step(&mut schedule, vec![good.clone()], ScheduleAction::Rest, 30);
         assert_eq!(failing.as_deref(), Some("LastBackupFailed"));
-        let (failing, _) = step(&mut schedule, vec![good.clone()], Turn::Miss(at(40)), 50);
+        let (failing, _) = step(&mut schedule, vec![good.clone()], ScheduleAction::Miss(at(40)), 50);
         assert_eq!(failing.as_deref(), Some("SlotMissed"));
         let better = backup("better", "Succeeded", 60);
-        let (failing, news) = step(&mut schedule, vec![good, better], Turn::Rest, 61);
+        let (failing, news) = step(&mut schedule, vec![good, better], ScheduleAction::Rest, 61);
         assert_eq!((failing, news), (None, vec!["Recovered".to_owned()]));
     }
 
     #[test]
     fn a_started_slot_is_settled_and_the_status_shows_the_active_backup() {
         let running = backup("nightly-1", "Running", 0);
-        let status = next(&schedule(), &observation(vec![running]), Turn::Start(at(5)), Some(at(99)), at(6));
+        let status =
+            next(&schedule(), &observation(vec![running]), ScheduleAction::Start(at(5)), Some(at(99)), at(6));
         assert_eq!(status.active.unwrap().name, "nightly-1");
         assert_eq!(status.settled_time, Some(Time(at(5))));
         assert_eq!(status.next_schedule_time, Some(Time(at(99))));
@@ -250,7 +252,7 @@ status:
         assert!(condition::is_true(&status.conditions, condition::STALLED));
         assert!(!condition::is_true(&status.conditions, condition::READY));
         schedule.status = Some(status);
-        let status = next(&schedule, &observation(Vec::new()), Turn::Rest, None, at(2));
+        let status = next(&schedule, &observation(Vec::new()), ScheduleAction::Rest, None, at(2));
         assert!(condition::is_true(&status.conditions, condition::READY));
         assert!(!condition::is_true(&status.conditions, condition::STALLED));
     }

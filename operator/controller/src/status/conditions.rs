@@ -10,9 +10,9 @@ use zke_plan::{Decision, OperationKind, Reason, Step};
 use crate::claims;
 use crate::ensemble::Ensemble;
 use crate::observe::Observation;
-use crate::status::counted;
+use crate::status::diagnosis::{group_by_cause, shortened};
 use crate::status::members::accepts_clients;
-use crate::status::trouble::{shortened, together};
+use crate::status::pluralize;
 
 /// The operator cannot reach members whose pods are Ready.
 const UNREACHABLE: &str = "MembersUnreachable";
@@ -31,7 +31,7 @@ pub(super) struct Report<'a> {
 
 /// Whether a condition holds.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Holds {
+enum ConditionStatus {
     Yes,
     No,
     /// The state is unknown: only the members can report it, and the operator cannot reach them.
@@ -46,8 +46,8 @@ impl Report<'_> {
             self.set(status, condition::INITIALIZED, false, "Bootstrapping", "no client was served yet");
         }
         let serving = self.available(status, initialized);
-        let out = self.out(status);
-        let degraded = initialized && serving == Holds::Yes && !out.is_empty();
+        let out = self.unavailable_members(status);
+        let degraded = initialized && serving == ConditionStatus::Yes && !out.is_empty();
         let settled = match self.decision {
             Decision::Done | Decision::Act(Step::RaiseApplyLevel { .. }) => !degraded,
             // All members serve, but a new leader still measures their progress, or one call to the leader has failed.
@@ -60,13 +60,13 @@ impl Report<'_> {
             Decision::Wait(Reason::Suspended) => true,
             _ => false,
         };
-        let ready = self.is_asleep() || settled && serving == Holds::Yes;
+        let ready = self.is_hibernated() || settled && serving == ConditionStatus::Yes;
         self.ready(status, ready, serving);
         self.progress(status, ready, initialized);
         self.degraded(status, initialized, degraded.then_some(out.as_slice()));
         self.change_allowed(status, serving);
         let suspended = self.ensemble.spec.suspend;
-        let phase = match self.is_asleep() {
+        let phase = match self.is_hibernated() {
             true => Reason::Hibernated.name(),
             false => phase(status, suspended, ready, degraded, initialized),
         };
@@ -79,12 +79,12 @@ impl Report<'_> {
     }
 
     /// Whether it hibernates as the spec asks, with no pod left. This is also true while it is suspended.
-    fn is_asleep(&self) -> bool {
+    fn is_hibernated(&self) -> bool {
         self.hibernates() && self.observation.pods.is_empty()
     }
 
     /// Returns the members that do not accept clients, except the one that the operator restarts.
-    fn out(&self, status: &ZkEnsembleStatus) -> Vec<&MemberStatus> {
+    fn unavailable_members(&self, status: &ZkEnsembleStatus) -> Vec<&MemberStatus> {
         let renewed = status.operation.as_ref().and_then(|operation| operation.removal.as_ref());
         let renewed = renewed.map(|removal| removal.pod.as_str());
         let out = self.members.iter().filter(|member| !accepts_clients(member, self.cut_off));
@@ -107,7 +107,7 @@ impl Report<'_> {
         let troubles = out.iter().map(|member| {
             (member.name.as_str(), member.message.as_deref().unwrap_or("not in sync with the leader"))
         });
-        let message = format!("not every member accepts clients. {}", together(troubles));
+        let message = format!("not every member accepts clients. {}", group_by_cause(troubles));
         self.set(status, condition::DEGRADED, true, reason, &message);
     }
 
@@ -125,7 +125,7 @@ impl Report<'_> {
             .filter(move |ordinal| self.observation.pods.contains_key(ordinal) && is_member(*ordinal))
     }
 
-    fn available(&self, status: &mut ZkEnsembleStatus, initialized: bool) -> Holds {
+    fn available(&self, status: &mut ZkEnsembleStatus, initialized: bool) -> ConditionStatus {
         let voters = self.members.iter().filter(|member| member.role == MemberRole::Voter).count();
         let well = self.members.iter().filter(|member| accepts_clients(member, self.cut_off)).count();
         // Count only the members that have answered the operator.
@@ -134,53 +134,59 @@ impl Report<'_> {
         let all = status.replicas.unwrap_or(0) as usize;
         let operation = status.operation.as_ref();
         let (serving, reason, message) = match &self.observation.leader {
-            None if self.hibernates() => {
-                (Holds::No, Reason::Hibernated.name(), "spec.hibernate is set, so no member runs".to_owned())
-            }
+            None if self.hibernates() => (
+                ConditionStatus::No,
+                Reason::Hibernated.name(),
+                "spec.hibernate is set, so no member runs".to_owned(),
+            ),
             _ if !initialized => {
-                (Holds::No, "Bootstrapping", "the ensemble has not served clients yet".to_owned())
+                (ConditionStatus::No, "Bootstrapping", "the ensemble has not served clients yet".to_owned())
             }
             Some(_) if well * 2 <= voters => {
-                let message = format!("{well} of {voters} voters accept clients. {}", self.away());
-                (Holds::No, "MembersNotReady", message.trim_end().to_owned())
+                let message =
+                    format!("{well} of {voters} voters accept clients. {}", self.explain_unavailable());
+                (ConditionStatus::No, "MembersNotReady", message.trim_end().to_owned())
             }
-            Some(_) => (Holds::Yes, "QuorumHealthy", format!("{well} of {voters} voters accept clients")),
+            Some(_) => {
+                (ConditionStatus::Yes, "QuorumHealthy", format!("{well} of {voters} voters accept clients"))
+            }
             None if sure * 2 > all => {
-                (Holds::Yes, "QuorumHealthy", format!("{well} of {all} voters accept clients"))
+                (ConditionStatus::Yes, "QuorumHealthy", format!("{well} of {all} voters accept clients"))
             }
-            None if well * 2 > all => (Holds::Unknown, UNREACHABLE, self.troubles()),
+            None if well * 2 > all => (ConditionStatus::Unknown, UNREACHABLE, self.explain_unreachable()),
             None if answers * 2 > all => {
                 let message = format!("{answers} of {all} members answer, and they have no leader yet");
-                (Holds::No, "NoLeader", message)
+                (ConditionStatus::No, "NoLeader", message)
             }
             None => {
-                let message = format!("{answers} of {all} members answer. {}", self.troubles());
+                let message = format!("{answers} of {all} members answer. {}", self.explain_unreachable());
                 let wakes = operation.filter(|operation| operation.type_ == OperationKind::Wake.name());
-                (Holds::No, wakes.map_or("QuorumLost", kind_reason), message.trim_end().to_owned())
+                (ConditionStatus::No, wakes.map_or("QuorumLost", kind_reason), message.trim_end().to_owned())
             }
         };
         self.write(status, condition::AVAILABLE, serving, reason, &message);
         serving
     }
 
-    fn ready(&self, status: &mut ZkEnsembleStatus, ready: bool, serving: Holds) {
+    fn ready(&self, status: &mut ZkEnsembleStatus, ready: bool, serving: ConditionStatus) {
         let holds = match serving {
-            Holds::Unknown => Holds::Unknown,
-            _ if ready => Holds::Yes,
-            _ => Holds::No,
+            ConditionStatus::Unknown => ConditionStatus::Unknown,
+            _ if ready => ConditionStatus::Yes,
+            _ => ConditionStatus::No,
         };
         let (reason, message) = match (self.waits_for(), &status.operation) {
-            (Some(Reason::Suspended), _) if ready && !self.is_asleep() => (
+            (Some(Reason::Suspended), _) if ready && !self.is_hibernated() => (
                 Reason::Suspended.name(),
                 "the ensemble serves. spec.suspend is set: the operator changes nothing until it is false"
                     .to_owned(),
             ),
-            _ if self.is_asleep() => (Reason::Hibernated.name(), Reason::Hibernated.to_string()),
+            _ if self.is_hibernated() => (Reason::Hibernated.name(), Reason::Hibernated.to_string()),
             _ if ready => ("AsSpecified", "every member is a voter and accepts clients".to_owned()),
             (Some(reason), _) => self.explain(&reason, status),
             (None, Some(operation)) => (kind_reason(operation), describe_operation(operation)),
             (None, None) if *self.decision == Decision::Done => {
-                let message = format!("waiting until every member accepts clients. {}", self.away());
+                let message =
+                    format!("waiting until every member accepts clients. {}", self.explain_unavailable());
                 ("MembersNotReady", message.trim_end().to_owned())
             }
             (None, None) => {
@@ -196,7 +202,7 @@ impl Report<'_> {
         let waits_for = self.waits_for();
         let overdue = status.operation.as_ref().filter(|operation| operation.deadline.0 < self.now);
         let stalled = match (&waits_for, overdue) {
-            _ if self.is_asleep() => None,
+            _ if self.is_hibernated() => None,
             // Tools must not wait for an ensemble that cannot start.
             (Some(Reason::Suspended), _) => (!initialized).then(|| {
                 let message = "the ensemble has not served clients yet, and spec.suspend is set: set it to false to start the ensemble";
@@ -237,7 +243,7 @@ impl Report<'_> {
         self.set(status, condition::RECONCILING, true, reason, &message);
     }
 
-    fn change_allowed(&self, status: &mut ZkEnsembleStatus, serving: Holds) {
+    fn change_allowed(&self, status: &mut ZkEnsembleStatus, serving: ConditionStatus) {
         let behind: Vec<_> = self
             .members
             .iter()
@@ -245,13 +251,13 @@ impl Report<'_> {
             .map(|member| member.name.as_str())
             .collect();
         let (holds, reason, message) = match (&status.operation, self.waits_for()) {
-            _ if self.is_asleep() => (false, Reason::Hibernated.name(), Reason::Hibernated.to_string()),
+            _ if self.is_hibernated() => (false, Reason::Hibernated.name(), Reason::Hibernated.to_string()),
             (Some(operation), _) => (false, "OperationInProgress", describe_operation(operation)),
             (None, Some(reason)) => {
                 let (name, message) = self.explain(&reason, status);
                 (false, name, message)
             }
-            _ if serving != Holds::Yes => (
+            _ if serving != ConditionStatus::Yes => (
                 false,
                 "NotAvailable",
                 "the operator cannot confirm that a majority serves clients".to_owned(),
@@ -288,12 +294,12 @@ impl Report<'_> {
                 Some(format!("To see them: kubectl get pvc --selector {}={name}", zke_api::NAME_LABEL))
             }
             Reason::PodsPending { ordinals } if ordinals.iter().all(|ordinal| self.is_cut_off(*ordinal)) => {
-                return (UNREACHABLE, self.troubles());
+                return (UNREACHABLE, self.explain_unreachable());
             }
-            Reason::NoLeader if !self.cut_off.is_empty() => return (UNREACHABLE, self.troubles()),
+            Reason::NoLeader if !self.cut_off.is_empty() => return (UNREACHABLE, self.explain_unreachable()),
             Reason::Faulty { ordinal, .. } => Some(format!(
                 "{}To replace it now: {}",
-                self.troubles_first(),
+                self.unreachable_prefix(),
                 self.replace_command(*ordinal)
             )),
             Reason::PodsPending { ordinals }
@@ -303,13 +309,13 @@ impl Report<'_> {
                         .find(|ordinal| self.observation.volumes.forbidden.contains(ordinal)) =>
             {
                 let advice = "The operator has no permission to check whether a node is lost. If it is";
-                Some(format!("{}{advice}: {}", self.troubles_first(), self.replace_command(*ordinal)))
+                Some(format!("{}{advice}: {}", self.unreachable_prefix(), self.replace_command(*ordinal)))
             }
             Reason::VolumesChanging { .. } => {
                 self.observation.claims_in_use().find_map(claims::progress).map(|said| shortened(&said))
             }
             reason if !reason.needs_help() || matches!(reason, Reason::DisksLost { .. }) => {
-                Some(self.troubles())
+                Some(self.explain_unreachable())
             }
             _ => None,
         };
@@ -318,20 +324,20 @@ impl Report<'_> {
     }
 
     /// Returns why members do not accept clients. Empty if all do.
-    fn away(&self) -> String {
-        why(self.members.iter().filter(|member| !accepts_clients(member, self.cut_off)))
+    fn explain_unavailable(&self) -> String {
+        explain_members(self.members.iter().filter(|member| !accepts_clients(member, self.cut_off)))
     }
 
     /// Returns why members do not answer, or cannot. Empty if all do.
-    fn troubles(&self) -> String {
+    fn explain_unreachable(&self) -> String {
         let silent =
             |member: &&MemberStatus| matches!(member.state, MemberState::Unreachable | MemberState::Corrupt);
-        why(self.members.iter().filter(silent))
+        explain_members(self.members.iter().filter(silent))
     }
 
-    /// Returns the result of `troubles`, formatted as the beginning of a longer text.
-    fn troubles_first(&self) -> String {
-        let troubles = self.troubles();
+    /// Returns the result of `explain_unreachable`, formatted as the beginning of a longer text.
+    fn unreachable_prefix(&self) -> String {
+        let troubles = self.explain_unreachable();
         if troubles.is_empty() { troubles } else { troubles + ". " }
     }
 
@@ -340,21 +346,35 @@ impl Report<'_> {
     }
 
     fn set(&self, status: &mut ZkEnsembleStatus, type_: &str, holds: bool, reason: &str, message: &str) {
-        self.write(status, type_, if holds { Holds::Yes } else { Holds::No }, reason, message);
+        self.write(
+            status,
+            type_,
+            if holds { ConditionStatus::Yes } else { ConditionStatus::No },
+            reason,
+            message,
+        );
     }
 
-    fn write(&self, status: &mut ZkEnsembleStatus, type_: &str, holds: Holds, reason: &str, message: &str) {
+    fn write(
+        &self,
+        status: &mut ZkEnsembleStatus,
+        type_: &str,
+        holds: ConditionStatus,
+        reason: &str,
+        message: &str,
+    ) {
         let generation = status.observed_generation;
-        let mut said = condition(type_, holds == Holds::Yes, reason, message, generation, Time(self.now));
-        if holds == Holds::Unknown {
+        let mut said =
+            condition(type_, holds == ConditionStatus::Yes, reason, message, generation, Time(self.now));
+        if holds == ConditionStatus::Unknown {
             "Unknown".clone_into(&mut said.status);
         }
         condition::set(&mut status.conditions, said);
     }
 }
 
-fn why<'a>(members: impl Iterator<Item = &'a MemberStatus>) -> String {
-    together(members.filter_map(|member| Some((member.name.as_str(), member.message.as_deref()?))))
+fn explain_members<'a>(members: impl Iterator<Item = &'a MemberStatus>) -> String {
+    group_by_cause(members.filter_map(|member| Some((member.name.as_str(), member.message.as_deref()?))))
 }
 
 fn kind_reason(operation: &OperationStatus) -> &'static str {
@@ -378,7 +398,7 @@ fn describe_operation(operation: &OperationStatus) -> String {
         Some(OperationKind::Replace | OperationKind::Recover) => "in an ensemble of",
         _ => "to",
     };
-    let mut text = format!("{} {way} {}", operation.type_, counted(operation.replicas as usize, "member"));
+    let mut text = format!("{} {way} {}", operation.type_, pluralize(operation.replicas as usize, "member"));
     if let Some(step) = &operation.step {
         text += &format!(", step {step}");
     }

@@ -12,7 +12,7 @@ use zke_api::condition::{self, condition};
 
 use crate::error::{Error, Kind};
 use crate::status::conditions::OVERDUE;
-use crate::status::trouble::shortened;
+use crate::status::diagnosis::shortened;
 
 /// The time for which a temporary failure is not reported. A restart of the API server or of a webhook is usually
 /// shorter.
@@ -32,7 +32,7 @@ pub struct Failure {
     generation: i64,
     since: Timestamp,
     /// The time for which the failure is not reported.
-    patience: Duration,
+    grace_period: Duration,
     next_attempt: Timestamp,
 }
 
@@ -49,7 +49,7 @@ impl Failure {
         let lasts = |earlier: &&Self| earlier.kind == kind && earlier.generation == generation;
         let since = earlier.filter(lasts).map_or(now, |earlier| earlier.since.min(now));
         // The wait is a quarter of the time that the failure has lasted.
-        let wait = (lasted(since, now) / 4).clamp(WAIT_MIN, WAIT_MAX);
+        let wait = (elapsed(since, now) / 4).clamp(WAIT_MIN, WAIT_MAX);
         Self {
             kind,
             reason: error.reason(),
@@ -57,7 +57,7 @@ impl Failure {
             step,
             generation,
             since,
-            patience: if kind == Kind::Refused || error.is_certain() { Duration::ZERO } else { PATIENCE },
+            grace_period: if kind == Kind::Refused || error.is_certain() { Duration::ZERO } else { PATIENCE },
             next_attempt: now.checked_add(wait).unwrap_or(now),
         }
     }
@@ -66,7 +66,7 @@ impl Failure {
     /// temporary.
     pub fn of_ready(mut self, is_ready: bool) -> Self {
         if is_ready && self.kind == Kind::Refused {
-            self.patience = PATIENCE;
+            self.grace_period = PATIENCE;
         }
         self
     }
@@ -83,8 +83,8 @@ impl Failure {
         if wait > WAIT_MAX { Duration::ZERO } else { wait }
     }
 
-    pub fn is_told(&self, now: Timestamp) -> bool {
-        lasted(self.since, now) >= self.patience
+    pub fn should_report(&self, now: Timestamp) -> bool {
+        elapsed(self.since, now) >= self.grace_period
     }
 
     /// Adds the failure to `status`. This is the status from the present observation, or the newest status if nothing
@@ -92,7 +92,7 @@ impl Failure {
     pub fn report(&self, status: &mut ZkEnsembleStatus, now: Timestamp) {
         let is_known = status.observed_generation == Some(self.generation);
         let passes = self.kind == Kind::Temporary;
-        if !self.is_told(now) {
+        if !self.should_report(now) {
             return;
         }
         if passes && is_known && condition::is_true(&status.conditions, condition::STALLED) {
@@ -104,7 +104,7 @@ impl Failure {
             (condition::STALLED, condition::RECONCILING)
         };
         let mut message = shortened(&self.message);
-        if self.patience > Duration::ZERO {
+        if self.grace_period > Duration::ZERO {
             message += &format!(". This has failed since {:.0}; the operator keeps retrying", self.since);
         }
         // The ensemble was Ready for this spec, so it still is.
@@ -137,7 +137,7 @@ impl Failure {
     }
 }
 
-fn lasted(since: Timestamp, now: Timestamp) -> Duration {
+fn elapsed(since: Timestamp, now: Timestamp) -> Duration {
     Duration::try_from(now.duration_since(since)).unwrap_or(Duration::ZERO)
 }
 
@@ -211,8 +211,8 @@ mod tests {
         let denied = answer(403, "admission webhook \"rules\" denied the request");
         let first = Failure::new(None, &denied, None, 4, at(0)).of_ready(true);
         let later = Failure::new(Some(&first), &denied, None, 4, at(60)).of_ready(true);
-        assert_eq!([first.is_told(at(0)), later.is_told(at(60))], [false, true]);
-        assert!(Failure::new(None, &denied, None, 5, at(0)).of_ready(false).is_told(at(0)));
+        assert_eq!([first.should_report(at(0)), later.should_report(at(60))], [false, true]);
+        assert!(Failure::new(None, &denied, None, 5, at(0)).of_ready(false).should_report(at(0)));
     }
 
     #[test]
@@ -221,7 +221,7 @@ mod tests {
         assert!(!failure.wait(at(3_600)).is_zero());
         assert!(failure.wait(at(0)).is_zero());
         let again = Failure::new(Some(&failure), &answer(500, "m"), None, 4, at(0));
-        assert!(again.is_told(at(60)));
+        assert!(again.should_report(at(60)));
     }
 
     #[test]

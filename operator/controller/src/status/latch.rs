@@ -15,7 +15,7 @@ use crate::names::Names;
 use crate::observe::Observation;
 use crate::status::members::log_end;
 use crate::status::upgrade::finalize;
-use crate::status::{counted, trouble};
+use crate::status::{diagnosis, pluralize};
 use crate::template::WantedTemplate;
 
 /// The number of kept volumes, and of recoveries, in a status. Each kept volume costs one call in each reconciliation.
@@ -113,7 +113,7 @@ pub(super) fn latch(
                     template: template.rendered.clone(),
                     revision: failed.0.clone(),
                     good_revision: good.0.clone(),
-                    message: trouble::of_template(ensemble, observation, failed),
+                    message: diagnosis::of_template(ensemble, observation, failed),
                     progress_deadline_seconds: Some(ensemble.spec.progress_deadline_seconds),
                     since: Time(now),
                 });
@@ -236,11 +236,11 @@ fn describe(ensemble: &Ensemble, step: &Step) -> (Option<String>, Option<Expecta
             Some(Expectation { config_index: Some(*config_index), ..disk(member_id) }),
         ),
         Step::ChangeVoters { config_index, voters, .. } => (
-            Some(counted(voters.len(), "voter")),
+            Some(pluralize(voters.len(), "voter")),
             Some(Expectation { config_index: Some(*config_index), ..Expectation::default() }),
         ),
         Step::TransferLeadership { to, .. } => (Some(to.to_string()), None),
-        Step::SetReplicas { to, .. } => (Some(counted(*to as usize, "pod")), None),
+        Step::SetReplicas { to, .. } => (Some(pluralize(*to as usize, "pod")), None),
         Step::SetBudget { min_available } => {
             (Some(min_available.map_or("no budget".to_owned(), |least| format!("{least} available"))), None)
         }

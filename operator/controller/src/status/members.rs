@@ -11,7 +11,7 @@ use zke_plan::MemberId;
 
 use crate::ensemble::Ensemble;
 use crate::observe::Observation;
-use crate::status::trouble;
+use crate::status::diagnosis;
 
 /// Writes the numbers and the leader. `cut_off` are members whose pods are Ready but do not answer the operator.
 pub(super) fn report_members(
@@ -75,7 +75,7 @@ pub(super) fn members(ensemble: &Ensemble, observation: &Observation, now: Times
                 lag_entries,
                 // Without a majority the log does not grow, so this value triggers no further reconciliation.
                 log: answer.filter(|answer| view.is_none() && !answer.ready).and_then(log_end),
-                message: trouble::of_member(observation, ordinal, now),
+                message: diagnosis::of_member(observation, ordinal, now),
             }
         })
         .collect()

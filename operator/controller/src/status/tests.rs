@@ -42,7 +42,15 @@ fn next(
     decision: &Decision,
     now: Timestamp,
 ) -> ZkEnsembleStatus {
-    super::next(ensemble, observation, &WantedTemplate::of_spec(ensemble), decision, Chosen::Taken, &[], now)
+    super::next(
+        ensemble,
+        observation,
+        &WantedTemplate::of_spec(ensemble),
+        decision,
+        StepOutcome::Taken,
+        &[],
+        now,
+    )
 }
 
 fn now() -> Timestamp {
@@ -247,7 +255,7 @@ fn a_failed_template_is_reported_with_its_reason_until_the_spec_changes() {
 fn a_template_whose_pods_are_refused_is_reported_with_the_reason() {
     let mut refused = observation(&[0, 1]);
     refused.pods.remove(&2);
-    refused.complaints.pods = Some("pods \"shop-2\" is forbidden: exceeded quota: few".to_owned());
+    refused.warnings.pods = Some("pods \"shop-2\" is forbidden: exceeded quota: few".to_owned());
     let put_back =
         Step::PutBack { failed: Revision("shop-2".to_owned()), good: Revision("shop-1".to_owned()) };
     let status = next(&ensemble(), &refused, &Decision::Act(put_back), now());
@@ -369,11 +377,11 @@ fn one_missed_answer_of_a_ready_pod_is_not_reported_yet() {
     let mut seen = observation(&[0, 1]);
     seen.pods.insert(2, serde_saphyr::from_str(ready).unwrap());
     let mut ensemble = ensemble();
-    assert!(is_doubtful(&ensemble, &seen, &[2]));
-    assert!(!is_doubtful(&ensemble, &seen, &[]), "it was asked again");
-    assert!(!is_doubtful(&ensemble, &seen, &[0, 2]), "the pod of member 0 is not Ready");
+    assert!(needs_confirmation(&ensemble, &seen, &[2]));
+    assert!(!needs_confirmation(&ensemble, &seen, &[]), "it was asked again");
+    assert!(!needs_confirmation(&ensemble, &seen, &[0, 2]), "the pod of member 0 is not Ready");
     ensemble.generation = 5;
-    assert!(!is_doubtful(&ensemble, &seen, &[2]), "a new spec is reported at once");
+    assert!(!needs_confirmation(&ensemble, &seen, &[2]), "a new spec is reported at once");
 }
 
 #[test]

@@ -61,7 +61,7 @@ pub fn pods(ensemble: &Ensemble) -> PodTemplateSpec {
     pods.spec.get_or_insert_default().security_context = Some(context);
     for container in pods.spec.iter_mut().flat_map(|spec| &mut spec.containers) {
         // Release 0.1 had no default requests.
-        container.resources = Some(pod_template::asked_resources(&ensemble.spec.resources));
+        container.resources = Some(pod_template::requested_resources(&ensemble.spec.resources));
     }
     pods
 }

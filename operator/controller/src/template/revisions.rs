@@ -17,8 +17,8 @@ use crate::error::Error;
 use crate::names::Names;
 use crate::observe::Observation;
 use crate::ownership::Ownership;
-use crate::template::Kept;
-use crate::template::asked::spec_digest;
+use crate::template::StoredTemplate;
+use crate::template::spec_digest::spec_digest;
 use crate::{live, overlay};
 
 /// The content of a ControllerRevision of an ensemble.
@@ -116,12 +116,12 @@ impl Revisions {
     /// Returns the template in this ControllerRevision. The revision may be ours or the StatefulSet controller's. Pods
     /// have the name of the controller's revision in a label. The controller's revision has the annotations that the
     /// StatefulSet had when the template was new.
-    pub fn find(&self, names: &Names, name: &str) -> Option<Kept> {
+    pub fn find(&self, names: &Names, name: &str) -> Option<StoredTemplate> {
         let kept = |revision: &str, pod_revision: Option<&str>| {
             let template = self.kept(revision)?;
             let (revision, spec_digest) = (revision.to_owned(), template.spec_digest.clone());
             let pod_revision = pod_revision.map(str::to_owned);
-            Some(Kept { status: TemplateStatus { revision, spec_digest, pod_revision }, template })
+            Some(StoredTemplate { status: TemplateStatus { revision, spec_digest, pod_revision }, template })
         };
         let revision = self.revisions.get(name)?;
         let mark = revision.annotations().get(TEMPLATE_ANNOTATION).cloned().unwrap_or_default();
@@ -133,7 +133,7 @@ impl Revisions {
         let hash = pods.metadata.as_ref()?.annotations.as_ref()?.get(CONFIG_HASH_ANNOTATION)?.clone();
         let text = self.config_maps.get(&hash)?.data.as_ref()?.get("zoo.cfg")?.clone();
         let template = Template { spec_digest: mark, pods, zoo_cfg: ZooCfg { text, hash } };
-        Some(Kept::new(names, template, Some(name.to_owned())))
+        Some(StoredTemplate::new(names, template, Some(name.to_owned())))
     }
 
     /// Returns our ControllerRevisions that are not `in_use`, and the ConfigMaps that are used by neither those
@@ -143,7 +143,7 @@ impl Revisions {
     pub fn unused(
         &self,
         names: &Names,
-        in_use: &[Kept],
+        in_use: &[StoredTemplate],
         observation: &Observation,
     ) -> (Vec<&ControllerRevision>, Vec<&ConfigMap>) {
         let has_noticed = |set: &StatefulSet| {

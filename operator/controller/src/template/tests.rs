@@ -80,7 +80,7 @@ impl Cluster {
         let (unused, unused_config_maps) = revisions.unused(&ensemble.names, &wanted.in_use, &observation);
         self.revisions.retain(|revision| !unused.contains(&revision));
         self.config_maps.retain(|config_map| !unused_config_maps.contains(&config_map));
-        for Kept { status, template } in &wanted.in_use {
+        for StoredTemplate { status, template } in &wanted.in_use {
             if !revisions.revisions.contains_key(&status.revision) {
                 self.revisions.push(controller_revision(&ensemble, &status.revision, template));
             }
@@ -147,7 +147,7 @@ impl Cluster {
     }
 
     /// Rejects the present template, because the first member did not become ready with it.
-    fn put_back(&mut self, good: &str) {
+    fn roll_back(&mut self, good: &str) {
         self.reject(self.status.templates[0].revision.clone(), good);
     }
 
@@ -213,7 +213,7 @@ fn live_settings_restart_only_members_of_a_release_that_cannot_apply_them() {
         assert_eq!(cluster.reconcile(spec, next_release), before, "{spec}");
     }
     let earlier: Release = |ensemble| Template {
-        spec_digest: asked::digest_with_live_settings(ensemble),
+        spec_digest: spec_digest::digest_with_live_settings(ensemble),
         pods: release_0_1::pods(ensemble),
         zoo_cfg: zoo_cfg::render(ensemble),
     };
@@ -237,7 +237,7 @@ fn removing_the_restart_annotation_causes_no_second_restart() {
     restarted(&mut observation, 1);
     let mut ensemble = cluster.ensemble("");
     let asked = |ensemble: &Ensemble, observation: &Observation| {
-        asked_of_pods(ensemble, observation, &cluster.revisions(ensemble)).restarted_at
+        effective_ensemble(ensemble, observation, &cluster.revisions(ensemble)).restarted_at
     };
     assert_eq!(asked(&ensemble, &observation), None, "one member has not restarted");
     restarted(&mut observation, 2);
@@ -250,11 +250,11 @@ fn removing_the_restart_annotation_causes_no_second_restart() {
 fn a_deleted_stateful_set_is_recreated_unchanged_after_the_restart_annotation_is_removed() {
     let mut ensemble = Cluster::default().ensemble("");
     ensemble.restarted_at = Some("noon".to_owned());
-    let kept = Kept::new(&ensemble.names, this_release(&ensemble), None);
+    let kept = StoredTemplate::new(&ensemble.names, this_release(&ensemble), None);
     let revision = controller_revision(&ensemble, &kept.status.revision, &kept.template);
     let revisions = Revisions::of(&ensemble, None, vec![revision], Vec::new());
     (ensemble.restarted_at, ensemble.status.templates) = (None, vec![kept.status]);
-    let asked = asked_of_pods(&ensemble, &Cluster::default().observation(), &revisions);
+    let asked = effective_ensemble(&ensemble, &Cluster::default().observation(), &revisions);
     assert_eq!(asked.restarted_at.as_deref(), Some("noon"));
 }
 
@@ -296,7 +296,7 @@ fn after_a_failed_update_even_a_recreated_stateful_set_gets_the_good_template() 
     let failed = cluster.reconcile(CHANGED, this_release);
     cluster.pods[2] = failed.clone();
     cluster.reconcile(CHANGED, this_release);
-    cluster.put_back(&good);
+    cluster.roll_back(&good);
     assert_eq!(cluster.reconcile(CHANGED, this_release), good);
     cluster.renew().reconcile(CHANGED, next_release);
     cluster.delete_set();
@@ -314,7 +314,7 @@ fn a_template_that_failed_is_tried_again_when_the_user_asks() {
     let (mut cluster, good) = running("", this_release);
     let failed = cluster.reconcile(CHANGED, this_release);
     cluster.pods[2] = failed.clone();
-    cluster.put_back(&good);
+    cluster.roll_back(&good);
     assert_eq!(cluster.reconcile(CHANGED, this_release), good);
     cluster.renew();
     // The spec does not allow more time than before.
@@ -360,7 +360,7 @@ fn an_update_during_the_upgrade_from_0_1_is_finished_or_rolled_back() {
         cluster.pods[..renewed].fill(next.clone());
         assert_eq!(cluster.reconcile(CHANGED, this_release), next);
         cluster.reconcile(CHANGED, this_release);
-        cluster.put_back(&good);
+        cluster.roll_back(&good);
         assert_eq!(cluster.reconcile(CHANGED, next_release), good);
         cluster.renew().reconcile(CHANGED, next_release);
         cluster.delete_set();
@@ -386,7 +386,7 @@ fn a_rollback_by_release_0_1_is_kept_until_the_spec_changes() {
 fn without_a_good_template_the_one_of_the_spec_is_used_again() {
     let (mut cluster, good) = running("", this_release);
     let failed = cluster.reconcile(CHANGED, this_release);
-    cluster.put_back(&good);
+    cluster.roll_back(&good);
     cluster.status.templates.clear();
     cluster.revisions.clear();
     cluster.delete_set();
@@ -429,7 +429,7 @@ fn switching_back_to_on_update_clears_the_failed_template_of_a_new_release() {
     let failed = cluster.reconcile(immediate, next_release);
     cluster.pods[2] = failed;
     cluster.reconcile(immediate, next_release);
-    cluster.put_back(&good);
+    cluster.roll_back(&good);
     assert_eq!(cluster.reconcile(immediate, next_release), good);
     assert!(cluster.status.rejected.is_some());
     assert_eq!(cluster.reconcile("", next_release), good);
@@ -476,7 +476,7 @@ fn the_digest_depends_only_on_spec_fields_that_affect_pods() {
                 resources: {limits: {memory: 1Gi}}, \
                 server: {tickTime: 1s, session: {minTimeout: 3s}, fourLetterWords: [ruok], logging: {level: debug}}, \
                 scheduling: {antiAffinity: Required, tolerations: [{operator: Exists, key: zk}]}";
-    let earlier = ["", full].map(|spec| asked::digest_with_live_settings(&cluster.ensemble(spec)));
+    let earlier = ["", full].map(|spec| spec_digest::digest_with_live_settings(&cluster.ensemble(spec)));
     assert_eq!(earlier, ["8a2c2b599a0433ad", "cc2db6c7e36e67f6"]);
     assert_eq!([digest(""), digest(full)], ["ba7b8c092192dde7", "6f2fcd241f9ba366"]);
 

@@ -65,7 +65,7 @@ impl State {
     }
 
     pub fn report(&self, user: &ZkUser, status: &mut ZkUserStatus, now: Timestamp) {
-        let (reason, message) = self.words(user);
+        let (reason, message) = self.reason_and_message(user);
         let said =
             |type_, holds| condition(type_, holds, reason, &message, user.metadata.generation, Time(now));
         condition::set(&mut status.conditions, said(READY, matches!(self, Self::Accepted)));
@@ -76,7 +76,7 @@ impl State {
         }
     }
 
-    fn words(&self, user: &ZkUser) -> (&'static str, String) {
+    fn reason_and_message(&self, user: &ZkUser) -> (&'static str, String) {
         let ensemble = format!("ZkEnsemble {}", user.spec.ensemble_ref.name);
         match self {
             Self::NoEnsemble => ("EnsembleNotFound", format!("there is no {ensemble} in this namespace")),
@@ -123,7 +123,7 @@ mod tests {
             let (file, status) =
                 (serde_saphyr::from_str(file).unwrap(), serde_saphyr::from_str(&status).unwrap());
             let credential = Credential::Password { user: "app".into(), password: "new".into() };
-            State::of(&user, Some(credential), &file, &status).words(&user).0
+            State::of(&user, Some(credential), &file, &status).reason_and_message(&user).0
         };
         let passed = "{revision: b, requested: {app: new}}";
         assert_eq!(reason("{revision: a, requested: {app: old}}", "{revision: a}"), "WaitingForEnsemble");

@@ -33,11 +33,15 @@ fn asked(members: u32, ordinal: u32) -> Situation {
 
 #[test]
 fn replacement_waits_two_minutes_for_a_lost_node_and_the_policy_time_for_an_unready_node() {
-    for (node, fault, patience) in
+    for (node, fault, replace_after) in
         [(NodeState::Gone, Fault::NodeGone, LOST_AFTER), (NodeState::NotReady, Fault::NodeAway, HALF_AN_HOUR)]
     {
-        away(&[1], node, patience / 2).waits(Reason::Faulty { ordinal: 1, fault, patience: Some(patience) });
-        let due = away(&[1], node, patience)
+        away(&[1], node, replace_after / 2).waits(Reason::Faulty {
+            ordinal: 1,
+            fault,
+            replace_after: Some(replace_after),
+        });
+        let due = away(&[1], node, replace_after)
             .with(|s| (s.desired.hold, s.desired.has_update_slot) = (Some(Hold::Manual), false));
         due.acts(Step::Begin(operation(OperationKind::Replace, 5)));
         due.with(|s| s.desired.replace = ReplacePolicy::Manual).waits(Reason::unusable(1, fault));

@@ -166,7 +166,7 @@ fn the_template_is_rolled_back_if_the_first_updated_member_does_not_become_ready
 
 #[test]
 fn after_a_rollback_the_failed_pod_is_replaced_and_the_reason_is_kept() {
-    let put_back = |state| {
+    let roll_back = |state| {
         canary(state).with(|s| {
             s.observed.put_back = true;
             s.observed.update_revision = Some(revision(OLD));
@@ -174,7 +174,7 @@ fn after_a_rollback_the_failed_pod_is_replaced_and_the_reason_is_kept() {
     };
     for state in [PodState::Down, PodState::Running] {
         let removal = Removal { pod_uid: format!("{NEW}-2"), ..removal(2) };
-        put_back(state).acts(Step::RemovePod { removal, by: RemovalBy::Deletion });
+        roll_back(state).acts(Step::RemovePod { removal, by: RemovalBy::Deletion });
     }
     let healed = updating(3, 0..3).with(|s| {
         s.observed.put_back = true;

@@ -3,8 +3,8 @@
 
 use zke_plan::{Budget, ClaimRetention, JobState, OperationKind, Step};
 
-use crate::people::Archive;
 use crate::template::Template;
+use crate::users::Archive;
 use crate::volumes::Storage;
 use crate::world::{Seen, Status, World};
 

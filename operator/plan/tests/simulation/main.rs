@@ -10,19 +10,19 @@ mod losses;
 mod mutant;
 mod operator;
 mod outcome;
-mod people;
 mod pods;
 mod raft;
 mod random;
 mod template;
+mod users;
 mod volumes;
 mod world;
 
 use mutant::Mutant;
 use operator::reconcile;
-use people::Archive;
 use random::Random;
 use template::Template;
+use users::Archive;
 use volumes::Storage;
 use world::World;
 use zke_plan::{ClaimRetention, Decision, Reason};
@@ -78,7 +78,7 @@ fn run_with(seed: u64, mutant: Option<Mutant>) -> World {
         if let Decision::Wait(reason) = reconcile(&mut world)
             && people.one_in(10)
         {
-            world.help(&reason);
+            world.intervene(&reason);
         }
     }
     world.stop_faults();
@@ -91,7 +91,7 @@ fn run_with(seed: u64, mutant: Option<Mutant>) -> World {
     }
     world.correct_template();
     while let Some(reason) = recover(&mut world, seed) {
-        if !world.help(&reason) {
+        if !world.intervene(&reason) {
             break;
         }
     }
@@ -111,7 +111,7 @@ fn hibernate(world: &mut World, seed: u64) {
     });
     match end {
         Some(Decision::Wait(Reason::Hibernated)) => world.assert_asleep(&volumes),
-        Some(Decision::Wait(reason)) if world.excuses(&reason) => {}
+        Some(Decision::Wait(reason)) if world.allows_wait(&reason) => {}
         stuck => panic!("seed {seed}: told to hibernate, and the plan says {stuck:?}\n{world:#?}"),
     }
     world.desired.hibernate = false;
@@ -133,7 +133,7 @@ fn recover(world: &mut World, seed: u64) -> Option<Reason> {
             world.assert_ready();
             None
         }
-        Decision::Wait(reason) if world.excuses(&reason) => Some(reason),
+        Decision::Wait(reason) if world.allows_wait(&reason) => Some(reason),
         stuck => panic!("seed {seed}: faults are over, and the plan says {stuck:?}\n{world:#?}"),
     }
 }

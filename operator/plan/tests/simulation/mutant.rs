@@ -130,7 +130,12 @@ impl Mutant {
         )
     }
 
-    pub fn lie(self, observed: &mut Observed, desired: &mut Desired, operation: &mut Option<Operation>) {
+    pub fn mutate_input(
+        self,
+        observed: &mut Observed,
+        desired: &mut Desired,
+        operation: &mut Option<Operation>,
+    ) {
         let updating = operation.as_ref().is_some_and(|operation| operation.kind == OperationKind::Update);
         match self {
             Self::VotersNotInSync if !updating => all_in_sync(observed),
@@ -211,7 +216,12 @@ impl Mutant {
         }
     }
 
-    pub fn bend(self, observed: &Observed, operation: Option<&Operation>, decision: Decision) -> Decision {
+    pub fn mutate_decision(
+        self,
+        observed: &Observed,
+        operation: Option<&Operation>,
+        decision: Decision,
+    ) -> Decision {
         let updating = operation.is_some_and(|operation| operation.kind == OperationKind::Update);
         match (self, decision) {
             (Self::RetiresNobody, Decision::Act(Step::ChangeVoters { config_index, voters, .. })) => {

@@ -12,11 +12,11 @@ pub fn reconcile(world: &mut World) -> Decision {
     let (mut desired, mut operation) = (world.desired, latched.operation.clone());
     let mutant = world.mutant.filter(|mutant| world.is_faulty() || mutant.is_about_progress());
     if let Some(mutant) = mutant {
-        mutant.lie(&mut observed, &mut desired, &mut operation);
+        mutant.mutate_input(&mut observed, &mut desired, &mut operation);
     }
     let mut decision = plan(&observed, &desired, operation.as_ref());
     if let Some(mutant) = mutant {
-        decision = mutant.bend(&observed, operation.as_ref(), decision);
+        decision = mutant.mutate_decision(&observed, operation.as_ref(), decision);
     } else if let Decision::Act(step) = &decision
         && desired.hold.is_none()
         && operation.is_some_and(|operation| operation.kind == OperationKind::Update)

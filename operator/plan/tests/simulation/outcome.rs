@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use zke_plan::{DiskState, EnsembleId, MemberId, NodeState, Reason, ReplacePolicy};
 
-use crate::people::Archive;
 use crate::pods::Pod;
 use crate::template::Template;
+use crate::users::Archive;
 use crate::world::World;
 
 /// The complete list. In each situation, the condition Ready contains one of these texts, so that the person knows what
@@ -43,7 +43,10 @@ const SITUATIONS: [Situation; 18] = [
     Situation { holds: World::has_lost_a_volume, says: &["was retired when the ensemble was scaled down"] },
     Situation { holds: World::has_foreign_claims, says: &["delete the claims that do not belong here"] },
     Situation { holds: World::has_lost_a_volume, says: &["delete the claims that do not belong here"] },
-    Situation { holds: World::failed_well, says: &["the last good template was put back: change the spec"] },
+    Situation {
+        holds: World::is_rolled_back,
+        says: &["the last good template was put back: change the spec"],
+    },
     // Here the status also contains what Kubernetes reports about the pods.
     Situation {
         holds: World::has_no_good_template,
@@ -58,7 +61,7 @@ struct Situation {
 
 impl World {
     /// Whether waiting for this reason is acceptable after the faults have ended.
-    pub fn excuses(&self, reason: &Reason) -> bool {
+    pub fn allows_wait(&self, reason: &Reason) -> bool {
         let said = reason.to_string();
         let says = |situation: &Situation| situation.says.iter().any(|text| said.contains(text));
         SITUATIONS.iter().any(|situation| says(situation) && (situation.holds)(self))
@@ -114,7 +117,7 @@ impl World {
 
     /// Whether a template that does not work was tried on one member at most, and all members have the last good one
     /// again.
-    fn failed_well(&self) -> bool {
+    fn is_rolled_back(&self) -> bool {
         (!self.template.works() || self.volume_lost)
             && self.stands_in().is_some_and(|good| self.all_pods_are_of(good))
             && self.live().is_some_and(|(_, ensemble)| ensemble.serving)

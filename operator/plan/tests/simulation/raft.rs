@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zke_plan::{Disk, DiskState, EnsembleId, Leader, Member, MemberId};
 
-use crate::people::Archive;
+use crate::users::Archive;
 use crate::world::World;
 
 #[derive(Debug)]

@@ -3,8 +3,8 @@
 use zke_plan::{Claim, Disk, DiskState, EnsembleId, MemberId};
 
 use crate::losses::Outage;
-use crate::people::Archive;
 use crate::pods::Pod;
+use crate::users::Archive;
 use crate::world::World;
 
 /// The volumes that the spec asks for.
@@ -90,7 +90,7 @@ impl World {
         }
     }
 
-    pub(crate) fn hurt(&mut self) {
+    pub(crate) fn inject_faults(&mut self) {
         let ordinals: Vec<_> = self.volumes.keys().copied().collect();
         for ordinal in ordinals {
             if self.random.one_in(25) {

@@ -10,10 +10,10 @@ use zke_plan::{
 
 use crate::api_server::{Request, StatefulSet};
 use crate::mutant::Mutant;
-use crate::people::Archive;
 use crate::raft::Ensemble;
 use crate::random::Random;
 use crate::template::Template;
+use crate::users::Archive;
 use crate::volumes::{Storage, Volume};
 
 /// The time of one tick, for the plan's waiting times.
@@ -201,7 +201,7 @@ impl World {
         self.run_volumes();
         self.run_pods();
         if self.faults {
-            self.hurt();
+            self.inject_faults();
         }
         self.run_ensembles();
         self.notice_readiness();

@@ -132,7 +132,7 @@ fn the_same_observation_gives_the_same_status() {
             let template = WantedTemplate::of_spec(&ensemble);
             let seen = observation(&[0, 1, 2]);
             let next =
-                super::super::next(&ensemble, &seen, &template, &wait, Chosen::Taken, &failures, later);
+                super::super::next(&ensemble, &seen, &template, &wait, StepOutcome::Taken, &failures, later);
             let has_relevant_change = has_relevant_change(&ensemble.status, &next);
             ensemble.status = next;
             has_relevant_change

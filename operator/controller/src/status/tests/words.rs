@@ -28,7 +28,7 @@ fn claims_without_a_volume_are_reported_with_the_reason() {
     let unscheduled = "{phase: Pending, conditions: [{type: PodScheduled, status: 'False', reason: Unschedulable, \
                        message: '0/3 nodes are available: pod has unbound immediate PersistentVolumeClaims.'}]}";
     seen.pods = (0..3).map(|ordinal| (ordinal, pod(unscheduled))).collect();
-    seen.complaints
+    seen.warnings
         .members
         .insert(0, "claim without a volume: storageclass.storage.k8s.io \"none-such\" not found".to_owned());
     let wait = Decision::Wait(Reason::PodsPending { ordinals: vec![0, 1, 2] });
@@ -52,7 +52,7 @@ fn the_api_server_refuses_the_pod_of_a_member() {
     seen.pods.remove(&2);
     let refused = "create Pod shop-2 in StatefulSet shop failed error: pods \"shop-2\" is forbidden: maximum memory usage \
                    per Container is 512Mi, but limit is 600Mi";
-    seen.complaints.pods = Some(refused.to_owned());
+    seen.warnings.pods = Some(refused.to_owned());
     seen.stateful_set =
         Some(serde_saphyr::from_str("{spec: {replicas: 3, selector: {}, template: {}}}").unwrap());
     let status = next(&ensemble(), &seen, &Decision::Wait(Reason::PodsPending { ordinals: vec![2] }), now());

@@ -10,7 +10,9 @@ use kube::{Api, Client, Resource, ResourceExt};
 use serde_json::json;
 use zke_api::{ARTIFACT_FINALIZER, ENSEMBLE_ID_ANNOTATION, ZkBackup};
 use zke_plan::backup::JobState;
-use zke_plan::removal::{ClaimState, Leaving, LeftBehind, Removal, RemovalJob, RemovalOutcome, removal};
+use zke_plan::removal::{
+    ClaimState, DeletingBackup, LeftBehind, Removal, RemovalJob, RemovalOutcome, removal,
+};
 
 use crate::backup::request::Request;
 use crate::backup::{AGAIN, AT_ONCE, job, observe};
@@ -22,7 +24,7 @@ use crate::pod_ids::PodIds;
 use crate::reconcile::Context;
 
 /// Observes a backup that is being deleted, and takes one step.
-pub async fn leave(context: &Context, object: &ZkBackup) -> Result<Action, Error> {
+pub async fn finalize(context: &Context, object: &ZkBackup) -> Result<Action, Error> {
     if !object.finalizers().iter().any(|finalizer| finalizer == ARTIFACT_FINALIZER) {
         return Ok(Action::await_change());
     }
@@ -32,7 +34,7 @@ pub async fn leave(context: &Context, object: &ZkBackup) -> Result<Action, Error
     let own = own.filter(|job| job.owner_references().iter().any(|owner| owner.uid == request.uid));
     let remover = observe::job(client, &request.namespace, &request.removal_job()).await?;
     let archive = archive(&request, own.as_ref());
-    let leaving = Leaving {
+    let deleting = DeletingBackup {
         deleted: object.metadata.deletion_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0),
         backup_job: own.is_some(),
         archive: archive.is_some(),
@@ -43,7 +45,7 @@ pub async fn leave(context: &Context, object: &ZkBackup) -> Result<Action, Error
             _ => RemovalJob::Active,
         }),
     };
-    let step = removal(&leaving, Timestamp::now());
+    let step = removal(&deleting, Timestamp::now());
     if !context.held.is_held() {
         return Err(Error::LeaseLost { step: "RemoveArchive" });
     }
@@ -57,16 +59,16 @@ pub async fn leave(context: &Context, object: &ZkBackup) -> Result<Action, Error
         }
         Removal::Start => start(client, &request, archive.as_deref().unwrap_or_default()).await?,
         Removal::Done(outcome_of_removal) => {
-            let complaint = match (&remover, outcome_of_removal) {
+            let failure = match (&remover, outcome_of_removal) {
                 (Some(job), RemovalOutcome::LeftBehind(LeftBehind::JobFailed)) => {
                     let uid = job.uid().unwrap_or_default();
                     let pods = observe::pods(client, &request.namespace, &uid).await?;
-                    Some(outcome::complaint_of(job, &pods))
+                    Some(outcome::failure_of(job, &pods))
                 }
                 _ => None,
             };
-            report_removal(context, object, archive.as_deref(), outcome_of_removal, complaint).await;
-            drop_finalizer(client, object).await?;
+            report_removal(context, object, archive.as_deref(), outcome_of_removal, failure).await;
+            remove_finalizer(client, object).await?;
             tracing::info!(backup = request.name, ?outcome_of_removal, "a backup was deleted");
             // The Job's pod would prevent the deletion of the claim. A failed Job is kept for a while, so that its log
             // can be read.
@@ -80,7 +82,7 @@ pub async fn leave(context: &Context, object: &ZkBackup) -> Result<Action, Error
 }
 
 /// Adds the finalizer, so that the archive is removed even if the backup is deleted early.
-pub async fn hold_back(client: &Client, object: &ZkBackup) -> Result<(), Error> {
+pub async fn add_finalizer(client: &Client, object: &ZkBackup) -> Result<(), Error> {
     if object.finalizers().iter().any(|finalizer| finalizer == ARTIFACT_FINALIZER) {
         return Ok(());
     }
@@ -90,7 +92,7 @@ pub async fn hold_back(client: &Client, object: &ZkBackup) -> Result<(), Error> 
 }
 
 /// Removes the finalizer of an object, even if the rest of the object is invalid.
-pub async fn drop_finalizer<K>(client: &Client, object: &K) -> Result<(), Error>
+pub async fn remove_finalizer<K>(client: &Client, object: &K) -> Result<(), Error>
 where
     K: Resource<DynamicType = ()>,
 {
@@ -176,7 +178,7 @@ async fn report_removal(
     object: &ZkBackup,
     archive: Option<&str>,
     outcome_of_removal: RemovalOutcome,
-    complaint: Option<JobFailure>,
+    failure: Option<JobFailure>,
 ) {
     let Some(archive) = archive else { return };
     let request = Request::resolve(object.clone());
@@ -190,7 +192,7 @@ async fn report_removal(
             let file = format!("{}/{archive}", request.folder(""));
             let file = file.trim_start_matches('/');
             let doubt = if request.status.artifact.is_some() { "" } else { ", if it was written," };
-            let detail = complaint.map(|it| format!(" ({}: {})", it.reason, it.message)).unwrap_or_default();
+            let detail = failure.map(|it| format!(" ({}: {})", it.reason, it.message)).unwrap_or_default();
             let why = format!("{}{detail}", why.explain());
             let note = format!("{file}{doubt} stays on claim {claim}: {why}; remove it by hand");
             // The event is also logged, because a namespace that is being deleted accepts no events.

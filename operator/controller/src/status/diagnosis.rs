@@ -69,13 +69,13 @@ pub(super) fn of_member(observation: &Observation, ordinal: u32, now: Timestamp)
         return Some(shortened(&said));
     }
     let Some(pod) = observation.pods.get(&ordinal) else {
-        let refused = observation.complaints.pods.as_ref();
+        let refused = observation.warnings.pods.as_ref();
         return refused.map(|said| shortened(&format!("there is no pod: {said}")));
     };
     if let Some(end) = &pod.metadata.deletion_timestamp {
-        return Some(ending(pod, end.0, now));
+        return Some(describe_terminating(pod, end.0, now));
     }
-    let said = match (of_pod(pod), observation.complaints.members.get(&ordinal)) {
+    let said = match (of_pod(pod), observation.warnings.members.get(&ordinal)) {
         // The event has the cause, and the pod only the effect.
         (Some(pod), Some(event)) => Some(format!("{event}; {pod}")),
         (pod, event) => pod.or_else(|| event.cloned()),
@@ -90,12 +90,12 @@ pub(super) fn of_template(ensemble: &Ensemble, observation: &Observation, revisi
         let silent = || "its process runs, but the pod does not become ready".to_owned();
         format!("{}: {}", ensemble.names.pod(*ordinal), of_pod(pod).unwrap_or_else(silent))
     });
-    let refused = observation.complaints.pods.clone();
+    let refused = observation.warnings.pods.clone();
     troubles.chain(refused).map(|said| shortened(&said)).collect::<Vec<_>>().join("; ")
 }
 
 /// Describes a pod that is being deleted. `end` is the time by which it should have ended.
-fn ending(pod: &Pod, end: Timestamp, now: Timestamp) -> String {
+fn describe_terminating(pod: &Pod, end: Timestamp, now: Timestamp) -> String {
     let node = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref());
     match node.filter(|_| now.as_second() - end.as_second() >= ENDING_S) {
         Some(node) => format!(
@@ -130,7 +130,7 @@ fn unreachable(observation: &Observation, ordinal: u32, pod: &Pod, now: Timestam
 }
 
 /// Combines the causes: each is reported once, with the names of all members that have it.
-pub(super) fn together<'a>(troubles: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
+pub(super) fn group_by_cause<'a>(troubles: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
     let mut members: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     let mut causes = Vec::new();
     for (member, cause) in troubles {
@@ -162,19 +162,19 @@ fn of_container(container: &ContainerStatus) -> Option<String> {
     let state = container.state.as_ref()?;
     let last = container.last_state.as_ref().and_then(|last| last.terminated.as_ref());
     if let Some(ended) = &state.terminated {
-        return Some(end_of(ended));
+        return Some(describe_exit(ended));
     }
     if let Some(waiting) = &state.waiting {
         let reason = waiting.reason.as_deref().unwrap_or("Waiting");
         return Some(match last {
-            Some(ended) => format!("{reason}: {}", end_of(ended)),
+            Some(ended) => format!("{reason}: {}", describe_exit(ended)),
             None => with_message(reason, waiting.message.as_deref()),
         });
     }
-    last.filter(|_| !container.ready).map(|ended| format!("{} and was started again", end_of(ended)))
+    last.filter(|_| !container.ready).map(|ended| format!("{} and was started again", describe_exit(ended)))
 }
 
-fn end_of(ended: &ContainerStateTerminated) -> String {
+fn describe_exit(ended: &ContainerStateTerminated) -> String {
     let mut text = format!("the process ended with exit code {}", ended.exit_code);
     if let Some(reason) = ended.reason.as_deref().filter(|reason| !["Error", "Completed"].contains(reason)) {
         text += &format!(" ({reason})");
@@ -250,7 +250,9 @@ mod tests {
         let pod =
             serde_saphyr::from_str("{metadata: {name: zk-0}, spec: {nodeName: rack-7, containers: []}}")
                 .unwrap();
-        let said = |second| ending(&pod, Timestamp::UNIX_EPOCH, Timestamp::from_second(second).unwrap());
+        let said = |second| {
+            describe_terminating(&pod, Timestamp::UNIX_EPOCH, Timestamp::from_second(second).unwrap())
+        };
         assert_eq!(said(5), "the pod is being deleted");
         assert!(said(300).contains("node rack-7 does not confirm"), "{}", said(300));
     }
@@ -262,7 +264,7 @@ mod tests {
         assert!(short.chars().count() == LENGTH_MAX + 1 && short.ends_with('…'));
         let troubles = [("zk-0", "no room"), ("zk-1", "no image"), ("zk-2", "no room"), ("zk-3", "crashed")];
         assert_eq!(
-            together(troubles),
+            group_by_cause(troubles),
             "zk-0, zk-2: no room. zk-1: no image. The other members: see status.members"
         );
     }

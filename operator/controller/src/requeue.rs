@@ -19,9 +19,9 @@ const WHILE_CERTIFICATES_ARRIVE: Duration = Duration::from_secs(10);
 
 /// The generation of the spec, the last decision about it, and the time at which that decision was first made.
 #[derive(Debug, Default)]
-pub struct Standstill(Option<(i64, Decision, Instant)>);
+pub struct DecisionAge(Option<(i64, Decision, Instant)>);
 
-impl Standstill {
+impl DecisionAge {
     /// Records the decision. Returns for how long it has been the same for the same spec.
     pub fn note(&mut self, generation: i64, decision: &Decision, now: Instant) -> Duration {
         if !self.0.as_ref().is_some_and(|(spec, known, _)| *spec == generation && known == decision) {
@@ -42,9 +42,9 @@ pub fn after(
     spread: f64,
     now: Timestamp,
 ) -> Duration {
-    let sooner = |rest: Duration| rest.mul_f64(1.0 - spread / 10.0);
+    let sooner = |interval: Duration| interval.mul_f64(1.0 - spread / 10.0);
     let in_operation = status.operation.as_ref().is_some_and(|operation| now < operation.deadline.0);
-    let rest = match decision {
+    let interval = match decision {
         Decision::Wait(Reason::Suspended | Reason::Hibernated) => sooner(STUCK),
         // The operation may continue by itself, even if a person has to solve another problem.
         Decision::Wait(_) | Decision::Act(_) if in_operation => IN_OPERATION,
@@ -55,7 +55,7 @@ pub fn after(
         Decision::Wait(_) | Decision::Act(_) => (unchanged / 10).clamp(IN_OPERATION, IDLE),
         Decision::Done => sooner(IDLE),
     };
-    if arriving { rest.min(WHILE_CERTIFICATES_ARRIVE) } else { rest }
+    if arriving { interval.min(WHILE_CERTIFICATES_ARRIVE) } else { interval }
 }
 
 /// Returns the pause for a condition that depends on Secrets, which no watch reports. It grows while the condition stays
@@ -91,8 +91,8 @@ mod tests {
     fn a_waiting_ensemble_is_reconciled_often_while_new_certificates_are_distributed() {
         for reason in [Reason::Suspended, Reason::CanaryFailed] {
             let (decision, status) = (Decision::Wait(reason), ZkEnsembleStatus::default());
-            let rest = after(&decision, &status, Duration::ZERO, true, 0.0, at(0));
-            assert_eq!(rest, WHILE_CERTIFICATES_ARRIVE);
+            let interval = after(&decision, &status, Duration::ZERO, true, 0.0, at(0));
+            assert_eq!(interval, WHILE_CERTIFICATES_ARRIVE);
         }
     }
 
@@ -104,8 +104,8 @@ mod tests {
         let operation = Some(serde_json::from_value(operation).unwrap());
         let status = ZkEnsembleStatus { operation, ..ZkEnsembleStatus::default() };
         let lost = Decision::Wait(Reason::unusable(2, zke_plan::Fault::DiskBlank));
-        let rest = |second| after(&lost, &status, Duration::ZERO, false, 0.0, at(second));
-        assert_eq!([rest(10), rest(600)], [IN_OPERATION, STUCK]);
+        let interval = |second| after(&lost, &status, Duration::ZERO, false, 0.0, at(second));
+        assert_eq!([interval(10), interval(600)], [IN_OPERATION, STUCK]);
     }
 
     #[test]
@@ -117,9 +117,9 @@ mod tests {
     #[test]
     fn a_new_spec_or_decision_resets_the_standstill_time() {
         let pending = |ordinal| Decision::Wait(Reason::PodsPending { ordinals: vec![ordinal] });
-        let (mut standstill, start) = (Standstill::default(), Instant::now());
+        let (mut decision_age, start) = (DecisionAge::default(), Instant::now());
         let mut unchanged_s = |generation, decision: &Decision, second| {
-            standstill.note(generation, decision, start + Duration::from_secs(second)).as_secs()
+            decision_age.note(generation, decision, start + Duration::from_secs(second)).as_secs()
         };
         assert_eq!(unchanged_s(4, &pending(2), 0), 0);
         assert_eq!(unchanged_s(4, &pending(2), 600), 600);

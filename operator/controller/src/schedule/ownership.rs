@@ -18,7 +18,7 @@ pub fn is_own(backup: &ZkBackup, schedule: &ZkBackupSchedule) -> bool {
     let name = backup.name_any();
     let last = schedule.status.as_ref().and_then(|status| status.last_schedule_time.as_ref());
     let (Some(slot), Some(last)) = (slot_of(&name), last) else { return false };
-    slot <= last.0 && name == backup_name(&schedule.name_any(), slot) && is_tied(backup, schedule)
+    slot <= last.0 && name == backup_name(&schedule.name_any(), slot) && is_linked(backup, schedule)
 }
 
 /// Whether the backup is of the schedule's ensemble, and has the destination that the template has now.
@@ -28,7 +28,7 @@ pub fn follows_template(backup: &ZkBackup, schedule: &ZkBackupSchedule) -> bool 
 }
 
 /// Whether the label or an owner of the backup has the uid of this schedule. Release 0.1 only set the owner.
-pub fn is_tied(backup: &ZkBackup, schedule: &ZkBackupSchedule) -> bool {
+pub fn is_linked(backup: &ZkBackup, schedule: &ZkBackupSchedule) -> bool {
     let uid = schedule.metadata.uid.as_ref();
     uid.is_some() && (backup.labels().get(SCHEDULE_UID_LABEL) == uid || owned_by(backup, schedule))
 }

@@ -60,15 +60,15 @@ impl Observation {
             claims: self
                 .claims
                 .iter()
-                .map(|(ordinal, claim)| (*ordinal, self.seen_claim(ensemble, *ordinal, claim)))
+                .map(|(ordinal, claim)| (*ordinal, self.observed_claim(ensemble, *ordinal, claim)))
                 .collect(),
             disks: self
                 .answers
                 .iter()
-                .filter_map(|(ordinal, answer)| Some((*ordinal, seen_disk(answer)?)))
+                .filter_map(|(ordinal, answer)| Some((*ordinal, observed_disk(answer)?)))
                 .collect(),
-            leader: self.leader.as_ref().and_then(|(_, answer)| seen_leader(ensemble, answer)),
-            budget: self.seen_budget(),
+            leader: self.leader.as_ref().and_then(|(_, answer)| observed_leader(ensemble, answer)),
+            budget: self.observed_budget(),
             pods: self.pods.iter().map(|(ordinal, pod)| (*ordinal, seen_pod(*ordinal, pod))).collect(),
             late: clocks.late(deadline, now).collect(),
             update_revision,
@@ -82,7 +82,7 @@ impl Observation {
             logs: self
                 .answers
                 .iter()
-                .filter_map(|(ordinal, answer)| Some((*ordinal, seen_log(answer)?)))
+                .filter_map(|(ordinal, answer)| Some((*ordinal, observed_log(answer)?)))
                 .collect(),
             former_ids: status
                 .recoveries
@@ -113,7 +113,7 @@ impl Observation {
             .uid()
     }
 
-    fn seen_claim(&self, ensemble: &Ensemble, ordinal: u32, claim: &PersistentVolumeClaim) -> Claim {
+    fn observed_claim(&self, ensemble: &Ensemble, ordinal: u32, claim: &PersistentVolumeClaim) -> Claim {
         let annotations = claim.annotations();
         let restored_from = annotations.get(RESTORED_FROM_ANNOTATION);
         let source = self.restoration.source.as_ref();
@@ -127,13 +127,13 @@ impl Observation {
             changing: claims::is_changing(&ensemble.spec.storage, claim),
             // The present StatefulSet would create another outdated claim.
             outdated: claims::is_outdated(&ensemble.spec.storage, claim) && !self.is_next_set_refused,
-            replace_asked: claims::is_replace_asked(claim),
+            replace_asked: claims::is_replace_requested(claim),
             lost: claims::is_lost(claim),
             volume_forbidden: self.volumes.forbidden.contains(&ordinal),
         }
     }
 
-    fn seen_budget(&self) -> Budget {
+    fn observed_budget(&self) -> Budget {
         let Some(budget) = &self.budget else { return Budget { min_available: None, in_force: true } };
         let wanted = budget.spec.as_ref().and_then(|spec| spec.min_available.as_ref());
         Budget {
@@ -148,7 +148,7 @@ impl Observation {
     }
 }
 
-fn seen_disk(answer: &StatusResponse) -> Option<Disk> {
+fn observed_disk(answer: &StatusResponse) -> Option<Disk> {
     let state = match answer.disk_state() {
         v1::DiskState::Blank => DiskState::Blank,
         v1::DiskState::Joining => DiskState::Joining,
@@ -167,7 +167,7 @@ fn seen_disk(answer: &StatusResponse) -> Option<Disk> {
 
 /// Returns the leader's view. `None` if any part cannot be parsed, because an incomplete membership would be
 /// misleading.
-fn seen_leader(ensemble: &Ensemble, answer: &LeaderStatusResponse) -> Option<Leader> {
+fn observed_leader(ensemble: &Ensemble, answer: &LeaderStatusResponse) -> Option<Leader> {
     let status = answer.status.as_ref()?;
     if ensemble.status.ensemble_id.as_deref() != Some(status.ensemble_id.as_str()) {
         return None;
@@ -197,7 +197,7 @@ fn seen_leader(ensemble: &Ensemble, answer: &LeaderStatusResponse) -> Option<Lea
 }
 
 /// Returns the end of the member's log. `None` for a release that cannot be recovered.
-fn seen_log(answer: &StatusResponse) -> Option<Log> {
+fn observed_log(answer: &StatusResponse) -> Option<Log> {
     let (term, index) = (answer.last_log_term, answer.last_log_index);
     (term > 0).then(|| Log { term, index, voter_sets: voter_sets(answer) })
 }

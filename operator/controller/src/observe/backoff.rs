@@ -12,7 +12,7 @@ const PAUSE_MAX_IF_READY: Duration = Duration::from_secs(10);
 const QUICK: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug)]
-pub struct Silence {
+pub struct Backoff {
     /// The pod's resourceVersion. When it changes, the member is asked at once.
     pod: Option<String>,
     since: Instant,
@@ -22,7 +22,7 @@ pub struct Silence {
     pub cause: String,
 }
 
-impl Silence {
+impl Backoff {
     /// Records a failed call. `asked` is the time of its start. `pod` is the resourceVersion of the pod, and whether it
     /// is ready.
     pub fn new(
@@ -47,7 +47,7 @@ impl Silence {
     }
 
     /// Whether the pause before the next call to this pod is still running.
-    pub fn lasts(&self, pod: Option<&str>, now: Instant) -> bool {
+    pub fn is_active(&self, pod: Option<&str>, now: Instant) -> bool {
         self.pod.as_deref() == pod && now < self.next
     }
 }
@@ -62,15 +62,15 @@ mod tests {
     /// two seconds.
     fn waited(answers_after: Duration, is_ready: bool) -> Duration {
         let start = Instant::now();
-        let (mut now, mut waited, mut silence) = (start, Duration::ZERO, None::<Silence>);
+        let (mut now, mut waited, mut silence) = (start, Duration::ZERO, None::<Backoff>);
         while now < start + Duration::from_secs(3_600) {
             let pod = Some("7".to_owned());
-            if !silence.as_ref().is_some_and(|silence| silence.lasts(pod.as_deref(), now)) {
+            if !silence.as_ref().is_some_and(|silence| silence.is_active(pod.as_deref(), now)) {
                 let asked = now;
                 now += answers_after;
                 waited += answers_after;
                 let pod = (pod, is_ready);
-                silence = Some(Silence::new(silence.as_ref(), pod, "timeout".to_owned(), asked, now));
+                silence = Some(Backoff::new(silence.as_ref(), pod, "timeout".to_owned(), asked, now));
             }
             now += Duration::from_secs(2);
         }
@@ -90,13 +90,13 @@ mod tests {
         let asked = Instant::now();
         let now = asked + DEADLINE;
         let pod = |version: &str| (Some(version.to_owned()), false);
-        let silence = Silence::new(None, pod("7"), String::new(), asked, now);
-        assert!(silence.lasts(Some("7"), now + DEADLINE / 2));
-        assert!(!silence.lasts(Some("8"), now + DEADLINE / 2));
-        assert!(!silence.lasts(Some("7"), now + DEADLINE));
-        let again = |version: &str| Silence::new(Some(&silence), pod(version), String::new(), now, now);
-        assert_eq!([&silence, &again("7"), &again("8")].map(Silence::is_new), [true, false, true]);
-        let refused = Silence::new(None, pod("7"), String::new(), asked, asked);
-        assert!(!refused.lasts(Some("7"), asked));
+        let silence = Backoff::new(None, pod("7"), String::new(), asked, now);
+        assert!(silence.is_active(Some("7"), now + DEADLINE / 2));
+        assert!(!silence.is_active(Some("8"), now + DEADLINE / 2));
+        assert!(!silence.is_active(Some("7"), now + DEADLINE));
+        let again = |version: &str| Backoff::new(Some(&silence), pod(version), String::new(), now, now);
+        assert_eq!([&silence, &again("7"), &again("8")].map(Backoff::is_new), [true, false, true]);
+        let refused = Backoff::new(None, pod("7"), String::new(), asked, asked);
+        assert!(!refused.is_active(Some("7"), asked));
     }
 }

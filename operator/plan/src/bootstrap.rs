@@ -1,7 +1,7 @@
 //! The start of an ensemble, with new or kept volumes, until it serves clients.
 
 use crate::converge::{converge, finish, mark_claims};
-use crate::decide::{kept_replicas, raise};
+use crate::decide::{kept_replicas, raise_replicas};
 use crate::leaderless::without_leader;
 use crate::replace::due_fault;
 use crate::{
@@ -31,7 +31,7 @@ pub(crate) fn start(observed: &Observed, desired: &Desired, operation: &Operatio
     if may_change && operation.replicas != desired.replicas {
         return Decision::Act(Step::Begin(Operation { replicas: desired.replicas, ..operation.clone() }));
     }
-    found(observed, desired, operation)
+    create_ensemble(observed, desired, operation)
 }
 
 /// Replaces claims that never held data and do not match the spec, for example claims with a misspelt storage class.
@@ -62,10 +62,10 @@ fn replace_claims(observed: &Observed, operation: &Operation) -> Option<Decision
 }
 
 /// Creates the first voter, then adds the other members.
-fn found(observed: &Observed, desired: &Desired, operation: &Operation) -> Decision {
+fn create_ensemble(observed: &Observed, desired: &Desired, operation: &Operation) -> Decision {
     if operation.kind == OperationKind::Bootstrap
         && operation.seed.is_none()
-        && let Some(unproven) = prove_archive(observed, desired)
+        && let Some(unproven) = verify_archive(observed, desired)
     {
         return unproven;
     }
@@ -78,11 +78,11 @@ fn found(observed: &Observed, desired: &Desired, operation: &Operation) -> Decis
     // `operation.replicas`.
     let founded = operation.kind == OperationKind::Adopt || operation.seed.is_some();
     let kept = if founded { kept_replicas(observed) } else { 0 };
-    if !founded && let Some(lower) = lower(observed, operation.replicas) {
+    if !founded && let Some(lower) = lower_replicas(observed, operation.replicas) {
         return lower;
     }
     let replicas = operation.replicas.max(kept).max(observed.stateful_set.unwrap_or(0));
-    if let Some(raise) = raise(observed, replicas) {
+    if let Some(raise) = raise_replicas(observed, replicas) {
         return raise;
     }
     let silent = observed.silent(replicas);
@@ -114,14 +114,14 @@ fn found(observed: &Observed, desired: &Desired, operation: &Operation) -> Decis
 
 /// Removes pods that a corrected spec no longer asks for, and that may never start. This is safe because their volumes
 /// are new and the ensemble has no first voter.
-fn lower(observed: &Observed, replicas: u32) -> Option<Decision> {
+fn lower_replicas(observed: &Observed, replicas: u32) -> Option<Decision> {
     let from = observed.stateful_set.filter(|pods| *pods > replicas);
     let is_empty = observed.claims.range(replicas..).all(|(_, claim)| claim.created_empty);
     (from.is_some() && is_empty).then_some(Decision::Act(Step::SetReplicas { from, to: replicas }))
 }
 
 /// Checks the whole archive before anything is started, so that a refused archive leaves no objects to clean up.
-pub(crate) fn prove_archive(observed: &Observed, desired: &Desired) -> Option<Decision> {
+pub(crate) fn verify_archive(observed: &Observed, desired: &Desired) -> Option<Decision> {
     if !desired.restore {
         return None;
     }
@@ -158,7 +158,7 @@ fn seed_first_voter(observed: &Observed, desired: &Desired, operation: &Operatio
         Some(member_id) if desired.restore => {
             match observed.restore {
                 // The data may have changed since it was checked, because the servers that wrote it may have run again.
-                JobState::Absent => prove_archive(observed, desired)
+                JobState::Absent => verify_archive(observed, desired)
                     .unwrap_or(Decision::Act(Step::Restore { ordinal: 0, member_id, ensemble_id })),
                 JobState::Waiting | JobState::Running | JobState::Succeeded => {
                     Decision::Wait(Reason::Restoring)

@@ -124,7 +124,7 @@ impl World {
     }
 
     /// Takes the manual action that `reason` requires. Returns whether there was anything to do.
-    pub fn help(&mut self, reason: &Reason) -> bool {
+    pub fn intervene(&mut self, reason: &Reason) -> bool {
         match reason {
             Reason::ArchiveRefused => {
                 assert!(self.stateful_set.is_none(), "a refused archive started something");
@@ -152,7 +152,7 @@ impl World {
             Reason::PodsPending { .. } | Reason::NoLeader if self.has_lost_a_quorum() => {
                 return self.agree_to_recovery();
             }
-            Reason::Faulty { ordinal, patience: None, .. } => return self.ask_to_replace(*ordinal),
+            Reason::Faulty { ordinal, replace_after: None, .. } => return self.ask_to_replace(*ordinal),
             Reason::ClaimsBeingDeleted { ordinals } => {
                 return ordinals.iter().any(|ordinal| self.ask_to_replace(*ordinal));
             }

@@ -19,7 +19,7 @@ pub const OF_CONTAINERS: &[&str] = &["FailedAttachVolume", "FailedMount", "Faile
 const EVENTS_MAX: u32 = 200;
 
 #[derive(Clone, Debug, Default)]
-pub struct Complaints {
+pub struct Warnings {
     /// The reason why the StatefulSet's controller could not create a pod, according to the newest event.
     pub pods: Option<String>,
     /// The reason why a member's claim has no volume or its containers are not created, by ordinal. If several members
@@ -27,7 +27,7 @@ pub struct Complaints {
     pub members: BTreeMap<u32, String>,
 }
 
-impl Complaints {
+impl Warnings {
     /// Reads the events. Best effort: a status without these texts is better than none.
     pub async fn read(
         client: &Client,
