@@ -91,7 +91,7 @@ pub(crate) fn api_server() -> Component {
 }
 
 /// The components that start after the API server.
-pub(crate) fn followers() -> Vec<Component> {
+pub(crate) fn later_components() -> Vec<Component> {
     let kubeconfig = |identity: &str| format!("--kubeconfig={LOCAL}/{identity}.kubeconfig");
     let controllers = kubernetes(
         "kube-controller-manager",

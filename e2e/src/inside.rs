@@ -58,7 +58,9 @@ pub fn main(state: &Path) -> Result<()> {
         supervisor.start(node::containerd(node, &machine.containerd))?;
     }
     wait_for_port((CONTROL_PLANE, API_PORT).into())?;
-    let rest = control_plane::followers().into_iter().chain(NODES.into_iter().flat_map(node::followers));
+    let rest = control_plane::later_components()
+        .into_iter()
+        .chain(NODES.into_iter().flat_map(node::later_components));
     rest.into_iter().try_for_each(|component: Component| supervisor.start(component))?;
     supervisor.run()
 }

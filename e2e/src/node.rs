@@ -62,7 +62,7 @@ pub(crate) fn containerd(node: NodeNumber, program: &Path) -> Component {
 }
 
 /// The components that start after the API server.
-pub(crate) fn followers(node: NodeNumber) -> [Component; 3] {
+pub(crate) fn later_components(node: NodeNumber) -> [Component; 3] {
     let (name, folder) = (node.name(), folder(node));
     let component = |folder: &str, program: &str, args: Vec<String>| Component {
         name: format!("{name}-{program}"),

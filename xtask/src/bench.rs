@@ -26,7 +26,7 @@ use crate::zookeeper;
 
 use machine::Machine;
 use plan::{Part, Plan, Turn};
-use report::{Figure, Measured, Record, Report};
+use report::{Figure, Measurement, Record, Report};
 use shape::{Op, Shape};
 
 mod large_state;
@@ -102,7 +102,7 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
     let base = checkout.cargo_target().join("bench");
     let folder = Folder::create(&base)?;
     let mut report = Report {
-        machine: Machine::look(folder.path())?,
+        machine: Machine::inspect(folder.path())?,
         plan: plan.describe(),
         warm_ups: Vec::new(),
         records: Vec::new(),
@@ -200,7 +200,7 @@ fn run_load(
     shape: &Shape,
     ramp: Duration,
     measure: Duration,
-) -> Result<Measured> {
+) -> Result<Measurement> {
     let mut words = shape.arguments();
     for (name, time) in [("--warm-up-ms", ramp), ("--measure-ms", measure)] {
         words.extend([name.to_owned(), time.as_millis().to_string()]);

@@ -155,7 +155,7 @@ fn measure(
         runs.extend(report::read(file)?);
     }
     let folder = Folder::create(&checkout.cargo_target().join("gaps"))?;
-    let machine = Machine::look(folder.path())?;
+    let machine = Machine::inspect(folder.path())?;
     let turns = turns(&products, options.runs);
     for (at, (product, rounds)) in turns.iter().enumerate() {
         progress.step(&format!("{}/{} {}", at + 1, turns.len(), product.name()), |step| {
@@ -229,7 +229,7 @@ fn one(
     match scenario {
         Scenario::FollowerKill | Scenario::LeaderKill => {
             servers[victim].kill()?;
-            writers.wait_calm()?;
+            writers.wait_until_steady()?;
         }
         Scenario::LeaderRestart => {
             let status = servers[victim].terminate()?;
@@ -240,11 +240,11 @@ fn one(
             );
             servers[victim].launch()?;
             servers.wait_serving()?;
-            writers.wait_calm()?;
+            writers.wait_until_steady()?;
         }
         Scenario::LeaderHang => {
             servers[victim].pause()?;
-            let calm = writers.wait_calm();
+            let calm = writers.wait_until_steady();
             servers[victim].resume()?;
             calm?;
             sleep(AFTER_HOLD);
@@ -253,7 +253,7 @@ fn one(
             let others = busy::start()?;
             sleep(busy);
             drop(others);
-            writers.wait_calm()?;
+            writers.wait_until_steady()?;
         }
     }
     let elections = newest_epoch(servers)?.saturating_sub(epoch);

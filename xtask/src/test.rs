@@ -21,8 +21,8 @@ use crate::local;
 
 use stage::{Stage, Use};
 
-pub mod beside;
 mod ignored;
+pub mod parallel;
 mod schedule;
 mod stage;
 
@@ -114,7 +114,7 @@ fn side_by_side(
     step: &Step,
 ) -> Result<Vec<String>> {
     let cores = thread::available_parallelism().context("count the processors")?.get();
-    let at_a_time = schedule::at_a_time(cores);
+    let at_a_time = schedule::max_parallel(cores);
     let next = |waiting: &[Stage], running: &[Stage]| schedule::next(waiting, running, at_a_time);
     let log = |name: &str| checkout.path("target/test-logs").join(name).with_extension("log");
     let work = |stage: &Stage| {
@@ -137,7 +137,7 @@ fn side_by_side(
     let show = |running: &[Stage]| {
         step.detail(running.iter().map(|stage| stage.name()).collect::<Vec<_>>().join(", "));
     };
-    beside::run(stages.to_vec(), next, work, ended, show);
+    parallel::run(stages.to_vec(), next, work, ended, show);
     Ok(failed)
 }
 

@@ -72,7 +72,7 @@ pub fn up_here(checkout: &Checkout, progress: &Progress) -> Result<()> {
     let session = progress.step("a client session from this machine", |_| {
         clients::script(checkout, &python, "hello.py").arg(&hosts).output()
     })?;
-    progress.say(&farewell(session.trim(), &access.kubectl.run("get zke quickstart")?, &python));
+    progress.say(&closing_message(session.trim(), &access.kubectl.run("get zke quickstart")?, &python));
     Ok(())
 }
 
@@ -166,7 +166,7 @@ fn write_env(checkout: &Checkout, access: &Access, hosts: &str) -> Result<()> {
     fs::write(checkout.local().join("env"), text).context("write target/local/env")
 }
 
-fn farewell(session: &str, table: &str, python: &Python) -> String {
+fn closing_message(session: &str, table: &str, python: &Python) -> String {
     let table = table.trim_end();
     let python = python.program();
     let python = python.display();

@@ -17,7 +17,7 @@ use zke_kit::progress::{Progress, Step, clock};
 use zke_kit::{build, packages};
 
 use crate::servers::{self, Product, Programs, Settings};
-use crate::test::beside;
+use crate::test::parallel;
 use crate::zookeeper;
 
 const PROJECT: &str = "testing/zookeeper-tests";
@@ -136,7 +136,7 @@ impl Run {
     fn all(&self, classes: Vec<Class>, step: &Step) -> (usize, usize) {
         let numbered: Vec<_> = classes.into_iter().zip(1..).collect();
         let (mut passed, mut failed) = (0, 0);
-        beside::run(
+        parallel::run(
             numbered,
             |waiting, running| (running.len() < AT_A_TIME && !waiting.is_empty()).then_some(0),
             |(class, number)| self.class(class, *number),

@@ -250,7 +250,7 @@ impl<'a> Stage<'a> {
             let lines = group.lines();
             let mut owner = Owner::default();
             for line in &lines {
-                owner.hear(line).with_context(|| transcript(&lines))?;
+                owner.handle_line(line).with_context(|| transcript(&lines))?;
             }
         }
         Ok(())
@@ -317,12 +317,12 @@ impl Owner {
         let mut owner = Self::default();
         for line in lines {
             // Errors are checked elsewhere.
-            let _ = owner.hear(line);
+            let _ = owner.handle_line(line);
         }
         owner.0
     }
 
-    fn hear(&mut self, line: &str) -> Result<()> {
+    fn handle_line(&mut self, line: &str) -> Result<()> {
         let Some((name, what)) = line.split_once(' ') else { return Ok(()) };
         match what {
             "holds the lock" | "leads" => {

@@ -82,7 +82,7 @@ async fn drive(
             if let Message::Reply(reply) = received
                 && let Some((sent, asked)) = waiting.pop_front()
             {
-                match workload.is_right(requests, asked, &reply.result) {
+                match workload.is_correct(requests, asked, &reply.result) {
                     Ok(true) => {}
                     Ok(false) => tally.wrong_bodies += 1,
                     Err(code) => tally.failed(|| format!("a request was refused: {code:?}")),

@@ -76,13 +76,13 @@ pub async fn create_all(
             next = requests.next();
         }
         if let Message::Reply(reply) = connection.next().await? {
-            ensure!(are_there(&reply.result), "a node could not be created: {:?}", reply.result);
+            ensure!(nodes_exist(&reply.result), "a node could not be created: {:?}", reply.result);
         }
     }
     Ok(())
 }
 
-fn are_there(result: &Result<Response, ErrorCode>) -> bool {
+fn nodes_exist(result: &Result<Response, ErrorCode>) -> bool {
     match result {
         Ok(Response::Multi { results }) => {
             results.iter().all(|result| matches!(result, MultiResult::Create { .. }))

@@ -38,7 +38,7 @@ pub async fn run(arguments: &Arguments) -> Result<Outcome> {
             writer.send(&change)?;
             writer.flush().await?;
             for watcher in &mut watchers {
-                tally.wrong_bodies += u64::from(!is_right(&watcher.next().await?));
+                tally.wrong_bodies += u64::from(!is_correct(&watcher.next().await?));
             }
             let ended = Instant::now();
             if window.contains(ended) {
@@ -69,7 +69,7 @@ async fn watch(watchers: &mut [Connection]) -> Result<()> {
     Ok(())
 }
 
-fn is_right(message: &Message) -> bool {
+fn is_correct(message: &Message) -> bool {
     let Message::Event { event: WatcherEvent { kind, path }, .. } = message else { return false };
     *kind == EventKind::NodeDataChanged && **path == *NODE
 }

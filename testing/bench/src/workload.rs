@@ -102,7 +102,7 @@ impl Workload {
     }
 
     /// Whether the reply to `asked` is correct. Returns `Err` if the server returned an error.
-    pub fn is_right(
+    pub fn is_correct(
         &self,
         requests: &Requests<'_>,
         asked: Pending,

@@ -34,13 +34,13 @@ pub(crate) struct Changes {
 pub(crate) struct Change {
     pub zxid: i64,
     pub path: String,
-    pub what: What,
+    pub what: ChangeKind,
     /// The operation that made the change. For the end of a session, the request that closed it.
     pub by: usize,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum What {
+pub(crate) enum ChangeKind {
     /// A node was created. `mortal` is set for nodes that the server may delete by itself: ephemeral nodes, containers
     /// and TTL nodes.
     Created {
@@ -135,12 +135,12 @@ impl Changes {
     }
 
     /// Whether the server may have deleted the node that existed at `zxid` by itself.
-    pub fn is_mortal(&self, path: &str, zxid: i64) -> bool {
+    pub fn may_be_auto_deleted(&self, path: &str, zxid: i64) -> bool {
         let mut changes = self.of_path(path).rev().filter(|change| change.zxid <= zxid);
         let made = changes.find_map(|change| match change.what {
-            What::Created { mortal, .. } => Some(mortal),
-            What::Deleted => Some(false),
-            What::Set { .. } => None,
+            ChangeKind::Created { mortal, .. } => Some(mortal),
+            ChangeKind::Deleted => Some(false),
+            ChangeKind::Set { .. } => None,
         });
         made.unwrap_or(false)
     }
@@ -166,10 +166,10 @@ impl Changes {
                         self.open_parents.extend(parent(path).map(str::to_owned));
                     }
                     let owner = if *kind == NodeKind::Ephemeral { operation.session } else { 0 };
-                    (path, What::Created { data: data.clone(), owner, mortal })
+                    (path, ChangeKind::Created { data: data.clone(), owner, mortal })
                 }
-                Op::SetData { path, data, .. } => (path, What::Set { data: data.clone() }),
-                Op::Delete { path, .. } => (path, What::Deleted),
+                Op::SetData { path, data, .. } => (path, ChangeKind::Set { data: data.clone() }),
+                Op::Delete { path, .. } => (path, ChangeKind::Deleted),
                 Op::Close {} => {
                     self.ends.entry(operation.session).or_default().closed = Some((zxid, index));
                     continue;
@@ -244,18 +244,18 @@ impl Changes {
                 let (zxid, by, session) = closes.remove(0);
                 for path in owned.remove(&session).unwrap_or_default() {
                     owners.remove(&path);
-                    all.push(Change { zxid, path, what: What::Deleted, by });
+                    all.push(Change { zxid, path, what: ChangeKind::Deleted, by });
                 }
             }
         };
         for change in std::mem::take(&mut self.all) {
             close(change.zxid, &mut owned, &mut owners, &mut all);
             match &change.what {
-                What::Created { owner, .. } if *owner != 0 && !self.is_open(&change.path) => {
+                ChangeKind::Created { owner, .. } if *owner != 0 && !self.is_open(&change.path) => {
                     owned.entry(*owner).or_default().insert(change.path.clone());
                     owners.insert(change.path.clone(), *owner);
                 }
-                What::Deleted => {
+                ChangeKind::Deleted => {
                     if let Some(owner) = owners.remove(&change.path) {
                         owned.get_mut(&owner).map(|paths| paths.remove(&change.path));
                     }
@@ -287,17 +287,17 @@ impl Change {
     /// The kind of event that a watcher of the node gets.
     pub fn kind(&self) -> EventKind {
         match self.what {
-            What::Created { .. } => EventKind::NodeCreated,
-            What::Set { .. } => EventKind::NodeDataChanged,
-            What::Deleted => EventKind::NodeDeleted,
+            ChangeKind::Created { .. } => EventKind::NodeCreated,
+            ChangeKind::Set { .. } => EventKind::NodeDataChanged,
+            ChangeKind::Deleted => EventKind::NodeDeleted,
         }
     }
 
     /// The node whose list of children changes.
     pub fn parent(&self) -> Option<&str> {
         match self.what {
-            What::Created { .. } | What::Deleted => parent(&self.path),
-            What::Set { .. } => None,
+            ChangeKind::Created { .. } | ChangeKind::Deleted => parent(&self.path),
+            ChangeKind::Set { .. } => None,
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use crate::changes::{Change, Changes, What};
+use crate::changes::{Change, ChangeKind, Changes};
 use crate::event::parent;
 use crate::history::{Dump, History, Name, Node};
 
@@ -36,7 +36,7 @@ pub(crate) fn check(history: &History, changes: &Changes) -> Vec<Fault> {
         })
         .collect();
     for node in history.nodes.iter().filter(|node| dump.covers(&node.path)) {
-        faults.extend(invented(changes, node));
+        faults.extend(unexplained_node(changes, node));
         let orphan =
             parent(&node.path).is_some_and(|parent| dump.covers(parent) && !nodes.contains_key(parent));
         faults.extend(orphan.then(|| Fault::Orphan { path: node.path.clone() }));
@@ -48,16 +48,18 @@ fn acknowledged(history: &History, changes: &Changes, last: &Change, node: Optio
     let write = || history.name(last.by);
     let path = || last.path.clone();
     match (&last.what, node) {
-        (What::Deleted, Some(node)) if node.stat.czxid <= last.zxid || !changes.is_open(&last.path) => {
+        (ChangeKind::Deleted, Some(node)) if node.stat.czxid <= last.zxid || !changes.is_open(&last.path) => {
             Some(Fault::NotDeleted { write: write(), path: path(), czxid: node.stat.czxid })
         }
-        (What::Deleted, _) => None,
-        (_, None) if changes.is_open(&last.path) || changes.is_mortal(&last.path, last.zxid) => None,
+        (ChangeKind::Deleted, _) => None,
+        (_, None) if changes.is_open(&last.path) || changes.may_be_auto_deleted(&last.path, last.zxid) => {
+            None
+        }
         (_, None) => Some(Fault::Lost { write: write(), path: path() }),
         (_, Some(node)) if node.stat.mzxid < last.zxid => {
             Some(Fault::Older { write: write(), path: path(), mzxid: node.stat.mzxid })
         }
-        (What::Created { data, .. } | What::Set { data }, Some(node)) => {
+        (ChangeKind::Created { data, .. } | ChangeKind::Set { data }, Some(node)) => {
             let differs =
                 node.stat.mzxid == last.zxid && node.data.as_ref().is_some_and(|found| found != data);
             differs.then(|| Fault::Data { write: write(), path: path() })
@@ -65,12 +67,12 @@ fn acknowledged(history: &History, changes: &Changes, last: &Change, node: Optio
     }
 }
 
-fn invented(changes: &Changes, node: &Node) -> Option<Fault> {
+fn unexplained_node(changes: &Changes, node: &Node) -> Option<Fault> {
     let Node { path, stat, .. } = node;
     let is_known = |zxid: i64| {
         zxid < changes.base
             || changes.is_open(path)
-            || changes.of_path(path).any(|change| change.zxid == zxid && change.what != What::Deleted)
+            || changes.of_path(path).any(|change| change.zxid == zxid && change.what != ChangeKind::Deleted)
     };
     let zxid = [stat.czxid, stat.mzxid].into_iter().find(|zxid| !is_known(*zxid))?;
     Some(Fault::Invented { path: path.clone(), zxid })

@@ -7,8 +7,8 @@
 //! If it reaches the bound, this is reported and the verdict is "undecided".
 
 mod fact;
-mod known;
 mod model;
+mod node_state;
 mod paths;
 mod search;
 mod steps;
@@ -21,10 +21,10 @@ use crate::event::Op;
 use crate::history::{History, Name};
 use crate::report::Options;
 use fact::{Fact, Node, Place};
-use known::Why;
 use model::{Mismatch, State};
+use node_state::Difference;
 use paths::Paths;
-use search::{Found, Group, nodes_of, try_facts};
+use search::{Group, SearchResult, nodes_of, try_facts};
 use steps::{Floating, Pinned, Steps};
 
 #[derive(Debug, thiserror::Error)]
@@ -44,7 +44,7 @@ pub(crate) struct Outcome {
 pub(crate) fn check(history: &History, changes: &Changes, options: &Options) -> Outcome {
     let mut outcome = Outcome { faults: order(history), ..Outcome::default() };
     let Steps { pinned, floating, mut paths } = Steps::of(history);
-    let ties = Ties::new(&paths, &pinned, &floating);
+    let ties = UnionFind::new(&paths, &pinned, &floating);
     let open: HashSet<Node> =
         floating.iter().map(|floating| ties.root(floating.step.facts[0].node())).collect();
     let mut groups: BTreeMap<Node, Group<'_>> = BTreeMap::new();
@@ -68,12 +68,12 @@ pub(crate) fn check(history: &History, changes: &Changes, options: &Options) -> 
     for (root, group) in groups {
         let mut state = State::new(&mut paths, changes.base);
         match group.search(&mut state, options.search_steps) {
-            Found::Order => {}
-            Found::Nothing { by, mismatch } => {
+            SearchResult::Order => {}
+            SearchResult::Nothing { by, mismatch } => {
                 let why = explain(history, state.paths(), &mismatch);
                 outcome.faults.push(Fault::Result { operation: history.name(by), why });
             }
-            Found::TooHard => outcome.too_hard.push(format!(
+            SearchResult::TooHard => outcome.too_hard.push(format!(
                 "the nodes around {} with {} open and {} known operations, within {} steps",
                 paths.text(root),
                 group.floating.len(),
@@ -138,33 +138,35 @@ fn explain(history: &History, paths: &Paths, mismatch: &Mismatch) -> String {
     // first create of one of its nodes.
     let ended = mismatch.by.filter(|by| matches!(history.operations[*by].op, Op::Create { .. }));
     match (&mismatch.why, ended) {
-        (Why::Absent, Some(by)) => {
+        (Difference::Absent, Some(by)) => {
             format!("{path} was deleted with the session of {}", history.name(by))
         }
         (why, _) => explain_otherwise(why, paths, path, &by, mismatch.by.is_some()),
     }
 }
 
-fn explain_otherwise(why: &Why, paths: &Paths, path: &str, by: &str, is_known: bool) -> String {
+fn explain_otherwise(why: &Difference, paths: &Paths, path: &str, by: &str, is_known: bool) -> String {
     match why {
-        Why::Absent if is_known => format!("{path} was deleted{by}"),
-        Why::Absent => format!("there was no {path}"),
-        Why::Present => format!("{path} was there{by}"),
-        Why::Version { is, seen } => format!("{path} had version {is}, not {seen}{by}"),
-        Why::Data { is, seen } => format!("{path} held {}, not {}{by}", short(is), short(seen)),
-        Why::Zxid { field, is: Place::At(is), seen } => {
+        Difference::Absent if is_known => format!("{path} was deleted{by}"),
+        Difference::Absent => format!("there was no {path}"),
+        Difference::Present => format!("{path} was there{by}"),
+        Difference::Version { is, seen } => format!("{path} had version {is}, not {seen}{by}"),
+        Difference::Data { is, seen } => format!("{path} held {}, not {}{by}", short(is), short(seen)),
+        Difference::Zxid { field, is: Place::At(is), seen } => {
             format!("{path} had {field} {is:#x}, not {seen:#x}{by}")
         }
-        Why::Zxid { field, seen, .. } => format!("the {field} of {path} cannot have been {seen:#x}{by}"),
-        Why::Owner { is, seen } => format!("{path} was owned by session {is:#x}, not {seen:#x}{by}"),
-        Why::Cversion { is, seen } => format!("{path} had cversion {is}, not {seen}"),
-        Why::NumChildren { is, seen } => format!("{path} had {is} children, not {seen}"),
-        Why::HasChild(child) => format!("{path} had the child {}", paths.text(*child)),
-        Why::LacksChild(child) => format!("{path} had no child {}", paths.text(*child)),
-        Why::HasNoChildren => format!("{path} had no children"),
-        Why::Number { is, seen } => format!("the next number below {path} was {is}, not {seen}"),
-        Why::NotEphemeral => format!("{path} was not ephemeral{by}"),
-        Why::NeverWritten { zxid } => format!("no client wrote {path} at zxid {zxid:#x}"),
+        Difference::Zxid { field, seen, .. } => {
+            format!("the {field} of {path} cannot have been {seen:#x}{by}")
+        }
+        Difference::Owner { is, seen } => format!("{path} was owned by session {is:#x}, not {seen:#x}{by}"),
+        Difference::Cversion { is, seen } => format!("{path} had cversion {is}, not {seen}"),
+        Difference::NumChildren { is, seen } => format!("{path} had {is} children, not {seen}"),
+        Difference::HasChild(child) => format!("{path} had the child {}", paths.text(*child)),
+        Difference::LacksChild(child) => format!("{path} had no child {}", paths.text(*child)),
+        Difference::HasNoChildren => format!("{path} had no children"),
+        Difference::Number { is, seen } => format!("the next number below {path} was {is}, not {seen}"),
+        Difference::NotEphemeral => format!("{path} was not ephemeral{by}"),
+        Difference::NeverWritten { zxid } => format!("no client wrote {path} at zxid {zxid:#x}"),
     }
 }
 
@@ -175,26 +177,26 @@ fn short(data: &str) -> String {
     }
 }
 
-struct Ties(Vec<Cell<Node>>);
+struct UnionFind(Vec<Cell<Node>>);
 
-impl Ties {
-    fn new(paths: &Paths, pinned: &[Pinned], floating: &[Floating]) -> Ties {
-        let ties = Ties((0..paths.len() as Node).map(Cell::new).collect());
+impl UnionFind {
+    fn new(paths: &Paths, pinned: &[Pinned], floating: &[Floating]) -> UnionFind {
+        let ties = UnionFind((0..paths.len() as Node).map(Cell::new).collect());
         for floating in floating {
-            ties.tie(&nodes_of(&floating.step.facts));
+            ties.unite(&nodes_of(&floating.step.facts));
         }
         for Pinned { step, .. } in pinned {
             if step.is_undone {
-                ties.tie(&nodes_of(&step.facts));
+                ties.unite(&nodes_of(&step.facts));
             }
             for fact in step.facts.iter().filter(|fact| matches!(fact, Fact::EndSession { .. })) {
-                ties.tie(&nodes_of(std::slice::from_ref(fact)));
+                ties.unite(&nodes_of(std::slice::from_ref(fact)));
             }
         }
         ties
     }
 
-    fn tie(&self, nodes: &[Node]) {
+    fn unite(&self, nodes: &[Node]) {
         for pair in nodes.windows(2) {
             let (one, other) = (self.root(pair[0]), self.root(pair[1]));
             self.0[one as usize].set(other);

@@ -27,7 +27,7 @@ pub(crate) fn check(history: &History, changes: &Changes) -> Vec<Fault> {
             match item {
                 Item::Invoked(index) => session.asked.push_back(*index),
                 Item::Returned(index) => {
-                    faults.extend(session.in_turn(history, *index));
+                    faults.extend(session.check_order(history, *index));
                     faults.extend(session.synced(history, changes, *index));
                     faults.extend(session.newer(history, *index));
                 }
@@ -56,7 +56,7 @@ struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    fn in_turn(&mut self, history: &History, index: usize) -> Option<Fault> {
+    fn check_order(&mut self, history: &History, index: usize) -> Option<Fault> {
         if history.operations[index].is_unknown() {
             self.asked.retain(|asked| *asked != index);
             return None;

@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use crate::changes::{Changes, What};
+use crate::changes::{ChangeKind, Changes};
 use crate::event::{EventKind, Op, Outcome, SessionState};
 use crate::history::{History, Item, Name, seconds};
 
@@ -31,11 +31,11 @@ pub(crate) fn check(history: &History, changes: &Changes) -> Vec<Fault> {
     faults.extend(in_dump(history, changes));
     let owned = owned(history, changes);
     let lives = lives(history, &owned);
-    faults.extend(outlived(history, changes));
+    faults.extend(orphaned_ephemerals(history, changes));
     let mut sessions: Vec<_> = lives.iter().collect();
     sessions.sort_by_key(|(session, _)| **session);
     for (&session, life) in sessions {
-        faults.extend(life.piecemeal(history, session));
+        faults.extend(life.partial_deletion(history, session));
     }
     faults.extend(early(history, &lives));
     faults
@@ -43,7 +43,7 @@ pub(crate) fn check(history: &History, changes: &Changes) -> Vec<Fault> {
 
 /// Observations of those ephemeral nodes of a session that only the end of the session can have deleted.
 #[derive(Default)]
-struct Life<'a> {
+struct EphemeralObservations<'a> {
     /// The smallest zxid at which one of the nodes was missing.
     gone: Option<(i64, Witness<'a>)>,
     /// The largest zxid at which one of the nodes existed.
@@ -64,7 +64,7 @@ fn owned<'a>(history: &'a History, changes: &'a Changes) -> HashMap<&'a str, (i6
     let mut owned: HashMap<&str, (i64, i64)> = HashMap::new();
     let mut spoilt = Vec::new();
     for change in &changes.all {
-        if let What::Created { owner, .. } = change.what
+        if let ChangeKind::Created { owner, .. } = change.what
             && owned.insert(&change.path, (owner, change.zxid)).is_some()
         {
             spoilt.push(change.path.as_str());
@@ -84,8 +84,11 @@ fn owned<'a>(history: &'a History, changes: &'a Changes) -> HashMap<&'a str, (i6
     owned
 }
 
-fn lives<'a>(history: &'a History, owned: &HashMap<&'a str, (i64, i64)>) -> HashMap<i64, Life<'a>> {
-    let mut lives: HashMap<i64, Life<'a>> = HashMap::new();
+fn lives<'a>(
+    history: &'a History,
+    owned: &HashMap<&'a str, (i64, i64)>,
+) -> HashMap<i64, EphemeralObservations<'a>> {
+    let mut lives: HashMap<i64, EphemeralObservations<'a>> = HashMap::new();
     for (process, item) in items(history) {
         let witness = Witness { process, item };
         match item {
@@ -116,7 +119,7 @@ fn lives<'a>(history: &'a History, owned: &HashMap<&'a str, (i64, i64)>) -> Hash
     lives
 }
 
-impl<'a> Life<'a> {
+impl<'a> EphemeralObservations<'a> {
     fn is_gone(&mut self, zxid: Option<i64>, at_us: u64, witness: Witness<'a>) {
         if self.known_us.is_none_or(|(earliest, _)| at_us < earliest) {
             self.known_us = Some((at_us, witness));
@@ -126,7 +129,7 @@ impl<'a> Life<'a> {
         }
     }
 
-    fn piecemeal(&self, history: &History, session: i64) -> Option<Fault> {
+    fn partial_deletion(&self, history: &History, session: i64) -> Option<Fault> {
         let ((gone, one), (there, other, path)) = (self.gone?, self.there?);
         (there >= gone).then(|| Fault::Piecemeal {
             session,
@@ -138,7 +141,7 @@ impl<'a> Life<'a> {
 }
 
 /// Finds ephemeral nodes that exist after the end of their session.
-fn outlived(history: &History, changes: &Changes) -> Vec<Fault> {
+fn orphaned_ephemerals(history: &History, changes: &Changes) -> Vec<Fault> {
     let mut faults = Vec::new();
     // If a client was only informed that its session ended, the end precedes all writes that started after that.
     let mut begun: Vec<(u64, i64)> =
@@ -209,7 +212,7 @@ fn served(history: &History, changes: &Changes) -> Vec<Fault> {
 
 /// Finds sessions that ended before they were silent for their timeout, although their client did
 /// not close them.
-fn early(history: &History, lives: &HashMap<i64, Life<'_>>) -> Vec<Fault> {
+fn early(history: &History, lives: &HashMap<i64, EphemeralObservations<'_>>) -> Vec<Fault> {
     struct Contact<'a> {
         heard_us: u64,
         /// The time by which the client must send something. After that, the session may expire at

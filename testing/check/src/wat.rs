@@ -5,7 +5,7 @@
 use std::collections::{HashMap, HashSet};
 use std::iter;
 
-use crate::changes::{Change, Changes, What};
+use crate::changes::{Change, ChangeKind, Changes};
 use crate::event::{EventKind, Op, Outcome, SessionState, parent};
 use crate::history::{History, Item, Name, Operation, Watch};
 
@@ -40,7 +40,7 @@ pub(crate) fn check(history: &History, changes: &Changes) -> Vec<Fault> {
     for (process, stream) in history.processes.iter().map(|process| &process.stream).enumerate() {
         let mut connection = Connection::default();
         for (place, item) in stream.iter().enumerate() {
-            let mut at = At { history, changes, process, rest: &stream[place..], faults: &mut faults };
+            let mut at = Position { history, changes, process, rest: &stream[place..], faults: &mut faults };
             match item {
                 Item::Session(event) => {
                     connection = Connection::default();
@@ -51,7 +51,7 @@ pub(crate) fn check(history: &History, changes: &Changes) -> Vec<Fault> {
                     connection.replied(&mut at, item, *index);
                 }
                 Item::Returned(_) => {}
-                Item::Watch(watch) => connection.told(&mut at, watch),
+                Item::Watch(watch) => connection.on_event(&mut at, watch),
             }
         }
     }
@@ -59,7 +59,7 @@ pub(crate) fn check(history: &History, changes: &Changes) -> Vec<Fault> {
 }
 
 /// A position in the stream of a process.
-struct At<'a, 'f> {
+struct Position<'a, 'f> {
     history: &'a History,
     changes: &'a Changes,
     process: usize,
@@ -105,7 +105,7 @@ impl<'a> Connection<'a> {
         }
     }
 
-    fn replied(&mut self, at: &mut At<'a, '_>, item: &'a Item, index: usize) {
+    fn replied(&mut self, at: &mut Position<'a, '_>, item: &'a Item, index: usize) {
         let operation = &at.history.operations[index];
         if let Some(zxid) = operation.zxid {
             self.judge(at, zxid, index);
@@ -119,7 +119,7 @@ impl<'a> Connection<'a> {
         self.arm(at, index, operation);
     }
 
-    fn arm(&mut self, at: &mut At<'a, '_>, index: usize, operation: &'a Operation) {
+    fn arm(&mut self, at: &mut Position<'a, '_>, index: usize, operation: &'a Operation) {
         let armed = Armed { since: operation.zxid, by: index };
         if self.is_idle() {
             self.next = operation.zxid.map_or(self.next, |zxid| at.changes.after(zxid));
@@ -150,7 +150,7 @@ impl<'a> Connection<'a> {
         }
     }
 
-    fn arm_again(&mut self, at: &mut At<'a, '_>, index: usize, operation: &'a Operation) {
+    fn arm_again(&mut self, at: &mut Position<'a, '_>, index: usize, operation: &'a Operation) {
         let Op::SetWatches { relative_zxid, data, exist, child, persistent, recursive } = &operation.op
         else {
             return;
@@ -169,24 +169,25 @@ impl<'a> Connection<'a> {
             self.once.insert((table, path), armed);
         };
         let until = operation.zxid.unwrap_or(i64::MIN);
-        let is_certain = |path: &str| !at.changes.is_open(path) && !at.changes.is_mortal(path, until);
+        let is_certain =
+            |path: &str| !at.changes.is_open(path) && !at.changes.may_be_auto_deleted(path, until);
         let last = |path: &str| {
             let last = at.changes.of_path(path).rfind(|change| change.zxid <= until);
             last.filter(|_| is_certain(path))
         };
         for path in data {
             let missed = last(path).and_then(|change| match change.what {
-                What::Deleted => Some((EventKind::NodeDeleted, change)),
+                ChangeKind::Deleted => Some((EventKind::NodeDeleted, change)),
                 _ => (change.zxid > *relative_zxid).then_some((EventKind::NodeDataChanged, change)),
             });
             one(Table::Data, path, missed);
         }
         for path in exist {
-            let there = last(path).filter(|change| change.what != What::Deleted);
+            let there = last(path).filter(|change| change.what != ChangeKind::Deleted);
             one(Table::Data, path, there.map(|change| (EventKind::NodeCreated, change)));
         }
         for path in child {
-            let gone = last(path).filter(|change| change.what == What::Deleted);
+            let gone = last(path).filter(|change| change.what == ChangeKind::Deleted);
             let changed = at.changes.of_children(path).rfind(|change| change.zxid <= until);
             let changed = changed.filter(|change| change.zxid > *relative_zxid && is_certain(path));
             let changed = changed.filter(|change| is_certain(&change.path));
@@ -201,7 +202,7 @@ impl<'a> Connection<'a> {
         self.once.is_empty() && self.persistent.is_empty() && self.recursive.is_empty()
     }
 
-    fn told(&mut self, at: &mut At<'a, '_>, watch: &'a Watch) {
+    fn on_event(&mut self, at: &mut Position<'a, '_>, watch: &'a Watch) {
         let name = || at.history.name_of_watch(at.process, watch);
         let path = watch.path.as_str();
         if self.late.remove(&(watch.kind, path)) {
@@ -221,7 +222,8 @@ impl<'a> Connection<'a> {
         };
         told.push(zxid);
         let times = told.iter().filter(|one| **one == zxid).count();
-        if let Some(fault) = self.out_of_order(at, watch, zxid).or_else(|| unfounded(at, watch, zxid, times))
+        if let Some(fault) =
+            self.out_of_order(at, watch, zxid).or_else(|| spurious_event(at, watch, zxid, times))
         {
             at.faults.push(fault);
         }
@@ -270,7 +272,7 @@ impl<'a> Connection<'a> {
         lists.iter().any(|(table, paths)| paths.contains(&watch.path) && told.insert((*table, &watch.path)))
     }
 
-    fn out_of_order(&self, at: &At<'a, '_>, watch: &'a Watch, zxid: i64) -> Option<Fault> {
+    fn out_of_order(&self, at: &Position<'a, '_>, watch: &'a Watch, zxid: i64) -> Option<Fault> {
         let event = || at.history.name_of_watch(at.process, watch);
         if let Some(after) = self.last_event.filter(|last| zxid < *last) {
             return Some(Fault::Order { event: event(), after });
@@ -280,7 +282,7 @@ impl<'a> Connection<'a> {
     }
 
     /// Checks the events of all changes that a reply with `zxid` can show.
-    fn judge(&mut self, at: &mut At<'a, '_>, zxid: i64, reply: usize) {
+    fn judge(&mut self, at: &mut Position<'a, '_>, zxid: i64, reply: usize) {
         if self.is_idle() {
             return;
         }
@@ -342,7 +344,7 @@ impl<'a> Connection<'a> {
 }
 
 /// Whether the event reports a change that did not happen, or reports it too often.
-fn unfounded(at: &At<'_, '_>, watch: &Watch, zxid: i64, times: usize) -> Option<Fault> {
+fn spurious_event(at: &Position<'_, '_>, watch: &Watch, zxid: i64, times: usize) -> Option<Fault> {
     let event = || at.history.name_of_watch(at.process, watch);
     let causes = at.changes.at(zxid).iter().filter(|change| match watch.kind {
         EventKind::NodeChildrenChanged => change.parent() == Some(&watch.path),
@@ -354,7 +356,7 @@ fn unfounded(at: &At<'_, '_>, watch: &Watch, zxid: i64, times: usize) -> Option<
     }
     let is_open = match watch.kind {
         EventKind::NodeChildrenChanged => at.changes.has_open_children(&watch.path),
-        _ => at.changes.is_open(&watch.path) || at.changes.is_mortal(&watch.path, zxid),
+        _ => at.changes.is_open(&watch.path) || at.changes.may_be_auto_deleted(&watch.path, zxid),
     };
     // The end of a session may delete unknown ephemeral nodes in addition to the known ones.
     let of_an_end = watch.kind == EventKind::NodeChildrenChanged

@@ -22,7 +22,7 @@ pub(crate) enum Fault {
 
 pub(crate) fn check(history: &History) -> Vec<Fault> {
     let mut faults = Vec::new();
-    falls(history, &mut faults);
+    check_monotonic(history, &mut faults);
     let writes = places(history, &mut faults);
     let mut seen = HashMap::new();
     for (index, operation) in history.operations.iter().enumerate() {
@@ -47,7 +47,7 @@ pub(crate) fn check(history: &History) -> Vec<Fault> {
 
 /// Checks all replies and events of each session, across its connections, in the order of the
 /// bytes.
-fn falls(history: &History, faults: &mut Vec<Fault>) {
+fn check_monotonic(history: &History, faults: &mut Vec<Fault>) {
     for (process, stream) in history.processes.iter().map(|process| &process.stream).enumerate() {
         let mut session = 0;
         let mut largest: Option<(i64, &Item)> = None;
@@ -151,11 +151,11 @@ fn other_writes(
 }
 
 /// The first observation of each node after each change of its data.
-type Seen<'a> = HashMap<(&'a str, i64), (usize, i32, i64, i64, Data)>;
+type FirstObservations<'a> = HashMap<(&'a str, i64), (usize, i32, i64, i64, Data)>;
 
 fn differs<'a>(
     history: &'a History,
-    seen: &mut Seen<'a>,
+    seen: &mut FirstObservations<'a>,
     index: usize,
     path: &'a str,
     stat: &Stat,

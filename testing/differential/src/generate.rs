@@ -10,7 +10,7 @@ use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use zke_wire::{Acl, CreateMode, OpCode, Request, Zxid, path};
 
-use crate::program::{Action, AsWho, Program, Step};
+use crate::program::{Action, Credentials, Program, Step};
 
 mod acls;
 mod bodies;
@@ -64,7 +64,7 @@ pub fn program(seed: u64, root: &str, members: usize) -> Program {
         Theme::Sessions | Theme::Quota => random.random_range(1..=2),
         Theme::Watches | Theme::Access => random.random_range(1..=3),
     };
-    let mut maker = Maker { random, root, members, theme, clients, steps: Vec::new() };
+    let mut maker = Generator { random, root, members, theme, clients, steps: Vec::new() };
     maker.begin();
     let steps = maker.random.random_range(STEPS);
     // Use a program in the middle, so that a short run includes an expiry but does not start with
@@ -80,7 +80,7 @@ pub fn program(seed: u64, root: &str, members: usize) -> Program {
     Program { seed, root: root.to_owned(), members, steps: maker.steps.into_iter().enumerate().collect() }
 }
 
-struct Maker<'a> {
+struct Generator<'a> {
     random: StdRng,
     root: &'a str,
     members: usize,
@@ -89,7 +89,7 @@ struct Maker<'a> {
     steps: Vec<Step>,
 }
 
-impl Maker<'_> {
+impl Generator<'_> {
     fn begin(&mut self) {
         for client in 0..self.clients {
             self.connect(client);
@@ -117,8 +117,8 @@ impl Maker<'_> {
         let client = self.random.random_range(0..self.clients);
         let often = self.theme == Theme::Sessions;
         match self.random.random_range(0..100) {
-            0..3 => self.come_and_go(client),
-            3..12 if often => self.come_and_go(client),
+            0..3 => self.change_connection(client),
+            3..12 if often => self.change_connection(client),
             12..15 if often => {
                 self.push(client, Action::Ask(Request::Close));
                 self.connect(client);
@@ -128,14 +128,14 @@ impl Maker<'_> {
                 let (op, body) = self.malformed();
                 self.push(client, Action::Malformed { op, body });
                 if self.steps.last().is_some_and(|step| step.action.hangs_up()) {
-                    self.come_back(client);
+                    self.reconnect(client);
                 }
             }
             _ => {
                 let request = self.request();
                 self.push(client, Action::Ask(request));
                 if self.steps.last().is_some_and(|step| step.action.may_hang_up()) {
-                    self.come_back(client);
+                    self.reconnect(client);
                 }
             }
         }
@@ -156,13 +156,14 @@ impl Maker<'_> {
         self.push(client, Action::Connect { timeout_ms, read_only });
     }
 
-    fn come_and_go(&mut self, client: usize) {
+    fn change_connection(&mut self, client: usize) {
         if self.random.random_ratio(2, 3) {
             self.push(client, Action::Disconnect);
         }
         match self.random.random_range(0..12) {
-            0 => self.push(client, Action::Reconnect { timeout_ms: 30_000, as_who: AsWho::Impostor }),
-            1 => self.push(client, Action::Reconnect { timeout_ms: 30_000, as_who: AsWho::FromTheFuture }),
+            0 => self.push(client, Action::Reconnect { timeout_ms: 30_000, as_who: Credentials::Impostor }),
+            1 => self
+                .push(client, Action::Reconnect { timeout_ms: 30_000, as_who: Credentials::FromTheFuture }),
             _ => {}
         }
         // Let another client continue in the meantime.
@@ -171,19 +172,19 @@ impl Maker<'_> {
             let request = self.request();
             self.push(other, Action::Ask(request));
             if self.steps.last().is_some_and(|step| step.action.may_hang_up()) {
-                self.come_back(other);
+                self.reconnect(other);
             }
         }
-        self.come_back(client);
+        self.reconnect(client);
         if self.theme.sends_set_watches() && self.random.random_ratio(1, 2) {
             let request = self.set_watches();
             self.push(client, Action::Ask(request));
         }
     }
 
-    fn come_back(&mut self, client: usize) {
+    fn reconnect(&mut self, client: usize) {
         let timeout_ms = *[30_000, 25_000, i32::MAX].choose(&mut self.random).unwrap_or(&30_000);
-        self.push(client, Action::Reconnect { timeout_ms, as_who: AsWho::Itself });
+        self.push(client, Action::Reconnect { timeout_ms, as_who: Credentials::Itself });
     }
 
     fn garbage(&mut self, client: usize) {
@@ -199,13 +200,13 @@ impl Maker<'_> {
         .copied()
         .unwrap_or_default();
         self.push(client, Action::Bytes(Bytes::from_static(bytes)));
-        self.come_back(client);
+        self.reconnect(client);
     }
 
     fn expire(&mut self) {
         let client = self.random.random_range(0..self.clients);
         self.push(client, Action::Expire);
-        self.come_back(client);
+        self.reconnect(client);
         self.connect(client);
     }
 

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use crate::generate;
 use crate::members::Members;
 use crate::program::{Action, Program};
-use crate::run::{LEFT_OPEN, Seen, run};
+use crate::run::{LEFT_OPEN, Observation, run};
 
 /// Time limit for the search for the shortest program. The difference is reported in any case.
 const SHRINKING: Duration = Duration::from_secs(120);
@@ -31,8 +31,8 @@ pub struct Pair {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Difference {
     pub program: Program,
-    pub zookeeper: Option<Seen>,
-    pub zkd: Option<Seen>,
+    pub zookeeper: Option<Observation>,
+    pub zkd: Option<Observation>,
 }
 
 /// The result of one program.
@@ -115,12 +115,12 @@ impl Pair {
     }
 }
 
-type Sides = (Option<Seen>, Option<Seen>);
+type Sides = (Option<Observation>, Option<Observation>);
 
-fn first_difference(zookeeper: &[Seen], zkd: &[Seen]) -> Option<Sides> {
+fn first_difference(zookeeper: &[Observation], zkd: &[Observation]) -> Option<Sides> {
     // ZooKeeper has a race that sometimes leaves a connection open, see docs/differences.md. zkd
     // must not do this.
-    let is_race = |seen: &&Seen| seen.text == LEFT_OPEN && !zkd.contains(seen);
+    let is_race = |seen: &&Observation| seen.text == LEFT_OPEN && !zkd.contains(seen);
     let zookeeper: Vec<_> = zookeeper.iter().filter(|seen| !is_race(seen)).collect();
     let longer = zookeeper.len().max(zkd.len());
     let at = (0..longer).find(|at| zookeeper.get(*at).copied() != zkd.get(*at))?;
@@ -139,10 +139,10 @@ impl fmt::Display for Difference {
         }
         for (name, seen) in [("ZooKeeper", &self.zookeeper), ("zkd", &self.zkd)] {
             match seen {
-                Some(Seen { step: Some(step), client, text }) => {
+                Some(Observation { step: Some(step), client, text }) => {
                     writeln!(f, "{name:>10}: after step {step}, client {client}: {text}")?;
                 }
-                Some(Seen { step: None, client, text }) => {
+                Some(Observation { step: None, client, text }) => {
                     writeln!(f, "{name:>10}: at the end, client {client}: {text}")?;
                 }
                 None => writeln!(f, "{name:>10}: nothing more")?,
@@ -158,8 +158,8 @@ impl fmt::Display for Difference {
 mod tests {
     use super::*;
 
-    fn seen(texts: &[&str]) -> Vec<Seen> {
-        texts.iter().map(|text| Seen { step: None, client: 0, text: (*text).to_owned() }).collect()
+    fn seen(texts: &[&str]) -> Vec<Observation> {
+        texts.iter().map(|text| Observation { step: None, client: 0, text: (*text).to_owned() }).collect()
     }
 
     #[test]

@@ -44,14 +44,14 @@ pub enum Action {
     /// Closes the connection without closing the session.
     Disconnect,
     /// Reconnects the session. An existing connection stays open.
-    Reconnect { timeout_ms: i32, as_who: AsWho },
+    Reconnect { timeout_ms: i32, as_who: Credentials },
     /// Stays disconnected until the session has expired.
     Expire,
 }
 
 /// The credentials of a client that reconnects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AsWho {
+pub enum Credentials {
     Itself,
     /// The client sends a wrong password.
     Impostor,

@@ -14,7 +14,7 @@ use zke_wire::{Acl, ConnectRequest, ConnectResponse, OpCode, Request, SessionId,
 
 use crate::control::dial;
 use crate::members::Members;
-use crate::program::{Action, AsWho, Program, Step};
+use crate::program::{Action, Credentials, Program, Step};
 use crate::show::{Message, Names, Unanswered};
 
 /// Recorded if a session was reconnected and its previous connection was not closed.
@@ -25,7 +25,7 @@ const SHORTEST_MS: i32 = 1;
 
 /// An observation, which must be the same on both servers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Seen {
+pub struct Observation {
     /// The number of the last step of the batch. `None` for nodes that remained at the end.
     pub step: Option<usize>,
     pub client: usize,
@@ -34,7 +34,7 @@ pub struct Seen {
 
 /// # Errors
 /// If a member cannot be used at all. Wrong replies are recorded instead.
-pub fn run(members: &mut Members, program: &Program) -> Result<Vec<Seen>> {
+pub fn run(members: &mut Members, program: &Program) -> Result<Vec<Observation>> {
     let base = members.control(0).begin(&program.root)?;
     let clients = (0..program.clients()).map(|_| Client::default()).collect();
     let mut run = Run { members, program, names: Names::since(base), clients, seen: Vec::new() };
@@ -54,7 +54,7 @@ struct Run<'a> {
     program: &'a Program,
     names: Names,
     clients: Vec<Client>,
-    seen: Vec<Seen>,
+    seen: Vec<Observation>,
 }
 
 #[derive(Default)]
@@ -92,7 +92,7 @@ impl Run<'_> {
         }
         self.settle()?;
         let unordered = batch.iter().any(|(_, step)| step.action.ends_a_session());
-        self.write_down(Some(*number), unordered);
+        self.record(Some(*number), unordered);
         Ok(())
     }
 
@@ -112,7 +112,7 @@ impl Run<'_> {
             return Ok(());
         }
         own.connection = None;
-        own.reconnect(server, SHORTEST_MS, AsWho::Itself, &mut self.names)?;
+        own.reconnect(server, SHORTEST_MS, Credentials::Itself, &mut self.names)?;
         let path = format!("{}-expires", self.program.root);
         let create = Request::Create {
             path: path.clone(),
@@ -133,13 +133,13 @@ impl Run<'_> {
         for at in 0..self.clients.len() {
             let client = &mut self.clients[at];
             if client.session.is_some() && client.connection.is_none() {
-                client.reconnect(self.members.address(0), 30_000, AsWho::Itself, &mut self.names)?;
+                client.reconnect(self.members.address(0), 30_000, Credentials::Itself, &mut self.names)?;
             }
             if client.connection.is_some() {
                 client.ask([&Action::Ask(Request::Close)].into_iter(), &mut self.names);
             }
             self.settle()?;
-            self.write_down(None, true);
+            self.record(None, true);
         }
         Ok(())
     }
@@ -151,18 +151,18 @@ impl Run<'_> {
             // Remove the xid: the runner's own xids differ if one server needed more attempts.
             let text = message.text.replacen(&format!("xid {} ", reply.xid), "", 1);
             let text = format!("member {member}, {:?}: {text}", reply.request);
-            self.seen.push(Seen { step: None, client: self.clients.len(), text });
+            self.seen.push(Observation { step: None, client: self.clients.len(), text });
         }
         Ok(())
     }
 
-    fn write_down(&mut self, step: Option<usize>, unordered: bool) {
+    fn record(&mut self, step: Option<usize>, unordered: bool) {
         for (number, client) in self.clients.iter_mut().enumerate() {
             if unordered {
                 sort_events_of_one_zxid(&mut client.messages);
             }
             let messages = client.messages.drain(..);
-            self.seen.extend(messages.map(|Message { text, .. }| Seen { step, client: number, text }));
+            self.seen.extend(messages.map(|Message { text, .. }| Observation { step, client: number, text }));
         }
     }
 }
@@ -212,16 +212,16 @@ impl Client {
         &mut self,
         server: SocketAddr,
         timeout_ms: i32,
-        as_who: AsWho,
+        as_who: Credentials,
         names: &mut Names,
     ) -> Result<()> {
         let Some(granted) = &self.session else { return Ok(()) };
         let mut password = granted.password;
         let mut last_zxid_seen = names.base;
         match as_who {
-            AsWho::Itself => {}
-            AsWho::Impostor => password[0] ^= 1,
-            AsWho::FromTheFuture => last_zxid_seen = Zxid(i64::MAX),
+            Credentials::Itself => {}
+            Credentials::Impostor => password[0] ^= 1,
+            Credentials::FromTheFuture => last_zxid_seen = Zxid(i64::MAX),
         }
         let request = ConnectRequest {
             session_id: granted.session_id,
@@ -235,15 +235,15 @@ impl Client {
         match (before, as_who) {
             // ZooKeeper closes the session's connection before it checks the password; zkd does
             // not. So the program closes that connection on both servers.
-            (None, _) | (Some(_), AsWho::Impostor) => {}
-            (Some(before), AsWho::FromTheFuture) if self.connection.is_none() => {
+            (None, _) | (Some(_), Credentials::Impostor) => {}
+            (Some(before), Credentials::FromTheFuture) if self.connection.is_none() => {
                 self.connection = Some(before)
             }
             // ZooKeeper leaves a connection to another member open until its next write.
             (Some(_), _) if moves => {}
             (Some(before), _) => self.read_to_end(before, names),
         }
-        if self.connection.is_none() && as_who == AsWho::Itself {
+        if self.connection.is_none() && as_who == Credentials::Itself {
             self.session = None;
         }
         Ok(())

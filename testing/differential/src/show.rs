@@ -83,7 +83,7 @@ impl Names {
             Ok((header, event)) => {
                 let mut again = BytesMut::new();
                 zke_wire::encode_event(header.zxid, &event, &mut again);
-                let rest = unlike(frame, &again);
+                let rest = encoding_difference(frame, &again);
                 let text =
                     format!("event zxid {} {:?} {:?}{rest}", self.zxid(header.zxid), event.kind, event.path);
                 Message { event_zxid: Some(header.zxid.0), text }
@@ -103,7 +103,7 @@ impl Names {
         self.last = self.last.max(header.zxid.0);
         let mut again = BytesMut::new();
         response.encode(header.xid, header.zxid, &mut again);
-        let rest = unlike(frame, &again);
+        let rest = encoding_difference(frame, &again);
         format!("{op:?} xid {} zxid {} {}{rest}", header.xid, self.zxid(header.zxid), self.body(response))
     }
 
@@ -191,7 +191,7 @@ impl Names {
 }
 
 /// Shows bytes that are lost when the frame is decoded and encoded again.
-fn unlike(frame: &Bytes, again: &BytesMut) -> String {
+fn encoding_difference(frame: &Bytes, again: &BytesMut) -> String {
     match again.get(4..) {
         Some(again) if again == frame => String::new(),
         _ => format!(" in other bytes: {frame:x}"),

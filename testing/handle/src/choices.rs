@@ -42,7 +42,7 @@ impl Choices {
     pub fn op(&mut self, tag: &str) -> Op {
         match self.habit {
             Habit::Everything => requests::random_op(&mut self.random, tag),
-            Habit::Looks => requests::random_look(&mut self.random, self.syncs),
+            Habit::Looks => requests::random_read(&mut self.random, self.syncs),
         }
     }
 

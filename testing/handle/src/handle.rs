@@ -9,7 +9,7 @@ use zke_wire::{ConnectRequest, ConnectResponse, ErrorCode, Response, SessionId, 
 use crate::requests;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Watched {
+enum WatchKind {
     Data,
     Exist,
     Child,
@@ -25,12 +25,12 @@ pub struct Handle {
     /// The highest zxid seen in this session.
     seen: Zxid,
     /// Unanswered requests, in the order in which they were sent. The caller bounds their number.
-    asked: VecDeque<Asked>,
+    asked: VecDeque<PendingRequest>,
     /// The watches that the client has set and that have not triggered.
-    wanted: BTreeSet<(Watched, String)>,
+    wanted: BTreeSet<(WatchKind, String)>,
 }
 
-struct Asked {
+struct PendingRequest {
     id: u64,
     op: Op,
     at_us: u64,
@@ -112,17 +112,17 @@ impl Handle {
         };
         (!self.wanted.is_empty()).then(|| Op::SetWatches {
             relative_zxid: self.seen.0,
-            data: of(Watched::Data),
-            exist: of(Watched::Exist),
-            child: of(Watched::Child),
-            persistent: of(Watched::Persistent),
-            recursive: of(Watched::Recursive),
+            data: of(WatchKind::Data),
+            exist: of(WatchKind::Exist),
+            child: of(WatchKind::Child),
+            persistent: of(WatchKind::Persistent),
+            recursive: of(WatchKind::Recursive),
         })
     }
 
     /// Records a request. Call this just before it is sent.
     pub fn ask(&mut self, at_us: u64, id: u64, op: Op) -> Event {
-        self.asked.push_back(Asked { id, op: op.clone(), at_us });
+        self.asked.push_back(PendingRequest { id, op: op.clone(), at_us });
         Event::Invoke { at_us, process: self.name.clone(), id, session: self.session_id().0, op }
     }
 
@@ -148,13 +148,17 @@ impl Handle {
     fn learn(&mut self, asked_us: u64, op: Op, done: bool, not_there: bool) -> Effect {
         let acknowledged = done && is_write(&op);
         match op {
-            Op::Exists { path, watch: true } if not_there => drop(self.wanted.insert((Watched::Exist, path))),
-            Op::Exists { path, watch: true } | Op::GetData { path, watch: true } if done => {
-                self.wanted.insert((Watched::Data, path));
+            Op::Exists { path, watch: true } if not_there => {
+                self.wanted.insert((WatchKind::Exist, path));
             }
-            Op::GetChildren { path, watch: true } if done => drop(self.wanted.insert((Watched::Child, path))),
+            Op::Exists { path, watch: true } | Op::GetData { path, watch: true } if done => {
+                self.wanted.insert((WatchKind::Data, path));
+            }
+            Op::GetChildren { path, watch: true } if done => {
+                self.wanted.insert((WatchKind::Child, path));
+            }
             Op::AddWatch { path, recursive } if done => {
-                let how = if recursive { Watched::Recursive } else { Watched::Persistent };
+                let how = if recursive { WatchKind::Recursive } else { WatchKind::Persistent };
                 self.wanted.insert((how, path));
             }
             Op::RemoveWatches { path } if done => self.wanted.retain(|(_, watched)| *watched != path),
@@ -172,10 +176,10 @@ impl Handle {
         let kind = requests::kind(event.kind)?;
         let path = event.path.as_ref().to_owned();
         self.seen = self.seen.max(zxid);
-        let once: &[Watched] = match kind {
-            EventKind::NodeChildrenChanged => &[Watched::Child],
-            EventKind::NodeDeleted => &[Watched::Data, Watched::Exist, Watched::Child],
-            _ => &[Watched::Data, Watched::Exist],
+        let once: &[WatchKind] = match kind {
+            EventKind::NodeChildrenChanged => &[WatchKind::Child],
+            EventKind::NodeDeleted => &[WatchKind::Data, WatchKind::Exist, WatchKind::Child],
+            _ => &[WatchKind::Data, WatchKind::Exist],
         };
         for how in once {
             self.wanted.remove(&(*how, path.clone()));
@@ -188,7 +192,7 @@ impl Handle {
     /// session may still exist.
     pub fn lost(&mut self, at_us: u64) -> Vec<Event> {
         let asked = std::mem::take(&mut self.asked);
-        let unknown = |Asked { id, .. }| {
+        let unknown = |PendingRequest { id, .. }| {
             let (process, unknown) = (self.name.clone(), Some("connection lost".to_owned()));
             Event::Return { at_us, process, id, zxid: None, ok: None, error: None, unknown }
         };

@@ -38,7 +38,7 @@ pub(crate) fn random_op(random: &mut StdRng, tag: &str) -> Op {
 
 /// A random request of a client that only reads. Such a client never waits for a write, so a disconnected member
 /// answers it until the member's lease ends.
-pub(crate) fn random_look(random: &mut StdRng, syncs: bool) -> Op {
+pub(crate) fn random_read(random: &mut StdRng, syncs: bool) -> Op {
     let path = any_path(random);
     if syncs && random.random_bool(0.4) {
         return Op::Sync { path };

@@ -14,7 +14,7 @@ const INSTALL_LIMIT: Duration = Duration::from_secs(1200);
 
 /// Installs the packages of missing programs or files.
 pub fn install_programs(needs: &[(&'static str, &'static str)], progress: &Progress) -> Result<()> {
-    let missing = || needs.iter().filter(|(program, _)| !is_there(program)).map(|(_, package)| *package);
+    let missing = || needs.iter().filter(|(program, _)| !is_installed(program)).map(|(_, package)| *package);
     let mut packages: Vec<_> = missing().collect();
     packages.dedup();
     if packages.is_empty() {
@@ -46,6 +46,6 @@ pub fn install(packages: &[&str]) -> Result<()> {
     install.run().with_context(|| format!("install {}", packages.join(", ")))
 }
 
-fn is_there(program: &str) -> bool {
+fn is_installed(program: &str) -> bool {
     if program.starts_with('/') { fs::exists(program).unwrap_or(false) } else { find(program).is_some() }
 }

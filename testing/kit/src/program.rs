@@ -101,7 +101,7 @@ impl Program {
     pub fn logged(mut self, log: &Path, step: &Step) -> Result<()> {
         self.write_to(create(log)?)?;
         let child = self.start()?;
-        let status = self.finish_telling(child, || step.flicker(&last_line(log)))?;
+        let status = self.finish_with_progress(child, || step.flicker(&last_line(log)))?;
         if status.success() {
             return Ok(());
         }
@@ -148,11 +148,11 @@ impl Program {
     }
 
     fn finish(&self, child: Child) -> Result<ExitStatus> {
-        self.finish_telling(child, || {})
+        self.finish_with_progress(child, || {})
     }
 
     /// Waits for the program, and calls `tell` about once a second.
-    fn finish_telling(&self, mut child: Child, mut tell: impl FnMut()) -> Result<ExitStatus> {
+    fn finish_with_progress(&self, mut child: Child, mut tell: impl FnMut()) -> Result<ExitStatus> {
         let end = Instant::now() + self.limit;
         let mut told = Instant::now();
         let mut pause = Duration::from_millis(1);

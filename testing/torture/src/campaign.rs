@@ -44,7 +44,7 @@ pub enum Until {
 
 impl Until {
     /// Whether one more run of a row may start, after `runs` of them and this much time.
-    fn grants(&self, row: &Row, runs: u64, elapsed: Duration) -> bool {
+    fn allows(&self, row: &Row, runs: u64, elapsed: Duration) -> bool {
         match *self {
             Until::Runs(limit) => runs < limit,
             Until::Stated => runs < row.stated_runs,
@@ -98,7 +98,7 @@ impl Campaign {
             // For a mutant, one finding per row is enough.
             let goes_on = |line: &Line| {
                 (self.mutant.is_none() || !line.is_wrong())
-                    && self.until.grants(line.row, round, begun.elapsed())
+                    && self.until.allows(line.row, round, begun.elapsed())
             };
             if !lines.iter().any(goes_on) {
                 break;
@@ -149,7 +149,7 @@ impl Campaign {
             fs::remove_dir_all(&folder).context("remove what a run left")?;
             return Ok(summary);
         }
-        eprintln!("{figures}: WRONG\n{}", story(&folder));
+        eprintln!("{figures}: WRONG\n{}", read_notes(&folder));
         for finding in &summary.findings {
             eprintln!("{}: {finding}", row.name);
         }
@@ -232,7 +232,7 @@ pub fn chosen(names: &[String]) -> Result<Vec<&'static Row>> {
         .collect()
 }
 
-fn story(folder: &Path) -> String {
+fn read_notes(folder: &Path) -> String {
     let text = fs::read_to_string(folder.join("story")).unwrap_or_default();
     let lines: Vec<_> = text.lines().collect();
     lines[lines.len().saturating_sub(STORY_LINES)..].join("\n")

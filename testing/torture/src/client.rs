@@ -58,11 +58,11 @@ impl Client {
         match opened {
             Ok(connection) => {
                 let granted = connection.granted().clone();
-                self.load.record.saw(self.handle.connected(at_us, granted, format!("m{member}")));
+                self.load.record.add_event(self.handle.connected(at_us, granted, format!("m{member}")));
                 Some(connection)
             }
             Err(ClientError::SessionExpired) => {
-                self.load.record.saw(self.handle.expired(at_us));
+                self.load.record.add_event(self.handle.expired(at_us));
                 None
             }
             Err(error) => {
@@ -85,7 +85,7 @@ impl Client {
                 biased;
                 message = connection.next() => match message {
                     Ok(message) => {
-                        if self.hear(message).is_break() {
+                        if self.handle_message(message).is_break() {
                             return;
                         }
                     }
@@ -108,7 +108,7 @@ impl Client {
             }
         }
         let at_us = self.load.record.now_us();
-        self.handle.lost(at_us).into_iter().for_each(|event| self.load.record.saw(event));
+        self.handle.lost(at_us).into_iter().for_each(|event| self.load.record.add_event(event));
     }
 
     /// The next request. The last one closes the session, so that none of its nodes remain.
@@ -123,14 +123,14 @@ impl Client {
     fn ask(&mut self, connection: &mut Connection, op: Op) {
         let request = requests::to_wire(&op);
         let event = self.handle.ask(self.load.record.now_us(), self.load.next_id(), op);
-        self.load.record.saw(event);
+        self.load.record.add_event(event);
         if let Err(error) = connection.send(&request) {
             self.load.finding(format!("{}: the client sent too many requests: {error}", self.handle.name()));
         }
     }
 
     /// Handles a message. Returns `Break` after the client has closed its session.
-    fn hear(&mut self, message: Message) -> ControlFlow<()> {
+    fn handle_message(&mut self, message: Message) -> ControlFlow<()> {
         let at_us = self.load.record.now_us();
         let reply = match message {
             // The harness changes the membership, which is not in the history.
@@ -139,7 +139,7 @@ impl Client {
             }
             Message::Event { zxid, event } => {
                 match self.handle.event(at_us, zxid, &event) {
-                    Some(event) => self.load.record.saw(event),
+                    Some(event) => self.load.record.add_event(event),
                     None => self.load.finding(format!("{}: unexpected event {event:?}", self.handle.name())),
                 }
                 return ControlFlow::Continue(());
@@ -150,7 +150,7 @@ impl Client {
         let Some((event, heard)) = self.handle.replied(at_us, reply.zxid, reply.result) else {
             return ControlFlow::Continue(());
         };
-        self.load.record.saw(event);
+        self.load.record.add_event(event);
         match heard {
             Effect::Acknowledged { asked_us } => self.load.acknowledged(self.number, asked_us),
             Effect::Closed => return ControlFlow::Break(()),

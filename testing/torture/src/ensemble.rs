@@ -10,8 +10,8 @@ use zke_kit::ensemble::Ensemble as Servers;
 use zke_kit::program::Program;
 use zke_kit::server::{self, Server};
 
+use crate::loop_disk::LoopDisk;
 use crate::network::{Network, Side};
-use crate::platter::Platter;
 use crate::rows::Row;
 use crate::wall_clock::WallClock;
 
@@ -27,7 +27,7 @@ pub struct Ensemble {
     servers: Servers,
     zkd: PathBuf,
     /// The disk of each member, if disks can lose power.
-    platters: Vec<Platter>,
+    loop_disks: Vec<LoopDisk>,
     /// The clock of each member, if clocks can be changed.
     clocks: Vec<WallClock>,
     /// The first value of the zxid counter in each epoch.
@@ -43,7 +43,7 @@ impl Ensemble {
         let Row { members, lines, loses_power, own_clocks, apply_level, first_counter, .. } = *row;
         let volume_mib = row.volume_mib(seed);
         let network = Network::build(members)?;
-        let (mut servers, mut platters, mut clocks) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut servers, mut loop_disks, mut clocks) = (Vec::new(), Vec::new(), Vec::new());
         let server_lines: Vec<_> = (0..members).map(server_line).collect();
         let config = format!(
             "tickTime=1000\nsslQuorum=false\nreconfigEnabled=true\n\
@@ -56,7 +56,7 @@ impl Ensemble {
                 mount_volume(&data, mib)?;
             }
             if loses_power {
-                platters.push(Platter::make(&data)?);
+                loop_disks.push(LoopDisk::make(&data)?);
             }
             if own_clocks {
                 clocks.push(WallClock::make(data.with_extension("clock"))?);
@@ -68,7 +68,7 @@ impl Ensemble {
             servers.push(server);
         }
         let (servers, zkd) = (Servers::of(servers, server_lines), zkd.to_owned());
-        let mut ensemble = Ensemble { network, servers, zkd, platters, clocks, first_counter, volume_mib };
+        let mut ensemble = Ensemble { network, servers, zkd, loop_disks, clocks, first_counter, volume_mib };
         (0..members).for_each(|member| ensemble.install(member, apply_level));
         ensemble.start_all()?;
         Ok(ensemble)
@@ -90,7 +90,7 @@ impl Ensemble {
 
     /// Simulates a power loss on the machines of these members, which must not be running.
     pub fn lose_power(&self, members: &[usize]) -> Result<()> {
-        members.iter().try_for_each(|member| self.platters[*member].lose_power())
+        members.iter().try_for_each(|member| self.loop_disks[*member].lose_power())
     }
 
     /// Makes a member run a version that supports apply levels up to this one, or all, from its next start.

@@ -99,9 +99,9 @@ fn difference(first: &Tree, other: &Tree, member: usize) -> String {
 fn dump(record: &Arc<Record>, tree: Tree, zxid: i64) {
     let nodes = tree.nodes.len();
     for (path, (data, stat)) in tree.nodes {
-        record.saw(Event::Node { path, data: Some(data.into()), stat });
+        record.add_event(Event::Node { path, data: Some(data.into()), stat });
     }
-    record.saw(Event::Dump { at_us: record.now_us(), zxid, roots: vec!["/".to_owned()], nodes });
+    record.add_event(Event::Dump { at_us: record.now_us(), zxid, roots: vec!["/".to_owned()], nodes });
 }
 
 /// Records the digests of each member for the check EQ. All members must have a digest for the same
@@ -112,7 +112,7 @@ fn digests(ensemble: &Ensemble, record: &Arc<Record>) -> Result<Option<String>> 
         let digests = admin::digests(ensemble.network.http_address(member))?;
         newest.push(digests.last().map(|digest| digest.zxid));
         for digest in digests {
-            record.saw(Event::Member {
+            record.add_event(Event::Member {
                 at_us: record.now_us(),
                 member: format!("m{member}"),
                 zxid: digest.zxid,

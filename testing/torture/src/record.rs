@@ -25,7 +25,7 @@ impl Record {
         u64::try_from(self.start.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
 
-    pub fn saw(&self, event: Event) {
+    pub fn add_event(&self, event: Event) {
         self.events.lock().push(event);
     }
 
@@ -36,7 +36,7 @@ impl Record {
 
     pub fn fault(&self, name: &str, phase: Phase) {
         self.note(&format!("{phase:?} {name}"));
-        self.saw(Event::Fault { at_us: self.now_us(), name: name.to_owned(), phase });
+        self.add_event(Event::Fault { at_us: self.now_us(), name: name.to_owned(), phase });
     }
 
     pub fn take(&self) -> Vec<Event> {

@@ -85,21 +85,21 @@ impl Scene {
     }
 
     /// Injects a fault, and waits until a write that was sent after it is acknowledged.
-    pub fn survives(&mut self, name: &str, fault: impl FnOnce(&mut Scene) -> Result<()>) -> Result<()> {
+    pub fn inject(&mut self, name: &str, fault: impl FnOnce(&mut Scene) -> Result<()>) -> Result<()> {
         self.record.fault(name, Phase::Begin);
         fault(self)?;
         self.serves_again(name)
     }
 
     /// Repairs a fault, and waits until a write that was sent after it is acknowledged.
-    pub fn mends(&mut self, name: &str, mend: impl FnOnce(&mut Scene) -> Result<()>) -> Result<()> {
+    pub fn repair(&mut self, name: &str, mend: impl FnOnce(&mut Scene) -> Result<()>) -> Result<()> {
         mend(self)?;
         self.record.fault(name, Phase::End);
         self.serves_again(&format!("the end of {name}"))
     }
 
     /// Injects a fault for a while and repairs it. There may be no majority during that time.
-    pub fn passes(
+    pub fn inject_temporarily(
         &mut self,
         name: &str,
         ms: std::ops::Range<u64>,
@@ -109,7 +109,7 @@ impl Scene {
         self.record.fault(name, Phase::Begin);
         fault(self)?;
         self.pause_ms(ms);
-        self.mends(name, mend)
+        self.repair(name, mend)
     }
 
     fn serves_again(&mut self, after: &str) -> Result<()> {

@@ -105,7 +105,7 @@ impl Scene<'_> {
         let server = &mut self.servers[member];
         let seconds = event(server).with_context(|| format!("measure a {name}"))?.as_secs_f64();
         let (memory_mib, peak_memory_mib) = (status_mib(server, "VmRSS:")?, status_mib(server, "VmHWM:")?);
-        writers.wait_calm()?;
+        writers.wait_until_steady()?;
         let writers = writers.end()?.writers;
         ensure!(writers.iter().all(|writer| writer.stale == 0), "a writer read stale data during a {name}");
         let sessions_lost = writers.iter().map(|writer| writer.sessions_lost).sum();

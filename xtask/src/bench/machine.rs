@@ -24,7 +24,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    pub fn look(folder: &Path) -> Result<Machine> {
+    pub fn inspect(folder: &Path) -> Result<Machine> {
         let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
         Ok(Machine {
             cores: thread::available_parallelism().map_or(0, usize::from),

@@ -18,7 +18,7 @@ use crate::zookeeper;
 
 /// The output of one run of the load generator.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Measured {
+pub struct Measurement {
     pub ops: u64,
     pub seconds: f64,
     pub ops_per_s: f64,
@@ -44,7 +44,7 @@ pub struct Record {
     pub members: u8,
     pub shape: Shape,
     #[serde(flatten)]
-    pub measured: Measured,
+    pub measured: Measurement,
 }
 
 /// A result that is a single number. Memory is that of all members together.
@@ -81,7 +81,7 @@ pub struct Report {
 /// A pair of columns of the table, for ZooKeeper and zkd.
 struct Column {
     name: &'static str,
-    value: fn(&Measured) -> f64,
+    value: fn(&Measurement) -> f64,
     /// File and title of its plot. Columns with a plot also have a ratio in the table.
     plot: Option<(&'static str, &'static str)>,
 }
@@ -243,7 +243,7 @@ impl Report {
         let mut sizes: Vec<_> = self.records.iter().map(|record| record.members).collect();
         sizes.sort_unstable();
         sizes.dedup();
-        let panel = |members, value: fn(&Measured) -> f64| {
+        let panel = |members, value: fn(&Measurement) -> f64| {
             let rows = self.rows().into_iter().filter(|(of, _)| *of == members).map(|(_, shape)| {
                 let of = |product| self.median(product, members, shape, value);
                 let values = PRODUCTS.map(|product| of(product).map(|value| (value, number(value))));
@@ -276,7 +276,7 @@ impl Report {
         product: Product,
         members: u8,
         shape: Shape,
-        value: fn(&Measured) -> f64,
+        value: fn(&Measurement) -> f64,
     ) -> Option<f64> {
         let of_row = |record: &&Record| {
             record.product == product && record.members == members && record.shape == shape
@@ -287,7 +287,7 @@ impl Report {
     /// Fails if a server answered wrongly or not at all, whatever its speed.
     pub fn faults(&self) -> Result<()> {
         for Record { product, members, shape, measured } in &self.records {
-            let Measured { ops, errors, wrong_bodies, order_faults, first_error, .. } = measured;
+            let Measurement { ops, errors, wrong_bodies, order_faults, first_error, .. } = measured;
             if *ops == 0 || *errors + *wrong_bodies + *order_faults > 0 {
                 bail!(
                     "{} with {members} members at {shape}: {ops} operations, {errors} errors, {wrong_bodies} wrong \
@@ -378,8 +378,13 @@ mod tests {
     }
 
     fn record(product: Product, ops_per_s: f64) -> Record {
-        let measured =
-            Measured { ops: 100, ops_per_s, p99_ms: 1.5, server_cpu_us_per_op: 20.0, ..Measured::default() };
+        let measured = Measurement {
+            ops: 100,
+            ops_per_s,
+            p99_ms: 1.5,
+            server_cpu_us_per_op: 20.0,
+            ..Measurement::default()
+        };
         Record { product, members: 3, shape: "set-100-16x16".parse().unwrap(), measured }
     }
 
@@ -443,8 +448,10 @@ mod tests {
         slow.measured.order_faults = 1;
         let error = report(vec![slow]).faults().unwrap_err().to_string();
         assert!(error.contains("1 replies out of order"), "{error}");
-        let silent =
-            Record { measured: Measured { ops: 0, ..Measured::default() }, ..record(Product::Zkd, 0.0) };
+        let silent = Record {
+            measured: Measurement { ops: 0, ..Measurement::default() },
+            ..record(Product::Zkd, 0.0)
+        };
         assert!(report(vec![silent]).faults().is_err());
     }
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use serde::Serialize;
 
-use super::report::Measured;
+use super::report::Measurement;
 use super::shape::{Load, Op, Shape};
 use crate::servers::Product;
 
@@ -40,8 +40,8 @@ pub struct WarmUp {
 pub fn warm_up(
     (product, members): (Product, u8),
     limit: Duration,
-    mut run: impl FnMut(&Shape, Duration) -> Result<Measured>,
-) -> Result<(WarmUp, Measured)> {
+    mut run: impl FnMut(&Shape, Duration) -> Result<Measurement>,
+) -> Result<(WarmUp, Measurement)> {
     let begun = Instant::now();
     let mut cpu_us_per_write = Vec::new();
     loop {
@@ -81,7 +81,7 @@ mod tests {
         let mut runs = 0;
         let run = |_: &Shape, _| {
             runs += 1;
-            Ok(Measured { server_cpu_us_per_op: f64::from(runs), ..Measured::default() })
+            Ok(Measurement { server_cpu_us_per_op: f64::from(runs), ..Measurement::default() })
         };
         let (warm_up, last) = warm_up((Product::Zkd, 3), Duration::ZERO, run).unwrap();
         assert!(!warm_up.is_steady && warm_up.cpu_us_per_write == [4.0]);

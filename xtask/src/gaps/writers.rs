@@ -61,34 +61,34 @@ impl Writers {
 
     /// Starts the measurement.
     pub fn mark(&mut self) -> Result<()> {
-        self.say("fault")?;
+        self.write_line("fault")?;
         self.expect("marked")
     }
 
     /// Waits until all writers write again.
-    pub fn wait_calm(&mut self) -> Result<()> {
+    pub fn wait_until_steady(&mut self) -> Result<()> {
         self.expect("calm")
     }
 
     pub fn end(mut self) -> Result<Seen> {
-        self.say("end")?;
-        let line = self.hear()?;
+        self.write_line("end")?;
+        let line = self.read_line()?;
         serde_json::from_str(&line).with_context(|| format!("parse the output of the writers: {line}"))
     }
 
-    fn say(&mut self, line: &str) -> Result<()> {
+    fn write_line(&mut self, line: &str) -> Result<()> {
         writeln!(self.orders, "{line}").with_context(|| format!("send `{line}` to the writers"))
     }
 
     fn expect(&mut self, expected: &str) -> Result<()> {
-        match self.hear()?.as_str() {
+        match self.read_line()?.as_str() {
             line if line == expected => Ok(()),
             "" => bail!("the writers stopped before `{expected}`; see their error above"),
             line => bail!("the writers sent `{line}` instead of `{expected}`"),
         }
     }
 
-    fn hear(&mut self) -> Result<String> {
+    fn read_line(&mut self) -> Result<String> {
         let mut line = String::new();
         self.words.read_line(&mut line).context("read the output of the writers")?;
         Ok(line.trim_end().to_owned())

@@ -14,7 +14,7 @@ use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 
 use super::stage::LIMIT;
-use super::{beside, block};
+use super::{block, parallel};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Test {
@@ -94,7 +94,7 @@ pub fn run(checkout: &Checkout, tests: Vec<Test>, at_a_time: usize, progress: &P
         let show = |running: &[Test]| {
             step.detail(running.iter().map(|test| &*test.name).collect::<Vec<_>>().join(", "));
         };
-        beside::run(tests, next, work, ended, show);
+        parallel::run(tests, next, work, ended, show);
         Ok(())
     })?;
     match failed.as_slice() {

@@ -8,7 +8,7 @@ use super::stage::{Stage, Use};
 ///
 /// Such a stage uses about half a core. With more stages, members and pods would miss their time limits, and the whole
 /// run would not be shorter.
-pub fn at_a_time(cores: usize) -> usize {
+pub fn max_parallel(cores: usize) -> usize {
     cores + 1
 }
 
@@ -61,7 +61,7 @@ mod tests {
             let with_servers = |running: &Vec<Stage>| {
                 running.iter().filter(|stage| stage.use_of_machine() == Use::Servers).count()
             };
-            assert_eq!(simulate(at_a_time(cores)).iter().map(with_servers).max(), Some(cores + 1));
+            assert_eq!(simulate(max_parallel(cores)).iter().map(with_servers).max(), Some(cores + 1));
         }
     }
 

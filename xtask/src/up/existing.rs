@@ -24,7 +24,7 @@ use super::quickstart::{Access, OPERATOR_NAMESPACE, RELEASE};
 use crate::image::{self, OPERATOR, Profile, SERVER, VERSION};
 
 /// An image in the user's registry.
-struct Pushed {
+struct PushedImage {
     repository: String,
     digest: String,
 }
@@ -59,7 +59,7 @@ pub fn up(checkout: &Checkout, kubeconfig: &Path, registry: Option<&str>, progre
     access.wait_until_ready(progress)?;
     let session =
         progress.step("a client session from this machine", |_| session(checkout, kubectl, &python))?;
-    progress.say(&farewell(session.trim(), &kubectl.run("get zke quickstart")?, &access.kubeconfig));
+    progress.say(&closing_message(session.trim(), &kubectl.run("get zke quickstart")?, &access.kubeconfig));
     Ok(())
 }
 
@@ -141,7 +141,11 @@ fn is_default(class: &Value) -> bool {
 }
 
 /// Returns the images of the server and the operator.
-fn build_and_push(checkout: &Checkout, registry: &str, progress: &Progress) -> Result<(Pushed, Pushed)> {
+fn build_and_push(
+    checkout: &Checkout,
+    registry: &str,
+    progress: &Progress,
+) -> Result<(PushedImage, PushedImage)> {
     packages::install_programs(&[("skopeo", "skopeo")], progress)?;
     let images = image::build(checkout, Profile::Quick, progress)?;
     progress.step(&format!("push the images to {registry}"), |_| {
@@ -150,7 +154,7 @@ fn build_and_push(checkout: &Checkout, registry: &str, progress: &Progress) -> R
     })
 }
 
-fn push(checkout: &Checkout, program: &str, image: &Image, registry: &str) -> Result<Pushed> {
+fn push(checkout: &Checkout, program: &str, image: &Image, registry: &str) -> Result<PushedImage> {
     let (archive, _) = image::save(checkout, program, image)?;
     let repository = format!("{registry}/{program}");
     // The digest in the registry differs from ours, because skopeo compresses the layer.
@@ -165,7 +169,7 @@ fn push(checkout: &Checkout, program: &str, image: &Image, registry: &str) -> Re
         .run()
         .with_context(|| format!("push to {registry}; if it needs a password, run `skopeo login` first"))?;
     let digest = fs::read_to_string(&digest).context("read the digest of the pushed image")?;
-    Ok(Pushed { repository, digest: digest.trim().to_owned() })
+    Ok(PushedImage { repository, digest: digest.trim().to_owned() })
 }
 
 fn is_on_this_machine(registry: &str) -> bool {
@@ -173,7 +177,7 @@ fn is_on_this_machine(registry: &str) -> bool {
     host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
 }
 
-fn chart_settings(operator: &Pushed) -> Vec<String> {
+fn chart_settings(operator: &PushedImage) -> Vec<String> {
     let repository = format!("image.repository={}", operator.repository);
     let digest = format!("image.digest={}", operator.digest);
     [repository, digest, CPU_REQUEST.to_owned()]
@@ -191,7 +195,7 @@ fn session(checkout: &Checkout, kubectl: &Kubectl, python: &Python) -> Result<St
     clients::script(checkout, python, "hello.py").arg(format!("127.0.0.1:{port}")).output()
 }
 
-fn farewell(session: &str, table: &str, kubeconfig: &Path) -> String {
+fn closing_message(session: &str, table: &str, kubeconfig: &Path) -> String {
     format!(
         "\nA ZooKeeper client {session}.
 

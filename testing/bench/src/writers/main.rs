@@ -71,11 +71,11 @@ fn main() -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("cannot start the runtime")?;
     let outcome = runtime.block_on(tokio::task::LocalSet::new().run_until(run(&arguments)))?;
-    say(&serde_json::to_string(&outcome).context("cannot print the outcome")?)
+    print_line(&serde_json::to_string(&outcome).context("cannot print the outcome")?)
 }
 
 async fn run(arguments: &Arguments) -> Result<Outcome> {
-    let mut orders = orders();
+    let mut orders = stdin_lines();
     let mut tasks = JoinSet::new();
     let mut tallies = Vec::new();
     for number in 0..arguments.servers.len() * WRITERS_PER_MEMBER {
@@ -84,24 +84,24 @@ async fn run(arguments: &Arguments) -> Result<Outcome> {
         tasks.spawn_local(writer.run());
         tallies.push(tally);
     }
-    calm(&tallies, Duration::ZERO).await.context("not all writers were served at the start")?;
+    wait_until_steady(&tallies, Duration::ZERO).await.context("not all writers were served at the start")?;
     let victim = arguments.servers[arguments.victim];
     let mut witness = Witness::new(victim).await.context("cannot open a session at the member to look at")?;
-    say("ready")?;
+    print_line("ready")?;
 
-    hear(&mut orders, "fault").await?;
+    expect_command(&mut orders, "fault").await?;
     for tally in &tallies {
         tally.borrow_mut().mark(Instant::now());
     }
-    say("marked")?;
-    calm(&tallies, CALM_EARLIEST).await.context("not all writers were served again")?;
+    print_line("marked")?;
+    wait_until_steady(&tallies, CALM_EARLIEST).await.context("not all writers were served again")?;
     // Use the node of a writer at another member, because it was written after the fault.
     let staying = (arguments.victim + 1) % arguments.servers.len();
     let acknowledged = tallies[staying].borrow().acknowledged();
     witness.ask(&writer::node(staying), acknowledged).await;
-    say("calm")?;
+    print_line("calm")?;
 
-    hear(&mut orders, "end").await?;
+    expect_command(&mut orders, "end").await?;
     let ended = Instant::now();
     let writers = tallies.iter().enumerate();
     let writers = writers
@@ -113,7 +113,7 @@ async fn run(arguments: &Arguments) -> Result<Outcome> {
 }
 
 /// Waits until all writers write without long pauses, and at least for `earliest`.
-async fn calm(tallies: &[Rc<RefCell<Tally>>], earliest: Duration) -> Result<()> {
+async fn wait_until_steady(tallies: &[Rc<RefCell<Tally>>], earliest: Duration) -> Result<()> {
     let begun = Instant::now();
     let mut since: Option<Instant> = None;
     loop {
@@ -133,7 +133,7 @@ async fn calm(tallies: &[Rc<RefCell<Tally>>], earliest: Duration) -> Result<()> 
 }
 
 /// The lines of standard input. They are read in a separate thread, because reading blocks.
-fn orders() -> mpsc::Receiver<String> {
+fn stdin_lines() -> mpsc::Receiver<String> {
     let (sender, receiver) = mpsc::channel(ORDERS);
     std::thread::spawn(move || {
         for line in std::io::stdin().lock().lines().map_while(Result::ok) {
@@ -145,14 +145,14 @@ fn orders() -> mpsc::Receiver<String> {
     receiver
 }
 
-async fn hear(orders: &mut mpsc::Receiver<String>, expected: &str) -> Result<()> {
+async fn expect_command(orders: &mut mpsc::Receiver<String>, expected: &str) -> Result<()> {
     let line =
         orders.recv().await.with_context(|| format!("the driver ended before it sent `{expected}`"))?;
     ensure!(line == expected, "the driver sent `{line}` instead of `{expected}`");
     Ok(())
 }
 
-fn say(line: &str) -> Result<()> {
+fn print_line(line: &str) -> Result<()> {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{line}").and_then(|()| out.flush()).context("cannot write to the driver")
 }

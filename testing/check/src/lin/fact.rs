@@ -7,7 +7,7 @@ use crate::event::Stat;
 /// The number of a path.
 pub(super) type Node = u32;
 /// The index of an operation in the history.
-pub(super) type By = usize;
+pub(super) type OpIndex = usize;
 
 /// An effect or an observation of an operation. It affects one node unless the variant states otherwise.
 #[derive(Debug, Clone)]

@@ -9,8 +9,8 @@ use std::collections::hash_map::{Entry, HashMap};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use super::fact::{By, Fact, Node, Place};
-use super::known::{Life, Presence, Scalars, Why};
+use super::fact::{Fact, Node, OpIndex, Place};
+use super::node_state::{Difference, NodeState, Presence, Scalars};
 use super::paths::Paths;
 use crate::event::Stat;
 
@@ -18,9 +18,9 @@ use crate::event::Stat;
 #[derive(Debug, Clone)]
 pub(super) struct Mismatch {
     pub node: Node,
-    pub why: Why,
+    pub why: Difference,
     /// The write that produced the node's current state.
-    pub by: Option<By>,
+    pub by: Option<OpIndex>,
 }
 
 enum Undo {
@@ -33,7 +33,7 @@ enum Undo {
 
 pub(super) struct State<'p> {
     paths: &'p mut Paths,
-    lives: HashMap<Node, Life>,
+    lives: HashMap<Node, NodeState>,
     /// Changes before this zxid need no explanation.
     base: i64,
     trail: Vec<Undo>,
@@ -90,7 +90,7 @@ impl<'p> State<'p> {
 
     /// Applies or checks one fact. After a failure the state is partly changed, so call
     /// [`back_to`](Self::back_to).
-    pub fn apply(&mut self, fact: &Fact, by: By, place: Place) -> Checked {
+    pub fn apply(&mut self, fact: &Fact, by: OpIndex, place: Place) -> Checked {
         match fact {
             Fact::Create { node, data, owner } => {
                 self.absent(*node)?;
@@ -105,7 +105,7 @@ impl<'p> State<'p> {
                 self.present(*node)?;
                 self.has_version(*node, *version)?;
                 let children: Vec<Node> = self.life(*node).children.iter().copied().collect();
-                self.gone_by_themselves(*node, children)?;
+                self.remove_auto_deleted(*node, children)?;
                 self.scalars(*node, |scalars| *scalars = Scalars::absent(Some(by)));
                 Ok(())
             }
@@ -127,7 +127,7 @@ impl<'p> State<'p> {
             Fact::CreateSequential { parent, prefix, data, owner, seen: _ } => {
                 self.present(*parent)?;
                 let Some(number) = self.life(*parent).scalars.created else {
-                    return self.mismatch(*parent, Why::HasNoChildren);
+                    return self.mismatch(*parent, Difference::HasNoChildren);
                 };
                 let node = self.paths.number(&format!("{prefix}{number:010}"));
                 let (data, owner) = (data.clone(), *owner);
@@ -161,7 +161,9 @@ impl<'p> State<'p> {
             Fact::HasOtherVersion { node, version } => {
                 self.present(*node)?;
                 match self.life(*node).scalars.version {
-                    Some(is) if is == *version => self.mismatch(*node, Why::Version { is, seen: *version }),
+                    Some(is) if is == *version => {
+                        self.mismatch(*node, Difference::Version { is, seen: *version })
+                    }
                     _ => Ok(()),
                 }
             }
@@ -169,20 +171,20 @@ impl<'p> State<'p> {
                 self.present(*node)?;
                 let life = self.life(*node);
                 let none = life.scalars.complete && life.children.is_empty();
-                if none { self.mismatch(*node, Why::HasNoChildren) } else { Ok(()) }
+                if none { self.mismatch(*node, Difference::HasNoChildren) } else { Ok(()) }
             }
             Fact::IsEphemeral { node } => {
                 self.present(*node)?;
                 let owner = self.life(*node).scalars.owner;
-                if owner == Some(0) { self.mismatch(*node, Why::NotEphemeral) } else { Ok(()) }
+                if owner == Some(0) { self.mismatch(*node, Difference::NotEphemeral) } else { Ok(()) }
             }
         }
     }
 
-    fn life(&mut self, node: Node) -> &mut Life {
+    fn life(&mut self, node: Node) -> &mut NodeState {
         match self.lives.entry(node) {
             Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => entry.insert(Life {
+            Entry::Vacant(entry) => entry.insert(NodeState {
                 scalars: Scalars { presence: Presence::Unseen, ..Scalars::absent(None) },
                 children: HashSet::new(),
                 children_hash: 0,
@@ -214,7 +216,7 @@ impl<'p> State<'p> {
         }
     }
 
-    fn mismatch(&mut self, node: Node, why: Why) -> Checked {
+    fn mismatch(&mut self, node: Node, why: Difference) -> Checked {
         let by = self.life(node).scalars.by;
         Err(Mismatch { node, why, by })
     }
@@ -233,7 +235,7 @@ impl<'p> State<'p> {
                 self.scalars(node, |scalars| *scalars = Scalars::absent(by));
                 Ok(())
             }
-            Presence::Present => self.mismatch(node, Why::Present),
+            Presence::Present => self.mismatch(node, Difference::Present),
         }
     }
 
@@ -241,12 +243,12 @@ impl<'p> State<'p> {
         let presence = self.life(node).scalars.presence;
         match presence {
             Presence::Present => Ok(()),
-            Presence::Unseen if self.is_no_child(node) => self.mismatch(node, Why::Absent),
+            Presence::Unseen if self.is_no_child(node) => self.mismatch(node, Difference::Absent),
             Presence::Unseen => {
                 self.scalars(node, |scalars| scalars.presence = Presence::Present);
                 Ok(())
             }
-            Presence::Absent => self.mismatch(node, Why::Absent),
+            Presence::Absent => self.mismatch(node, Difference::Absent),
         }
     }
 
@@ -259,7 +261,7 @@ impl<'p> State<'p> {
     fn has_version(&mut self, node: Node, expected: i32) -> Checked {
         match self.life(node).scalars.version {
             _ if expected == -1 => Ok(()),
-            Some(is) if is != expected => self.mismatch(node, Why::Version { is, seen: expected }),
+            Some(is) if is != expected => self.mismatch(node, Difference::Version { is, seen: expected }),
             Some(_) => Ok(()),
             None => {
                 self.scalars(node, |scalars| scalars.version = Some(expected));
@@ -275,7 +277,7 @@ impl<'p> State<'p> {
         if let (Some(is), Some(seen)) = (life.scalars.created, number)
             && is != seen
         {
-            return self.mismatch(parent, Why::Number { is, seen });
+            return self.mismatch(parent, Difference::Number { is, seen });
         }
         self.scalars(parent, |scalars| {
             scalars.created = scalars.created.or(number).map(|created| created + 1);
@@ -306,7 +308,7 @@ impl<'p> State<'p> {
         if let (Presence::Unseen, Some(stat)) = (life.scalars.presence, stat) {
             let late = [stat.czxid, stat.mzxid, stat.pzxid].into_iter().find(|zxid| *zxid >= base);
             if let Some(zxid) = late {
-                return self.mismatch(node, Why::NeverWritten { zxid });
+                return self.mismatch(node, Difference::NeverWritten { zxid });
             }
         }
         self.present(node)?;
@@ -314,7 +316,7 @@ impl<'p> State<'p> {
         if let Some(seen) = data {
             match &scalars.data {
                 Some(is) if is != seen => {
-                    let why = Why::Data { is: is.clone(), seen: seen.clone() };
+                    let why = Difference::Data { is: is.clone(), seen: seen.clone() };
                     return self.mismatch(node, why);
                 }
                 _ => scalars.data = Some(seen.clone()),
@@ -343,12 +345,12 @@ impl<'p> State<'p> {
             }
         }
         if let Some(child) = extra {
-            return self.mismatch(node, Why::LacksChild(child));
+            return self.mismatch(node, Difference::LacksChild(child));
         }
         if found < known {
             let seen: HashSet<Node> = names.iter().copied().collect();
             let unseen: Vec<Node> = self.life(node).children.difference(&seen).copied().collect();
-            self.gone_by_themselves(node, unseen)?;
+            self.remove_auto_deleted(node, unseen)?;
         }
         if !complete {
             names.iter().for_each(|name| self.child(node, *name, true));
@@ -360,10 +362,10 @@ impl<'p> State<'p> {
 
 impl State<'_> {
     /// Removes containers and TTL nodes from a list of children. The server deletes no other node automatically.
-    fn gone_by_themselves(&mut self, node: Node, children: Vec<Node>) -> Checked {
+    fn remove_auto_deleted(&mut self, node: Node, children: Vec<Node>) -> Checked {
         for child in children {
             if !self.paths.mortal.contains(&child) {
-                return self.mismatch(node, Why::HasChild(child));
+                return self.mismatch(node, Difference::HasChild(child));
             }
             self.child(node, child, false);
         }

@@ -12,7 +12,7 @@ use super::model::{Mismatch, State};
 use super::steps::{Floating, Pinned, Step};
 
 /// The result for one group.
-pub(super) enum Found {
+pub(super) enum SearchResult {
     Order,
     /// No order exists. Contains the impossible fact of the attempt that passed the most pinned steps.
     Nothing {
@@ -56,7 +56,7 @@ struct Search<'a, 'p, 's> {
 }
 
 impl Group<'_> {
-    pub fn search(&self, state: &mut State<'_>, max_steps: u64) -> Found {
+    pub fn search(&self, state: &mut State<'_>, max_steps: u64) -> SearchResult {
         let footprints: Vec<Footprint> =
             self.floating.iter().map(|floating| Footprint::of(&floating.step.facts)).collect();
         let conflicting = |one: &Footprint| {
@@ -85,7 +85,7 @@ impl Group<'_> {
 }
 
 impl Search<'_, '_, '_> {
-    fn run(&mut self) -> Found {
+    fn run(&mut self) -> SearchResult {
         let mut choices: Vec<Choice> = Vec::new();
         let mut position = 0;
         loop {
@@ -93,7 +93,7 @@ impl Search<'_, '_, '_> {
             loop {
                 let candidates = self.candidates(position);
                 if position == self.group.pinned.len() && self.is_done() {
-                    return Found::Order;
+                    return SearchResult::Order;
                 }
                 if candidates.is_empty() {
                     if !self.pass(position) {
@@ -117,7 +117,7 @@ impl Search<'_, '_, '_> {
             // Take the next alternative of the last choice that has one.
             loop {
                 if self.steps_left == 0 {
-                    return Found::TooHard;
+                    return SearchResult::TooHard;
                 }
                 let Some(choice) = choices.last_mut() else { return self.nothing() };
                 self.state.back_to(choice.mark);
@@ -147,11 +147,11 @@ impl Search<'_, '_, '_> {
         }
     }
 
-    fn nothing(&mut self) -> Found {
+    fn nothing(&mut self) -> SearchResult {
         match self.furthest.take() {
-            Some((_, by, mismatch)) => Found::Nothing { by, mismatch },
+            Some((_, by, mismatch)) => SearchResult::Nothing { by, mismatch },
             // The remaining steps must have happened, but their times allow no order.
-            None => Found::TooHard,
+            None => SearchResult::TooHard,
         }
     }
 

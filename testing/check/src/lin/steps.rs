@@ -252,7 +252,7 @@ impl Steps {
         ephemerals: &BTreeMap<i64, Ephemerals>,
         closes: &HashMap<i64, usize>,
     ) {
-        let by_session = told(history);
+        let by_session = end_reports(history);
         for (&session, made) in ephemerals {
             let nodes = self.owned(made);
             let below = made.prefixes.iter().map(|prefix| self.paths.number(parent_of_prefix(prefix)));
@@ -348,7 +348,7 @@ struct EndReports {
     expired_us: Option<u64>,
 }
 
-fn told(history: &History) -> HashMap<i64, EndReports> {
+fn end_reports(history: &History) -> HashMap<i64, EndReports> {
     let mut told: HashMap<i64, EndReports> = HashMap::new();
     for operation in history.operations.iter().filter(|operation| operation.answer().is_some()) {
         let of = told.entry(operation.session).or_default();

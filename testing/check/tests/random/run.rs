@@ -21,7 +21,7 @@ pub struct Run {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Watched {
+enum WatchKind {
     Data,
     Exist,
     Child,
@@ -29,7 +29,7 @@ enum Watched {
     Recursive,
 }
 
-enum Asked {
+enum PendingRequest {
     Sent {
         id: u64,
         op: Op,
@@ -51,11 +51,11 @@ struct Client {
     member: i64,
     /// The largest zxid that the client has seen in this session.
     seen: i64,
-    asked: Option<Asked>,
+    asked: Option<PendingRequest>,
     /// The watches that the member has.
-    armed: BTreeSet<(Watched, String)>,
+    armed: BTreeSet<(WatchKind, String)>,
     /// The watches that the client expects to have.
-    wanted: BTreeSet<(Watched, String)>,
+    wanted: BTreeSet<(WatchKind, String)>,
     heard_us: u64,
     /// An event that the client's member delays.
     held: Option<Event>,
@@ -155,8 +155,8 @@ impl World {
                 let op = self.random_op();
                 self.ask(client, op);
             }
-            Some(Asked::Sent { id, op }) => self.serve(client, id, op),
-            Some(Asked::Done { id, op, zxid, outcome }) => {
+            Some(PendingRequest::Sent { id, op }) => self.serve(client, id, op),
+            Some(PendingRequest::Done { id, op, zxid, outcome }) => {
                 if matches!(outcome, Outcome::Ok(_)) {
                     self.acknowledged = self.acknowledged.max(zxid);
                 }
@@ -177,7 +177,7 @@ impl World {
         let process = client.name.clone();
         let (at_us, session) = (self.now_us, client.session);
         self.run.events.push(Event::Invoke { at_us, process, id, session, op: op.clone() });
-        client.asked = Some(Asked::Sent { id, op });
+        client.asked = Some(PendingRequest::Sent { id, op });
     }
 
     fn serve(&mut self, client: &mut Client, id: u64, op: Op) {
@@ -192,7 +192,7 @@ impl World {
             Op::SetWatches { .. } => self.catch_up(client, id, &op),
             Op::Exists { .. } | Op::GetData { .. } | Op::GetChildren { .. } => self.read(client, id, &op),
             Op::AddWatch { path, recursive } => {
-                let how = if recursive { Watched::Recursive } else { Watched::Persistent };
+                let how = if recursive { WatchKind::Recursive } else { WatchKind::Persistent };
                 client.armed.insert((how, path.clone()));
                 client.wanted.insert((how, path));
                 self.reply(client, id, client.member, Outcome::Ok(Answer::default()));
@@ -200,7 +200,7 @@ impl World {
             op => {
                 let bug = self.write_bug(client.session, &op);
                 let (zxid, outcome) = self.server.write(client.session, &op, bug);
-                client.asked = Some(Asked::Done { id, op, zxid, outcome });
+                client.asked = Some(PendingRequest::Done { id, op, zxid, outcome });
             }
         }
     }
@@ -246,11 +246,11 @@ impl World {
         }
         let there = matches!(outcome, Outcome::Ok(_));
         let armed = match op {
-            Op::Exists { path, watch: true } if !there => Some((Watched::Exist, path)),
+            Op::Exists { path, watch: true } if !there => Some((WatchKind::Exist, path)),
             Op::Exists { path, watch: true } | Op::GetData { path, watch: true } if there => {
-                Some((Watched::Data, path))
+                Some((WatchKind::Data, path))
             }
-            Op::GetChildren { path, watch: true } if there => Some((Watched::Child, path)),
+            Op::GetChildren { path, watch: true } if there => Some((WatchKind::Child, path)),
             _ => None,
         };
         if let Some((how, path)) = armed {
@@ -266,13 +266,13 @@ impl World {
         for (how, path) in client.wanted.clone() {
             let node = self.server.tree(client.member).get(&path).map(|node| node.stat);
             let missed = match (how, node) {
-                (Watched::Persistent | Watched::Recursive, _) | (Watched::Exist, None) => None,
-                (Watched::Exist, Some(_)) => Some(EventKind::NodeCreated),
+                (WatchKind::Persistent | WatchKind::Recursive, _) | (WatchKind::Exist, None) => None,
+                (WatchKind::Exist, Some(_)) => Some(EventKind::NodeCreated),
                 (_, None) => Some(EventKind::NodeDeleted),
-                (Watched::Data, Some(stat)) => {
+                (WatchKind::Data, Some(stat)) => {
                     (stat.mzxid > *relative_zxid).then_some(EventKind::NodeDataChanged)
                 }
-                (Watched::Child, Some(stat)) => {
+                (WatchKind::Child, Some(stat)) => {
                     (stat.pzxid > *relative_zxid).then_some(EventKind::NodeChildrenChanged)
                 }
             };
@@ -281,7 +281,7 @@ impl World {
                 Some(_) if silent || self.strikes(Bug::NoCatchingUp) => silent = true,
                 Some(kind) => {
                     client.wanted.remove(&(how, path.clone()));
-                    self.tell(client, kind, path, None);
+                    self.notify(client, kind, path, None);
                 }
                 None => {
                     client.armed.insert((how, path));
@@ -307,13 +307,13 @@ impl World {
     /// The member applies the available writes and sends the events.
     fn advance(&mut self, client: &mut Client, to: i64) {
         for zxid in client.member + 1..=to {
-            for (kind, path) in self.server.told(zxid).clone() {
-                let once: &[Watched] = match kind {
-                    EventKind::NodeChildrenChanged => &[Watched::Child],
-                    EventKind::NodeDeleted => &[Watched::Data, Watched::Exist, Watched::Child],
-                    _ => &[Watched::Data, Watched::Exist],
+            for (kind, path) in self.server.events_at(zxid).clone() {
+                let once: &[WatchKind] = match kind {
+                    EventKind::NodeChildrenChanged => &[WatchKind::Child],
+                    EventKind::NodeDeleted => &[WatchKind::Data, WatchKind::Exist, WatchKind::Child],
+                    _ => &[WatchKind::Data, WatchKind::Exist],
                 };
-                let mut hears = client.armed.contains(&(Watched::Persistent, path.clone()));
+                let mut hears = client.armed.contains(&(WatchKind::Persistent, path.clone()));
                 for how in once {
                     let watch = (*how, path.clone());
                     hears |= client.armed.remove(&watch);
@@ -324,17 +324,17 @@ impl World {
                         path.rsplit_once('/').map(|(above, _)| above).filter(|above| !above.is_empty())
                     });
                     hears |=
-                        above.any(|above| client.armed.contains(&(Watched::Recursive, above.to_owned())));
+                        above.any(|above| client.armed.contains(&(WatchKind::Recursive, above.to_owned())));
                 }
                 if hears {
-                    self.tell(client, kind, path, Some(zxid));
+                    self.notify(client, kind, path, Some(zxid));
                 }
             }
         }
         client.member = client.member.max(to);
     }
 
-    fn tell(&mut self, client: &mut Client, kind: EventKind, path: String, zxid: Option<i64>) {
+    fn notify(&mut self, client: &mut Client, kind: EventKind, path: String, zxid: Option<i64>) {
         let (at_us, process, session) = (self.now_us, client.name.clone(), client.session);
         let event = Event::Watch { at_us, process, session, kind, path, zxid };
         client.seen = client.seen.max(zxid.unwrap_or(0));
@@ -342,7 +342,7 @@ impl World {
             return;
         }
         if zxid.is_some()
-            && matches!(client.asked, Some(Asked::Done { .. }) | None)
+            && matches!(client.asked, Some(PendingRequest::Done { .. }) | None)
             && self.strikes(Bug::LateEvent)
         {
             client.held = Some(event);
@@ -356,7 +356,7 @@ impl World {
 
     fn lose(&mut self, client: &mut Client) {
         let lost = client.asked.take();
-        if let Some(Asked::Sent { id, .. } | Asked::Done { id, .. }) = &lost
+        if let Some(PendingRequest::Sent { id, .. } | PendingRequest::Done { id, .. }) = &lost
             && self.rng.random_bool(0.8)
         {
             let (at_us, process, id) = (self.now_us, client.name.clone(), *id);
@@ -372,8 +372,8 @@ impl World {
             });
         }
         match lost {
-            Some(Asked::Sent { op, .. }) => self.limbo.push((client.session, op)),
-            Some(Asked::Done { op: Op::Close {}, .. }) => drop(self.alive.remove(&client.session)),
+            Some(PendingRequest::Sent { op, .. }) => self.limbo.push((client.session, op)),
+            Some(PendingRequest::Done { op: Op::Close {}, .. }) => drop(self.alive.remove(&client.session)),
             _ => {}
         }
         self.limbo.retain(|(_, op)| {
@@ -413,11 +413,11 @@ impl World {
                 |how| client.wanted.iter().filter(move |(of, _)| *of == how).map(|(_, path)| path.clone());
             let op = Op::SetWatches {
                 relative_zxid: client.seen,
-                data: of(Watched::Data).collect(),
-                exist: of(Watched::Exist).collect(),
-                child: of(Watched::Child).collect(),
-                persistent: of(Watched::Persistent).collect(),
-                recursive: of(Watched::Recursive).collect(),
+                data: of(WatchKind::Data).collect(),
+                exist: of(WatchKind::Exist).collect(),
+                child: of(WatchKind::Child).collect(),
+                persistent: of(WatchKind::Persistent).collect(),
+                recursive: of(WatchKind::Recursive).collect(),
             };
             self.ask(client, op);
         }
@@ -490,7 +490,7 @@ impl World {
             for op in iter::once(Op::Sync { path: "/".to_owned() }).chain(reads) {
                 self.now_us += 10;
                 self.ask(client, op);
-                if let Some(Asked::Sent { id, op }) = client.asked.take() {
+                if let Some(PendingRequest::Sent { id, op }) = client.asked.take() {
                     self.serve(client, id, op);
                 }
             }

@@ -80,7 +80,7 @@ impl Server {
         &self.states[(zxid - FIRST) as usize].0
     }
 
-    pub fn told(&self, zxid: i64) -> &Events {
+    pub fn events_at(&self, zxid: i64) -> &Events {
         &self.states[(zxid - FIRST) as usize].1
     }
 

@@ -5,7 +5,7 @@ use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
 use zke_wire::{Acl, Id, Request, perms};
 
-use super::{Maker, Theme};
+use super::{Generator, Theme};
 
 /// The digests of `u1:p1` and `u2:p2`.
 const USER_1: &str = "u1:fpT/y03U+EjItKZOSLGvjnJlyng=";
@@ -63,7 +63,7 @@ const CREDENTIALS: [(&str, &str); 16] = [
     ("super", "x"),
 ];
 
-impl Maker<'_> {
+impl Generator<'_> {
     pub fn acl(&mut self) -> Vec<Acl> {
         let plain = if self.theme == Theme::Access { 3 } else { 9 };
         if self.theme.sends_set_watches() {

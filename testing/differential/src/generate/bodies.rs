@@ -5,7 +5,7 @@ use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
 use zke_wire::OpCode;
 
-use super::Maker;
+use super::Generator;
 
 /// Operations for which ZooKeeper accepts a null path: sync returns it, and the creates check their flags first.
 const READ_LATE: [OpCode; 5] =
@@ -24,7 +24,7 @@ const HAVE_LISTS: [OpCode; 6] = [
 /// Operations that affect the membership, or whose results docs/differences.md explains.
 const NOT_HERE: [OpCode; 4] = [OpCode::Reconfig, OpCode::Sasl, OpCode::Auth, OpCode::CloseSession];
 
-impl Maker<'_> {
+impl Generator<'_> {
     /// An operation, and the bytes after the header.
     pub fn malformed(&mut self) -> (i32, Bytes) {
         if self.random.random_ratio(1, 12) {

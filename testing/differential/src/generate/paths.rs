@@ -3,7 +3,7 @@
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
 
-use super::{Maker, Theme};
+use super::{Generator, Theme};
 
 /// Node names. There are only a few, so that clients affect each other.
 const NAMES: [&str; 5] = ["a", "a", "b", "b", "c"];
@@ -45,7 +45,7 @@ const ELSEWHERE: [&str; 4] = ["x", "a/b", "/zookeeper/quota/x/y", "/no/such/node
 /// programs share their content.
 const UNDELETABLE: [&str; 5] = ["", "/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config"];
 
-impl Maker<'_> {
+impl Generator<'_> {
     /// The path of any node that may be read or changed.
     pub fn path(&mut self) -> String {
         let root = self.root;

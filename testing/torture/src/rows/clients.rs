@@ -13,7 +13,7 @@ pub fn watch_storm(scene: &mut Scene) -> Result<()> {
         let member = scene.any_member();
         let reset = |scene: &mut Scene| scene.ensemble.network.reset_clients(member);
         let mend = |scene: &mut Scene| scene.ensemble.network.heal_member(member);
-        scene.passes(&format!("clients of member {member} are reset"), 50..400, reset, mend)?;
+        scene.inject_temporarily(&format!("clients of member {member} are reset"), 50..400, reset, mend)?;
         scene.pause_ms(100..800);
     }
     Ok(())
@@ -27,7 +27,7 @@ pub fn moved_sessions(scene: &mut Scene) -> Result<()> {
         let with_leader = scene.random.random_bool(0.3);
         let cut = |scene: &mut Scene| scene.ensemble.network.cut(Side::Clients, member);
         let mend = |scene: &mut Scene| scene.ensemble.network.heal_member(member);
-        scene.passes(
+        scene.inject_temporarily(
             &format!("member {member} receives nothing from its clients"),
             1_500..5_000,
             cut,
@@ -35,7 +35,7 @@ pub fn moved_sessions(scene: &mut Scene) -> Result<()> {
         )?;
         if with_leader {
             let leader = scene.ensemble.leader()?;
-            scene.survives("kill -9 of the leader", |scene| scene.ensemble[leader].kill())?;
+            scene.inject("kill -9 of the leader", |scene| scene.ensemble[leader].kill())?;
             scene.ensemble[leader].start()?;
         }
         scene.pause_ms(100..800);

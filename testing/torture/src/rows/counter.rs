@@ -14,19 +14,19 @@ const STEP: usize = 64;
 pub fn overflows(scene: &mut Scene) -> Result<()> {
     for _ in 0..3 {
         let leader = scene.ensemble.leader()?;
-        scene.survives("the counter of zxids overflows", go_over)?;
+        scene.inject("the counter of zxids overflows", overflow_counter)?;
         ensure!(scene.ensemble.leader()? == leader, "the leader changed after the overflow");
         let member = scene.any_follower()?;
-        scene.survives(&format!("kill -9 of member {member}"), |scene| scene.ensemble[member].kill())?;
+        scene.inject(&format!("kill -9 of member {member}"), |scene| scene.ensemble[member].kill())?;
         scene.ensemble[member].start()?;
         let name = "kill -9 of the leader";
-        scene.survives(name, |scene| scene.ensemble[leader].kill())?;
+        scene.inject(name, |scene| scene.ensemble[leader].kill())?;
         scene.ensemble[leader].start()?;
     }
     Ok(())
 }
 
-fn go_over(scene: &mut Scene) -> Result<()> {
+fn overflow_counter(scene: &mut Scene) -> Result<()> {
     let member = scene.any_member();
     let mut admin = scene.admin(member)?;
     admin.use_zxids(1)?;

@@ -29,7 +29,7 @@ pub fn flips(scene: &mut Scene) -> Result<()> {
     make_snapshots(scene)?;
     for kind in KINDS {
         let member = scene.some_member()?;
-        scene.survives(&format!("kill -9 of member {member}"), |scene| scene.ensemble[member].kill())?;
+        scene.inject(&format!("kill -9 of member {member}"), |scene| scene.ensemble[member].kill())?;
         let (file, offset) = flip(scene, member, kind)?;
         let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
         scene.note(&format!("flipped a bit at byte {offset} of {name} of member {member}"));
@@ -99,7 +99,7 @@ fn ends_or_serves(scene: &mut Scene, member: usize) -> Result<Start> {
 /// it as a new member, and kills another one.
 pub fn lost_disk(scene: &mut Scene) -> Result<()> {
     let member = scene.some_member()?;
-    scene.survives(&format!("member {member} and its disk are lost"), |scene| {
+    scene.inject(&format!("member {member} and its disk are lost"), |scene| {
         scene.ensemble[member].kill()?;
         scene.ensemble[member].lose_disk(member + 1)?;
         scene.ensemble[member].launch()
@@ -111,7 +111,7 @@ pub fn lost_disk(scene: &mut Scene) -> Result<()> {
     replace(scene, member)?;
     let others = scene.ensemble.others(member);
     let other = *others.choose(&mut scene.random).context("there are others")?;
-    scene.survives(&format!("kill -9 of member {other}"), |scene| scene.ensemble[other].kill())?;
+    scene.inject(&format!("kill -9 of member {other}"), |scene| scene.ensemble[other].kill())?;
     scene.pause_ms(500..1_500);
     scene.ensemble[other].start()
 }
@@ -121,12 +121,12 @@ pub fn lost_disk(scene: &mut Scene) -> Result<()> {
 pub fn wrong_disks(scene: &mut Scene) -> Result<()> {
     let member = scene.some_member()?;
     let foreign = foreign_disk(scene, member)?;
-    scene.survives(&format!("kill -9 of member {member}"), |scene| scene.ensemble[member].kill())?;
+    scene.inject(&format!("kill -9 of member {member}"), |scene| scene.ensemble[member].kill())?;
     let data = scene.ensemble[member].data().to_owned();
     let kept = data.with_extension("kept");
     fs::rename(&data, &kept).context("set a disk aside")?;
     for (name, disk) in [("a blank", None), ("a foreign", Some(&foreign))] {
-        scene.survives(&format!("{name} disk in member {member}"), |scene| {
+        scene.inject(&format!("{name} disk in member {member}"), |scene| {
             scene.ensemble[member].lose_disk(member + 1)?;
             if let Some(disk) = disk {
                 copy(disk, &data)?;
@@ -189,7 +189,7 @@ fn has_final_vote(scene: &Scene, member: usize) -> Result<bool> {
 /// as a new one.
 fn replace(scene: &mut Scene, member: usize) -> Result<()> {
     let name = format!("replacement of member {member}");
-    scene.survives(&name, |scene| {
+    scene.inject(&name, |scene| {
         let leader = scene.ensemble.leader()?;
         let mut admin = scene.admin(leader)?;
         admin.reconfig(None, Some((member + 1).to_string()))?;

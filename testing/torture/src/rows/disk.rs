@@ -22,7 +22,7 @@ pub fn fails(scene: &mut Scene) -> Result<()> {
         let member = scene.some_member()?;
         let (how, when) = if scene.random.random_bool(0.5) { ("once", ":when=1") } else { ("for ever", "") };
         let mut tracer = None;
-        scene.survives(&format!("EIO {how} at member {member}"), |scene| {
+        scene.inject(&format!("EIO {how} at member {member}"), |scene| {
             tracer = Some(tamper(scene, member, &format!("error=EIO{when}"))?);
             let status = scene.ensemble[member].wait_end()?;
             ensure!(!status.success(), "member {member} ended without an error, although a flush failed");
@@ -46,12 +46,12 @@ pub fn is_slow(scene: &mut Scene) -> Result<()> {
         let delay_ms = scene.random.random_range(100..2_500);
         let name = format!("each flush of member {member} takes {delay_ms} ms longer");
         let mut tracer = None;
-        scene.survives(&name, |scene| {
+        scene.inject(&name, |scene| {
             tracer = Some(tamper(scene, member, &format!("delay_enter={}", delay_ms * 1_000))?);
             Ok(())
         })?;
         scene.pause_ms(3_000..5_000);
-        scene.mends(&name, |_| end(tracer))?;
+        scene.repair(&name, |_| end(tracer))?;
         // A leader whose flush hangs for a long time exits if no member can take over.
         if let Some(status) = scene.ensemble[member].ended()? {
             scene.note(&format!("member {member} ended by itself: {status}"));

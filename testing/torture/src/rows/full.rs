@@ -54,9 +54,9 @@ pub fn overwritten(scene: &mut Scene) -> Result<()> {
     for turn in 0..OVERWRITES {
         match stopped.filter(|_| turn == 1) {
             Some(member) => {
-                scene.survives("a stopped follower", |scene| scene.ensemble[member].pause())?;
+                scene.inject("a stopped follower", |scene| scene.ensemble[member].pause())?;
                 let written = overwrite(scene);
-                scene.mends("a stopped follower", |scene| scene.ensemble[member].resume())?;
+                scene.repair("a stopped follower", |scene| scene.ensemble[member].resume())?;
                 written?;
             }
             None => overwrite(scene)?,
@@ -71,9 +71,9 @@ pub fn overwritten(scene: &mut Scene) -> Result<()> {
 pub fn volumes(scene: &mut Scene) -> Result<()> {
     let follower = scene.any_follower()?;
     let name = format!("no room on member {follower}");
-    scene.survives(&name, |scene| fill(scene, follower))?;
+    scene.inject(&name, |scene| fill(scene, follower))?;
     scene.pause_ms(500..2_000);
-    scene.mends(&name, |scene| make_room(scene, follower))?;
+    scene.repair(&name, |scene| make_room(scene, follower))?;
 
     scene.record.fault("no room anywhere", Phase::Begin);
     let members = 0..scene.ensemble.len();
@@ -91,7 +91,7 @@ pub fn volumes(scene: &mut Scene) -> Result<()> {
     scene.ensemble[restarted].start().context("start on a full disk")?;
     scene.note(&format!("member {restarted} started on its full disk"));
     scene.pause_ms(500..3_000);
-    scene.mends("no room anywhere", |scene| {
+    scene.repair("no room anywhere", |scene| {
         members.clone().try_for_each(|member| make_room(scene, member))?;
         wait_create(scene, None)
     })

@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub fn the_leader(scene: &mut Scene) -> Result<()> {
     for _ in 0..4 {
         let leader = scene.ensemble.leader()?;
-        scene.survives("kill -9 of the leader", |scene| scene.ensemble[leader].kill())?;
+        scene.inject("kill -9 of the leader", |scene| scene.ensemble[leader].kill())?;
         scene.pause_ms(0..1_500);
         scene.ensemble[leader].start()?;
         scene.pause_ms(0..1_000);
@@ -29,7 +29,7 @@ pub fn the_leader(scene: &mut Scene) -> Result<()> {
 /// T3: kills all members. Those that start later find the others in the middle of an election.
 pub fn all(scene: &mut Scene) -> Result<()> {
     for _ in 0..3 {
-        scene.passes(
+        scene.inject_temporarily(
             "kill -9 of all",
             0..500,
             |scene| scene.ensemble.kill_all(),
@@ -50,7 +50,7 @@ pub fn all(scene: &mut Scene) -> Result<()> {
 pub fn power(scene: &mut Scene) -> Result<()> {
     let everybody: Vec<usize> = (0..scene.ensemble.len()).collect();
     for _ in 0..2 {
-        scene.passes(
+        scene.inject_temporarily(
             "all machines lose power",
             0..500,
             |scene| {
@@ -61,7 +61,7 @@ pub fn power(scene: &mut Scene) -> Result<()> {
         )?;
         scene.pause_ms(500..2_000);
         let leader = scene.ensemble.leader()?;
-        scene.survives("the leader's machine loses power", |scene| {
+        scene.inject("the leader's machine loses power", |scene| {
             scene.ensemble[leader].kill()?;
             scene.ensemble.lose_power(&[leader])
         })?;
@@ -82,7 +82,7 @@ pub fn rolling(scene: &mut Scene) -> Result<()> {
                 apply_level(scene, member)? == old,
                 "the apply level was raised before all members supported it"
             );
-            scene.survives(&format!("restart of member {member} with apply level {version}"), |scene| {
+            scene.inject(&format!("restart of member {member} with apply level {version}"), |scene| {
                 scene.ensemble[member].shut_down()?;
                 scene.ensemble.install(member, Some(version));
                 scene.ensemble[member].launch()
@@ -101,7 +101,7 @@ pub fn rolling(scene: &mut Scene) -> Result<()> {
     scene.note(&format!("apply level {new} after {:.1} s", begun.elapsed().as_secs_f64()));
     let back = scene.any_member();
     let name = format!("member {back} is downgraded to apply level {old}");
-    scene.survives(&name, |scene| {
+    scene.inject(&name, |scene| {
         scene.ensemble[back].shut_down()?;
         scene.ensemble.install(back, Some(old));
         scene.ensemble[back].launch()?;
@@ -114,7 +114,7 @@ pub fn rolling(scene: &mut Scene) -> Result<()> {
         );
         Ok(())
     })?;
-    scene.mends(&name, |scene| {
+    scene.repair(&name, |scene| {
         scene.ensemble.install(back, Some(new));
         scene.ensemble[back].start()
     })

@@ -43,19 +43,20 @@ pub fn cuts(scene: &mut Scene) -> Result<()> {
         order.shuffle(&mut scene.random);
         order.insert(0, leader);
         let cut = |scene: &mut Scene| -> Result<()> {
-            for (from, to) in severed(shape, &order) {
+            for (from, to) in cut_links(shape, &order) {
                 scene.ensemble.network.cut(Side::Member(from), to)?;
             }
             Ok(())
         };
-        scene.passes(&format!("{shape:?}"), CUT_MS, cut, |scene| scene.ensemble.network.heal())?;
+        scene
+            .inject_temporarily(&format!("{shape:?}"), CUT_MS, cut, |scene| scene.ensemble.network.heal())?;
         scene.pause_ms(500..2_000);
     }
     Ok(())
 }
 
 /// The pairs in which the first member cannot reach the second. The leader is first in `order`.
-fn severed(shape: Shape, order: &[usize]) -> Vec<(usize, usize)> {
+fn cut_links(shape: Shape, order: &[usize]) -> Vec<(usize, usize)> {
     let count = order.len();
     let minority = (count - 1) / 2;
     let majority = count - minority;
@@ -81,7 +82,7 @@ pub fn losses(scene: &mut Scene) -> Result<()> {
             let network = &scene.ensemble.network;
             (0..scene.ensemble.len()).try_for_each(|to| network.lose(to, f64::from(percent) / 100.0))
         };
-        scene.passes(&format!("{percent} % of packets lost"), 4_000..6_000, lose, |scene| {
+        scene.inject_temporarily(&format!("{percent} % of packets lost"), 4_000..6_000, lose, |scene| {
             scene.ensemble.network.heal()
         })?;
         scene.pause_ms(500..1_500);
@@ -96,14 +97,14 @@ mod tests {
     #[test]
     fn each_shape_blocks_the_expected_links() {
         let five = [4, 0, 1, 2, 3];
-        let cut = |shape, from, to| severed(shape, &five).contains(&(from, to));
-        assert_eq!(severed(Shape::LeaderInMinority, &five).len(), 2 * 2 * 3);
+        let cut = |shape, from, to| cut_links(shape, &five).contains(&(from, to));
+        assert_eq!(cut_links(Shape::LeaderInMinority, &five).len(), 2 * 2 * 3);
         assert!(cut(Shape::LeaderInMinority, 4, 1) && !cut(Shape::LeaderInMinority, 4, 0));
         assert!(!cut(Shape::LeaderInMajority, 4, 1) && cut(Shape::LeaderInMajority, 2, 4));
         assert!((0..5).all(|other| !cut(Shape::Bridge, 1, other)) && cut(Shape::Bridge, 4, 3));
-        assert_eq!(severed(Shape::Ring, &five).len(), 10);
+        assert_eq!(cut_links(Shape::Ring, &five).len(), 10);
         assert!(cut(Shape::LeaderOnlySends, 0, 4) && !cut(Shape::LeaderOnlySends, 4, 0));
         assert!(!cut(Shape::LeaderOnlyHears, 0, 4) && cut(Shape::LeaderOnlyHears, 4, 0));
-        assert!(severed(Shape::Ring, &[0, 1, 2]).is_empty());
+        assert!(cut_links(Shape::Ring, &[0, 1, 2]).is_empty());
     }
 }

@@ -24,9 +24,9 @@ pub fn long(scene: &mut Scene) -> Result<()> {
     for _ in 0..2 {
         let member = scene.some_member()?;
         let name = format!("SIGSTOP of member {member}");
-        scene.survives(&name, |scene| scene.ensemble[member].pause())?;
+        scene.inject(&name, |scene| scene.ensemble[member].pause())?;
         scene.pause_ms(4_000..8_000);
-        scene.mends(&name, |scene| scene.ensemble[member].resume())?;
+        scene.repair(&name, |scene| scene.ensemble[member].resume())?;
         scene.ensemble[member].wait_serving()?;
         scene.pause_ms(500..1_500);
     }
@@ -38,7 +38,7 @@ pub fn starves(scene: &mut Scene) -> Result<()> {
     for _ in 0..2 {
         let member = scene.some_member()?;
         let name = format!("5 % of the time for member {member}");
-        scene.survives(&name, |scene| {
+        scene.inject(&name, |scene| {
             let begun = Instant::now();
             while begun.elapsed() < Duration::from_secs(5) {
                 scene.ensemble[member].pause()?;
@@ -59,26 +59,26 @@ pub fn starves(scene: &mut Scene) -> Result<()> {
 pub fn clocks_jump(scene: &mut Scene) -> Result<()> {
     let leader = scene.ensemble.leader()?;
     let ahead = format!("the wall clock of the leader (member {leader}) is an hour ahead");
-    scene.survives(&ahead, |scene| scene.ensemble.set_clock(leader, HOUR_S))?;
-    let (told_ms, really_ms) = (told_time_ms(scene)?, really_ms()?);
+    scene.inject(&ahead, |scene| scene.ensemble.set_clock(leader, HOUR_S))?;
+    let (told_ms, really_ms) = (server_time_ms(scene)?, real_time_ms()?);
     // This also checks that the process uses the changed clock.
     ensure!(
         scene.ensemble.leader()? != leader || told_ms > really_ms + HOUR_S * 1_000 - SLACK_MS,
         "a change has the time {told_ms} ms, which should be an hour after {really_ms} ms"
     );
     scene.pause_ms(3_000..6_000);
-    scene.mends(&ahead, |scene| scene.ensemble.set_clock(leader, 0))?;
+    scene.repair(&ahead, |scene| scene.ensemble.set_clock(leader, 0))?;
     expect_right_time(scene)?;
 
     let member = scene.some_member()?;
     let behind = format!("the wall clock of member {member} is an hour behind");
-    scene.survives(&behind, |scene| scene.ensemble.set_clock(member, -HOUR_S))?;
+    scene.inject(&behind, |scene| scene.ensemble.set_clock(member, -HOUR_S))?;
     scene.pause_ms(3_000..6_000);
-    scene.mends(&behind, |scene| scene.ensemble.set_clock(member, 0))?;
+    scene.repair(&behind, |scene| scene.ensemble.set_clock(member, 0))?;
 
     let member = scene.some_member()?;
     let fast = format!("the wall clock of member {member} runs {RATE} times as fast");
-    scene.survives(&fast, |scene| {
+    scene.inject(&fast, |scene| {
         for tenths in 1..=RUNS_FAST_S * 10 {
             // Subtract 1 from the rate, because the real clock advances too.
             scene.ensemble.set_clock(member, tenths * (RATE - 1) / 10)?;
@@ -86,7 +86,7 @@ pub fn clocks_jump(scene: &mut Scene) -> Result<()> {
         }
         Ok(())
     })?;
-    scene.mends(&fast, |scene| scene.ensemble.set_clock(member, 0))?;
+    scene.repair(&fast, |scene| scene.ensemble.set_clock(member, 0))?;
     expect_right_time(scene)
 }
 
@@ -95,7 +95,7 @@ pub fn clocks_jump(scene: &mut Scene) -> Result<()> {
 fn expect_right_time(scene: &mut Scene) -> Result<()> {
     let begun = Instant::now();
     loop {
-        let (told_ms, really_ms) = (told_time_ms(scene)?, really_ms()?);
+        let (told_ms, really_ms) = (server_time_ms(scene)?, real_time_ms()?);
         if told_ms.abs_diff(really_ms) < SLACK_MS.unsigned_abs() {
             return Ok(());
         }
@@ -104,11 +104,11 @@ fn expect_right_time(scene: &mut Scene) -> Result<()> {
     }
 }
 
-fn really_ms() -> Result<i64> {
+fn real_time_ms() -> Result<i64> {
     Ok(i64::try_from(SystemTime::UNIX_EPOCH.elapsed().context("read the clock")?.as_millis())?)
 }
 
-fn told_time_ms(scene: &mut Scene) -> Result<i64> {
+fn server_time_ms(scene: &mut Scene) -> Result<i64> {
     let member = scene.any_member();
     let mut admin = scene.admin(member)?;
     let told_ms = admin.time_ms()?;

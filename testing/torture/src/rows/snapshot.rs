@@ -14,19 +14,19 @@ const FAR: usize = 1_400;
 /// Then makes it need two snapshots in a row.
 pub fn cut_short(scene: &mut Scene) -> Result<()> {
     let member = scene.any_follower()?;
-    scene.survives(&format!("kill -9 of member {member}"), |scene| scene.ensemble[member].kill())?;
-    go_far(scene)?;
+    scene.inject(&format!("kill -9 of member {member}"), |scene| scene.ensemble[member].kill())?;
+    write_past_log(scene)?;
     for _ in 0..3 {
-        scene.survives(&format!("start and kill -9 of member {member}"), |scene| {
+        scene.inject(&format!("start and kill -9 of member {member}"), |scene| {
             scene.ensemble[member].launch()?;
             scene.pause_ms(50..1_000);
             scene.ensemble[member].kill()
         })?;
     }
     scene.ensemble[member].start()?;
-    scene.survives(&format!("kill -9 of member {member} again"), |scene| scene.ensemble[member].kill())?;
+    scene.inject(&format!("kill -9 of member {member} again"), |scene| scene.ensemble[member].kill())?;
     let before = installed(scene, member);
-    go_far(scene)?;
+    write_past_log(scene)?;
     scene.ensemble[member].start()?;
     // A member that is killed right after the first snapshot may not log that snapshot. So check only the second.
     ensure!(
@@ -37,7 +37,7 @@ pub fn cut_short(scene: &mut Scene) -> Result<()> {
 }
 
 /// Writes more entries than the log keeps, while the load continues.
-fn go_far(scene: &Scene) -> Result<()> {
+fn write_past_log(scene: &Scene) -> Result<()> {
     let leader = scene.ensemble.leader()?;
     let mut admin = scene.admin(leader)?;
     admin.use_entries(FAR)?;

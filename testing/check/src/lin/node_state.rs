@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use super::fact::{By, Node, Place};
+use super::fact::{Node, OpIndex, Place};
 use crate::event::Stat;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -33,12 +33,12 @@ pub(super) struct Scalars {
     /// The node had a container or TTL node as a child, so the server may change its list of children.
     pub loose: bool,
     /// The write that produced the node's current state.
-    pub by: Option<By>,
+    pub by: Option<OpIndex>,
 }
 
 /// A node with its children.
 #[derive(Debug)]
-pub(super) struct Life {
+pub(super) struct NodeState {
     pub scalars: Scalars,
     pub children: HashSet<Node>,
     /// A hash of the set of children that does not depend on their order.
@@ -49,7 +49,7 @@ pub(super) struct Life {
 
 /// The difference between a node and a fact about it.
 #[derive(Debug, Clone)]
-pub(super) enum Why {
+pub(super) enum Difference {
     Absent,
     Present,
     Version {
@@ -91,7 +91,7 @@ pub(super) enum Why {
     },
 }
 
-impl Life {
+impl NodeState {
     /// Records whether `child` exists. Returns whether this changed anything.
     pub fn set_child(&mut self, child: Node, is_there: bool) -> bool {
         let changed = if is_there { self.children.insert(child) } else { self.children.remove(&child) };
@@ -105,7 +105,7 @@ impl Life {
 }
 
 impl Scalars {
-    pub fn absent(by: Option<By>) -> Self {
+    pub fn absent(by: Option<OpIndex>) -> Self {
         let unknown = Place::Open(i64::MIN, i64::MAX);
         Scalars {
             presence: Presence::Absent,
@@ -123,7 +123,7 @@ impl Scalars {
         }
     }
 
-    pub fn created(place: Place, data: Arc<str>, owner: i64, by: By) -> Self {
+    pub fn created(place: Place, data: Arc<str>, owner: i64, by: OpIndex) -> Self {
         Scalars {
             presence: Presence::Present,
             data: Some(data),
@@ -141,7 +141,7 @@ impl Scalars {
     }
 
     /// Compares a Stat with the known values, and records the values that were unknown.
-    pub fn learn(&mut self, stat: &Stat) -> Result<(), Why> {
+    pub fn learn(&mut self, stat: &Stat) -> Result<(), Difference> {
         let places = [
             ("czxid", &mut self.czxid, stat.czxid),
             ("mzxid", &mut self.mzxid, stat.mzxid),
@@ -153,20 +153,20 @@ impl Scalars {
                 continue;
             }
             match *place {
-                Place::At(is) if is != seen => return Err(Why::Zxid { field, is: *place, seen }),
+                Place::At(is) if is != seen => return Err(Difference::Zxid { field, is: *place, seen }),
                 Place::Open(above, below) if !(above < seen && seen < below) => {
-                    return Err(Why::Zxid { field, is: *place, seen });
+                    return Err(Difference::Zxid { field, is: *place, seen });
                 }
                 _ => *place = Place::At(seen),
             }
         }
         match self.version {
-            Some(is) if is != stat.version => return Err(Why::Version { is, seen: stat.version }),
+            Some(is) if is != stat.version => return Err(Difference::Version { is, seen: stat.version }),
             _ => self.version = Some(stat.version),
         }
         match self.owner {
             Some(is) if is != stat.ephemeral_owner => {
-                return Err(Why::Owner { is, seen: stat.ephemeral_owner });
+                return Err(Difference::Owner { is, seen: stat.ephemeral_owner });
             }
             _ => self.owner = Some(stat.ephemeral_owner),
         }
@@ -176,10 +176,10 @@ impl Scalars {
         }
         match (self.created, self.deleted) {
             (Some(created), Some(deleted)) if created + deleted != changes => {
-                return Err(Why::Cversion { is: created + deleted, seen: changes });
+                return Err(Difference::Cversion { is: created + deleted, seen: changes });
             }
             (Some(created), Some(deleted)) if created - deleted != children => {
-                return Err(Why::NumChildren { is: created - deleted, seen: children });
+                return Err(Difference::NumChildren { is: created - deleted, seen: children });
             }
             _ => {}
         }

@@ -20,23 +20,23 @@ const BYTES: u64 = 512 << 20;
 const COMMIT_INTERVAL_S: u32 = 3_600;
 
 #[derive(Debug)]
-pub struct Platter {
+pub struct LoopDisk {
     file: PathBuf,
     mounted: PathBuf,
 }
 
-impl Platter {
+impl LoopDisk {
     /// Creates an empty disk and mounts it on a new directory. It disappears with the mount
     /// namespace of this process.
-    pub fn make(mounted: &Path) -> Result<Platter> {
+    pub fn make(mounted: &Path) -> Result<LoopDisk> {
         let file = mounted.with_extension("ext4");
         let made = File::create(&file).and_then(|image| image.set_len(BYTES));
         made.with_context(|| format!("make {}", file.display()))?;
         Program::new("mkfs.ext4").args(["-q", "-F"]).arg(&file).run()?;
         fs::create_dir_all(mounted).context("make a place for a disk")?;
-        let platter = Platter { file, mounted: mounted.to_owned() };
-        platter.mount()?;
-        Ok(platter)
+        let loop_disk = LoopDisk { file, mounted: mounted.to_owned() };
+        loop_disk.mount()?;
+        Ok(loop_disk)
     }
 
     /// Simulates a power loss. Only synced data and data that the kernel has already written are kept. No process may
