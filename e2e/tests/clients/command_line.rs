@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use tempfile::TempDir;
+use zke_kit::build;
 use zke_kit::checkout::Checkout;
 use zke_kit::ensemble::{Ensemble, server_line};
 use zke_kit::java::{Java, QUORUM_PEER};
@@ -18,7 +19,6 @@ use zke_kit::progress::Progress;
 use zke_kit::server::{self, Server};
 
 use crate::group::transcript;
-use crate::programs;
 
 const SCRIPT: &str = include_str!("zkcli.txt");
 const RECONFIG_SCRIPT: &str = include_str!("zkcli-reconfig.txt");
@@ -37,7 +37,7 @@ const RECONFIG_SETTINGS: &str = "reconfigEnabled=true\ntickTime=2000\ninitLimit=
 fn zkcli_prints_the_same_as_with_apache_zookeeper() -> Result<()> {
     let checkout = Checkout::find()?;
     let progress = Progress::default();
-    let zkd = programs::zkd(&checkout, &progress)?;
+    let zkd = build::zkd(&checkout, &progress)?;
     let java = Java::build(&checkout.path("e2e/java"), &progress)?;
     let folder = TempDir::new()?;
     let settings = format!("{ZOOKEEPER_SETTINGS}\n{SETTINGS}");
@@ -57,7 +57,7 @@ fn zkcli_prints_the_same_as_with_apache_zookeeper() -> Result<()> {
 fn zkcli_reconfigures_an_ensemble_as_with_apache_zookeeper() -> Result<()> {
     let checkout = Checkout::find()?;
     let progress = Progress::default();
-    let zkd = programs::zkd(&checkout, &progress)?;
+    let zkd = build::zkd(&checkout, &progress)?;
     let java = Java::build(&checkout.path("e2e/java"), &progress)?;
     let zookeeper = Ensemble::start(&java.command(QUORUM_PEER), RECONFIG_SETTINGS)?;
     let ensemble = Ensemble::start(&server::zkd(zkd), RECONFIG_SETTINGS)?;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use zke_kit::build;
 use zke_kit::checkout::Checkout;
 use zke_kit::java::Java;
@@ -12,8 +12,6 @@ use zke_kit::python::Python;
 
 /// Time limit for a cold build of the workspace on two slow cores.
 const BUILD_LIMIT: Duration = Duration::from_secs(1_800);
-/// If this variable is set, the Rust programs are taken from that folder instead of being built.
-const BINARIES: &str = "ZKE_BINARIES";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Language {
@@ -37,6 +35,7 @@ impl Language {
 #[derive(Debug)]
 pub struct Programs {
     checkout: Checkout,
+    zkd: PathBuf,
     binaries: PathBuf,
     python: Python,
     java: Java,
@@ -46,14 +45,15 @@ impl Programs {
     pub fn prepare() -> Result<Self> {
         let checkout = Checkout::find()?;
         let progress = Progress::default();
-        let binaries = binaries(&checkout, &progress)?;
+        let zkd = build::zkd(&checkout, &progress)?;
+        let binaries = build_examples(&checkout, &progress)?;
         let python = Python::prepare(&progress)?;
         let java = Java::build(&checkout.path("examples/java"), &progress)?;
-        Ok(Self { checkout, binaries, python, java })
+        Ok(Self { checkout, zkd, binaries, python, java })
     }
 
     pub fn zkd(&self) -> PathBuf {
-        build::zkd_or(self.binaries.join("zkd"))
+        self.zkd.clone()
     }
 
     /// The command line of an example, without its arguments.
@@ -74,23 +74,9 @@ impl Programs {
     }
 }
 
-pub fn zkd(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
-    Ok(build::zkd_or(binaries(checkout, progress)?.join("zkd")))
-}
-
-/// The folder with `zkd` and the Rust examples.
-fn binaries(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
-    match std::env::var_os(BINARIES) {
-        Some(folder) => Ok(PathBuf::from(folder)),
-        None => build(checkout, progress),
-    }
-}
-
-/// Returns Cargo's folder of programs. `zkd` is the same program as in the other stages of the test command. The
-/// examples have no tests, so they must be built separately.
-fn build(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
+/// Builds the Rust examples, which have no tests that would build them. Returns Cargo's folder of programs.
+fn build_examples(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
     const EXAMPLES: [&str; 4] = ["membership", "configuration", "lock", "leader"];
-    let folder = build::programs(checkout, &["client"], progress)?;
     progress.step("build the examples in Rust", |step| {
         build::cargo(checkout)
             .args(["build", "--locked", "--workspace"])
@@ -98,6 +84,5 @@ fn build(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
             .within(BUILD_LIMIT)
             .logged(&checkout.path("target/build-logs/examples.log"), step)
     })?;
-    ensure!(folder.join("zkd").is_file(), "Cargo did not leave zkd in {}", folder.display());
-    folder.canonicalize().context("resolve Cargo's folder")
+    checkout.cargo_target().join("debug").canonicalize().context("resolve Cargo's folder")
 }

@@ -1,6 +1,7 @@
 //! Runs Curator's recipes while the members restart one after the other.
 
 use anyhow::{Result, bail, ensure};
+use zke_kit::build;
 use zke_kit::checkout::Checkout;
 use zke_kit::ensemble::Ensemble;
 use zke_kit::java::Java;
@@ -8,7 +9,6 @@ use zke_kit::progress::Progress;
 use zke_kit::server;
 
 use crate::group::{Group, Mark, transcript};
-use crate::programs;
 
 /// Settings that make the servers delete containers and TTL nodes quickly.
 const SETTINGS: &str = "znode.container.checkIntervalMs=500";
@@ -18,7 +18,7 @@ const SETTINGS: &str = "znode.container.checkIntervalMs=500";
 fn curators_recipes_work_while_members_restart() -> Result<()> {
     let checkout = Checkout::find()?;
     let progress = Progress::default();
-    let zkd = programs::zkd(&checkout, &progress)?;
+    let zkd = build::zkd(&checkout, &progress)?;
     let java = Java::build(&checkout.path("e2e/java"), &progress)?;
     let mut ensemble = Ensemble::start(&server::zkd(zkd), SETTINGS)?;
     let mut recipes = Group::new("recipes")?;
