@@ -15,12 +15,14 @@ use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 use rand::Rng;
 use zke_check::event::Op;
-use zke_client::{Conversation, Message};
+use zke_client::{Conversation, Message, new_session};
 use zke_consensus::AsyncRuntime;
 use zke_consensus::peer::FrameStream;
+use zke_front::connection::MAX_OUTSTANDING;
 use zke_handle::{Choices, Effect, Habit, Handle, TIMEOUTS_MS, requests};
-use zke_wire::{ConnectRequest, ConnectResponse, SessionId};
+use zke_wire::{ConnectRequest, ConnectResponse, Request, SessionId};
 
+use crate::connection::Connection;
 use crate::entrance;
 use crate::network::FIRST_CLIENT;
 use crate::world::World;
@@ -200,8 +202,10 @@ impl Client {
     }
 }
 
-/// The number of unanswered requests per client.
+/// The number of unanswered requests per random client.
 const WINDOW: usize = 3;
+/// The number of unanswered requests per connection: enough to exceed the limit of a member.
+const UNANSWERED_MAX: usize = 2 * MAX_OUTSTANDING;
 
 /// Opens a connection and waits for the reply to the client's first message.
 pub async fn open(
@@ -215,7 +219,7 @@ pub async fn open(
     let (mut near, far) = SimRuntime::timeout(CONNECT_DEADLINE, dialled).await.ok()?.ok()?;
     let time = process.time.clone();
     SimRuntime::spawn(time.run(entrance::serve(process, far)));
-    let mut conversation = Conversation::begin(&asked, WINDOW);
+    let mut conversation = Conversation::begin(&asked, UNANSWERED_MAX);
     near.outgoing.send(conversation.outgoing.split().freeze()).await.ok()?;
     let granted = granted(&mut near, &mut conversation);
     let granted = SimRuntime::timeout(CONNECT_DEADLINE, granted).await.ok()??;
@@ -225,14 +229,9 @@ pub async fn open(
 /// Sends a `sync` to one member as a new client, and waits for the reply. The history does not
 /// contain this client.
 pub async fn sync(world: &World, client: usize, member: usize) -> Option<()> {
-    let asked = Handle::new("asks for sync".to_owned()).connect_request(TIMEOUTS_MS.start);
-    let (mut near, mut conversation, _) = open(world, client, member, asked).await?;
-    conversation.send(&requests::to_wire(&Op::Sync { path: "/".to_owned() })).ok()?;
-    near.outgoing.send(conversation.outgoing.split().freeze()).await.ok()?;
-    while conversation.take().ok()?.is_none() {
-        conversation.incoming.extend_from_slice(&near.incoming.recv().await?);
-    }
-    Some(())
+    let mut connection = Connection::open(world, client, member, new_session(TIMEOUTS_MS.start)).await?;
+    let replies = connection.call(&[Request::Sync { path: "/".to_owned() }]).await;
+    (!replies.is_empty()).then_some(())
 }
 
 async fn granted(stream: &mut FrameStream, conversation: &mut Conversation) -> Option<ConnectResponse> {

@@ -14,6 +14,7 @@
 pub mod chronicle;
 pub mod client;
 pub mod commands;
+pub mod connection;
 pub mod entrance;
 pub mod limits;
 pub mod nemesis;

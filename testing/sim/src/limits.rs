@@ -3,15 +3,13 @@
 
 use std::time::Duration;
 
-use bytes::BytesMut;
 use openraft_rt_sim::SimRuntime;
-use zke_check::event::Op;
+use zke_client::{new_session, raw};
 use zke_consensus::AsyncRuntime;
 use zke_front::connection::MAX_OUTSTANDING;
-use zke_handle::{Handle, requests};
-use zke_wire::{ConnectRequest, FrameDecoder, Zxid};
+use zke_wire::{ConnectRequest, Request, Zxid};
 
-use crate::client;
+use crate::connection::Connection;
 use crate::world::World;
 
 /// The duration of a pause: longer than the lease, and shorter than the session timeout.
@@ -37,40 +35,31 @@ pub async fn test(world: &World, client: usize) {
     );
 }
 
-fn connect_request() -> ConnectRequest {
-    Handle::new("comes to a limit".to_owned()).connect_request(SESSION_TIMEOUT_MS)
+async fn connect(world: &World, client: usize, member: usize) -> Connection {
+    let connected = Connection::open(world, client, member, new_session(SESSION_TIMEOUT_MS)).await;
+    connected.expect("LIVE: a member that serves accepts clients")
 }
 
 /// Sends a request just after its member was paused. When the member resumes, its lease has ended, but it has not
 /// detected that yet. The session may belong to another member by then.
 async fn read_after_the_lease(world: &World, client: usize, member: usize) {
-    let connected = client::open(world, client, member, connect_request()).await;
-    let (mut near, ..) = connected.expect("LIVE: a member that serves accepts clients");
-    let mut read = BytesMut::new();
-    requests::to_wire(&Op::Exists { path: "/".to_owned(), watch: false }).encode(1, &mut read);
+    let mut connection = connect(world, client, member).await;
     world.pause(member);
-    let sent = near.outgoing.send(read.freeze()).await;
+    let sent = connection.send(&[raw::exists("/")]).await;
     world.sleep(PAUSE).await;
     world.resume(member);
-    let answer = SimRuntime::timeout(DEADLINE, near.incoming.recv()).await;
-    assert!(sent.is_ok(), "LIVE: member {member} closed a connection without a reason");
+    let answer = SimRuntime::timeout(DEADLINE, connection.receive()).await;
+    assert!(sent, "LIVE: member {member} closed a connection without a reason");
     assert!(!matches!(answer, Ok(Some(_))), "SES: member {member} answered a read after its lease");
 }
 
 /// Sends more requests at once than may be pending. All are answered, but the member reads the last ones only after it
 /// has answered others.
 async fn send_too_many(world: &World, client: usize, member: usize) {
-    let connected = client::open(world, client, member, connect_request()).await;
-    let (mut near, conversation, _) = connected.expect("LIVE: a member that serves accepts clients");
-    let mut buffer = conversation.incoming;
+    let mut connection = connect(world, client, member).await;
     let mut missing = MAX_OUTSTANDING + 100;
-    let mut syncs = BytesMut::new();
-    for (_, xid) in (0..missing).zip(1..) {
-        requests::to_wire(&Op::Sync { path: "/".to_owned() }).encode(xid, &mut syncs);
-    }
-    let sent = near.outgoing.send(syncs.freeze()).await;
-    assert!(sent.is_ok(), "LIVE: member {member} closed a connection without a reason");
-    let frames = FrameDecoder::new(FrameDecoder::DEFAULT_MAX_LEN);
+    let syncs = vec![Request::Sync { path: "/".to_owned() }; missing];
+    assert!(connection.send(&syncs).await, "LIVE: member {member} closed a connection without a reason");
     let answered = async {
         while missing > 0 {
             let process = world.process(member)?;
@@ -80,11 +69,8 @@ async fn send_too_many(world: &World, client: usize, member: usize) {
                 most <= Some(MAX_OUTSTANDING),
                 "COST: member {member} keeps {most:?} requests of one client"
             );
-            if let Ok(chunk) = SimRuntime::timeout(POLL_INTERVAL, near.incoming.recv()).await {
-                buffer.extend_from_slice(&chunk?);
-            }
-            while frames.next(&mut buffer).ok()?.is_some() {
-                missing -= 1;
+            if let Ok(replies) = SimRuntime::timeout(POLL_INTERVAL, connection.receive()).await {
+                missing -= replies?.len();
             }
         }
         Some(())
@@ -96,7 +82,7 @@ async fn send_too_many(world: &World, client: usize, member: usize) {
 /// Connects a client that has seen a later state than any member has, as after a restore from an archive. If the client
 /// were accepted, it would see older data than before.
 async fn connect_from_a_later_state(world: &World, client: usize, member: usize) {
-    let asked = ConnectRequest { last_zxid_seen: Zxid(i64::MAX), ..connect_request() };
-    let accepted = client::open(world, client, member, asked).await.is_some();
+    let asked = ConnectRequest { last_zxid_seen: Zxid(i64::MAX), ..new_session(SESSION_TIMEOUT_MS) };
+    let accepted = Connection::open(world, client, member, asked).await.is_some();
     assert!(!accepted, "SEQ: member {member} accepts a client that has seen a later state");
 }
