@@ -13,11 +13,13 @@ use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 use zke_consensus::{AsyncRuntime, MemberHandle, Options, PeerNode, Role, Serving};
 use zke_front::clients::Clients;
+use zke_front::options::Options as FrontOptions;
 use zke_storage::SimDisk;
 use zke_storage::disk::{Fault, Point};
 use zke_wire::SessionId;
 
 use crate::chronicle::{Chronicle, Line};
+use crate::entrance;
 use crate::network::SimNetwork;
 use crate::process_time::{ProcessRuntime, ProcessTime};
 use crate::slow_disk::Flushes;
@@ -41,6 +43,7 @@ struct Inner {
     seed: u64,
     network: SimNetwork,
     chronicle: Arc<Chronicle>,
+    front_options: Mutex<FrontOptions>,
     options: Options,
     segment_bytes: AtomicU64,
     minted: Mutex<u64>,
@@ -119,6 +122,7 @@ pub fn run_with<F: Future<Output = ()> + Send + 'static>(
             seed,
             network: SimNetwork::new(seed),
             chronicle: chronicle.clone(),
+            front_options: Mutex::new(entrance::options(options.session_timeout_ms_min)),
             options: Options { serve_at_once: true, ..options },
             segment_bytes: AtomicU64::new(SEGMENT_BYTES),
             minted: Mutex::default(),

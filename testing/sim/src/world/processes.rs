@@ -11,6 +11,7 @@ use zke_consensus::clock::RuntimeClock;
 use zke_consensus::{AsyncRuntime, Drivers, Listed, Options, Setup, StartError};
 use zke_front::clients::Clients;
 use zke_front::hub::Hub;
+use zke_front::options::Options as FrontOptions;
 use zke_front::stats::Stats;
 use zke_storage::{Disk, SimDisk};
 use zke_tree::EnsembleId;
@@ -58,6 +59,11 @@ impl World {
     /// Sets the segment size for the logs of all processes that start from now on.
     pub fn set_segment_bytes(&self, segment_bytes: u64) {
         self.inner.segment_bytes.store(segment_bytes, Relaxed);
+    }
+
+    /// Changes the settings of client connections for all processes that start from now on.
+    pub fn configure_front(&self, change: impl FnOnce(&mut FrontOptions)) {
+        change(&mut self.inner.front_options.lock());
     }
 
     /// Makes a founder's disk join the first ensemble if the disk is blank, as the daemon does at each start.
@@ -195,7 +201,7 @@ impl World {
         let time = ProcessTime::default();
         let ensemble = time.run(Member::start(setup)).await?;
         let random = entrance::random(fresh_member_id);
-        let of_clients = entrance::options(options.session_timeout_ms_min);
+        let of_clients = self.inner.front_options.lock().clone();
         let clients = Clients::new(ensemble, hub, stats, of_clients, Arc::default(), random);
         let process = Process { clients, witness, failed: Arc::default(), time: time.clone() };
         self.inner.network.listen(

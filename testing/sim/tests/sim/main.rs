@@ -1,5 +1,6 @@
 //! The tests of the simulation. They are one program, because each program compiles its own copy of a whole member.
 
+mod access;
 mod agreement;
 mod archive;
 mod clocks;

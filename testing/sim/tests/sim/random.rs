@@ -2,6 +2,7 @@
 //! select the seeds.
 #![allow(clippy::print_stdout, reason = "a failed seed tells what happened")]
 
+use std::ops::Range;
 use std::time::Instant;
 
 use zke_sim::random;
@@ -10,11 +11,16 @@ fn number(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |text| text.parse().expect("a number"))
 }
 
+/// The seeds that the environment selects, by default the first `count`.
+pub fn seeds(count: u64) -> Range<u64> {
+    let first = number("ZKE_SIM_FIRST", 1);
+    first..first + number("ZKE_SIM_SEEDS", count)
+}
+
 #[test]
 fn no_seed_shows_clients_incorrect_behavior() {
-    let (first, seeds) = (number("ZKE_SIM_FIRST", 1), number("ZKE_SIM_SEEDS", 6));
     let mut failed = Vec::new();
-    for seed in first..first + seeds {
+    for seed in seeds(6) {
         let begun = Instant::now();
         let outcome = random::run(seed);
         println!("seed {seed}: {} ({} ms)", outcome.summary, begun.elapsed().as_millis());
