@@ -4,7 +4,7 @@
 use bytes::{Bytes, BytesMut};
 use zke_tree::{Children, Missed, Reads, State};
 use zke_wire::{
-    ChildrenReply, ClientInfo, ErrorCode, Id, MultiResult, Response, SessionId, Stat, Zxid, encode_event, xid,
+    ChildrenReply, ClientInfo, ErrorCode, Id, MultiResult, Response, SessionId, Zxid, encode_event, xid,
 };
 
 use crate::connection::{ChildrenText, ConnectionId, Watches};
@@ -186,39 +186,25 @@ pub fn answer(
             Ok((acl, stat)) => Response::Acl { acl, stat },
             Err(code) => Response::Error(code),
         },
-        Read::GetChildren { path, watch, with_stat } => match children(state, context, path, max_bytes) {
-            Ok(None) => return ReadOutcome::TooLong,
-            Ok(Some((Children::Many(names), stat))) => {
-                let stat = with_stat.then_some(stat);
-                let (count, name_bytes) = (names.num_children(), names.bytes());
-                let reply = ChildrenReply { xid, zxid, count, name_bytes, stat };
-                if reply.bytes() > max_bytes {
+        Read::GetChildren { path, watch, with_stat } => match state.child_names(path, context.identities) {
+            Ok((children, stat)) => {
+                let (count, name_bytes) = extent_of(&children);
+                let reply = ChildrenReply { xid, zxid, count, name_bytes, stat: with_stat.then_some(stat) };
+                let is_copied = matches!(children, Children::Few(_));
+                if !reply.fits() || is_copied && name_bytes > COPIED_NAMES_MAX_BYTES {
+                    Response::Error(ErrorCode::MarshallingError)
+                } else if reply.bytes() > max_bytes {
                     return ReadOutcome::TooLong;
-                }
-                if reply.fits() {
+                } else {
                     if *watch {
                         context.watches.lock().arm_child(path, context.connection);
                     }
                     context.count(path, name_bytes);
-                    *long = Some(ChildrenText::new(reply, names));
+                    match children {
+                        Children::Few(names) => reply.encode(names, out),
+                        Children::Many(names) => *long = Some(ChildrenText::new(reply, names)),
+                    }
                     return ReadOutcome::Whole(1);
-                }
-                Response::Error(ErrorCode::MarshallingError)
-            }
-            Ok(Some((Children::Few(children), stat))) => {
-                let bytes: usize = children.iter().map(|name| size_of::<i32>() + name.len()).sum();
-                if bytes > max_bytes {
-                    return ReadOutcome::TooLong;
-                }
-                out.reserve(bytes + AROUND_BYTES);
-                if *watch {
-                    context.watches.lock().arm_child(path, context.connection);
-                }
-                context.count(path, bytes - children.len() * size_of::<i32>());
-                if *with_stat {
-                    Response::Children2 { children, stat }
-                } else {
-                    Response::Children { children }
                 }
             }
             Err(code) => Response::Error(code),
@@ -263,19 +249,11 @@ pub fn answer(
     ReadOutcome::Whole(1)
 }
 
-/// Checks the length of the names before they are copied, because writes wait meanwhile. Returns `None` if they have more
-/// than `max_bytes`.
-fn children(
-    state: &State,
-    context: &ReadContext<'_>,
-    path: &str,
-    max_bytes: usize,
-) -> Result<Option<(Children, Stat)>, ErrorCode> {
-    state.data(path, context.identities)?;
-    match state.copied_names_bytes(path) {
-        bytes if bytes > COPIED_NAMES_MAX_BYTES => Err(ErrorCode::MarshallingError),
-        bytes if bytes > max_bytes => Ok(None),
-        _ => state.children(path, context.identities).map(Some),
+/// Returns the number of names, and their total length.
+fn extent_of(children: &Children<&[u8]>) -> (usize, usize) {
+    match children {
+        Children::Few(names) => (names.len(), names.iter().map(|name| name.len()).sum()),
+        Children::Many(names) => (names.num_children(), names.bytes()),
     }
 }
 

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use zke_wire::{Acl, ErrorCode, Id, SessionId, Stat, perms};
 
 use crate::acl::{self, Requester};
+use crate::node::Node;
 use crate::owner::Owner;
 use crate::state::State;
 use crate::tree::Place;
@@ -24,8 +25,8 @@ pub struct Extent {
 
 /// The names of a node's children, in no particular order.
 #[derive(Debug)]
-pub enum Children {
-    Few(Vec<String>),
+pub enum Children<Name = String> {
+    Few(Vec<Name>),
     /// A handle to the names, which can be read after the state's lock is released.
     Many(ChildNames),
 }
@@ -98,6 +99,15 @@ impl State {
         self.reads_of(identities).children(path)
     }
 
+    /// Like [`children`](Self::children), without copying the names. They are valid UTF-8.
+    ///
+    /// # Errors
+    /// `NoNode`, `NoAuth`.
+    pub fn child_names(&self, path: &str, identities: &[Id]) -> Result<(Children<&[u8]>, Stat), ErrorCode> {
+        let place = self.readable(path, perms::READ, &Requester::new(identities))?;
+        Ok((self.names(place, Node::name_bytes), self.tree.stat(place)))
+    }
+
     /// The node's access control list. Clients that may read but not administer the node get names
     /// without password digests.
     ///
@@ -146,14 +156,12 @@ impl State {
         })
     }
 
-    /// The length of the names that [`children`](Self::children) would copy, without a permission check. It copies
-    /// nothing for a node with very many children.
+    /// The length of the names in [`Children::Few`], without a permission check. 0 for a node with very many children.
     pub fn copied_names_bytes(&self, path: &str) -> usize {
-        let Some(place) = self.tree.find(path).filter(|place| !self.tree.has_many_children(place.slot))
-        else {
-            return 0;
-        };
-        self.tree.children(place.slot).map(|slot| self.tree.nodes[slot].name_bytes().len()).sum()
+        match self.tree.find(path).map(|place| self.names(place, Node::name_bytes)) {
+            Some(Children::Few(names)) => names.iter().map(|name| name.len()).sum(),
+            Some(Children::Many(_)) | None => 0,
+        }
     }
 
     /// The paths of a session's ephemeral nodes that begin with the text `prefix`, in order. Access
@@ -183,6 +191,15 @@ impl State {
     /// The total size of all paths and all data. 44 on a new server.
     pub fn approximate_data_size(&self) -> u64 {
         self.tree.size_bytes()
+    }
+
+    fn names<'a, Name>(&'a self, place: Place, name: impl Fn(&'a Node) -> Name) -> Children<Name> {
+        if let Some(names) = self.tree.many_children(place.slot) {
+            return Children::Many(names);
+        }
+        let mut names = Vec::with_capacity(self.tree.extra(place.slot).num_children as usize);
+        names.extend(self.tree.children(place.slot).map(|slot| name(&self.tree.nodes[slot])));
+        Children::Few(names)
     }
 
     fn readable(&self, path: &str, needed: i32, requester: &Requester<'_>) -> Result<Place, ErrorCode> {
@@ -221,12 +238,10 @@ impl<'a> Reads<'a> {
     /// The memory that the names of a node's children take; 0 if the client may not read them.
     pub fn names_bytes(&self, path: &str) -> usize {
         let Ok(place) = self.state.readable(path, perms::READ, &self.requester) else { return 0 };
-        let tree = &self.state.tree;
-        if let Some(names) = tree.many_children(place.slot) {
-            return names.num_children() * size_of::<String>() + names.bytes();
+        match self.state.names(place, Node::name_bytes) {
+            Children::Few(names) => names.iter().map(|name| size_of::<String>() + name.len()).sum(),
+            Children::Many(names) => names.num_children() * size_of::<String>() + names.bytes(),
         }
-        let names = tree.children(place.slot).map(|slot| tree.nodes[slot].name_bytes());
-        names.map(|name| size_of::<String>() + name.len()).sum()
     }
 
     /// Like [`State::get_children`].
@@ -244,13 +259,6 @@ impl<'a> Reads<'a> {
     /// `NoNode`, `NoAuth`.
     pub fn children(&self, path: &str) -> Result<(Children, Stat), ErrorCode> {
         let place = self.state.readable(path, perms::READ, &self.requester)?;
-        let tree = &self.state.tree;
-        let stat = tree.stat(place);
-        if let Some(names) = tree.many_children(place.slot) {
-            return Ok((Children::Many(names), stat));
-        }
-        let mut names = Vec::with_capacity(stat.num_children as usize);
-        names.extend(tree.children(place.slot).map(|slot| tree.nodes[slot].name().to_owned()));
-        Ok((Children::Few(names), stat))
+        Ok((self.state.names(place, |node| node.name().to_owned()), self.state.tree.stat(place)))
     }
 }

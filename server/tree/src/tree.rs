@@ -228,10 +228,6 @@ impl Tree {
         iter::successors(self.extra(parent).first_child, next)
     }
 
-    pub fn has_many_children(&self, parent: Slot) -> bool {
-        self.wide.contains(parent)
-    }
-
     /// A handle to the names of all children, if there are very many.
     pub fn many_children(&self, parent: Slot) -> Option<ChildNames> {
         self.wide.names(parent)

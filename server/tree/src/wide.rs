@@ -63,10 +63,6 @@ impl WideNodes {
         Self { by_parent: HashMap::default(), wide_from }
     }
 
-    pub fn contains(&self, parent: Slot) -> bool {
-        self.by_parent.contains_key(&parent)
-    }
-
     /// The names of a node's children. Returns `None` if the node has too few children to be stored here.
     pub fn names(&self, parent: Slot) -> Option<ChildNames> {
         let Names { chunks, len, bytes } = self.by_parent.get(&parent)?;

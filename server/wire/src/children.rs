@@ -1,4 +1,4 @@
-//! The reply to getChildren for a node with very many children, encoded in parts.
+//! The reply to getChildren, encoded from borrowed names. For a node with very many children, it is encoded in parts.
 
 use bytes::BytesMut;
 
@@ -35,6 +35,15 @@ impl ChildrenReply {
     /// Whether the reply fits into one frame.
     pub fn fits(&self) -> bool {
         i32::try_from(self.bytes()).is_ok()
+    }
+
+    /// Appends the whole reply. The names must match `count` and `name_bytes`.
+    pub fn encode<'a>(&self, names: impl IntoIterator<Item = &'a [u8]>, out: &mut BytesMut) {
+        out.reserve(self.bytes());
+        self.begin(out);
+        let mut to = Writer::new(out);
+        names.into_iter().for_each(|name| to.buffer(Some(name)));
+        self.end(out);
     }
 
     pub fn begin(&self, out: &mut BytesMut) {
@@ -76,6 +85,9 @@ mod tests {
             children.iter().for_each(|name| ChildrenReply::name(name, &mut pieces));
             reply.end(&mut pieces);
             assert_eq!((&pieces, pieces.len()), (&whole, reply.bytes()));
+            pieces.clear();
+            reply.encode(children.iter().map(String::as_bytes), &mut pieces);
+            assert_eq!(pieces, whole);
         }
     }
 }
