@@ -29,7 +29,7 @@ pub(crate) async fn run<R: AsyncRuntime>(
             reconciler.start_serving_if_wanted();
             tokio::select! {
                 biased;
-                () = leadership.run_upkeep(term) => {}
+                () = leadership.run_maintenance(term) => {}
                 () = reconciler.run(term) => {}
             }
             leadership.end();

@@ -114,6 +114,7 @@ impl<R: AsyncRuntime> Leadership<R> {
 
     /// Begins to accept proposals in `term`.
     pub(crate) fn begin(self: &Arc<Self>, term: u64) {
+        self.core.replica.lead(term);
         let (fates, resolving) = mpsc::channel(APPENDS_UNRESOLVED_MAX);
         *self.state.lock() = Some(TermState {
             term,

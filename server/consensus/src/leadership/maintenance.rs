@@ -23,8 +23,7 @@ const EXPIRED_NAMED_MAX: usize = 100;
 impl<R: AsyncRuntime> Leadership<R> {
     /// Expires sessions, deletes containers and TTL nodes, and samples which members are in sync, until the term ends.
     /// A session expires at most one interval late.
-    pub(crate) async fn run_upkeep(&self, term: u64) {
-        self.core.replica.lead(term);
+    pub(crate) async fn run_maintenance(&self, term: u64) {
         let interval_ms = renew_interval_ms(self.core.options.lease_ms());
         let (mut before, mut before_ms) = (R::Instant::now(), self.core.clock.boot_ms());
         let mut sampled_ms = before_ms;
