@@ -28,7 +28,7 @@ pub enum Format {
 /// The reader of the output, such as `head`, has stopped early. This is not a failure.
 #[derive(Debug, thiserror::Error)]
 #[error("standard output was closed")]
-pub struct ReaderLeft;
+pub struct OutputClosed;
 
 impl Format {
     /// Prints the result of a command.
@@ -58,7 +58,7 @@ impl Format {
 pub fn write(bytes: &[u8]) -> Result<()> {
     let mut out = io::stdout().lock();
     match out.write_all(bytes).and_then(|()| out.flush()) {
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(ReaderLeft.into()),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(OutputClosed.into()),
         written => written.context("cannot write the result"),
     }
 }

@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
-use zke_admin::insight::{HTTP_HEADER, HTTP_PREFIX, Load, Question, Sessions, Summary};
+use zke_admin::insight::{HTTP_HEADER, HTTP_PREFIX, InsightQuery, Load, Sessions, Summary};
 use zke_admin::v1::InspectRequest;
 use zke_admin::v1::admin_client::AdminClient;
 
@@ -41,28 +41,28 @@ pub enum Route {
 impl Member {
     pub async fn summary(&self) -> Result<Summary> {
         if !matches!(self.route, Route::Host(_)) {
-            return self.ask(Question::Summary).await;
+            return self.ask(InsightQuery::Summary).await;
         }
         // Send `srvr` first, because ZooKeeper logs a warning for each unknown word.
         let basic = words::summary(&self.name, &self.send_word("srvr").await?)?;
         if basic.serving && !basic.version.contains("zkd") {
             return Ok(words::with_mntr(basic, &self.send_word("mntr").await.unwrap_or_default()));
         }
-        Ok(self.ask(Question::Summary).await.unwrap_or(basic))
+        Ok(self.ask(InsightQuery::Summary).await.unwrap_or(basic))
     }
 
     pub async fn sessions(&self, summary: &Summary) -> Result<Sessions> {
         if has_insight(summary) {
-            return self.ask(Question::Sessions).await;
+            return self.ask(InsightQuery::Sessions).await;
         }
         Ok(Sessions { connected: words::sessions(&self.send_word("cons").await?), ended: Vec::new() })
     }
 
     pub async fn load(&self, summary: &Summary) -> Result<Load> {
-        if has_insight(summary) { self.ask(Question::Load).await } else { words::load(self).await }
+        if has_insight(summary) { self.ask(InsightQuery::Load).await } else { words::load(self).await }
     }
 
-    async fn ask<T: DeserializeOwned>(&self, question: Question) -> Result<T> {
+    async fn ask<T: DeserializeOwned>(&self, question: InsightQuery) -> Result<T> {
         let answer = match &self.route {
             Route::Pod(cluster) => self.fetch(cluster, &format!("{HTTP_PREFIX}{}", question.word())).await?,
             Route::Host(_) => self.send_word(question.word()).await?,

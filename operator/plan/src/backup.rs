@@ -59,7 +59,7 @@ pub struct Source<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict<'a> {
     /// The backup cannot start yet.
-    Wait(Waiting<'a>),
+    Wait(WaitReason<'a>),
     /// Create the Job, with this member as its source.
     Start(&'a str),
     Running,
@@ -69,7 +69,7 @@ pub enum Verdict<'a> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Waiting<'a> {
+pub enum WaitReason<'a> {
     EnsembleMissing,
     NotInitialized,
     NotAvailable,
@@ -112,16 +112,16 @@ pub fn judge<'a>(attempt: &Attempt<'a>, now: Timestamp) -> Verdict<'a> {
         return Verdict::Failed(Failure::DeadlineExceeded);
     }
     let sources = match attempt.ensemble {
-        EnsembleState::Missing => return Verdict::Wait(Waiting::EnsembleMissing),
-        EnsembleState::NotInitialized => return Verdict::Wait(Waiting::NotInitialized),
-        EnsembleState::NotAvailable => return Verdict::Wait(Waiting::NotAvailable),
-        EnsembleState::Unreachable => return Verdict::Wait(Waiting::Unreachable),
+        EnsembleState::Missing => return Verdict::Wait(WaitReason::EnsembleMissing),
+        EnsembleState::NotInitialized => return Verdict::Wait(WaitReason::NotInitialized),
+        EnsembleState::NotAvailable => return Verdict::Wait(WaitReason::NotAvailable),
+        EnsembleState::Unreachable => return Verdict::Wait(WaitReason::Unreachable),
         EnsembleState::Available(sources) => sources,
     };
-    let Some(source) = prefer_follower(sources) else { return Verdict::Wait(Waiting::NoSource) };
+    let Some(source) = prefer_follower(sources) else { return Verdict::Wait(WaitReason::NoSource) };
     match attempt.ahead {
-        Some(ahead) => Verdict::Wait(Waiting::Turn { ahead }),
-        None if attempt.job == JobState::Foreign => Verdict::Wait(Waiting::JobNameTaken),
+        Some(ahead) => Verdict::Wait(WaitReason::Turn { ahead }),
+        None if attempt.job == JobState::Foreign => Verdict::Wait(WaitReason::JobNameTaken),
         None => Verdict::Start(source),
     }
 }
@@ -161,7 +161,7 @@ pub fn ahead_of<'a>(created: Timestamp, name: &str, rivals: &[OtherBackup<'a>]) 
     running.or_else(oldest).map(|rival| rival.name)
 }
 
-impl Waiting<'_> {
+impl WaitReason<'_> {
     /// The CamelCase reason for conditions and events.
     pub const fn name(self) -> &'static str {
         match self {
@@ -189,7 +189,7 @@ impl Waiting<'_> {
     }
 }
 
-impl fmt::Display for Waiting<'_> {
+impl fmt::Display for WaitReason<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::EnsembleMissing => formatter.write_str("there is no ZkEnsemble of this name"),
@@ -237,20 +237,20 @@ mod tests {
     fn a_backup_waits_for_its_preconditions_until_its_deadline() {
         let nobody = EnsembleState::Available(&SOURCES[2..]);
         for (ensemble, waiting) in [
-            (EnsembleState::Missing, Waiting::EnsembleMissing),
-            (EnsembleState::NotInitialized, Waiting::NotInitialized),
-            (EnsembleState::NotAvailable, Waiting::NotAvailable),
-            (EnsembleState::Unreachable, Waiting::Unreachable),
-            (nobody, Waiting::NoSource),
+            (EnsembleState::Missing, WaitReason::EnsembleMissing),
+            (EnsembleState::NotInitialized, WaitReason::NotInitialized),
+            (EnsembleState::NotAvailable, WaitReason::NotAvailable),
+            (EnsembleState::Unreachable, WaitReason::Unreachable),
+            (nobody, WaitReason::NoSource),
         ] {
             let attempt = Attempt { ensemble, ..attempt(JobState::Absent, false) };
             assert_eq!(judge(&attempt, at(999)), Verdict::Wait(waiting));
             assert_eq!(judge(&attempt, at(1000)), Verdict::Failed(Failure::DeadlineExceeded));
         }
         let second = Attempt { ahead: Some("other"), ..attempt(JobState::Absent, false) };
-        assert_eq!(judge(&second, at(10)), Verdict::Wait(Waiting::Turn { ahead: "other" }));
+        assert_eq!(judge(&second, at(10)), Verdict::Wait(WaitReason::Turn { ahead: "other" }));
         let taken = attempt(JobState::Foreign, false);
-        assert_eq!(judge(&taken, at(10)), Verdict::Wait(Waiting::JobNameTaken));
+        assert_eq!(judge(&taken, at(10)), Verdict::Wait(WaitReason::JobNameTaken));
     }
 
     #[test]
@@ -288,8 +288,8 @@ mod tests {
 
     #[test]
     fn a_backup_that_waits_for_its_ensemble_does_not_block_the_queue() {
-        assert_eq!(Waiting::queue_state(Waiting::NotAvailable.name()), QueueState::Aside);
-        assert_eq!(Waiting::queue_state(Waiting::Turn { ahead: "x" }.name()), QueueState::InLine);
-        assert_eq!(Waiting::queue_state("anything new"), QueueState::InLine);
+        assert_eq!(WaitReason::queue_state(WaitReason::NotAvailable.name()), QueueState::Aside);
+        assert_eq!(WaitReason::queue_state(WaitReason::Turn { ahead: "x" }.name()), QueueState::InLine);
+        assert_eq!(WaitReason::queue_state("anything new"), QueueState::InLine);
     }
 }

@@ -51,11 +51,11 @@ pub enum Removal {
 pub enum RemovalOutcome {
     NothingToRemove,
     Removed,
-    LeftBehind(LeftBehind),
+    LeftBehind(OrphanReason),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LeftBehind {
+pub enum OrphanReason {
     ClaimGone,
     JobFailed,
     TooLong,
@@ -68,21 +68,21 @@ pub fn removal(deleting: &DeletingBackup, now: Timestamp) -> Removal {
     }
     match deleting.removal {
         RemovalJob::Succeeded => return Removal::Done(RemovalOutcome::Removed),
-        RemovalJob::Failed => return Removal::Done(RemovalOutcome::LeftBehind(LeftBehind::JobFailed)),
+        RemovalJob::Failed => return Removal::Done(RemovalOutcome::LeftBehind(OrphanReason::JobFailed)),
         RemovalJob::Absent | RemovalJob::Active => {}
     }
     if deleting.claim == ClaimState::Gone {
-        return Removal::Done(RemovalOutcome::LeftBehind(LeftBehind::ClaimGone));
+        return Removal::Done(RemovalOutcome::LeftBehind(OrphanReason::ClaimGone));
     }
     match (deleting.removal, late) {
-        (_, true) => Removal::Done(RemovalOutcome::LeftBehind(LeftBehind::TooLong)),
+        (_, true) => Removal::Done(RemovalOutcome::LeftBehind(OrphanReason::TooLong)),
         (RemovalJob::Active, false) => Removal::Wait,
         _ if deleting.backup_job => Removal::StopBackup,
         _ => Removal::Start,
     }
 }
 
-impl LeftBehind {
+impl OrphanReason {
     /// Returns the cause, as the end of a sentence.
     pub const fn explain(self) -> &'static str {
         match self {
@@ -149,6 +149,6 @@ mod tests {
     #[test]
     fn a_removal_does_not_wait_for_a_deleted_claim() {
         let gone = DeletingBackup { claim: ClaimState::Gone, removal: RemovalJob::Active, ..DELETING };
-        assert_eq!(removal(&gone, at(1)), Removal::Done(RemovalOutcome::LeftBehind(LeftBehind::ClaimGone)));
+        assert_eq!(removal(&gone, at(1)), Removal::Done(RemovalOutcome::LeftBehind(OrphanReason::ClaimGone)));
     }
 }

@@ -11,7 +11,7 @@ pub const HTTP_PREFIX: &str = "/zke/";
 pub const HTTP_HEADER: &str = "sec-zke";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Question {
+pub enum InsightQuery {
     /// Answered with a [`Summary`].
     Summary,
     /// Answered with [`Sessions`].
@@ -20,7 +20,7 @@ pub enum Question {
     Load,
 }
 
-impl Question {
+impl InsightQuery {
     pub fn word(self) -> &'static str {
         match self {
             Self::Summary => "zkem",

@@ -61,7 +61,7 @@ impl Reports {
 #[derive(Debug, Default)]
 pub(crate) struct Agreement {
     /// The reported state of each member, by the index of the entry after which it had that state.
-    pub(crate) told: BTreeMap<LogIndex, BTreeMap<MemberId, DigestReport>>,
+    pub(crate) reports: BTreeMap<LogIndex, BTreeMap<MemberId, DigestReport>>,
 }
 
 /// The result of one more report.
@@ -83,20 +83,20 @@ impl Agreement {
         member: MemberId,
         seen: DigestReport,
     ) -> Verdict {
-        self.told.entry(seen.index).or_default().insert(member, seen);
-        if self.told.len() > OPEN_MAX {
-            self.told.pop_first();
+        self.reports.entry(seen.index).or_default().insert(member, seen);
+        if self.reports.len() > OPEN_MAX {
+            self.reports.pop_first();
         }
-        let Some(told) = self.told.get(&seen.index) else { return Verdict::Alike };
-        if told.values().all(|other| *other == seen) {
+        let Some(reports) = self.reports.get(&seen.index) else { return Verdict::Alike };
+        if reports.values().all(|other| *other == seen) {
             return Verdict::Alike;
         }
         let votes_for = |state: &DigestReport| {
-            told.iter().filter(|(member, other)| *other == state && voters.contains(member)).count()
+            reports.iter().filter(|(member, other)| *other == state && voters.contains(member)).count()
         };
-        match told.values().find(|state| 2 * votes_for(state) > voters.len()) {
+        match reports.values().find(|state| 2 * votes_for(state) > voters.len()) {
             Some(right) => {
-                let wrong = told.iter().filter(|(_, other)| *other != right);
+                let wrong = reports.iter().filter(|(_, other)| *other != right);
                 Verdict::Wrong(wrong.map(|(member, _)| *member).collect())
             }
             None => Verdict::Unclear,
@@ -189,7 +189,7 @@ mod tests {
         let mut agreement = Agreement::default();
         for turn in 1..1_000 {
             agreement.compare(&members(&[1, 2, 3]), MemberId(1), seen(turn * INTERVAL, 7));
-            assert!(agreement.told.len() <= OPEN_MAX);
+            assert!(agreement.reports.len() <= OPEN_MAX);
         }
         // This report is too late to be compared, and has no effect.
         assert_eq!(agreement.compare(&members(&[1, 2, 3]), MemberId(2), seen(INTERVAL, 8)), Verdict::Alike);

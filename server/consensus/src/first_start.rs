@@ -18,7 +18,9 @@ use zke_storage::DiskState;
 use zke_tree::{EnsembleId, MemberId};
 
 use crate::admin_error::{AdminError, failed, precondition};
-use crate::founding::{self, Answer, Ballot, Charter, Decision, Listed, Question, Record, is_majority};
+use crate::founding::{
+    self, Answer, Ballot, Decision, FoundingRequest, InitialConfig, InitialServer, Record, is_majority,
+};
 use crate::handle::{MemberHandle, Parts};
 use crate::types::PeerNode;
 
@@ -41,7 +43,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     pub async fn first_start(
         &self,
         random: EnsembleId,
-        listed: &[Listed],
+        listed: &[InitialServer],
         wait_max: Duration,
     ) -> Result<(), AdminError> {
         let parts = &self.parts;
@@ -71,7 +73,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                     continue;
                 }
             }
-            let answers = self.ask_all(listed, &Question::Status).await?;
+            let answers = self.ask_all(listed, &FoundingRequest::Status).await?;
             let present =
                 listed.iter().zip(&answers).filter(|(server, answer)| server.votes && answer.is_ok());
             if is_majority(present.count(), participants(listed)) {
@@ -117,7 +119,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     async fn found(
         &self,
         random: EnsembleId,
-        listed: &[Listed],
+        listed: &[InitialServer],
         seen: &[Result<Answer, String>],
         has_waited: bool,
     ) -> Result<Option<String>, AdminError> {
@@ -126,21 +128,21 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         let participants = participants(listed);
         let rounds = seen.iter().flatten().map(|answer| answer.record.promised.round);
         let ballot = Ballot { round: rounds.max().unwrap_or_default().saturating_add(1), by: me };
-        let answers = self.ask_all(listed, &Question::Promise(ballot)).await?;
+        let answers = self.ask_all(listed, &FoundingRequest::Promise(ballot)).await?;
         match founding::decide(listed, name, &answers, has_waited) {
             Decision::Found { .. } => {}
             Decision::Outside { why, .. } | Decision::Wait { why } => return Ok(Some(why)),
         }
-        let Some(charter) =
-            founding::charter(participants, ballot, &received_records(listed, &answers), random)
+        let Some(initial_config) =
+            founding::initial_config(participants, ballot, &received_records(listed, &answers), random)
         else {
             return Ok(Some("other servers are creating an ensemble right now".to_owned()));
         };
-        let answers = self.ask_all(listed, &Question::Agree(ballot, charter.clone())).await?;
+        let answers = self.ask_all(listed, &FoundingRequest::Agree(ballot, initial_config.clone())).await?;
         if !founding::is_agreed(participants, ballot, &received_records(listed, &answers)) {
             return Ok(Some("less than a majority of the servers has agreed to a new ensemble".to_owned()));
         }
-        let Charter { ensemble, voters } = charter;
+        let InitialConfig { ensemble, voters } = initial_config;
         if !voters.contains_key(&me) {
             let names: Vec<_> = voters.values().map(|node| node.name.as_str()).collect();
             return Ok(Some(format!(
@@ -160,18 +162,19 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     /// take part in the agreement.
     async fn ask_all(
         &self,
-        listed: &[Listed],
-        question: &Question,
+        listed: &[InitialServer],
+        question: &FoundingRequest,
     ) -> Result<Vec<Result<Answer, String>>, AdminError> {
         let Parts { core, promises, addresses, .. } = &*self.parts;
-        let question = |server: &Listed| if server.votes { question.clone() } else { Question::Status };
+        let question =
+            |server: &InitialServer| if server.votes { question.clone() } else { FoundingRequest::Status };
         let me = core.member.name();
         let own = listed
             .iter()
             .find(|server| server.node.name == me)
             .map(|own| promises.answer(core, question(own), me));
         let own = own.transpose().map_err(failed)?;
-        let ask = |server: &Listed| {
+        let ask = |server: &InitialServer| {
             let (node, question) = (server.node.clone(), question(server));
             let own = own.clone().filter(|_| node.name == me);
             async move {
@@ -193,18 +196,23 @@ impl<R: AsyncRuntime> MemberHandle<R> {
 
     /// Continues after a crash between the two steps of [`MemberHandle::initialize`].
     async fn initialize_again(&self, ensemble: EnsembleId, me: MemberId) -> Result<(), AdminError> {
-        let agreed = self.parts.promises.record().agreed.filter(|(_, charter)| charter.ensemble == ensemble);
-        let Some((_, charter)) = agreed else {
+        let agreed = self
+            .parts
+            .promises
+            .record()
+            .agreed
+            .filter(|(_, initial_config)| initial_config.ensemble == ensemble);
+        let Some((_, initial_config)) = agreed else {
             return Err(precondition(
                 "this disk began an ensemble but has no list of its servers: start the server with an empty directory",
             ));
         };
-        self.initialize(ensemble, me, charter.voters).await
+        self.initialize(ensemble, me, initial_config.voters).await
     }
 
     /// Returns when this server has found a leader of its ensemble. Until then, it logs a message if the other servers
     /// have a different ensemble, which cannot use the data on this disk.
-    pub async fn find_ensemble(&self, listed: &[Listed]) {
+    pub async fn find_ensemble(&self, listed: &[InitialServer]) {
         let parts = &self.parts;
         let mut told = String::new();
         for checks in 1_u32.. {
@@ -216,7 +224,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                 continue;
             }
             let Some(own) = parts.core.member.identity().ensemble else { continue };
-            let Ok(answers) = self.ask_all(listed, &Question::Status).await else { continue };
+            let Ok(answers) = self.ask_all(listed, &FoundingRequest::Status).await else { continue };
             let others = listed.iter().zip(&answers);
             let mut others =
                 others.filter_map(|(server, answer)| Some((server, answer.as_ref().ok()?.disk.ensemble?)));
@@ -234,12 +242,12 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     }
 }
 
-fn participants(listed: &[Listed]) -> usize {
+fn participants(listed: &[InitialServer]) -> usize {
     listed.iter().filter(|server| server.votes).count()
 }
 
 /// The records of the participants that have answered.
-fn received_records(listed: &[Listed], answers: &[Result<Answer, String>]) -> Vec<(PeerNode, Record)> {
+fn received_records(listed: &[InitialServer], answers: &[Result<Answer, String>]) -> Vec<(PeerNode, Record)> {
     let answered = listed.iter().zip(answers).filter(|(server, _)| server.votes);
     answered
         .filter_map(|(server, answer)| Some((server.node.clone(), answer.as_ref().ok()?.record.clone())))

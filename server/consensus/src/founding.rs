@@ -1,6 +1,6 @@
 //! Decides which ensemble the blank servers of a file create, and which of them are its first voters. Pure.
 //!
-//! Servers start in any order, and some start late or never. The disks therefore agree on one [`Charter`]
+//! Servers start in any order, and some start late or never. The disks therefore agree on one [`InitialConfig`]
 //! with the rules of Paxos for a single value (Lamport, *Paxos Made Simple*, 2001). Before any server acts on
 //! it, a majority of the participants in the file has it on disk. Any two majorities share a disk, so there
 //! is only one ensemble, whichever servers are missing and however often they try.
@@ -21,7 +21,7 @@ pub(crate) use frame::Answer;
 
 /// A server that is listed in the file from which a new ensemble starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listed {
+pub struct InitialServer {
     pub node: PeerNode,
     /// True for a participant, false for an observer.
     pub votes: bool,
@@ -37,7 +37,7 @@ pub(crate) struct Ballot {
 
 /// The value that the disks agree on: the new ensemble and its first voters.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Charter {
+pub(crate) struct InitialConfig {
     pub ensemble: EnsembleId,
     pub voters: BTreeMap<MemberId, PeerNode>,
 }
@@ -50,20 +50,20 @@ pub(crate) struct Record {
     pub met: Option<EnsembleId>,
     /// The newest attempt that this disk has promised to support. Earlier ones are refused.
     pub promised: Ballot,
-    pub agreed: Option<(Ballot, Charter)>,
+    pub agreed: Option<(Ballot, InitialConfig)>,
 }
 
 /// A request from one server to the disk of another.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Question {
+pub(crate) enum FoundingRequest {
     Status,
     Promise(Ballot),
-    Agree(Ballot, Charter),
+    Agree(Ballot, InitialConfig),
 }
 
 impl Ballot {
     /// The id of the ensemble that this attempt proposes, computed from a random one. Every attempt has a
-    /// different id, so one id never stands for two charters.
+    /// different id, so one id never stands for two initial configurations.
     pub fn ensemble(self, random: EnsembleId) -> EnsembleId {
         let own = u128::from(self.by.0) << 64 | u128::from(self.round);
         EnsembleId((u128::from_be_bytes(random.0) ^ own).to_be_bytes())
@@ -81,48 +81,50 @@ impl Record {
         if self.member == member {
             return self;
         }
-        let met = self.met.or_else(|| self.agreed.map(|(_, charter)| charter.ensemble));
+        let met = self.met.or_else(|| self.agreed.map(|(_, initial_config)| initial_config.ensemble));
         Record { met, promised: self.promised, ..Record::new(member) }
     }
 
     /// Applies the request, unless this disk has promised to support a later attempt. The updated record shows the
     /// sender which of the two happened.
-    pub fn apply(&mut self, question: &Question) {
+    pub fn apply(&mut self, question: &FoundingRequest) {
         match question {
-            Question::Promise(ballot) if *ballot > self.promised => self.promised = *ballot,
-            Question::Agree(ballot, charter) if *ballot >= self.promised => {
+            FoundingRequest::Promise(ballot) if *ballot > self.promised => self.promised = *ballot,
+            FoundingRequest::Agree(ballot, initial_config) if *ballot >= self.promised => {
                 self.promised = *ballot;
-                self.agreed = Some((*ballot, charter.clone()));
+                self.agreed = Some((*ballot, initial_config.clone()));
             }
-            Question::Status | Question::Promise(_) | Question::Agree(..) => {}
+            FoundingRequest::Status | FoundingRequest::Promise(_) | FoundingRequest::Agree(..) => {}
         }
     }
 
     /// Whether this disk has seen an ensemble other than the one that it agreed to. Creating the agreed ensemble again,
     /// with the same voters, is harmless.
     fn has_seen_other_ensemble(&self) -> bool {
-        self.met.is_some_and(|met| self.agreed.as_ref().is_none_or(|(_, charter)| charter.ensemble != met))
+        self.met.is_some_and(|met| {
+            self.agreed.as_ref().is_none_or(|(_, initial_config)| initial_config.ensemble != met)
+        })
     }
 }
 
-/// Returns the charter that an attempt must propose, given the records of the disks that answered. Its voters are the
-/// disks that promised to support the attempt, unless a majority may already have agreed to another charter. `None` if
+/// Returns the value that an attempt must propose, given the records of the disks that answered. Its voters are the
+/// disks that promised to support the attempt, unless a majority may already have agreed to another value. `None` if
 /// fewer than a majority of the participants promised.
-pub(crate) fn charter(
+pub(crate) fn initial_config(
     participants: usize,
     ballot: Ballot,
     replies: &[(PeerNode, Record)],
     random: EnsembleId,
-) -> Option<Charter> {
+) -> Option<InitialConfig> {
     let promised: Vec<_> = replies.iter().filter(|(_, record)| record.promised == ballot).collect();
     if !is_majority(promised.len(), participants) {
         return None;
     }
     let voters = promised.iter().map(|(node, record)| (record.member, node.clone())).collect();
-    let fresh = Charter { ensemble: ballot.ensemble(random), voters };
+    let fresh = InitialConfig { ensemble: ballot.ensemble(random), voters };
     let agreed = || promised.iter().filter_map(|(_, record)| record.agreed.as_ref());
     let Some((_, newest)) = agreed().max_by_key(|(ballot, _)| *ballot) else { return Some(fresh) };
-    let alike = agreed().filter(|(_, charter)| charter.ensemble == newest.ensemble).count();
+    let alike = agreed().filter(|(_, initial_config)| initial_config.ensemble == newest.ensemble).count();
     let unheard = participants.saturating_sub(promised.len());
     Some(if is_majority(alike + unheard, participants) { newest.clone() } else { fresh })
 }
@@ -158,7 +160,7 @@ pub(crate) enum Decision {
 /// Decides for the blank server `me` of a file. `answers` are the answers of the servers in the file, in the
 /// same order, including its own. `has_waited` says whether it has waited long enough for missing servers.
 pub(crate) fn decide(
-    listed: &[Listed],
+    listed: &[InitialServer],
     me: &str,
     answers: &[Result<Answer, String>],
     has_waited: bool,
@@ -208,7 +210,7 @@ pub(crate) fn decide(
     Decision::Found { turn: present.iter().take_while(|(server, _)| server.node.name != me).count() }
 }
 
-fn missing(listed: &[Listed], answers: &[Result<Answer, String>]) -> String {
+fn missing(listed: &[InitialServer], answers: &[Result<Answer, String>]) -> String {
     let missing = listed.iter().zip(answers).filter(|(server, _)| server.votes);
     let missing = missing.filter_map(|(server, answer)| Some((&server.node, answer.as_ref().err()?)));
     missing.map(|(node, error)| format!("{node} ({error})")).collect::<Vec<_>>().join(", ")

@@ -504,10 +504,10 @@ mod tests {
     use super::*;
 
     /// A member of an earlier release. It returns each frame.
-    struct Earlier;
+    struct OldReleasePeer;
 
     #[tonic::async_trait]
-    impl Peer for Earlier {
+    impl Peer for OldReleasePeer {
         type OpenStream = BoxStream<'static, Result<Frame, Status>>;
 
         async fn open(
@@ -527,7 +527,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let incoming = ReceiverStream::new(plain_incoming(listener, None));
-        let server = Server::builder().add_service(PeerServer::new(Earlier));
+        let server = Server::builder().add_service(PeerServer::new(OldReleasePeer));
         tokio::spawn(server.serve_with_incoming(incoming));
         let transport = SharedTransport(GrpcTransport::new(Security::Plain));
         let hello = Hello {

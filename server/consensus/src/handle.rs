@@ -33,7 +33,7 @@ use crate::promises::Promises;
 use crate::proposer::Busy;
 use crate::serving::{NotServing, Serving, ServingState};
 use crate::space::Space;
-use crate::start::{self, Opened, Setup, StartError};
+use crate::start::{self, MemberParts, Setup, StartError};
 use crate::{leader, log_size};
 
 /// A handle to the member in this process.
@@ -69,8 +69,8 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     }
 
     /// Puts the parts of the member together and starts their tasks.
-    fn run(opened: Opened<R>) -> MemberHandle<R> {
-        let Opened { core, addresses, promises, snapshots, sole_member, volume_watch, is_full } = opened;
+    fn run(opened: MemberParts<R>) -> MemberHandle<R> {
+        let MemberParts { core, addresses, promises, snapshots, sole_member, volume_watch, is_full } = opened;
         let (space, log_room) = (volume_watch.space.clone(), volume_watch.log_room.clone());
         let (promises, barriers) = (Arc::new(promises), Arc::new(Barriers::default()));
         let leadership = Leadership::new(core.clone(), space.clone(), log_room.clone(), sole_member);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use openraft_rt_tokio::TokioRuntime as Tokio;
 
 use crate::codec::{self, Decoded};
-use crate::founding::{Answer as Founding, Question, Record};
+use crate::founding::{Answer as Founding, FoundingRequest, Record};
 use crate::link_frame::{FromLeader, ToLeader};
 use crate::peer::Hello;
 use crate::probe::ProbeAnswer;
@@ -25,7 +25,7 @@ pub fn frames(bytes: &[u8]) {
     check_round_trip(&bytes, Hello::decode, Hello::encode);
     check_round_trip(&bytes, ProbeAnswer::decode, ProbeAnswer::encode);
     check_round_trip(&bytes, MemberReport::decode, MemberReport::encode);
-    check_round_trip(&bytes, Question::decode, Question::encode);
+    check_round_trip(&bytes, FoundingRequest::decode, FoundingRequest::encode);
     check_round_trip(&bytes, Founding::decode, Founding::encode);
     check_round_trip(&bytes, Record::decode, Record::encode);
     check_round_trip(&bytes, ToLeader::decode, ToLeader::encode);

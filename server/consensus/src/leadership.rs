@@ -59,7 +59,7 @@ struct TermState<R: AsyncRuntime> {
     /// Sorted, because all links are notified in this order when holding ends, and a simulation has to repeat it.
     links: BTreeMap<Origin, mpsc::Sender<Bytes>>,
     /// Gets the result of each append; see [`Leadership::await_append_results`].
-    fates: mpsc::Sender<(Origin, AppendResult<R>)>,
+    append_results: mpsc::Sender<(Origin, AppendResult<R>)>,
     sync: SyncTracker,
     /// Whether new proposals are held back because leadership is being handed over. The next leader gets them.
     holding: bool,
@@ -115,13 +115,13 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// Begins to accept proposals in `term`.
     pub(crate) fn begin(self: &Arc<Self>, term: u64) {
         self.core.replica.lead(term);
-        let (fates, resolving) = mpsc::channel(APPENDS_UNRESOLVED_MAX);
+        let (append_results, results_receiver) = mpsc::channel(APPENDS_UNRESOLVED_MAX);
         *self.state.lock() = Some(TermState {
             term,
             sequencer: Sequencer::default(),
             sessions: SessionClock::new(self.core.options.lease_ms()),
             links: BTreeMap::new(),
-            fates,
+            append_results,
             sync: SyncTracker::default(),
             holding: false,
             low_on_space: BTreeSet::new(),
@@ -130,7 +130,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             agreement: Agreement::default(),
         });
         self.changed.notify_waiters();
-        detach::<R>(self.clone().await_append_results(term, resolving));
+        detach::<R>(self.clone().await_append_results(term, results_receiver));
         // The first clients of a new server already get the newest behaviour.
         self.raise_apply_level(term);
     }

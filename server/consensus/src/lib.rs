@@ -83,7 +83,7 @@ mod worker;
 pub use admin_error::AdminError;
 pub use administration::Progress;
 pub use capture::Capture;
-pub use founding::Listed;
+pub use founding::InitialServer;
 pub use handle::MemberHandle;
 pub use latest::Latest;
 pub use member::Refusal;

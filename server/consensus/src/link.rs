@@ -82,7 +82,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
 
     /// Keeps a link to the current leader until the process ends.
     pub(crate) async fn run(&self) {
-        let mut touched_in_doubt = Vec::new();
+        let mut unconfirmed_touches = Vec::new();
         let mut metrics = self.core.raft.server_metrics();
         while !self.core.is_stopping() && !self.core.member.is_retired() {
             let Some((leader, address)) = self.leader_address() else {
@@ -94,9 +94,9 @@ impl<R: AsyncRuntime> LeaderLink<R> {
             match self.open_link(leader, address).await {
                 Ok(stream) => {
                     let in_flight =
-                        self.drive_link(leader, stream, std::mem::take(&mut touched_in_doubt)).await;
+                        self.drive_link(leader, stream, std::mem::take(&mut unconfirmed_touches)).await;
                     self.core.proposals.link_lost();
-                    touched_in_doubt =
+                    unconfirmed_touches =
                         in_flight.leases.into_iter().flat_map(|(_, sessions)| sessions).collect();
                     self.barriers.put_back(in_flight.barriers.into_values().flatten());
                     if leader != self.core.member.id() {

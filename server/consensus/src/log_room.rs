@@ -24,14 +24,14 @@ trait Files: Send + Sync {
     fn give_back(&self, bytes: u64) -> Result<bool, StorageError>;
 }
 
-struct FilesOf<D: Disk> {
+struct DiskFiles<D: Disk> {
     log: LogReader<D>,
     reserve: Reserve<D>,
 }
 
-impl<D: Disk> Files for FilesOf<D> {
+impl<D: Disk> Files for DiskFiles<D> {
     fn filling(&self) -> FillLevel {
-        let FilesOf { log, reserve } = self;
+        let DiskFiles { log, reserve } = self;
         let next_bytes = if log.has_next_segment() { reserve.segment_bytes() } else { 0 };
         let segment_bytes_max = reserve.room_bytes().max(next_bytes);
         FillLevel { bytes: log.bytes(), lacks_room: reserve.lacks_room(), segment_bytes_max }
@@ -86,7 +86,7 @@ pub(crate) struct LogRoom {
 impl LogRoom {
     pub(crate) fn new<D: Disk>(log: LogReader<D>, reserve: Reserve<D>) -> LogRoom {
         LogRoom {
-            files: Box::new(FilesOf { log, reserve }),
+            files: Box::new(DiskFiles { log, reserve }),
             wanted_bytes: AtomicU64::new(0),
             taken_bytes: AtomicU64::new(0),
             review: Notify::new(),

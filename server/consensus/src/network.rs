@@ -222,7 +222,7 @@ impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for PeerClient<R> {
                     Idle { stream: opened.map_err(unreachable::<R>)?, surplus: 0 }
                 }
             };
-            let appending = Appending::<_, R> {
+            let appending = AppendPipeline::<_, R> {
                 input,
                 next,
                 in_flight: 0,
@@ -259,7 +259,7 @@ struct Idle {
 }
 
 /// Requests that are being sent over one stream, and their results.
-struct Appending<S, R: AsyncRuntime> {
+struct AppendPipeline<S, R: AsyncRuntime> {
     /// `None` after the input has ended.
     input: Option<S>,
     /// The next request, which waits for room.
@@ -280,9 +280,9 @@ struct Appending<S, R: AsyncRuntime> {
     idle: OwnedMutexGuard<Option<Idle>>,
 }
 
-type NextResult<R, S> = Option<(Rpc<R, StreamAppendResult<TypeConfig<R>>>, Option<Appending<S, R>>)>;
+type NextResult<R, S> = Option<(Rpc<R, StreamAppendResult<TypeConfig<R>>>, Option<AppendPipeline<S, R>>)>;
 
-impl<S, R: AsyncRuntime> Appending<S, R> {
+impl<S, R: AsyncRuntime> AppendPipeline<S, R> {
     /// Sends the available requests and returns the next result. Also returns `self`, unless that was the last result
     /// on this stream.
     async fn next_result(mut self) -> NextResult<R, S>
@@ -290,8 +290,9 @@ impl<S, R: AsyncRuntime> Appending<S, R> {
         S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Unpin,
     {
         loop {
-            let Appending { input, next, in_flight, heartbeat, repeated, surplus, progress, stream, .. } =
-                &mut self;
+            let AppendPipeline {
+                input, next, in_flight, heartbeat, repeated, surplus, progress, stream, ..
+            } = &mut self;
             if input.is_none() && next.is_none() && *in_flight == 0 {
                 *self.idle = Some(Idle { stream: self.stream, surplus: self.surplus + self.repeated });
                 return None;

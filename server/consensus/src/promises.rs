@@ -12,7 +12,7 @@ use zke_tree::{EnsembleId, MemberId};
 use zke_wire::Role;
 
 use crate::core::Core;
-use crate::founding::{Answer, Question, Record};
+use crate::founding::{Answer, FoundingRequest, Record};
 use crate::options::{Configured, Options};
 use crate::peer::Hello;
 use crate::probe::ProbeAnswer;
@@ -73,7 +73,7 @@ impl Promises {
     pub(crate) fn answer<R: AsyncRuntime>(
         &self,
         core: &Core<R>,
-        question: Question,
+        question: FoundingRequest,
         from: &str,
     ) -> Result<Answer, StorageError> {
         let identity = core.member.identity();
@@ -97,7 +97,7 @@ impl Promises {
         request: Bytes,
         hello: &Hello,
     ) -> io::Result<Bytes> {
-        let question = Question::decode(request).map_err(io::Error::other)?;
+        let question = FoundingRequest::decode(request).map_err(io::Error::other)?;
         let answer = self.answer(core, question, &hello.from_name).map_err(io::Error::other)?;
         Ok(answer.encode())
     }

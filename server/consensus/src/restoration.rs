@@ -9,7 +9,7 @@ use std::io::{self, Read};
 
 use openraft::AsyncRuntime;
 use zke_storage::{ArchiveReader, Disk, DiskState, Identity, SnapshotStore};
-use zke_tree::{CannotBegin, EnsembleId, MemberId, State};
+use zke_tree::{EnsembleId, MemberId, NewEnsembleError, State};
 
 use crate::admin_error::{AdminError, failed, precondition};
 use crate::handle::MemberHandle;
@@ -174,7 +174,7 @@ fn read_to_begin(archive: impl Read, asked: &Restoration) -> Result<State, Admin
     Ok(state)
 }
 
-fn begin(state: &mut State, asked: &Restoration) -> Result<(), CannotBegin> {
+fn begin(state: &mut State, asked: &Restoration) -> Result<(), NewEnsembleError> {
     match asked.sessions {
         OldSessions::End => state.begin_new_ensemble(asked.epoch_above),
         OldSessions::Keep => state.begin_with_sessions(asked.epoch_above),

@@ -200,7 +200,7 @@ impl SnapshotHandle {
 
 /// A snapshot that is being sent. It can be read to its end even after newer ones have replaced it.
 pub(crate) struct Outgoing {
-    file: Arc<dyn Sending>,
+    file: Arc<dyn DynSnapshotSource>,
     fingerprint: SnapshotFingerprint,
     transfers: Worker,
 }
@@ -221,7 +221,7 @@ impl Outgoing {
 /// A snapshot that is being received. If it is dropped, the received part stays on disk for the next transfer
 /// of the same snapshot.
 pub(crate) struct Incoming {
-    file: Box<dyn Receiving>,
+    file: Box<dyn DynSnapshotReceiver>,
     snapshot: SnapshotHandle,
 }
 
@@ -248,13 +248,13 @@ impl Incoming {
 }
 
 /// A [`SnapshotSource`] on any kind of disk.
-trait Sending: Send + Sync {
+trait DynSnapshotSource: Send + Sync {
     fn fingerprint(&self) -> io::Result<SnapshotFingerprint>;
     fn chunk(&self, offset: u64, bytes_max: usize) -> io::Result<Vec<u8>>;
 }
 
 /// A [`SnapshotReceiver`] on any kind of disk.
-trait Receiving: Send {
+trait DynSnapshotReceiver: Send {
     fn offset(&self) -> u64;
     fn write(&mut self, bytes: &[u8]) -> io::Result<()>;
     fn finish(self: Box<Self>, announced: &RaftSnapshotMeta) -> io::Result<()>;
@@ -267,14 +267,14 @@ type Next<'a> = &'a mut dyn FnMut(&mut Vec<u8>) -> bool;
 trait Files: Send + Sync {
     fn newest(&self) -> io::Result<Option<LogId>>;
     fn read(&self, last: LogId) -> io::Result<(SnapshotMeta, Box<dyn Read + Send>)>;
-    fn source(&self, last: LogId) -> io::Result<Arc<dyn Sending>>;
+    fn source(&self, last: LogId) -> io::Result<Arc<dyn DynSnapshotSource>>;
     /// Writes what `next` appends to its buffer, until `next` returns true.
     fn write(&self, meta: &SnapshotMeta, next: Next<'_>) -> io::Result<()>;
     /// Like `write`, but under a temporary name. Deletes an earlier file with that name.
     fn stage(&self, meta: &SnapshotMeta, next: Next<'_>) -> io::Result<()>;
     /// Like `write`, but to a file without a name. Returns the content and its size.
     fn write_nameless(&self, meta: &SnapshotMeta, next: Next<'_>) -> io::Result<(Box<dyn Read + Send>, u64)>;
-    fn receive(&self, of: SnapshotFingerprint) -> io::Result<Box<dyn Receiving>>;
+    fn receive(&self, of: SnapshotFingerprint) -> io::Result<Box<dyn DynSnapshotReceiver>>;
     fn make_room(&self, bytes: u64) -> io::Result<()>;
 }
 
@@ -288,7 +288,7 @@ impl<D: Disk> Files for SnapshotStore<D> {
         Ok((reader.meta().clone(), Box::new(reader)))
     }
 
-    fn source(&self, last: LogId) -> io::Result<Arc<dyn Sending>> {
+    fn source(&self, last: LogId) -> io::Result<Arc<dyn DynSnapshotSource>> {
         let source: SnapshotSource<D::File> = SnapshotStore::source(self, last).map_err(io::Error::other)?;
         Ok(Arc::new(source))
     }
@@ -308,7 +308,7 @@ impl<D: Disk> Files for SnapshotStore<D> {
         Ok((Box::new(reader), content_bytes))
     }
 
-    fn receive(&self, of: SnapshotFingerprint) -> io::Result<Box<dyn Receiving>> {
+    fn receive(&self, of: SnapshotFingerprint) -> io::Result<Box<dyn DynSnapshotReceiver>> {
         let receiver: SnapshotReceiver<D> = SnapshotStore::receive(self, of).map_err(io::Error::other)?;
         Ok(Box::new(receiver))
     }
@@ -318,7 +318,7 @@ impl<D: Disk> Files for SnapshotStore<D> {
     }
 }
 
-impl<F: DiskFile> Sending for SnapshotSource<F> {
+impl<F: DiskFile> DynSnapshotSource for SnapshotSource<F> {
     fn fingerprint(&self) -> io::Result<SnapshotFingerprint> {
         SnapshotSource::fingerprint(self).map_err(io::Error::other)
     }
@@ -328,7 +328,7 @@ impl<F: DiskFile> Sending for SnapshotSource<F> {
     }
 }
 
-impl<D: Disk> Receiving for SnapshotReceiver<D> {
+impl<D: Disk> DynSnapshotReceiver for SnapshotReceiver<D> {
     fn offset(&self) -> u64 {
         SnapshotReceiver::offset(self)
     }

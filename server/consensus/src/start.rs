@@ -76,7 +76,7 @@ pub enum StartError {
 }
 
 /// A member whose Raft is running, but whose own tasks have not started yet.
-pub(crate) struct Opened<R: AsyncRuntime> {
+pub(crate) struct MemberParts<R: AsyncRuntime> {
     pub(crate) core: Arc<Core<R>>,
     pub(crate) addresses: Arc<Addresses<R>>,
     pub(crate) promises: Promises,
@@ -87,7 +87,7 @@ pub(crate) struct Opened<R: AsyncRuntime> {
     pub(crate) is_full: IsFull,
 }
 
-pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Opened<R>, StartError> {
+pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<MemberParts<R>, StartError> {
     let Setup { disk, log_disk, segment_bytes_max, fresh_member_id, drivers, options, .. } = setup;
     #[cfg(feature = "fault")]
     let fresh_member_id = crate::fault::member_id(&setup.name, fresh_member_id);
@@ -164,7 +164,7 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Op
     };
     let raft = raft.map_err(|error| StartError::Raft(Box::new(error)))?;
     let core = Arc::new(Core::new(raft, member, replica, proposals, setup.clock, options));
-    Ok(Opened { core, addresses, promises, snapshots, sole_member, volume_watch, is_full })
+    Ok(MemberParts { core, addresses, promises, snapshots, sole_member, volume_watch, is_full })
 }
 
 /// Finishes the interrupted work of an earlier process on this disk, and begins the next incarnation of its member.

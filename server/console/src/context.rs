@@ -117,7 +117,8 @@ impl RequestContext {
             Serving::Yes => return Err(Problem::NotServing(NotServing::NoLease)),
             Serving::No(reason) => return Err(Problem::NotServing(reason)),
         }
-        let identities = if clients.known().skips_acl { &*SKIP_ACL } else { self.identities.as_slice() };
+        let identities =
+            if clients.auth_config().skips_acl { &*SKIP_ACL } else { self.identities.as_slice() };
         Ok(Reader { state: clients.member.state(), identities })
     }
 

@@ -1,7 +1,7 @@
 //! The web console: pages about the ensemble, its tree and its sessions, rendered by the member itself.
 //!
-//! The path of a request: `gate` refuses other hosts and other websites, `context` finds the identities of the login, and
-//! one of the `pages` reads the state with them. A change goes through a real client connection (`client`).
+//! The path of a request: `gate` refuses other hosts and other websites, `context` finds the identities of the login,
+//! and one of the `pages` reads the state with them. A change goes through a real client connection (`client`).
 //!
 //! The console never shows or changes a node that a client with the same credentials could not. It holds locks that
 //! clients need only while it copies a bounded amount of data, never while it sorts, searches or renders.

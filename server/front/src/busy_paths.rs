@@ -16,7 +16,7 @@ const PATHS_MAX: usize = 1_024;
 const PATH_MAX_BYTES: usize = 256;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Uses {
+pub struct AccessCounts {
     pub reads: u64,
     pub writes: u64,
 }
@@ -24,12 +24,12 @@ pub struct Uses {
 #[derive(Debug, Default)]
 pub struct BusyPaths {
     measuring: Gauge,
-    paths: Mutex<HashMap<String, Uses>>,
+    paths: Mutex<HashMap<String, AccessCounts>>,
 }
 
 impl BusyPaths {
     /// Counts until `period` completes, and returns the busiest path first. Only one call may run at a time.
-    pub async fn measure(&self, period: impl Future<Output = ()>) -> Vec<(String, Uses)> {
+    pub async fn measure(&self, period: impl Future<Output = ()>) -> Vec<(String, AccessCounts)> {
         self.paths.lock().clear();
         let _measuring = self.measuring.hold();
         period.await;
@@ -71,7 +71,7 @@ impl BusyPaths {
         }
     }
 
-    fn count(&self, path: &str, add: impl FnOnce(&mut Uses)) {
+    fn count(&self, path: &str, add: impl FnOnce(&mut AccessCounts)) {
         let path = path[..path.floor_char_boundary(PATH_MAX_BYTES)].to_owned();
         let mut paths = self.paths.lock();
         if paths.len() >= PATHS_MAX {
@@ -81,7 +81,7 @@ impl BusyPaths {
     }
 }
 
-fn busiest(paths: HashMap<String, Uses>) -> Vec<(String, Uses)> {
+fn busiest(paths: HashMap<String, AccessCounts>) -> Vec<(String, AccessCounts)> {
     let mut paths: Vec<_> = paths.into_iter().collect();
     paths.sort_unstable_by_key(|(_, uses)| Reverse(uses.reads + uses.writes));
     paths
@@ -98,7 +98,7 @@ mod tests {
         let path =
             |number: u32| if number.is_multiple_of(100) { "/hot".to_owned() } else { format!("/{number}") };
         let paths = busy.measure(async { (0..10_000).map(path).for_each(read) }).await;
-        assert_eq!(paths[0], ("/hot".to_owned(), Uses { reads: 100, writes: 0 }));
+        assert_eq!(paths[0], ("/hot".to_owned(), AccessCounts { reads: 100, writes: 0 }));
         assert!(paths.len() <= PATHS_MAX);
     }
 }

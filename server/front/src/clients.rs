@@ -61,7 +61,7 @@ pub struct Clients<R: AsyncRuntime = TokioRuntime> {
     /// Holds clients that connect while this member does not serve.
     pub admission_queue: AdmissionQueue,
     pub(crate) random: Random,
-    known: Arc<SharedCredentials>,
+    auth_config: Arc<SharedCredentials>,
     /// Limits the rate of new connections, if that is configured.
     throttle: Option<Mutex<Bucket>>,
     began: R::Instant,
@@ -73,7 +73,7 @@ impl<R: AsyncRuntime> Clients<R> {
         hub: Arc<Hub>,
         stats: Arc<Stats>,
         options: Options,
-        known: Arc<SharedCredentials>,
+        auth_config: Arc<SharedCredentials>,
         random: Random,
     ) -> Arc<Self> {
         hub.reached(&member.state().read());
@@ -92,7 +92,7 @@ impl<R: AsyncRuntime> Clients<R> {
             busy_paths: BusyPaths::default(),
             admission_queue: AdmissionQueue::default(),
             random,
-            known,
+            auth_config,
             throttle,
             began,
         })
@@ -224,8 +224,8 @@ impl<R: AsyncRuntime> Clients<R> {
     }
 
     /// Returns the credentials that this server accepts now.
-    pub fn known(&self) -> Arc<AuthConfig> {
-        Arc::clone(&self.known.read())
+    pub fn auth_config(&self) -> Arc<AuthConfig> {
+        Arc::clone(&self.auth_config.read())
     }
 
     /// Returns the time for which clients have been served here, by the clock of the runtime.

@@ -523,7 +523,7 @@ impl Connection {
     /// Like `wake_writer`, for a part of the connection's own task that runs before the writer. Waking a task that is
     /// already running would cause a needless extra poll.
     pub fn output_follows(&self) {
-        self.signals.leave(Signal::Output);
+        self.signals.set(Signal::Output);
     }
 
     async fn until<T>(&self, mut found: impl FnMut(&mut Inner) -> Option<T>) -> T {

@@ -17,7 +17,7 @@ use std::collections::VecDeque;
 /// request.
 #[derive(Debug)]
 pub struct Fifo<W, R> {
-    waiting: VecDeque<Waiting<W, R>>,
+    waiting: VecDeque<QueuedRequest<W, R>>,
     /// The read barriers that were requested and reached so far, numbered from 1 in the order of their syncs.
     barriers_asked: u64,
     barriers_reached: u64,
@@ -34,7 +34,7 @@ pub struct Fifo<W, R> {
 pub const CHEAP_COST_MAX: usize = 256 << 10;
 
 #[derive(Debug)]
-enum Waiting<W, R> {
+enum QueuedRequest<W, R> {
     /// Proposed; completes when it is applied.
     Write(W),
     /// Waits for the numbered read barrier.
@@ -83,17 +83,17 @@ impl<W, R> Fifo<W, R> {
     pub fn push_write(&mut self, request: W) {
         debug_assert!(self.takes_writes());
         self.writes += 1;
-        self.waiting.push_back(Waiting::Write(request));
+        self.waiting.push_back(QueuedRequest::Write(request));
     }
 
     /// Queues a read whose answer costs about as much as copying `cost` bytes.
     pub fn push_read(&mut self, request: R, cost: usize) {
         if self.cheap_cost.saturating_add(cost) <= CHEAP_COST_MAX {
             self.cheap_cost += cost;
-            self.waiting.push_back(Waiting::Cheap(cost, request));
+            self.waiting.push_back(QueuedRequest::Cheap(cost, request));
         } else {
             self.expensive += 1;
-            self.waiting.push_back(Waiting::Expensive(request));
+            self.waiting.push_back(QueuedRequest::Expensive(request));
         }
     }
 
@@ -101,13 +101,13 @@ impl<W, R> Fifo<W, R> {
     /// [writes](Self::has_writes).
     pub fn put_back(&mut self, request: R) {
         self.expensive += 1;
-        self.waiting.push_front(Waiting::Expensive(request));
+        self.waiting.push_front(QueuedRequest::Expensive(request));
     }
 
     /// Queues a sync and returns the number of the barrier it waits for.
     pub fn push_sync(&mut self, request: R) -> u64 {
         self.barriers_asked += 1;
-        self.waiting.push_back(Waiting::Sync(self.barriers_asked, request));
+        self.waiting.push_back(QueuedRequest::Sync(self.barriers_asked, request));
         self.barriers_asked
     }
 
@@ -122,7 +122,7 @@ impl<W, R> Fifo<W, R> {
     /// [`OutOfOrder`] if the oldest request is not a write.
     pub fn complete_write(&mut self) -> Result<W, OutOfOrder> {
         match self.waiting.pop_front() {
-            Some(Waiting::Write(request)) => {
+            Some(QueuedRequest::Write(request)) => {
                 self.writes -= 1;
                 self.free_if_empty();
                 Ok(request)
@@ -135,15 +135,15 @@ impl<W, R> Fifo<W, R> {
     pub fn next_ready(&mut self) -> Option<R> {
         let reached = self.barriers_reached;
         let ready = self.waiting.pop_front_if(|front| match front {
-            Waiting::Write(_) | Waiting::Expensive(_) => false,
-            Waiting::Sync(number, _) => *number <= reached,
-            Waiting::Cheap(..) => true,
+            QueuedRequest::Write(_) | QueuedRequest::Expensive(_) => false,
+            QueuedRequest::Sync(number, _) => *number <= reached,
+            QueuedRequest::Cheap(..) => true,
         })?;
         self.free_if_empty();
         match ready {
-            Waiting::Write(_) | Waiting::Expensive(_) => None,
-            Waiting::Sync(_, request) => Some(request),
-            Waiting::Cheap(cost, request) => {
+            QueuedRequest::Write(_) | QueuedRequest::Expensive(_) => None,
+            QueuedRequest::Sync(_, request) => Some(request),
+            QueuedRequest::Cheap(cost, request) => {
                 self.cheap_cost -= cost;
                 Some(request)
             }
@@ -157,13 +157,13 @@ impl<W, R> Fifo<W, R> {
 
     /// Whether an expensive read is the next to be answered.
     pub fn is_expensive_next(&self) -> bool {
-        matches!(self.waiting.front(), Some(Waiting::Expensive(_)))
+        matches!(self.waiting.front(), Some(QueuedRequest::Expensive(_)))
     }
 
     /// Takes the next request if it is an expensive read. Call [`next_ready`](Self::next_ready) after its answer.
     pub fn next_expensive(&mut self) -> Option<R> {
-        match self.waiting.pop_front_if(|front| matches!(front, Waiting::Expensive(_)))? {
-            Waiting::Expensive(request) => {
+        match self.waiting.pop_front_if(|front| matches!(front, QueuedRequest::Expensive(_)))? {
+            QueuedRequest::Expensive(request) => {
                 self.expensive -= 1;
                 Some(request)
             }

@@ -81,7 +81,7 @@ impl Identities {
     ///
     /// # Errors
     /// [`AuthError`]; the identities are as before.
-    pub fn add(&mut self, scheme: &str, auth: &Bytes, known: &AuthConfig) -> Result<(), AuthError> {
+    pub fn add(&mut self, scheme: &str, auth: &Bytes, auth_config: &AuthConfig) -> Result<(), AuthError> {
         match scheme {
             // The address is an identity from the start of the connection, and nothing in the request can change it.
             "ip" => Ok(()),
@@ -89,22 +89,22 @@ impl Identities {
             "x509" if self.0.iter().any(|id| id.scheme == "x509") => Ok(()),
             "x509" => Err(AuthError::NoCertificate),
             // This adds no identity. The client asks whether this is the ensemble that it looks for.
-            "ensemble" => match &known.ensembles {
+            "ensemble" => match &auth_config.ensembles {
                 None => Err(AuthError::UnknownScheme),
                 Some(names) if auth.is_empty() || names.is_empty() => Ok(()),
                 Some(names) if names.iter().any(|name| name.as_bytes() == auth) => Ok(()),
                 Some(_) => Err(AuthError::OtherEnsemble),
             },
-            "digest" if known.digest == Switch::Off => Err(AuthError::DigestOff),
+            "digest" if auth_config.digest == Switch::Off => Err(AuthError::DigestOff),
             "digest" => {
-                let id = digest(auth, known.digest_algorithm);
+                let id = digest(auth, auth_config.digest_algorithm);
                 // All are compared, so that the time does not reveal which one matched.
                 let mut superuser = Choice::from(0);
-                for digest in &known.super_digests {
+                for digest in &auth_config.super_digests {
                     superuser |= digest.reveal().as_bytes().ct_eq(id.as_bytes());
                 }
-                if let Some(user) = account(auth, superuser.into(), known)? {
-                    self.add_sasl(user, &[], known)?;
+                if let Some(user) = account(auth, superuser.into(), auth_config)? {
+                    self.add_sasl(user, &[], auth_config)?;
                 }
                 self.insert(Id::new("digest", id))?;
                 if superuser.into() { self.add_super() } else { Ok(()) }
@@ -142,8 +142,8 @@ impl Identities {
     ///
     /// # Errors
     /// [`AuthError::TooMany`] if the subject is too long. No real subject is that long.
-    pub fn add_certificate(&mut self, subject: String, known: &AuthConfig) -> Result<(), AuthError> {
-        if known.x509_super_user.as_ref() == Some(&subject) {
+    pub fn add_certificate(&mut self, subject: String, auth_config: &AuthConfig) -> Result<(), AuthError> {
+        if auth_config.x509_super_user.as_ref() == Some(&subject) {
             self.insert(Id::new("super", subject.clone()))?;
         }
         self.insert(Id::new("x509", subject))
@@ -157,9 +157,9 @@ impl Identities {
         &mut self,
         user: String,
         super_users: &[String],
-        known: &AuthConfig,
+        auth_config: &AuthConfig,
     ) -> Result<(), AuthError> {
-        let superuser = super_users.contains(&user) || known.is_super_account(&user);
+        let superuser = super_users.contains(&user) || auth_config.is_super_account(&user);
         self.insert(Id::new("sasl", user))?;
         if superuser { self.add_super() } else { Ok(()) }
     }
@@ -184,13 +184,17 @@ impl Identities {
 
 /// Returns the account that `user:password` proves. `None` if the user never had an account: as in ZooKeeper, every
 /// password is accepted then, and proves only its digest.
-fn account(auth: &[u8], is_super_digest: bool, known: &AuthConfig) -> Result<Option<String>, AuthError> {
-    let Some(accounts) = &known.accounts else { return Ok(None) };
+fn account(
+    auth: &[u8],
+    is_super_digest: bool,
+    auth_config: &AuthConfig,
+) -> Result<Option<String>, AuthError> {
+    let Some(accounts) = &auth_config.accounts else { return Ok(None) };
     let text = String::from_utf8_lossy(auth);
     let (user, password) = text.split_once(':').unwrap_or((&text, ""));
-    let is_right = match known.sasl_users.as_ref().and_then(|users| users.get(user)) {
+    let is_right = match auth_config.sasl_users.as_ref().and_then(|users| users.get(user)) {
         Some(right) => right.reveal().as_bytes().ct_eq(password.as_bytes()).into(),
-        None if known.is_super_account(user) || accounts.removed.contains(user) => is_super_digest,
+        None if auth_config.is_super_account(user) || accounts.removed.contains(user) => is_super_digest,
         None => return Ok(None),
     };
     if is_right { Ok(Some(user.to_owned())) } else { Err(AuthError::WrongPassword) }
@@ -251,32 +255,32 @@ mod tests {
     fn the_super_digest_grants_the_super_identity() {
         let mut identities = identities();
         let super_digests = vec![Secret::new("root:x"), Secret::new("super:lK75jTNcA+U9vtVEw5vB51mj/w4=")];
-        let known = AuthConfig { super_digests, ..AuthConfig::default() };
-        identities.add("digest", &Bytes::from_static(b"super:wrong"), &known).unwrap();
+        let auth_config = AuthConfig { super_digests, ..AuthConfig::default() };
+        identities.add("digest", &Bytes::from_static(b"super:wrong"), &auth_config).unwrap();
         assert!(!identities.as_slice().contains(&Id::new("super", "")));
-        identities.add("digest", &Bytes::from_static(b"super:secret"), &known).unwrap();
+        identities.add("digest", &Bytes::from_static(b"super:secret"), &auth_config).unwrap();
         assert!(identities.as_slice().contains(&Id::new("super", "")));
     }
 
     #[test]
     fn the_password_of_an_account_is_checked_for_digest_too() {
-        let mut known = AuthConfig {
+        let mut auth_config = AuthConfig {
             sasl_users: Some([("ann".to_owned(), Secret::new("a:b"))].into()),
             super_digests: vec![Secret::new("super:lK75jTNcA+U9vtVEw5vB51mj/w4=")],
             ..AuthConfig::default()
         };
-        let schemes = |auth: &'static str, known: &AuthConfig| {
+        let schemes = |auth: &'static str, auth_config: &AuthConfig| {
             let mut identities = identities();
-            identities.add("digest", &Bytes::from(auth), known).ok()?;
+            identities.add("digest", &Bytes::from(auth), auth_config).ok()?;
             Some(identities.0.into_iter().map(|id| id.scheme).collect::<Vec<_>>().join(" "))
         };
-        assert_eq!(schemes("ann:wrong", &known).unwrap(), "ip digest", "the users of a JAAS file");
-        known.accounts = Some(Accounts { super_user: Some("super".to_owned()), ..Accounts::default() });
-        assert_eq!(schemes("ann:a:b", &known).unwrap(), "ip sasl digest");
-        assert_eq!(schemes("super:secret", &known).unwrap(), "ip sasl super digest");
-        assert_eq!(schemes("bob:any", &known).unwrap(), "ip digest");
+        assert_eq!(schemes("ann:wrong", &auth_config).unwrap(), "ip digest", "the users of a JAAS file");
+        auth_config.accounts = Some(Accounts { super_user: Some("super".to_owned()), ..Accounts::default() });
+        assert_eq!(schemes("ann:a:b", &auth_config).unwrap(), "ip sasl digest");
+        assert_eq!(schemes("super:secret", &auth_config).unwrap(), "ip sasl super digest");
+        assert_eq!(schemes("bob:any", &auth_config).unwrap(), "ip digest");
         for wrong in ["ann:a", "ann", "super:wrong"] {
-            assert_eq!(schemes(wrong, &known), None, "{wrong}");
+            assert_eq!(schemes(wrong, &auth_config), None, "{wrong}");
         }
     }
 
@@ -284,11 +288,11 @@ mod tests {
     fn unknown_schemes_and_too_many_identities_are_refused() {
         let mut identities = identities();
         let auth = Bytes::from_static(b"x");
-        let known = AuthConfig::default();
-        assert_eq!(identities.add("sasl", &auth, &known), Err(AuthError::UnknownScheme));
-        assert_eq!(identities.add("x509", &auth, &known), Err(AuthError::NoCertificate));
+        let auth_config = AuthConfig::default();
+        assert_eq!(identities.add("sasl", &auth, &auth_config), Err(AuthError::UnknownScheme));
+        assert_eq!(identities.add("x509", &auth, &auth_config), Err(AuthError::NoCertificate));
         let added = (0..MAX_IDENTITIES)
-            .take_while(|n| identities.add("digest", &Bytes::from(format!("u{n}:p")), &known).is_ok())
+            .take_while(|n| identities.add("digest", &Bytes::from(format!("u{n}:p")), &auth_config).is_ok())
             .count();
         assert_eq!(added, MAX_IDENTITIES - 1);
     }
@@ -296,17 +300,17 @@ mod tests {
     #[test]
     fn the_total_size_of_the_identities_of_a_connection_is_limited() {
         let user = |len: usize| Bytes::from([vec![b'u'; len], b":p".to_vec()].concat());
-        let (mut digest, known) = (identities(), AuthConfig::default());
-        assert_eq!(digest.add("digest", &user(MAX_IDENTITY_BYTES), &known), Err(AuthError::TooMany));
+        let (mut digest, auth_config) = (identities(), AuthConfig::default());
+        assert_eq!(digest.add("digest", &user(MAX_IDENTITY_BYTES), &auth_config), Err(AuthError::TooMany));
         let half = MAX_IDENTITY_BYTES / 2;
-        digest.add("digest", &user(half), &known).unwrap();
-        assert_eq!(digest.add("digest", &user(half - 1), &known), Err(AuthError::TooMany));
+        digest.add("digest", &user(half), &auth_config).unwrap();
+        assert_eq!(digest.add("digest", &user(half - 1), &auth_config), Err(AuthError::TooMany));
         assert_eq!(
-            identities().add_sasl("u".repeat(MAX_IDENTITY_BYTES), &[], &known),
+            identities().add_sasl("u".repeat(MAX_IDENTITY_BYTES), &[], &auth_config),
             Err(AuthError::TooMany)
         );
         let subject = "CN=".to_owned() + &"u".repeat(MAX_IDENTITY_BYTES);
-        assert_eq!(identities().add_certificate(subject, &known), Err(AuthError::TooMany));
+        assert_eq!(identities().add_certificate(subject, &auth_config), Err(AuthError::TooMany));
     }
 
     #[test]
@@ -318,9 +322,9 @@ mod tests {
     fn a_client_that_names_another_ensemble_is_refused() {
         let ask = |names: Option<&[&str]>, asked: &'static str| {
             let ensembles = names.map(|names| names.iter().map(|name| (*name).to_owned()).collect());
-            let known = AuthConfig { ensembles, ..AuthConfig::default() };
+            let auth_config = AuthConfig { ensembles, ..AuthConfig::default() };
             let mut identities = identities();
-            let answer = identities.add("ensemble", &Bytes::from_static(asked.as_bytes()), &known);
+            let answer = identities.add("ensemble", &Bytes::from_static(asked.as_bytes()), &auth_config);
             assert_eq!(identities.as_slice().len(), 1);
             answer
         };
@@ -344,22 +348,22 @@ mod tests {
 
     #[test]
     fn digest_can_be_switched_off() {
-        let known = AuthConfig { digest: Switch::Off, ..AuthConfig::default() };
-        let refused = identities().add("digest", &Bytes::from_static(b"user:pass"), &known);
+        let auth_config = AuthConfig { digest: Switch::Off, ..AuthConfig::default() };
+        let refused = identities().add("digest", &Bytes::from_static(b"user:pass"), &auth_config);
         assert_eq!(refused, Err(AuthError::DigestOff));
     }
 
     #[test]
     fn certificates_and_sasl_users_can_be_super() {
-        let known = AuthConfig { x509_super_user: Some("CN=root".to_owned()), ..AuthConfig::default() };
+        let auth_config = AuthConfig { x509_super_user: Some("CN=root".to_owned()), ..AuthConfig::default() };
         let mut root = identities();
-        root.add_certificate("CN=root".to_owned(), &known).unwrap();
+        root.add_certificate("CN=root".to_owned(), &auth_config).unwrap();
         assert_eq!(root.as_slice()[1..], [Id::new("super", "CN=root"), Id::new("x509", "CN=root")]);
-        assert_eq!(root.add("x509", &Bytes::new(), &known), Ok(()));
+        assert_eq!(root.add("x509", &Bytes::new(), &auth_config), Ok(()));
         let mut other = identities();
-        other.add_certificate("CN=roof".to_owned(), &known).unwrap();
+        other.add_certificate("CN=roof".to_owned(), &auth_config).unwrap();
         assert_eq!(other.as_slice()[1..], [Id::new("x509", "CN=roof")]);
-        other.add_sasl("al".to_owned(), &["al".to_owned()], &known).unwrap();
+        other.add_sasl("al".to_owned(), &["al".to_owned()], &auth_config).unwrap();
         assert_eq!(other.as_slice()[2..], [Id::new("sasl", "al"), Id::new("super", "")]);
         assert!(other.has_any(&["sasl".to_owned()]) && !other.has_any(&["digest".to_owned()]));
     }

@@ -50,12 +50,12 @@ impl Login {
     /// # Errors
     /// [`LoginError`] if that client would be refused.
     pub fn identities(&self, address: IpAddr, clients: &Clients) -> Result<Identities, LoginError> {
-        let (mut identities, known) = (Identities::of(address), clients.known());
+        let (mut identities, auth_config) = (Identities::of(address), clients.auth_config());
         if self.scheme == Scheme::Digest {
-            identities.add(self.scheme.name(), &self.digest_credentials(), &known)?;
+            identities.add(self.scheme.name(), &self.digest_credentials(), &auth_config)?;
             return Ok(identities);
         }
-        let served = clients.options.sasl.as_ref().zip(known.sasl_users.as_ref());
+        let served = clients.options.sasl.as_ref().zip(auth_config.sasl_users.as_ref());
         let (options, users) = served.ok_or(SaslError::Denied)?;
         let passwords = Passwords { users, of_super: options.super_password.as_ref() };
         let (mut exchange, mut token) = (Exchange::default(), Bytes::new());
@@ -65,7 +65,7 @@ impl Login {
                 Step::Authenticated { user, .. } => break user,
             }
         };
-        identities.add_sasl(user, &options.super_users, &known)?;
+        identities.add_sasl(user, &options.super_users, &auth_config)?;
         Ok(identities)
     }
 

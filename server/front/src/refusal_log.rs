@@ -65,7 +65,7 @@ pub enum Reason {
     Sasl(SaslError),
     /// SASL failed, but the configuration lets the client stay connected without being authenticated.
     #[error("its credentials are refused: {0}")]
-    SaslOfOneWhoStays(SaslError),
+    NonFatalSasl(SaslError),
     /// A password was ignored. The client is not refused, because the current password may follow.
     #[error("it is wrong or outdated, or its user was removed")]
     IgnoredPassword,
@@ -101,13 +101,13 @@ impl RefusalLog {
     /// Logs that a client was refused, if a line is due. `address` is `None` if it is not known.
     pub fn log(&self, address: Option<IpAddr>, reason: &Reason) {
         let due = self.is_due(address, reason, Instant::now());
-        if due.is_some() && !matches!(reason, Reason::SaslOfOneWhoStays(_) | Reason::IgnoredPassword) {
+        if due.is_some() && !matches!(reason, Reason::NonFatalSasl(_) | Reason::IgnoredPassword) {
             let text = reason.to_string().chars().take(TEXT_MAX_CHARS).collect();
             keep(&mut self.recent.lock(), Refusal { time: SystemTime::now(), address, text }, LINES_MAX);
         }
         let address = address.map(tracing::field::display);
         let outcome = match reason {
-            Reason::SaslOfOneWhoStays(_) => "a client stays connected, unauthenticated",
+            Reason::NonFatalSasl(_) => "a client stays connected, unauthenticated",
             Reason::IgnoredPassword => "ignored a client's password after a reconnect",
             _ => "turned a client away",
         };

@@ -109,7 +109,7 @@ async fn begin<R: AsyncRuntime>(
         }
         return None;
     };
-    if let Err(error) = connection.add_first_identities(client_origin.subject, &clients.known()) {
+    if let Err(error) = connection.add_first_identities(client_origin.subject, &clients.auth_config()) {
         tracing::info!(peer = %client_origin.peer, %error, "refusing a client's certificate");
         clients.stats.auth_failures.add(1);
         clients.hub.forget(&connection);
@@ -373,7 +373,7 @@ fn handle<R: AsyncRuntime>(
         }
         Action::Write(mut op) => {
             empty_unserved_lists(&mut op, &|scheme| {
-                scheme != "world" && clients.known().lacks_scheme(scheme)
+                scheme != "world" && clients.auth_config().lacks_scheme(scheme)
             });
             Some(op)
         }
@@ -469,17 +469,17 @@ fn authenticate<R: AsyncRuntime>(
     scheme: &str,
     auth: &Bytes,
 ) -> Option<Stop> {
-    let known = clients.known();
-    let error = if scheme == "key" && known.has_key_scheme {
+    let auth_config = clients.auth_config();
+    let error = if scheme == "key" && auth_config.has_key_scheme {
         let state = clients.member.state().read();
         if !clients.may_read(connection) {
             return Some(Stop::HungUp);
         }
         connection.authenticate_by_key(xid, auth, &state).err()?
-    } else if let ("k8s", Some(tokens)) = (scheme, &known.tokens) {
+    } else if let ("k8s", Some(tokens)) = (scheme, &auth_config.tokens) {
         connection.authenticate_by_token(xid, auth, tokens, &clients.member).err()?
     } else {
-        connection.authenticate(xid, scheme, auth, &known).err()?
+        connection.authenticate(xid, scheme, auth, &auth_config).err()?
     };
     let may_stay = connection.is_open();
     let reason = if may_stay { Reason::IgnoredPassword } else { Reason::Credentials(error) };
@@ -500,11 +500,11 @@ fn sasl<R: AsyncRuntime>(
     } else {
         ErrorCode::AuthFailed
     };
-    let known = clients.known();
+    let auth_config = clients.auth_config();
     let sasl = options.sasl.as_ref();
-    let error = connection.sasl(xid, token, sasl, &known, refusal, &clients.random).err()?;
+    let error = connection.sasl(xid, token, sasl, &auth_config, refusal, &clients.random).err()?;
     let may_stay = connection.is_open();
-    let reason = if may_stay { Reason::SaslOfOneWhoStays(error) } else { Reason::Sasl(error) };
+    let reason = if may_stay { Reason::NonFatalSasl(error) } else { Reason::Sasl(error) };
     clients.refusal_log.log(Some(connection.peer().ip()), &reason);
     clients.stats.auth_failures.add(1);
     (!may_stay).then_some(Stop::NoMore)

@@ -55,9 +55,9 @@ fn content_reads_back_at_every_size_around_a_block() {
 }
 
 /// Returns few bytes per read, to check that the code does not depend on whole blocks.
-struct Slow<'a>(&'a [u8]);
+struct ShortReader<'a>(&'a [u8]);
 
-impl Read for Slow<'_> {
+impl Read for ShortReader<'_> {
     fn read(&mut self, buf: &mut [u8]) -> std::io::Result<usize> {
         let len = buf.len().min(13);
         self.0.read(&mut buf[..len])
@@ -68,7 +68,7 @@ impl Read for Slow<'_> {
 fn small_reads_give_the_same_content() {
     let bytes = archive(&content(300_000));
     let mut found = Vec::new();
-    ArchiveReader::open(Slow(&bytes), "a.zks").unwrap().read_to_end(&mut found).unwrap();
+    ArchiveReader::open(ShortReader(&bytes), "a.zks").unwrap().read_to_end(&mut found).unwrap();
     assert_eq!(found, content(300_000));
 }
 

@@ -31,19 +31,19 @@ fn content(len: usize, salt: u8) -> Vec<u8> {
 }
 
 /// A snapshot file on another member.
-struct Sent {
+struct RemoteSnapshot {
     of: SnapshotFingerprint,
     file: Vec<u8>,
 }
 
-fn sent(index: u64, content: &[u8]) -> Sent {
+fn sent(index: u64, content: &[u8]) -> RemoteSnapshot {
     let store = SnapshotStore::open(SimDisk::new(0), 1).unwrap();
     let mut writer = store.create(&meta(index)).unwrap();
     writer.write_all(content).unwrap();
     writer.finish().unwrap();
     let source = store.source(meta(index).last).unwrap();
     let file = source.chunk(0, usize::MAX).unwrap();
-    Sent { of: source.fingerprint().unwrap(), file }
+    RemoteSnapshot { of: source.fingerprint().unwrap(), file }
 }
 
 fn open(disk: &SimDisk) -> SnapshotStore<SimDisk> {
@@ -51,12 +51,16 @@ fn open(disk: &SimDisk) -> SnapshotStore<SimDisk> {
 }
 
 /// Sends the bytes from the receiver's offset up to `end`.
-fn send(receiver: &mut SnapshotReceiver<SimDisk>, sent: &Sent, end: usize) -> Result<(), StorageError> {
+fn send(
+    receiver: &mut SnapshotReceiver<SimDisk>,
+    sent: &RemoteSnapshot,
+    end: usize,
+) -> Result<(), StorageError> {
     let from = usize::try_from(receiver.offset()).unwrap();
     sent.file[from..end].chunks(CHUNK_BYTES).try_for_each(|chunk| receiver.write(chunk))
 }
 
-fn transfer(store: &SnapshotStore<SimDisk>, sent: &Sent) -> Result<SnapshotMeta, StorageError> {
+fn transfer(store: &SnapshotStore<SimDisk>, sent: &RemoteSnapshot) -> Result<SnapshotMeta, StorageError> {
     let mut receiver = store.receive(sent.of)?;
     send(&mut receiver, sent, sent.file.len())?;
     receiver.verify()?.publish()

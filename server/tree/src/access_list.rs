@@ -277,7 +277,7 @@ mod tests {
     use zke_wire::perms;
 
     use super::*;
-    use crate::codec::Put as _;
+    use crate::codec::BufMutExt as _;
 
     fn mixed() -> AccessList {
         let one = |scheme: &str, id: &str| Principal::of(scheme, id).expect("a scheme of lists");

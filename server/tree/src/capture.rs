@@ -22,14 +22,14 @@ struct Running<T> {
     next: u32,
     end: u32,
     // Used for lookups only, never iterated.
-    before: HashMap<u32, Before<T>, foldhash::fast::RandomState>,
+    before: HashMap<u32, OriginalSlot<T>, foldhash::fast::RandomState>,
     held_bytes: usize,
 }
 
 /// The content of a slot at the start of the snapshot.
-pub(crate) enum Before<T> {
+pub(crate) enum OriginalSlot<T> {
     Empty,
-    Held { value: T, bytes: usize },
+    Occupied { value: T, bytes: usize },
 }
 
 impl<T> Capture<T> {
@@ -57,12 +57,12 @@ impl<T> Capture<T> {
     }
 
     /// The next slot to write, with its original value if it has changed.
-    pub fn step(&mut self) -> Option<(u32, Option<Before<T>>)> {
+    pub fn step(&mut self) -> Option<(u32, Option<OriginalSlot<T>>)> {
         let running = self.running.as_mut().filter(|running| running.next < running.end)?;
         let index = running.next;
         running.next += 1;
         let before = running.before.remove(&index);
-        if let Some(Before::Held { bytes, .. }) = &before {
+        if let Some(OriginalSlot::Occupied { bytes, .. }) = &before {
             running.held_bytes -= bytes;
         }
         Some((index, before))
@@ -88,7 +88,7 @@ impl<T> Capture<T> {
     pub fn keep(&mut self, slot: Slot, value: T, bytes: usize) {
         if let Some(running) = &mut self.running {
             running.held_bytes += bytes;
-            running.before.insert(slot.index(), Before::Held { value, bytes });
+            running.before.insert(slot.index(), OriginalSlot::Occupied { value, bytes });
         }
     }
 
@@ -97,7 +97,7 @@ impl<T> Capture<T> {
         if self.must_keep(slot)
             && let Some(running) = &mut self.running
         {
-            running.before.insert(slot.index(), Before::Empty);
+            running.before.insert(slot.index(), OriginalSlot::Empty);
         }
     }
 

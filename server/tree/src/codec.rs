@@ -125,7 +125,7 @@ impl Reader {
 }
 
 /// Writes the types that [`BufMut`] does not support.
-pub(crate) trait Put: BufMut {
+pub(crate) trait BufMutExt: BufMut {
     fn put_varint(&mut self, mut value: u64) {
         while value >= 0x80 {
             self.put_u8(value as u8 | 0x80);
@@ -160,9 +160,9 @@ pub(crate) trait Put: BufMut {
     }
 }
 
-impl<B: BufMut> Put for B {}
+impl<B: BufMut> BufMutExt for B {}
 
-/// The number of bytes that [`Put::put_varint`] writes.
+/// The number of bytes that [`BufMutExt::put_varint`] writes.
 pub(crate) fn varint_len(value: u64) -> usize {
     (u64::BITS - (value | 1).leading_zeros()).div_ceil(7) as usize
 }

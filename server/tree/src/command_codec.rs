@@ -6,7 +6,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use zke_wire::{Acl, ErrorCode, SessionId, Zxid};
 
-use crate::codec::{Malformed, Put, Reader};
+use crate::codec::{BufMutExt, Malformed, Reader};
 use crate::command::{Command, WriteOp};
 use crate::configuration::Reconfig;
 use crate::ids::MemberId;

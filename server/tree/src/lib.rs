@@ -70,7 +70,7 @@ pub use event::{Applied, Event, Reply, Table};
 pub use expired_nodes::ExpiredNodes;
 pub use ids::{EnsembleId, LogIndex, MemberId, Origin, ParseIdError, Term};
 pub use level::{ApplyLevelTooNew, OLDEST_APPLY_LEVEL, expect_apply_level, newest_apply_level};
-pub use new_ensemble::{CannotBegin, EPOCH_MARGIN, FIRST_INDEX};
+pub use new_ensemble::{EPOCH_MARGIN, FIRST_INDEX, NewEnsembleError};
 pub use notices::{EventList, Notice, Notices};
 pub use owner::Owner;
 pub use proposal::{CorruptProposal, Proposal, Settings};

@@ -12,7 +12,7 @@ use foldhash::fast::{FixedState, RandomState};
 use hashbrown::{HashMap, HashSet};
 
 use crate::access_list::{AccessList, Entry, Grantee, Group, Principal};
-use crate::codec::{Malformed, Put, Reader};
+use crate::codec::{BufMutExt, Malformed, Reader};
 
 mod who {
     pub const ANYONE: u8 = 0;
@@ -142,7 +142,7 @@ fn numbered<T>(
 
 /// Reads the lists of a snapshot in version 1, entry by entry, because one expanded list may not
 /// fit into memory.
-pub(crate) struct WrittenOutReader {
+pub(crate) struct ExpandedListReader {
     /// The number of bytes of the frame that are still missing.
     rest: usize,
     /// The list that is being read: its index, the number of missing entries, and the entries so
@@ -152,7 +152,7 @@ pub(crate) struct WrittenOutReader {
     known: HashSet<Arc<Principal>, RandomState>,
 }
 
-impl WrittenOutReader {
+impl ExpandedListReader {
     /// Creates a reader for a frame of `len` bytes.
     pub fn new(len: usize) -> Self {
         Self { rest: len, current: None, known: HashSet::default() }

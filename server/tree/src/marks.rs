@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::BufMut;
 
-use crate::codec::{Malformed, Put, Reader};
+use crate::codec::{BufMutExt, Malformed, Reader};
 use crate::digest::Digest;
 use crate::ids::{MemberId, Origin};
 

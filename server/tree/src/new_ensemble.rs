@@ -23,7 +23,7 @@ pub const FIRST_INDEX: LogIndex = LogIndex(1);
 
 /// The reason why a new ensemble cannot start with a state.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum CannotBegin {
+pub enum NewEnsembleError {
     #[error(
         "start a new ensemble: epoch {seen} plus {EPOCH_MARGIN} exceeds the maximum of {RAISE_EPOCH_MAX}; \
          copy the data with a client instead"
@@ -44,8 +44,8 @@ impl State {
     /// known from other sources.
     ///
     /// # Errors
-    /// [`CannotBegin`]. The state must not be used afterwards.
-    pub fn begin_new_ensemble(&mut self, seen: u64) -> Result<(), CannotBegin> {
+    /// [`NewEnsembleError`]. The state must not be used afterwards.
+    pub fn begin_new_ensemble(&mut self, seen: u64) -> Result<(), NewEnsembleError> {
         self.begin_with_sessions(seen)?;
         let sessions: Vec<(SessionId, u32)> =
             self.sessions.iter().map(|session| (session.id, session.attach_epoch)).collect();
@@ -63,13 +63,14 @@ impl State {
     ///
     /// # Errors
     /// As [`begin_new_ensemble`](Self::begin_new_ensemble).
-    pub fn begin_with_sessions(&mut self, seen: u64) -> Result<(), CannotBegin> {
+    pub fn begin_with_sessions(&mut self, seen: u64) -> Result<(), NewEnsembleError> {
         self.check_ephemerals()?;
         let (_, Term(term)) = self.facts.applied;
         let epoch =
             raised(self.facts.zxid.epoch().into(), seen).filter(|epoch| *epoch <= RAISE_EPOCH_MAX.into());
         let epoch = epoch.and_then(|epoch| u32::try_from(epoch).ok());
-        let too_high = CannotBegin::EpochTooHigh { seen: seen.max(self.facts.zxid.epoch().into()).max(term) };
+        let too_high =
+            NewEnsembleError::EpochTooHigh { seen: seen.max(self.facts.zxid.epoch().into()).max(term) };
         let (Some(epoch), Some(term)) = (epoch, raised(term, seen)) else { return Err(too_high) };
         self.facts.zxid = Zxid::new(epoch, 0);
         self.facts.applied = (FIRST_INDEX, Term(term));
@@ -87,14 +88,14 @@ impl State {
 
     /// Refuses ephemeral nodes that no command can create. The data comes from outside, and
     /// removing such nodes would corrupt the tree.
-    fn check_ephemerals(&self) -> Result<(), CannotBegin> {
+    fn check_ephemerals(&self) -> Result<(), NewEnsembleError> {
         let is_orphan = |slot, owner| {
             self.tree.extra(slot).num_children > 0
                 || self.sessions.get(owner).is_none()
                 || slot == self.tree.root().slot
         };
         match self.tree.owned().find(|(slot, owner)| is_orphan(*slot, *owner)) {
-            Some((slot, _)) => Err(CannotBegin::Orphan { path: self.tree.path_of(slot) }),
+            Some((slot, _)) => Err(NewEnsembleError::Orphan { path: self.tree.path_of(slot) }),
             None => Ok(()),
         }
     }
@@ -198,7 +199,7 @@ mod tests {
         let last = u64::from(RAISE_EPOCH_MAX - EPOCH_MARGIN);
         assert_eq!(used().begin_new_ensemble(last), Ok(()));
         for seen in [last + 1, u64::MAX] {
-            assert_eq!(used().begin_new_ensemble(seen), Err(CannotBegin::EpochTooHigh { seen }));
+            assert_eq!(used().begin_new_ensemble(seen), Err(NewEnsembleError::EpochTooHigh { seen }));
         }
     }
 
@@ -206,6 +207,9 @@ mod tests {
     fn a_tree_with_impossible_ephemeral_nodes_is_refused() {
         let mut state = used();
         state.sessions.remove(SessionId(1));
-        assert_eq!(state.begin_new_ensemble(0), Err(CannotBegin::Orphan { path: "/kept/e-1".to_owned() }));
+        assert_eq!(
+            state.begin_new_ensemble(0),
+            Err(NewEnsembleError::Orphan { path: "/kept/e-1".to_owned() })
+        );
     }
 }

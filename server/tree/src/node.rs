@@ -9,7 +9,7 @@ use std::num::NonZeroU32;
 use crate::acl_table::AclRef;
 use crate::age::{Age, Now};
 use crate::arena::Slot;
-use crate::codec::Put as _;
+use crate::codec::BufMutExt as _;
 use crate::owner::Owner;
 use crate::quota_text::QuotaText;
 
@@ -96,7 +96,7 @@ impl Stamps {
     }
 }
 
-/// Reads a number that [`Put::put_varint`](crate::codec::Put::put_varint) has written.
+/// Reads a number that [`BufMutExt::put_varint`](crate::codec::Put::put_varint) has written.
 fn varint(from: &mut &[u8]) -> u64 {
     let (mut value, mut shift) = (0, 0);
     while let Some((&byte, rest)) = from.split_first() {
@@ -145,7 +145,7 @@ impl Extra {
 }
 
 /// The content of a node, which setData replaces.
-pub(crate) struct Written {
+pub(crate) struct NodeContent {
     /// The new value of [`Extra::written`]. `None` leaves it unchanged.
     pub age: Option<Age>,
     /// The parsed text of a quota node whose data was replaced. `None` if it has to be parsed.
@@ -210,30 +210,30 @@ impl Node {
     }
 
     /// The content that a setData would write.
-    pub fn next_written(&self, data: Option<&[u8]>, zxid: i64, now: Now) -> Written {
+    pub fn next_written(&self, data: Option<&[u8]>, zxid: i64, now: Now) -> NodeContent {
         let written = self.written_at(self.stamps().version.wrapping_add(1), data, zxid, now.wall_ms);
-        Written { age: now.age, ..written }
+        NodeContent { age: now.age, ..written }
     }
 
     /// Like [`next_written`](Self::next_written), with the given version.
-    pub fn written_at(&self, version: i32, data: Option<&[u8]>, zxid: i64, time_ms: i64) -> Written {
+    pub fn written_at(&self, version: i32, data: Option<&[u8]>, zxid: i64, time_ms: i64) -> NodeContent {
         self.repacked(data, &Stamps { mzxid: zxid, mtime_ms: time_ms, version, ..self.stamps() })
     }
 
     /// The content for new data that no client wrote: the version and all times stay the same.
-    pub fn refilled(&self, data: &[u8]) -> Written {
+    pub fn refilled(&self, data: &[u8]) -> NodeContent {
         self.repacked(Some(data), &self.stamps())
     }
 
-    fn repacked(&self, data: Option<&[u8]>, stamps: &Stamps) -> Written {
+    fn repacked(&self, data: Option<&[u8]>, stamps: &Stamps) -> NodeContent {
         let (name_len, content) = pack(self.name(), data, stamps);
-        Written { age: None, quota_text: None, name_len, content }
+        NodeContent { age: None, quota_text: None, name_len, content }
     }
 
     /// Replaces the content and returns the old content, which can be passed in again to undo the change. `new` must
     /// have been made for this node, because it contains the node's name.
-    pub fn replace_written(&mut self, new: Written) -> Written {
-        Written {
+    pub fn replace_written(&mut self, new: NodeContent) -> NodeContent {
+        NodeContent {
             age: None,
             quota_text: None,
             name_len: mem::replace(&mut self.name_len, new.name_len),

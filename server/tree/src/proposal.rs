@@ -4,7 +4,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::age::{Age, Now};
-use crate::codec::{Malformed, Put, Reader};
+use crate::codec::{BufMutExt, Malformed, Reader};
 use crate::command::Command;
 use crate::ids::{MemberId, Origin};
 

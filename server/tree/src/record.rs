@@ -7,7 +7,7 @@ use bytes::BufMut;
 
 use crate::age::Age;
 use crate::arena::Slot;
-use crate::codec::{Malformed, Put, Reader};
+use crate::codec::{BufMutExt, Malformed, Reader};
 use crate::node::{Extra, Node, Stamps};
 
 /// Flags in the byte after a node's name, for optional fields.

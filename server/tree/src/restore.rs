@@ -16,7 +16,7 @@ use crate::arena::{Arena, Slot};
 use crate::codec::{Malformed, Reader};
 use crate::ids::{LogIndex, MemberId, Term};
 use crate::level::{CONFIG_DATA_LEVEL, NEWEST_APPLY_LEVEL};
-use crate::list_record::{ListReader, WrittenOutReader};
+use crate::list_record::{ExpandedListReader, ListReader};
 use crate::marks::Marks;
 use crate::node::{Extra, Node};
 use crate::record::{self, Record};
@@ -50,7 +50,7 @@ pub struct SnapshotReader {
     version: u8,
     /// The frame with expanded lists that is being read in parts, because it may not fit into
     /// memory.
-    written_out: Option<WrittenOutReader>,
+    written_out: Option<ExpandedListReader>,
     lists: ListReader,
     facts: Option<Facts>,
     sessions: Sessions,
@@ -134,7 +134,7 @@ impl SnapshotReader {
             self.last = kind::ACLS;
             self.unread.advance(FRAME_HEADER_LEN);
             self.offset += FRAME_HEADER_LEN as u64;
-            self.written_out = Some(WrittenOutReader::new(u32::from_be_bytes(len) as usize));
+            self.written_out = Some(ExpandedListReader::new(u32::from_be_bytes(len) as usize));
         }
         let Some(frame) = &mut self.written_out else { return Ok(true) };
         let mut unread = self.unread.split().freeze();

@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use bytes::BufMut;
 
-use crate::capture::Before;
-use crate::codec::Put;
+use crate::capture::OriginalSlot;
+use crate::codec::BufMutExt;
 use crate::level::{BOUNDED_APPLY_LEVEL, CONFIG_DATA_LEVEL};
 use crate::list_record::{self, ListWriter};
 use crate::record;
@@ -211,8 +211,8 @@ fn put_all(
 fn put_next_node(tree: &mut Tree, out: &mut Vec<u8>) -> bool {
     let Some((index, before)) = tree.capture.step() else { return false };
     match before {
-        Some(Before::Held { value: image, .. }) => out.extend_from_slice(&image),
-        Some(Before::Empty) => {}
+        Some(OriginalSlot::Occupied { value: image, .. }) => out.extend_from_slice(&image),
+        Some(OriginalSlot::Empty) => {}
         None => {
             if let Some(node) = tree.nodes.get(index) {
                 record::write(out, index, node, &tree.extra_of(node));
@@ -225,8 +225,8 @@ fn put_next_node(tree: &mut Tree, out: &mut Vec<u8>) -> bool {
 fn put_next_list(tree: &mut Tree, lists: &mut ListWriter, out: &mut Vec<u8>) -> bool {
     let Some((index, before)) = tree.acls.capture.step() else { return false };
     match before {
-        Some(Before::Held { value: list, .. }) => lists.write(out, index, &list),
-        Some(Before::Empty) => {}
+        Some(OriginalSlot::Occupied { value: list, .. }) => lists.write(out, index, &list),
+        Some(OriginalSlot::Empty) => {}
         None => {
             if let Some(list) = tree.acls.at(index) {
                 lists.write(out, index, list);

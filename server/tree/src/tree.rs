@@ -20,7 +20,7 @@ use crate::arena::{Arena, Slot};
 use crate::capture::Capture;
 use crate::child_table::ChildTable;
 use crate::digest::Digest;
-use crate::node::{Extra, Node, Stamps, Written};
+use crate::node::{Extra, Node, NodeContent, Stamps};
 use crate::owner::Owner;
 use crate::quota_text::QuotaText;
 use crate::record;
@@ -311,7 +311,7 @@ impl Tree {
 
     /// Sets the data and returns the previous fields. Pass them to [`replace_written`](Self::replace_written) to undo
     /// the change.
-    pub fn set_data(&mut self, place: Place, data: Option<&[u8]>, zxid: Zxid, now: Now) -> Written {
+    pub fn set_data(&mut self, place: Place, data: Option<&[u8]>, zxid: Zxid, now: Now) -> NodeContent {
         let new = self.node(place).next_written(data, zxid.0, now);
         self.replace_written(place, new)
     }
@@ -324,12 +324,12 @@ impl Tree {
 
     /// Like [`set_data`](Self::set_data), for data that no client wrote: the version and all times
     /// stay the same.
-    pub fn refill(&mut self, place: Place, data: &[u8]) -> Written {
+    pub fn refill(&mut self, place: Place, data: &[u8]) -> NodeContent {
         let new = self.node(place).refilled(data);
         self.replace_written(place, new)
     }
 
-    pub fn replace_written(&mut self, place: Place, mut new: Written) -> Written {
+    pub fn replace_written(&mut self, place: Place, mut new: NodeContent) -> NodeContent {
         self.keep_for_snapshot(place.slot);
         let text_before = self.count_out(place);
         let (len_before, age, text) = (self.node(place).data_len(), new.age, new.quota_text.take());

@@ -6,7 +6,7 @@
 
 use zke_wire::Zxid;
 
-use crate::node::{Extra, Written};
+use crate::node::{Extra, NodeContent};
 use crate::session::Sessions;
 use crate::tree::{Removed, Tree};
 
@@ -15,7 +15,7 @@ use crate::tree::{Removed, Tree};
 pub(crate) enum Undo {
     Create { path: String, parent: Extra },
     Delete { path: String, parent: Extra, node: Removed },
-    SetData { path: String, before: Written },
+    SetData { path: String, before: NodeContent },
 }
 
 /// The reason why the nodes of an undo are always found.

@@ -303,14 +303,14 @@ impl Missed {
 
 pub(crate) struct Watches<W> {
     pub(crate) by_path: PathMap<Watchers<W>>,
-    by_watcher: HashMap<W, Held, FixedState>,
+    by_watcher: HashMap<W, ConnectionWatches, FixedState>,
     count: usize,
     bytes: usize,
 }
 
 /// The watches of one connection.
 #[derive(Default)]
-struct Held {
+struct ConnectionWatches {
     paths: HashTable<PathKey>,
     bytes: usize,
 }

@@ -171,7 +171,7 @@ impl Service {
             control_epoch: status.control_epoch,
             users_revision: daemon
                 .clients
-                .known()
+                .auth_config()
                 .accounts
                 .as_ref()
                 .map(|it| it.revision.clone())

@@ -8,13 +8,13 @@ use std::io::{self, Read};
 use sha2::{Digest as _, Sha256};
 
 /// A reader that computes the checksum of the bytes that it passes on.
-pub struct Hashing<R> {
+pub struct ChecksumReader<R> {
     source: R,
     hash: Sha256,
     bytes: u64,
 }
 
-impl<R> Hashing<R> {
+impl<R> ChecksumReader<R> {
     pub fn new(source: R) -> Self {
         Self { source, hash: Sha256::new(), bytes: 0 }
     }
@@ -25,7 +25,7 @@ impl<R> Hashing<R> {
     }
 }
 
-impl<R: Read> Read for Hashing<R> {
+impl<R: Read> Read for ChecksumReader<R> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         let len = self.source.read(buf)?;
         self.hash.update(&buf[..len]);
@@ -44,17 +44,17 @@ pub struct ChecksumMismatch {
     expected: String,
 }
 
-/// A reader that fails at the end with [`ChecksumMismatch`] unless the bytes have the expected checksum. A caller that reads to
-/// the end before it uses the data therefore uses only verified bytes.
+/// A reader that fails at the end with [`ChecksumMismatch`] unless the bytes have the expected checksum. A caller
+/// that reads to the end before it uses the data therefore uses only verified bytes.
 pub struct VerifyingReader<R> {
-    source: Hashing<R>,
+    source: ChecksumReader<R>,
     /// The expected checksum, in hex.
     expected: String,
 }
 
 impl<R> VerifyingReader<R> {
     pub fn new(source: R, sha256: &str) -> Self {
-        Self { source: Hashing::new(source), expected: sha256.to_owned() }
+        Self { source: ChecksumReader::new(source), expected: sha256.to_owned() }
     }
 }
 

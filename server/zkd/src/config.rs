@@ -111,7 +111,7 @@ pub enum Ensemble {
     ZooCfg {
         my_id: ServerId,
         servers: Vec<Server>,
-        listening: Listening,
+        listening: PeerListenConfig,
         /// `None` if connections between servers are not encrypted.
         tls: Option<Box<QuorumTls>>,
     },
@@ -121,7 +121,7 @@ pub enum Ensemble {
 
 /// The settings with which a server of a `zoo.cfg` listens for the other servers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Listening {
+pub struct PeerListenConfig {
     /// `quorumListenOnAllIPs`: listen on every address of the machine, not only on that of its own line.
     pub everywhere: bool,
     pub retry: BindRetry,

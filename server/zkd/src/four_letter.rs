@@ -15,7 +15,7 @@ mod watches;
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use zke_admin::insight::Question;
+use zke_admin::insight::InsightQuery;
 use zke_front::client_origin::ClientOrigin;
 use zke_front::clients::Clients;
 
@@ -41,7 +41,7 @@ pub const TRACE_MASK_LEN: usize = 8;
 /// `argument` is the text after the word. `asker` is listed among the clients, as in ZooKeeper.
 pub async fn answer(word: [u8; 4], argument: &[u8], daemon: &Daemon, asker: &ClientOrigin) -> Option<String> {
     let clients = &*daemon.clients;
-    if let Some(question) = Question::of_word(&word) {
+    if let Some(question) = InsightQuery::of_word(&word) {
         return Some(insight::answer(daemon, question, Caller::Anonymous).await);
     }
     let word = known(&word)?;

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use parking_lot::Mutex;
 use serde_json::to_string;
 use tokio::time::timeout;
-use zke_admin::insight::{Ending, Load, Peer, Progress, Question, Session, Sessions, Summary};
+use zke_admin::insight::{Ending, InsightQuery, Load, Peer, Progress, Session, Sessions, Summary};
 use zke_consensus::{MemberHandle, Serving};
 use zke_front::clients::Clients;
 use zke_front::endings::Reason;
@@ -71,20 +71,20 @@ fn ticket() -> u32 {
 }
 
 /// Returns the answer as JSON, or a sentence that says why there is none.
-pub async fn answer(daemon: &Daemon, question: Question, caller: Caller) -> String {
+pub async fn answer(daemon: &Daemon, question: InsightQuery, caller: Caller) -> String {
     let may_see = |word| caller == Caller::Administrator || daemon.allows_word(word);
     let json = match question {
-        Question::Summary => to_string(&summary(daemon).await),
-        Question::Sessions if !may_see("cons") => {
+        InsightQuery::Summary => to_string(&summary(daemon).await),
+        InsightQuery::Sessions if !may_see("cons") => {
             return "cons is not executed because it is not in the whitelist.\n".to_owned();
         }
-        Question::Sessions => {
+        InsightQuery::Sessions => {
             match daemon.list_limiter.take(|| to_string(&sessions(&daemon.clients))).await {
                 Some(json) => json,
                 None => return "too many requests for long lists are in progress: try again\n".to_owned(),
             }
         }
-        Question::Load => {
+        InsightQuery::Load => {
             let with_paths = may_see("wchp");
             let recent = if with_paths { &daemon.insight.load_with_paths } else { &daemon.insight.load };
             let mut load = recent.get(load::measure(&daemon.clients, with_paths)).await;

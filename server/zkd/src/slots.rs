@@ -38,10 +38,10 @@ struct SlotState {
     total: usize,
     /// Addresses without a connection are not kept.
     per_address: HashMap<IpAddr, u32>,
-    unfinished: Handshakes<Unfinished>,
+    unfinished: Handshakes<PendingHandshake>,
 }
 
-struct Unfinished {
+struct PendingHandshake {
     address: IpAddr,
     closed: CancellationToken,
 }
@@ -101,7 +101,7 @@ impl ConnectionSlots {
             self.close(&mut taken, &oldest.ok_or(reason)?);
         }
         let closed = CancellationToken::new();
-        let unfinished = Unfinished { address, closed: closed.clone() };
+        let unfinished = PendingHandshake { address, closed: closed.clone() };
         let (handshake, oldest) = taken.unfinished.begin(address, unfinished);
         if let Some(oldest) = oldest {
             self.close(&mut taken, &oldest);
@@ -135,7 +135,7 @@ impl ConnectionSlots {
     }
 
     /// Evicts an unfinished connection. Its slot is free at once, but its socket stays open until its task runs.
-    fn close(&self, taken: &mut SlotState, unfinished: &Unfinished) {
+    fn close(&self, taken: &mut SlotState, unfinished: &PendingHandshake) {
         taken.give_back(unfinished.address);
         unfinished.closed.cancel();
         self.stats.handshakes.sub(1);

@@ -18,7 +18,7 @@ use zke_admin::roles::Identities;
 use zke_consensus::clock::SystemClock;
 use zke_consensus::grpc::{self, Credentials, GrpcTransport, PemFiles, Security, SharedTransport};
 use zke_consensus::{
-    Configured, Drivers, Listed, MemberHandle, Options, PeerNode, Setup, StartError, TokioRuntime,
+    Configured, Drivers, InitialServer, MemberHandle, Options, PeerNode, Setup, StartError, TokioRuntime,
 };
 use zke_front::audit::Audit;
 use zke_front::clients::Clients;
@@ -32,8 +32,8 @@ use crate::access::Access;
 use crate::admin::{self, Disk, Front};
 use crate::commands::finish_recovery;
 use crate::config::{
-    BindRetry, Callers, Config, Ensemble as Members, Listen, Listening, Loaded, Managed, PeerTls, QuorumTls,
-    Role, Server, ServerId,
+    BindRetry, Callers, Config, Ensemble as Members, Listen, Loaded, Managed, PeerListenConfig, PeerTls,
+    QuorumTls, Role, Server, ServerId,
 };
 use crate::daemon::Daemon;
 use crate::tls::{TlsError, member};
@@ -327,11 +327,11 @@ fn setup(
 
 /// Brings a blank disk into its ensemble when there is no operator, and logs differences from the configuration file.
 async fn first_start(member: MemberHandle, members: Membership, wait_max: Duration) {
-    let listed: Vec<Listed> = match &members {
+    let listed: Vec<InitialServer> = match &members {
         Membership::Managed(_) => return,
-        Membership::Alone => vec![Listed { node: members.own_node(), votes: true }],
+        Membership::Alone => vec![InitialServer { node: members.own_node(), votes: true }],
         Membership::Servers { servers, .. } => {
-            let listed = |server: &Server| Listed {
+            let listed = |server: &Server| InitialServer {
                 node: PeerNode::of(&server.without_zones()),
                 votes: server.role == Role::Participant,
             };
@@ -355,7 +355,12 @@ fn own_server(my_id: ServerId, servers: &[Server]) -> &Server {
 #[derive(Clone)]
 pub(crate) enum Membership {
     Alone,
-    Servers { my_id: ServerId, servers: Vec<Server>, listening: Listening, tls: Option<Box<QuorumTls>> },
+    Servers {
+        my_id: ServerId,
+        servers: Vec<Server>,
+        listening: PeerListenConfig,
+        tls: Option<Box<QuorumTls>>,
+    },
     Managed(Arc<Managed>),
 }
 
@@ -449,7 +454,7 @@ impl Membership {
 
     fn security(&self) -> Result<Security, TlsError> {
         Ok(match self {
-            Membership::Servers { listening: Listening { callers: Callers::Private, .. }, .. } => {
+            Membership::Servers { listening: PeerListenConfig { callers: Callers::Private, .. }, .. } => {
                 tracing::warn!(
                     "the servers use plain text: everybody who reaches their port from a private address can read and \
                      change all data. Do not publish that port, or set sslQuorum=true and name certificates"

@@ -35,15 +35,15 @@ const FOLDERS: [&str; 4] = ["version-2", "", "data/version-2", "zookeeper/data/v
 pub struct Directory {
     folder: PathBuf,
     /// The newest first.
-    snapshots: Vec<Numbered>,
+    snapshots: Vec<ZxidFile>,
     /// The oldest first.
-    logs: Vec<Numbered>,
+    logs: Vec<ZxidFile>,
     accepted_epoch: i64,
     current_epoch: Option<i64>,
 }
 
 #[derive(Debug, Clone)]
-struct Numbered {
+struct ZxidFile {
     zxid: i64,
     path: PathBuf,
 }
@@ -175,9 +175,9 @@ fn epoch_of(zxid: i64) -> i64 {
 /// Returns the logs in `log_dir`, unless `own_logs`, which are in `data_dir`, have later transactions.
 fn separate_logs(
     data_dir: &Path,
-    own_logs: &[Numbered],
+    own_logs: &[ZxidFile],
     log_dir: &Path,
-) -> Result<Vec<Numbered>, DirectoryError> {
+) -> Result<Vec<ZxidFile>, DirectoryError> {
     // Read first, because both may be the same folder of a running server.
     let own_end = end_of(own_logs)?;
     let (_, _, logs) = find(log_dir)?;
@@ -194,7 +194,7 @@ fn separate_logs(
 }
 
 /// Returns the highest zxid in the name or in the intact part of the newest log.
-fn end_of(logs: &[Numbered]) -> Result<Option<i64>, DirectoryError> {
+fn end_of(logs: &[ZxidFile]) -> Result<Option<i64>, DirectoryError> {
     let Some(newest) = logs.iter().max_by_key(|file| file.zxid) else { return Ok(None) };
     let mut end = newest.zxid;
     if let Ok(Some(mut log)) = Log::open(read(&newest.path, &mut |_| {})?) {
@@ -206,7 +206,7 @@ fn end_of(logs: &[Numbered]) -> Result<Option<i64>, DirectoryError> {
 }
 
 /// Returns the folder that contains the files, with its snapshots and logs.
-fn find(path: &Path) -> Result<(PathBuf, Vec<Numbered>, Vec<Numbered>), DirectoryError> {
+fn find(path: &Path) -> Result<(PathBuf, Vec<ZxidFile>, Vec<ZxidFile>), DirectoryError> {
     for folder in FOLDERS.map(|folder| path.join(folder)) {
         let entries = match fs::read_dir(&folder) {
             Err(error) if error.kind() == io::ErrorKind::NotFound && folder != path => continue,
@@ -217,9 +217,9 @@ fn find(path: &Path) -> Result<(PathBuf, Vec<Numbered>, Vec<Numbered>), Director
             let path = entry.map_err(unreadable(&folder))?.path();
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
             if let Some(zxid) = number(name, "snapshot.") {
-                snapshots.push(Numbered { zxid, path });
+                snapshots.push(ZxidFile { zxid, path });
             } else if let Some(zxid) = number(name, "log.") {
-                logs.push(Numbered { zxid, path });
+                logs.push(ZxidFile { zxid, path });
             }
         }
         if !snapshots.is_empty() || !logs.is_empty() {

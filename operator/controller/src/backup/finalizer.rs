@@ -11,7 +11,7 @@ use serde_json::json;
 use zke_api::{ARTIFACT_FINALIZER, ENSEMBLE_ID_ANNOTATION, ZkBackup};
 use zke_plan::backup::JobState;
 use zke_plan::removal::{
-    ClaimState, DeletingBackup, LeftBehind, Removal, RemovalJob, RemovalOutcome, removal,
+    ClaimState, DeletingBackup, OrphanReason, Removal, RemovalJob, RemovalOutcome, removal,
 };
 
 use crate::backup::request::Request;
@@ -60,7 +60,7 @@ pub async fn finalize(context: &Context, object: &ZkBackup) -> Result<Action, Er
         Removal::Start => start(client, &request, archive.as_deref().unwrap_or_default()).await?,
         Removal::Done(outcome_of_removal) => {
             let failure = match (&remover, outcome_of_removal) {
-                (Some(job), RemovalOutcome::LeftBehind(LeftBehind::JobFailed)) => {
+                (Some(job), RemovalOutcome::LeftBehind(OrphanReason::JobFailed)) => {
                     let uid = job.uid().unwrap_or_default();
                     let pods = observe::pods(client, &request.namespace, &uid).await?;
                     Some(outcome::failure_of(job, &pods))

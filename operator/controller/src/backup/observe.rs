@@ -8,7 +8,7 @@ use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
 use zke_api::{BackupPhase, MemberRole, MemberState, MemberStatus, ZkBackup, ZkEnsemble, condition};
 use zke_plan::backup::{
-    Attempt, EnsembleState, JobState, OtherBackup, QueueState, Source, Waiting, ahead_of,
+    Attempt, EnsembleState, JobState, OtherBackup, QueueState, Source, WaitReason, ahead_of,
 };
 
 use crate::backup::request::Request;
@@ -180,7 +180,7 @@ fn other_backup(backup: &ZkBackup) -> OtherBackup<'_> {
         created: backup.metadata.creation_timestamp.as_ref().map_or(jiff::Timestamp::MAX, |time| time.0),
         queue_state: match waits_for {
             _ if running => QueueState::Running,
-            Some(condition) => Waiting::queue_state(&condition.reason),
+            Some(condition) => WaitReason::queue_state(&condition.reason),
             None => QueueState::InLine,
         },
     }

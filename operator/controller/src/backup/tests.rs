@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
 use zke_api::condition;
 use zke_api::{ZkEnsemble, ZkEnsembleStatus};
-use zke_plan::backup::Waiting;
+use zke_plan::backup::WaitReason;
 
 use super::*;
 use crate::ensemble::Ensemble;
@@ -319,7 +319,7 @@ fn each_change_is_one_event() {
     let request = request();
     let nothing = ZkBackupStatus::default();
     let missing = seen(&request, None, Vec::new(), 1);
-    assert_eq!(ready(&missing).0, Waiting::EnsembleMissing.name());
+    assert_eq!(ready(&missing).0, WaitReason::EnsembleMissing.name());
     assert!(holds(&missing, condition::RECONCILING));
     let running = seen(&request, Some(made()), Vec::new(), 2);
     let lost = seen(&Request { status: running.clone(), ..request.clone() }, None, Vec::new(), 3);

@@ -128,7 +128,7 @@ impl Revisions {
         if let Some(kept) = kept(name, None).or_else(|| kept(&mark, Some(name))) {
             return Some(kept);
         }
-        let data: OfStatefulSet = serde_json::from_value(revision.data.clone()?.0).ok()?;
+        let data: RevisionData = serde_json::from_value(revision.data.clone()?.0).ok()?;
         let pods = data.spec.template;
         let hash = pods.metadata.as_ref()?.annotations.as_ref()?.get(CONFIG_HASH_ANNOTATION)?.clone();
         let text = self.config_maps.get(&hash)?.data.as_ref()?.get("zoo.cfg")?.clone();
@@ -173,11 +173,11 @@ impl Revisions {
 
 /// The content of a ControllerRevision of the StatefulSet's controller.
 #[derive(Deserialize)]
-struct OfStatefulSet {
-    spec: OfSpec,
+struct RevisionData {
+    spec: RevisionSpec,
 }
 
 #[derive(Deserialize)]
-struct OfSpec {
+struct RevisionSpec {
     template: PodTemplateSpec,
 }

@@ -6,13 +6,13 @@ use zke_plan::{Budget, ClaimRetention, JobState, OperationKind, Step};
 use crate::template::Template;
 use crate::users::Archive;
 use crate::volumes::Storage;
-use crate::world::{Seen, Status, World};
+use crate::world::{ObservationStamp, Status, World};
 
 /// A request in flight, with the state that its sender had observed.
 #[derive(Clone, Debug)]
 pub struct Request {
     pub step: Step,
-    pub seen: Seen,
+    pub seen: ObservationStamp,
 }
 
 #[derive(Debug)]
@@ -91,7 +91,7 @@ impl World {
     }
 
     /// Writes the latch, if the status has not changed since it was read.
-    pub fn latch(&mut self, read: &Status, step: &Step, seen: Seen) -> bool {
+    pub fn latch(&mut self, read: &Status, step: &Step, seen: ObservationStamp) -> bool {
         if *read != self.status {
             return false;
         }
@@ -252,7 +252,7 @@ impl World {
         }
     }
 
-    pub(crate) fn set_replicas(&mut self, to: u32, seen: Seen) {
+    pub(crate) fn set_replicas(&mut self, to: u32, seen: ObservationStamp) {
         let version = self.next_version();
         match &mut self.stateful_set {
             None => {

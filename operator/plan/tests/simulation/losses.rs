@@ -7,7 +7,7 @@ use zke_plan::{
 };
 
 use crate::pods::Pod;
-use crate::world::{NODE_LOST_AFTER, Seen, TICK, World};
+use crate::world::{NODE_LOST_AFTER, ObservationStamp, TICK, World};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outage {
@@ -134,7 +134,7 @@ impl World {
     }
 
     /// Checks the choice of a survivor: the old ensemble can never commit again, and no disk has a newer log.
-    pub(crate) fn assert_may_recover(&self, old_id: EnsembleId, survivor: MemberId, seen: Seen) {
+    pub(crate) fn assert_may_recover(&self, old_id: EnsembleId, survivor: MemberId, seen: ObservationStamp) {
         assert!(self.consent.is_some(), "recovered without consent");
         let old = &self.ensembles[&old_id];
         let disks =

@@ -6,7 +6,7 @@ use zke_plan::{MemberId, PodState, Removal, RemovalBy, Resize, Revision};
 
 use crate::template::Template;
 use crate::volumes::Volume;
-use crate::world::{Seen, World};
+use crate::world::{ObservationStamp, World};
 
 /// A pod is late after this many ticks without being ready.
 const LATE: u32 = 40;
@@ -272,13 +272,13 @@ impl World {
 
     /// Checks that the volume is not deleted with its pod. The operator cannot know of a claim that was deleted after
     /// its observation.
-    fn assert_keeps_its_volume(&self, ordinal: u32, seen: Seen) {
+    fn assert_keeps_its_volume(&self, ordinal: u32, seen: ObservationStamp) {
         let leaving =
             self.volumes.get(&ordinal).is_some_and(|volume| volume.claim.leaving && volume.claim.initialized);
         assert!(!leaving || seen.endings != self.endings, "the volume of {ordinal} is deleted with its pod");
     }
 
-    pub(crate) fn renew_pod(&mut self, ordinal: u32, uid: &str, seen: Seen) {
+    pub(crate) fn renew_pod(&mut self, ordinal: u32, uid: &str, seen: ObservationStamp) {
         self.assert_keeps_its_volume(ordinal, seen);
         // A quorum that has just returned has not made any pod ready yet, so the operator could not have observed it.
         let had_quorum = self.has_quorum() && seen.settled;
@@ -295,7 +295,7 @@ impl World {
         }
     }
 
-    pub(crate) fn remove_pod(&mut self, removal: &Removal, by: RemovalBy, seen: Seen) {
+    pub(crate) fn remove_pod(&mut self, removal: &Removal, by: RemovalBy, seen: ObservationStamp) {
         let ordinal = removal.ordinal;
         self.assert_keeps_its_volume(ordinal, seen);
         let Some(volume) = self.volumes.get(&ordinal) else { return };

@@ -95,7 +95,7 @@ pub struct Status {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Seen {
+pub struct ObservationStamp {
     pub(crate) stateful_set_version: u64,
     pub(crate) endings: u64,
     pub(crate) ticks: u64,
@@ -219,7 +219,7 @@ impl World {
 
     // ------ the operator's observations
 
-    pub fn observe(&mut self) -> (Observed, Seen) {
+    pub fn observe(&mut self) -> (Observed, ObservationStamp) {
         self.looks += 1;
         let faults = self.faults;
         let random = &mut self.random;
@@ -277,7 +277,10 @@ impl World {
         self.fault_clocks.note(&mut observed, TICK * self.ticks as u32);
         let stateful_set_version = self.stateful_set.as_ref().map_or(0, |set| set.version);
         let settled = observed.pods.values().any(|pod| pod.state == PodState::Settled);
-        (observed, Seen { stateful_set_version, endings: self.endings, ticks: self.ticks, settled })
+        (
+            observed,
+            ObservationStamp { stateful_set_version, endings: self.endings, ticks: self.ticks, settled },
+        )
     }
 
     /// Returns the claims as the operator sees them. They show the archive only while the ensemble may still have to be

@@ -16,7 +16,7 @@ const FLOOD: usize = 300;
 
 /// How much a connection of the flood sends.
 #[derive(Clone, Copy, Debug)]
-enum Says {
+enum FloodPayload {
     Nothing,
     /// The start of a TLS record.
     Half,
@@ -26,19 +26,19 @@ enum Says {
     Preface,
 }
 
-async fn open(server: SocketAddr, ca: &Ca, says: Says) -> Box<dyn Send> {
+async fn open(server: SocketAddr, ca: &Ca, says: FloodPayload) -> Box<dyn Send> {
     let socket = TcpSocket::new_v4().unwrap();
     // Use a different network from that of the valid caller.
     socket.bind("127.0.0.2:0".parse().unwrap()).unwrap();
     let mut tcp = socket.connect(server).await.unwrap();
-    if let Says::Nothing | Says::Half = says {
-        let bytes: &[u8] = if let Says::Half = says { b"\x16\x03\x01\x02\x00\x01" } else { b"" };
+    if let FloodPayload::Nothing | FloodPayload::Half = says {
+        let bytes: &[u8] = if let FloodPayload::Half = says { b"\x16\x03\x01\x02\x00\x01" } else { b"" };
         tcp.write_all(bytes).await.unwrap();
         return Box::new(tcp);
     }
     let connector = TlsConnector::from(Arc::new(ca.identity(OPERATOR).config(POD_0.to_owned()).unwrap()));
     let mut tls = connector.connect(ServerName::try_from("zkd").unwrap(), tcp).await.unwrap();
-    if let Says::Preface = says {
+    if let FloodPayload::Preface = says {
         // An empty SETTINGS frame, which the protocol requires.
         let settings = b"\0\0\0\x04\0\0\0\0\0";
         tls.write_all(&[&PREFACE[..], settings].concat()).await.unwrap();
@@ -52,7 +52,7 @@ async fn idle_connections_do_not_block_a_valid_caller() {
     let ca = Ca::new();
     let server = serve_as(&ca, &[POD_0]).await;
     let early = connect(&server, POD_0, &ca.identity(OPERATOR)).await.unwrap();
-    for says in [Says::Nothing, Says::Half, Says::Tls, Says::Preface] {
+    for says in [FloodPayload::Nothing, FloodPayload::Half, FloodPayload::Tls, FloodPayload::Preface] {
         let mut flood = Vec::new();
         for _ in 0..FLOOD {
             flood.push(open(server.parse().unwrap(), &ca, says).await);

@@ -6,7 +6,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use zke_tree::MemberId;
 
-use super::{Ballot, Charter, Question, Record};
+use super::{Ballot, FoundingRequest, InitialConfig, Record};
 use crate::codec::{Decoded, Decoder, put_blob, put_ensemble, put_nodes};
 use crate::probe::ProbeAnswer;
 
@@ -14,7 +14,7 @@ const STATUS: u8 = 1;
 const PROMISE: u8 = 2;
 const AGREE: u8 = 3;
 
-/// The answer to a [`Question`]: the state of the server after it has applied or refused the request.
+/// The answer to a [`FoundingRequest`]: the state of the server after it has applied or refused the request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Answer {
     pub disk: ProbeAnswer,
@@ -25,30 +25,30 @@ pub(crate) struct Answer {
     pub record: Record,
 }
 
-impl Question {
+impl FoundingRequest {
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
         match self {
-            Question::Status => out.put_u8(STATUS),
-            Question::Promise(ballot) => {
+            FoundingRequest::Status => out.put_u8(STATUS),
+            FoundingRequest::Promise(ballot) => {
                 out.put_u8(PROMISE);
                 put_ballot(&mut out, *ballot);
             }
-            Question::Agree(ballot, charter) => {
+            FoundingRequest::Agree(ballot, initial_config) => {
                 out.put_u8(AGREE);
                 put_ballot(&mut out, *ballot);
-                put_charter(&mut out, charter);
+                put_initial_config(&mut out, initial_config);
             }
         }
         out.freeze()
     }
 
-    pub fn decode(bytes: Bytes) -> Decoded<Question> {
+    pub fn decode(bytes: Bytes) -> Decoded<FoundingRequest> {
         let mut decoder = Decoder::new(bytes, "a first-start request");
         let question = match decoder.u8()? {
-            STATUS => Question::Status,
-            PROMISE => Question::Promise(ballot(&mut decoder)?),
-            AGREE => Question::Agree(ballot(&mut decoder)?, charter(&mut decoder)?),
+            STATUS => FoundingRequest::Status,
+            PROMISE => FoundingRequest::Promise(ballot(&mut decoder)?),
+            AGREE => FoundingRequest::Agree(ballot(&mut decoder)?, initial_config(&mut decoder)?),
             _ => return Err(decoder.wrong()),
         };
         decoder.end()?;
@@ -88,9 +88,9 @@ impl Record {
         put_ensemble(&mut out, self.met);
         put_ballot(&mut out, self.promised);
         out.put_u8(self.agreed.is_some().into());
-        if let Some((ballot, charter)) = &self.agreed {
+        if let Some((ballot, initial_config)) = &self.agreed {
             put_ballot(&mut out, *ballot);
-            put_charter(&mut out, charter);
+            put_initial_config(&mut out, initial_config);
         }
         out.freeze()
     }
@@ -107,7 +107,7 @@ impl Record {
             member: MemberId(decoder.u64()?),
             met: decoder.ensemble()?,
             promised: ballot(decoder)?,
-            agreed: if decoder.bool()? { Some((ballot(decoder)?, charter(decoder)?)) } else { None },
+            agreed: if decoder.bool()? { Some((ballot(decoder)?, initial_config(decoder)?)) } else { None },
         })
     }
 }
@@ -121,13 +121,13 @@ fn ballot(decoder: &mut Decoder) -> Decoded<Ballot> {
     Ok(Ballot { round: decoder.u64()?, by: MemberId(decoder.u64()?) })
 }
 
-fn put_charter(out: &mut BytesMut, charter: &Charter) {
-    put_ensemble(out, Some(charter.ensemble));
-    put_nodes(out, &charter.voters.iter().map(|(id, node)| (&id.0, node)).collect::<Vec<_>>());
+fn put_initial_config(out: &mut BytesMut, initial_config: &InitialConfig) {
+    put_ensemble(out, Some(initial_config.ensemble));
+    put_nodes(out, &initial_config.voters.iter().map(|(id, node)| (&id.0, node)).collect::<Vec<_>>());
 }
 
-fn charter(decoder: &mut Decoder) -> Decoded<Charter> {
+fn initial_config(decoder: &mut Decoder) -> Decoded<InitialConfig> {
     let ensemble = decoder.ensemble()?.ok_or_else(|| decoder.wrong())?;
     let voters = decoder.nodes()?.into_iter().map(|(id, node)| (MemberId(id), node)).collect();
-    Ok(Charter { ensemble, voters })
+    Ok(InitialConfig { ensemble, voters })
 }

@@ -17,14 +17,14 @@ fn member(server: usize) -> MemberId {
 fn a_founding_record_keeps_its_highest_promise_and_ignores_lower_ballots() {
     let mut record = Record::new(member(1));
     let [first, second, third] = [1, 2, 3].map(|round| Ballot { round, by: member(2) });
-    let charter = Charter { ensemble: RANDOM, voters: BTreeMap::from([(member(2), node(2))]) };
-    record.apply(&Question::Promise(second));
-    record.apply(&Question::Promise(first));
-    record.apply(&Question::Agree(first, charter.clone()));
+    let initial_config = InitialConfig { ensemble: RANDOM, voters: BTreeMap::from([(member(2), node(2))]) };
+    record.apply(&FoundingRequest::Promise(second));
+    record.apply(&FoundingRequest::Promise(first));
+    record.apply(&FoundingRequest::Agree(first, initial_config.clone()));
     assert_eq!((record.promised, &record.agreed), (second, &None));
-    record.apply(&Question::Agree(second, charter.clone()));
-    record.apply(&Question::Promise(third));
-    assert_eq!((record.promised, &record.agreed), (third, &Some((second, charter))));
+    record.apply(&FoundingRequest::Agree(second, initial_config.clone()));
+    record.apply(&FoundingRequest::Promise(third));
+    assert_eq!((record.promised, &record.agreed), (third, &Some((second, initial_config))));
     assert_eq!(Record::decode(record.encode()).expect("own encoding"), record);
     // A replacement disk records only that there was an ensemble.
     let renewed = record.of(member(7));
@@ -34,9 +34,13 @@ fn a_founding_record_keeps_its_highest_promise_and_ignores_lower_ballots() {
 #[test]
 fn questions_survive_their_encoding() {
     let ballot = Ballot { round: 3, by: member(1) };
-    let charter = Charter { ensemble: RANDOM, voters: BTreeMap::from([(member(1), node(1))]) };
-    for question in [Question::Status, Question::Promise(ballot), Question::Agree(ballot, charter)] {
-        assert_eq!(Question::decode(question.encode()).expect("own encoding"), question);
+    let initial_config = InitialConfig { ensemble: RANDOM, voters: BTreeMap::from([(member(1), node(1))]) };
+    for question in [
+        FoundingRequest::Status,
+        FoundingRequest::Promise(ballot),
+        FoundingRequest::Agree(ballot, initial_config),
+    ] {
+        assert_eq!(FoundingRequest::decode(question.encode()).expect("own encoding"), question);
     }
 }
 
@@ -56,7 +60,7 @@ fn decided(servers: &str, has_waited: bool) -> String {
         if kind == '-' { Err("no answer".to_owned()) } else { Ok(answer) }
     };
     let listed: Vec<_> =
-        (1..=servers.len()).map(|server| Listed { node: node(server), votes: true }).collect();
+        (1..=servers.len()).map(|server| InitialServer { node: node(server), votes: true }).collect();
     let answers: Vec<_> = (1..).zip(servers.chars()).map(answer).collect();
     match decide(&listed, "server.1", &answers, has_waited) {
         Decision::Found { turn } => format!("found, turn {turn}"),
@@ -85,19 +89,19 @@ struct Network {
     records: Vec<Record>,
     attempts: Vec<Option<Attempt>>,
     flying: Vec<Message>,
-    founded: Vec<Charter>,
+    founded: Vec<InitialConfig>,
 }
 
 #[derive(Clone)]
 struct Attempt {
     ballot: Ballot,
-    charter: Option<Charter>,
+    initial_config: Option<InitialConfig>,
     replies: BTreeMap<usize, Record>,
 }
 
 #[derive(Clone)]
 enum Message {
-    Asks { from: usize, to: usize, question: Question },
+    Asks { from: usize, to: usize, question: FoundingRequest },
     Answers { from: usize, to: usize, ballot: Ballot, record: Record },
 }
 
@@ -113,13 +117,13 @@ impl Network {
 
     fn begin(&mut self, by: usize) {
         let ballot = Ballot { round: self.records[by].promised.round + 1, by: member(by) };
-        self.attempts[by] = Some(Attempt { ballot, charter: None, replies: BTreeMap::new() });
-        self.ask(by, &Question::Promise(ballot));
+        self.attempts[by] = Some(Attempt { ballot, initial_config: None, replies: BTreeMap::new() });
+        self.ask(by, &FoundingRequest::Promise(ballot));
     }
 
     /// Sends a question. The disk of the asking server answers first: that message cannot be lost, and the promise on
     /// that disk makes the server's attempt numbers unique.
-    fn ask(&mut self, by: usize, question: &Question) {
+    fn ask(&mut self, by: usize, question: &FoundingRequest) {
         let others = (0..self.records.len()).filter(|to| *to != by);
         self.flying.extend(others.map(|to| Message::Asks { from: by, to, question: question.clone() }));
         self.records[by].apply(question);
@@ -133,7 +137,9 @@ impl Network {
         match message {
             Message::Asks { from, to, question } => {
                 self.records[to].apply(&question);
-                let (Question::Promise(ballot) | Question::Agree(ballot, _)) = question else { return };
+                let (FoundingRequest::Promise(ballot) | FoundingRequest::Agree(ballot, _)) = question else {
+                    return;
+                };
                 let record = self.records[to].clone();
                 self.flying.push(Message::Answers { from: to, to: from, ballot, record });
             }
@@ -152,15 +158,17 @@ impl Network {
         let Some(attempt) = self.attempts[by].as_mut() else { return };
         let replies: Vec<_> =
             attempt.replies.iter().map(|(server, record)| (node(*server), record.clone())).collect();
-        match &attempt.charter {
+        match &attempt.initial_config {
             None => {
-                let Some(charter) = charter(servers, attempt.ballot, &replies, RANDOM) else { return };
-                attempt.charter = Some(charter.clone());
-                let question = Question::Agree(attempt.ballot, charter);
+                let Some(initial_config) = initial_config(servers, attempt.ballot, &replies, RANDOM) else {
+                    return;
+                };
+                attempt.initial_config = Some(initial_config.clone());
+                let question = FoundingRequest::Agree(attempt.ballot, initial_config);
                 self.ask(by, &question);
             }
-            Some(charter) if is_agreed(servers, attempt.ballot, &replies) => {
-                self.founded.push(charter.clone());
+            Some(initial_config) if is_agreed(servers, attempt.ballot, &replies) => {
+                self.founded.push(initial_config.clone());
                 self.attempts[by] = None;
             }
             Some(_) => {}
@@ -211,6 +219,6 @@ proptest! {
         prop_assert!(!network.founded.is_empty(), "nobody is missing");
         let first = &network.founded[0];
         prop_assert!(is_majority(first.voters.len(), servers));
-        prop_assert!(network.founded.iter().all(|charter| charter == first), "{:?}", network.founded);
+        prop_assert!(network.founded.iter().all(|initial_config| initial_config == first), "{:?}", network.founded);
     }
 }

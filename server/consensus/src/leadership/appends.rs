@@ -59,8 +59,8 @@ impl<R: AsyncRuntime> Leadership<R> {
             }
         };
         let (encoded, refused) = self.without_growth(term, encoded).await.map_err(io::Error::other)?;
-        let (completion, fate) = Completion::channel();
-        let fates = {
+        let (completion, append_result) = Completion::channel();
+        let append_results = {
             let mut state = self.state.lock();
             let Some(state) = state.as_mut().filter(|state| state.term == term && !state.holding) else {
                 return Ok(None);
@@ -68,13 +68,13 @@ impl<R: AsyncRuntime> Leadership<R> {
             match state.sequencer.offer(origin, span.0, span.1) {
                 Verdict::Drop => return Ok(None),
                 Verdict::ResumeAt(next) => return Ok(Some(next)),
-                Verdict::Append => state.fates.clone(),
+                Verdict::Append => state.append_results.clone(),
             }
         };
         self.space.count_refused(refused);
         let stamped = Proposal::stamp(&encoded, self.now(), self.core.options.settings);
-        // From here on, the fate has to be resolved: a dropped completion counts as refused.
-        let queued = fates.send((origin, fate)).await.is_ok();
+        // From here on, the result has to be awaited: a dropped completion counts as refused.
+        let queued = append_results.send((origin, append_result)).await.is_ok();
         let stamped = stamped.map_err(io::Error::other)?;
         if queued {
             let write = self.core.raft.write(Payload(stamped));
@@ -89,10 +89,10 @@ impl<R: AsyncRuntime> Leadership<R> {
     pub(super) async fn await_append_results(
         self: Arc<Self>,
         term: u64,
-        mut fates: mpsc::Receiver<(Origin, AppendResult<R>)>,
+        mut append_results: mpsc::Receiver<(Origin, AppendResult<R>)>,
     ) {
-        while let Some((origin, fate)) = fates.recv().await {
-            let appended = matches!(fate.await, Ok(Ok(_)));
+        while let Some((origin, append_result)) = append_results.recv().await {
+            let appended = matches!(append_result.await, Ok(Ok(_)));
             if !appended {
                 R::sleep(REFUSAL_PAUSE).await;
             }

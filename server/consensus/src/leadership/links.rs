@@ -163,7 +163,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             Verdict::Alike => Vec::new(),
             Verdict::Unclear => {
                 self.disagreements.fetch_add(1, Relaxed);
-                let told = &state.agreement.told[&seen.index];
+                let told = &state.agreement.reports[&seen.index];
                 tracing::error!(?told, "the members' state digests differ, and no digest has a majority yet");
                 Vec::new()
             }

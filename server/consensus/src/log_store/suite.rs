@@ -98,14 +98,14 @@ fn store<L: LogDriver>(log: &mut LogStore<L>) -> &mut impl RaftLogStorage<Config
 }
 
 impl<L: LogDriver> RaftLogStorage<Config> for PendingSnapshot<L> {
-    type LogReader = BegunView<L>;
+    type LogReader = OffsetView<L>;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Config>> {
         store(&mut self.log).get_log_state().await
     }
 
-    async fn get_log_reader(&mut self) -> BegunView<L> {
-        BegunView { view: store(&mut self.log).get_log_reader().await, first: self.first }
+    async fn get_log_reader(&mut self) -> OffsetView<L> {
+        OffsetView { view: store(&mut self.log).get_log_reader().await, first: self.first }
     }
 
     async fn save_vote(&mut self, vote: &RaftVote) -> io::Result<()> {
@@ -139,18 +139,18 @@ impl<L: LogDriver> RaftLogStorage<Config> for PendingSnapshot<L> {
     }
 }
 
-struct BegunView<L: LogDriver> {
+struct OffsetView<L: LogDriver> {
     view: LogView<L>,
     first: u64,
 }
 
-impl<L: LogDriver> BegunView<L> {
+impl<L: LogDriver> OffsetView<L> {
     fn view(&mut self) -> &mut impl RaftLogReader<Config> {
         &mut self.view
     }
 }
 
-impl<L: LogDriver> RaftLogReader<Config> for BegunView<L> {
+impl<L: LogDriver> RaftLogReader<Config> for OffsetView<L> {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,

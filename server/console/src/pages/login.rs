@@ -89,10 +89,10 @@ fn end(context: &RequestContext) {
 
 fn form(context: &RequestContext, fields: &Fields, problem: Option<&Problem>) -> Result<Page, Problem> {
     context.expect_passwords()?;
-    let (mut schemes, known) = (Scheme::ALL.to_vec(), context.console.clients.known());
+    let (mut schemes, auth_config) = (Scheme::ALL.to_vec(), context.console.clients.auth_config());
     schemes.retain(|scheme| match scheme {
-        Scheme::Digest => known.digest == Switch::On,
-        Scheme::Sasl => known.sasl_users.is_some(),
+        Scheme::Digest => auth_config.digest == Switch::On,
+        Scheme::Sasl => auth_config.sasl_users.is_some(),
     });
     let chosen = schemes.iter().find(|scheme| scheme.name() == fields.scheme).or(schemes.first());
     let chosen =

@@ -27,9 +27,9 @@ impl Connection {
         xid: i32,
         scheme: &str,
         auth: &Bytes,
-        known: &AuthConfig,
+        auth_config: &AuthConfig,
     ) -> Result<(), AuthError> {
-        self.add_identity(xid, |identities| identities.add(scheme, auth, known))
+        self.add_identity(xid, |identities| identities.add(scheme, auth, auth_config))
     }
 
     /// Like [`authenticate`](Self::authenticate), for the scheme `key`.
@@ -99,13 +99,13 @@ impl Connection {
         xid: i32,
         token: &[u8],
         options: Option<&SaslOptions>,
-        known: &AuthConfig,
+        auth_config: &AuthConfig,
         refusal: ErrorCode,
         random: &Random,
     ) -> Result<(), SaslError> {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
-        let (Some(options), Some(users)) = (options, &known.sasl_users) else {
+        let (Some(options), Some(users)) = (options, &auth_config.sasl_users) else {
             self.answer_credentials(inner, xid, &Response::Sasl { token: None });
             return Ok(());
         };
@@ -113,7 +113,7 @@ impl Connection {
         let step = inner.sasl.step(token, || fresh_nonce(random), &passwords).and_then(|step| match step {
             Step::Challenge(challenge) => Ok(challenge),
             Step::Authenticated { user, answer } => {
-                match inner.identities.add_sasl(user, &options.super_users, known) {
+                match inner.identities.add_sasl(user, &options.super_users, auth_config) {
                     Ok(()) => Ok(answer),
                     Err(_) => Err(SaslError::Over),
                 }
@@ -151,12 +151,16 @@ impl Connection {
     ///
     /// # Errors
     /// [`AuthError::TooMany`]; the caller ends the connection.
-    pub fn add_first_identities(&self, subject: Option<String>, known: &AuthConfig) -> Result<(), AuthError> {
+    pub fn add_first_identities(
+        &self,
+        subject: Option<String>,
+        auth_config: &AuthConfig,
+    ) -> Result<(), AuthError> {
         let identities = &mut self.inner.lock().identities;
-        if known.skips_acl {
+        if auth_config.skips_acl {
             identities.add_super()?;
         }
-        subject.map_or(Ok(()), |subject| identities.add_certificate(subject, known))
+        subject.map_or(Ok(()), |subject| identities.add_certificate(subject, auth_config))
     }
 
     /// Removes the identities of a disconnected client from the replicated state, where they would stay until its

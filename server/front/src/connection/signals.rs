@@ -34,14 +34,14 @@ pub(super) struct Signals {
 impl Signals {
     /// Raises a signal and wakes the task.
     pub fn raise(&self, signal: Signal) {
-        if self.leave(signal) {
+        if self.set(signal) {
             self.task.wake();
         }
     }
 
     /// Raises a signal for a part that runs after the caller in the same poll of the task. Returns false if it was
     /// already raised.
-    pub fn leave(&self, signal: Signal) -> bool {
+    pub fn set(&self, signal: Signal) -> bool {
         self.raised.fetch_or(signal as u8, AcqRel) & signal as u8 == 0
     }
 
@@ -80,9 +80,9 @@ mod tests {
     use super::*;
 
     #[derive(Default)]
-    struct Wakes(AtomicUsize);
+    struct WakeCounter(AtomicUsize);
 
-    impl Wake for Wakes {
+    impl Wake for WakeCounter {
         fn wake(self: Arc<Self>) {
             self.0.fetch_add(1, Relaxed);
         }
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn a_signal_wakes_the_task_once_until_it_is_taken() {
-        let wakes = Arc::new(Wakes::default());
+        let wakes = Arc::new(WakeCounter::default());
         let waker = Arc::clone(&wakes).into();
         let mut context = Context::from_waker(&waker);
         let signals = Signals::default();
@@ -100,7 +100,7 @@ mod tests {
         signals.raise(Signal::Cut);
         assert_eq!(wakes.0.load(Relaxed), 1);
         assert!(poll(Signal::Cut) && !poll(Signal::Output));
-        assert!(signals.leave(Signal::Output) && !signals.leave(Signal::Output));
+        assert!(signals.set(Signal::Output) && !signals.set(Signal::Output));
         assert!(poll(Signal::Output));
         assert_eq!(wakes.0.load(Relaxed), 1);
         signals.raise(Signal::Progress);

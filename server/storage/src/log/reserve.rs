@@ -31,11 +31,11 @@ pub struct Reserve<D: Disk> {
 struct Shared<D> {
     disk: D,
     segment_bytes: u64,
-    held: Mutex<Held>,
+    held: Mutex<ReserveState>,
 }
 
 #[derive(Default)]
-struct Held {
+struct ReserveState {
     /// The number of existing reserve files.
     count: usize,
     /// Whether a reserve file is being created.
@@ -64,7 +64,7 @@ impl<D: Disk> Reserve<D> {
                 disk.remove(found).map_err(|e| StorageError::io("remove", found, e))?;
             }
         }
-        let held = Mutex::new(Held { count: held, ..Held::default() });
+        let held = Mutex::new(ReserveState { count: held, ..ReserveState::default() });
         Ok(Reserve { shared: Arc::new(Shared { disk, segment_bytes, held }) })
     }
 

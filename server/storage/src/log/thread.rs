@@ -39,8 +39,8 @@ const JOB_BYTES: usize = 128;
 /// itself.
 pub struct LogThread<D: Disk> {
     queue: Arc<Queue>,
-    /// Locked only by the thread that has set [`Waiting::writing`] or, while that flag is not set, by the holder of the
-    /// queue's lock. No thread ever waits for this lock.
+    /// Locked only by the thread that has set [`WriteQueue::writing`] or, while that flag is not set, by the holder
+    /// of the queue's lock. No thread ever waits for this lock.
     writer: Arc<Mutex<Writer<D>>>,
     view: Arc<View<D::File>>,
     thread: Option<JoinHandle<()>>,
@@ -48,7 +48,7 @@ pub struct LogThread<D: Disk> {
 
 #[derive(Default)]
 struct Queue {
-    state: Mutex<Waiting>,
+    state: Mutex<WriteQueue>,
     work: Condvar,
     room: Condvar,
     /// Notified when the log is closed or purged. It is separate from `work`, because a thread that
@@ -57,7 +57,7 @@ struct Queue {
 }
 
 #[derive(Default)]
-struct Waiting {
+struct WriteQueue {
     records: Vec<NumberedRecord>,
     done: Vec<Report>,
     bytes: usize,
@@ -163,19 +163,19 @@ impl<D: Disk> LogThread<D> {
     }
 }
 
-impl Waiting {
+impl WriteQueue {
     fn is_empty(&self) -> bool {
         self.records.is_empty() && self.done.is_empty()
     }
 
     /// Takes all pending operations and marks a write as in progress. The caller must clear that
     /// mark. Returns `None` if there are no operations, or if a write is already in progress.
-    fn take(&mut self) -> Option<Waiting> {
+    fn take(&mut self) -> Option<WriteQueue> {
         if self.writing || self.is_empty() {
             return None;
         }
-        let Waiting { refused, closed, .. } = *self;
-        Some(std::mem::replace(self, Waiting { writing: true, refused, closed, ..Waiting::default() }))
+        let WriteQueue { refused, closed, .. } = *self;
+        Some(std::mem::replace(self, WriteQueue { writing: true, refused, closed, ..WriteQueue::default() }))
     }
 
     fn answer(self, result: Result<(), StorageError>) {
@@ -216,7 +216,7 @@ fn run<D: Disk>(writer: &Mutex<Writer<D>>, view: &View<D::File>, queue: &Queue) 
 /// waiting for space. Otherwise they could not be applied, and no snapshot could free space.
 fn write<D: Disk>(
     writer: &mut Writer<D>,
-    batch: &mut Waiting,
+    batch: &mut WriteQueue,
     view: &View<D::File>,
     queue: &Queue,
 ) -> Result<(), StorageError> {
@@ -287,8 +287,10 @@ struct AnswerPendingOnDrop<'a>(&'a Queue);
 
 impl Drop for AnswerPendingOnDrop<'_> {
     fn drop(&mut self) {
-        let rest =
-            std::mem::replace(&mut *self.0.state.lock(), Waiting { refused: true, ..Waiting::default() });
+        let rest = std::mem::replace(
+            &mut *self.0.state.lock(),
+            WriteQueue { refused: true, ..WriteQueue::default() },
+        );
         self.0.room.notify_all();
         rest.answer(Err(StorageError::Poisoned));
     }

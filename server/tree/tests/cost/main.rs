@@ -78,7 +78,7 @@ fn no_request_costs_more_than_its_bounds() {
 #[ignore = "prints the worst of many; best alone on the machine and optimized"]
 fn report() {
     let first = std::env::var("ZKE_COST_SEED").map_or(0, |seed| seed.parse().expect("a number"));
-    let mut worst: BTreeMap<&str, Worst> = BTreeMap::new();
+    let mut worst: BTreeMap<&str, WorstCase> = BTreeMap::new();
     for seed in first..first + 5 {
         try_all(seed, 3_000, 40, &mut |request, cost, ns_per_byte| {
             let worst = worst.entry(request.kind).or_default();
@@ -104,7 +104,7 @@ fn report() {
 }
 
 #[derive(Default)]
-struct Worst {
+struct WorstCase {
     tried: usize,
     beyond: usize,
     ns: u64,
@@ -113,7 +113,7 @@ struct Worst {
     log: f64,
 }
 
-impl fmt::Display for Worst {
+impl fmt::Display for WorstCase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { tried, beyond, ns, ns_per_byte, memory, log } = self;
         let ms = *ns as f64 / 1e6;

@@ -11,13 +11,13 @@ use zke_wire::{Acl, Id, perms};
 
 pub struct Request {
     pub kind: &'static str,
-    pub what: What,
+    pub what: Workload,
     /// Whether the client has the maximum number of identities.
     pub proved: bool,
 }
 
 #[derive(Debug)]
-pub enum What {
+pub enum Workload {
     Write(WriteOp),
     /// Creates a session with this many ephemeral nodes, and measures its end.
     Close {
@@ -88,26 +88,28 @@ pub fn random(kind: &'static str, size: usize, random: &mut StdRng) -> Request {
     let proved = random.random_ratio(1, 3);
     let many = random.random_range(1..=size);
     let what = match kind {
-        "create" => What::Write(create(random, size)),
-        "createContainer" => What::Write(WriteOp::CreateContainer {
+        "create" => Workload::Write(create(random, size)),
+        "createContainer" => Workload::Write(WriteOp::CreateContainer {
             path: new_path(random),
             data: None,
             acl: acl(random, size),
             flags: 4,
         }),
-        "createTTL" => What::Write(WriteOp::CreateTtl {
+        "createTTL" => Workload::Write(WriteOp::CreateTtl {
             path: new_path(random),
             data: data(random, size),
             acl: acl(random, size),
             flags: 5,
             ttl_ms: 1_000,
         }),
-        "delete" => What::Write(delete(random, size)),
-        "setData" => What::Write(set_data(random, size)),
-        "setACL" => {
-            What::Write(WriteOp::SetAcl { path: listed(random, size), acl: acl(random, size), version: -1 })
-        }
-        "reconfig" => What::Write(WriteOp::Reconfig(Reconfig {
+        "delete" => Workload::Write(delete(random, size)),
+        "setData" => Workload::Write(set_data(random, size)),
+        "setACL" => Workload::Write(WriteOp::SetAcl {
+            path: listed(random, size),
+            acl: acl(random, size),
+            version: -1,
+        }),
+        "reconfig" => Workload::Write(WriteOp::Reconfig(Reconfig {
             joining: None,
             leaving: None,
             new_members: Some((0..many).map(|id| format!("server.{id}=host-{id}:1:2;3,")).collect()),
@@ -147,7 +149,7 @@ pub fn random(kind: &'static str, size: usize, random: &mut StdRng) -> Request {
                 flags: 1,
                 with_stat: false,
             };
-            What::Write(WriteOp::Multi { ops: (0..many).map(create).chain([failing()]).collect() })
+            Workload::Write(WriteOp::Multi { ops: (0..many).map(create).chain([failing()]).collect() })
         }
         "multi that fails on large data" => {
             let paths = (0..LARGE_NODES).map(|number| format!("/large-{number}")).chain([LIMITS.to_owned()]);
@@ -159,18 +161,18 @@ pub fn random(kind: &'static str, size: usize, random: &mut StdRng) -> Request {
                     WriteOp::SetData { path, data: None, version: -1 }
                 }
             };
-            What::Write(WriteOp::Multi { ops: paths.map(change).chain([failing()]).collect() })
+            Workload::Write(WriteOp::Multi { ops: paths.map(change).chain([failing()]).collect() })
         }
-        "closeSession" => What::Close { ephemerals: many },
-        "getData" => What::GetData(path(random, size)),
-        "getACL" => What::GetAcl(path(random, size)),
-        "getChildren" if random.random() => What::GetChildren(VERY_WIDE.to_owned()),
-        "getChildren" => What::GetChildren(path(random, size)),
-        "multiRead" => What::MultiRead((0..many).map(|_| listed(random, size)).collect()),
-        "getAllChildrenNumber" => What::CountBelow(path(random, size)),
-        "getEphemerals" => What::GetEphemerals("/nothing".to_owned()),
-        "setWatches" => What::SetWatches((0..many).map(|_| path(random, size)).collect()),
-        "addWatch" => What::Watch(path(random, size)),
+        "closeSession" => Workload::Close { ephemerals: many },
+        "getData" => Workload::GetData(path(random, size)),
+        "getACL" => Workload::GetAcl(path(random, size)),
+        "getChildren" if random.random() => Workload::GetChildren(VERY_WIDE.to_owned()),
+        "getChildren" => Workload::GetChildren(path(random, size)),
+        "multiRead" => Workload::MultiRead((0..many).map(|_| listed(random, size)).collect()),
+        "getAllChildrenNumber" => Workload::CountBelow(path(random, size)),
+        "getEphemerals" => Workload::GetEphemerals("/nothing".to_owned()),
+        "setWatches" => Workload::SetWatches((0..many).map(|_| path(random, size)).collect()),
+        "addWatch" => Workload::Watch(path(random, size)),
         other => panic!("no request is called {other}"),
     };
     Request { kind, what, proved }
@@ -190,8 +192,8 @@ pub fn watched(number: usize) -> String {
     format!("{WATCHED}/{number}")
 }
 
-fn multi(len: usize, op: impl FnMut(usize) -> WriteOp) -> What {
-    What::Write(WriteOp::Multi { ops: (0..len).map(op).collect() })
+fn multi(len: usize, op: impl FnMut(usize) -> WriteOp) -> Workload {
+    Workload::Write(WriteOp::Multi { ops: (0..len).map(op).collect() })
 }
 
 fn failing() -> WriteOp {

@@ -9,7 +9,9 @@ use zke_tree::{
 use zke_wire::{Acl, Id, SessionId, Zxid};
 
 use crate::ALLOCATOR;
-use crate::requests::{LARGE_NODES, LIMITS, Request, VERY_WIDE, WATCHED, What, address, auth, deep, watched};
+use crate::requests::{
+    LARGE_NODES, LIMITS, Request, VERY_WIDE, WATCHED, Workload, address, auth, deep, watched,
+};
 
 /// The cost of one request.
 #[derive(Debug, Default)]
@@ -102,7 +104,7 @@ impl Scene {
             };
             Request {
                 kind: "",
-                what: What::Write(WriteOp::Multi { ops: (0..500).map(create).collect() }),
+                what: Workload::Write(WriteOp::Multi { ops: (0..500).map(create).collect() }),
                 proved: false,
             }
         };
@@ -113,12 +115,12 @@ impl Scene {
     pub fn cost_of(&mut self, request: &Request) -> Cost {
         let identities = if request.proved { self.proved.clone() } else { self.plain.clone() };
         match &request.what {
-            What::Write(op) => {
+            Workload::Write(op) => {
                 let mut op = op.clone();
                 op.empty_invalid_lists(&identities);
                 self.write(Command::Client { session: SESSION, attach_epoch: 0, identities, op })
             }
-            What::Close { ephemerals } => self.close(*ephemerals),
+            Workload::Close { ephemerals } => self.close(*ephemerals),
             read => self.read(read, &identities),
         }
     }
@@ -207,7 +209,7 @@ impl Scene {
         Cost { paid_bytes, proved_bytes, log_bytes, allocated_bytes, ns }
     }
 
-    fn read(&mut self, read: &What, identities: &[Id]) -> Cost {
+    fn read(&mut self, read: &Workload, identities: &[Id]) -> Cost {
         let (state, watches) = (&self.state, &mut self.watches);
         let (mut bytes, mut ns) = (0, 0);
         let allocated_bytes = allocated(|| {
@@ -218,28 +220,28 @@ impl Scene {
 }
 
 /// Returns the size of the request and the reply together.
-fn answer(state: &State, watches: &mut WatchTable<usize>, read: &What, identities: &[Id]) -> usize {
+fn answer(state: &State, watches: &mut WatchTable<usize>, read: &Workload, identities: &[Id]) -> usize {
     /// The size of the headers and a stat.
     const FIXED_BYTES: usize = 100;
     const WATCHER: usize = usize::MAX;
     FIXED_BYTES
         + match read {
-            What::GetData(path) => {
+            Workload::GetData(path) => {
                 path.len() + state.data(path, identities).map_or(0, |(data, _)| data.map_or(0, <[u8]>::len))
             }
-            What::GetAcl(path) => {
+            Workload::GetAcl(path) => {
                 let entry_bytes = |entry: &Acl| 12 + entry.id.scheme.len() + entry.id.id.len();
                 let acl = state.get_acl(path, identities);
                 path.len() + acl.map_or(0, |(acl, _)| acl.iter().map(entry_bytes).sum())
             }
-            What::GetChildren(path) => {
+            Workload::GetChildren(path) => {
                 let copied = match state.children(path, identities) {
                     Ok((Children::Few(names), _)) if names.len() < VERY_MANY => names,
                     _ => Vec::new(),
                 };
                 path.len() + copied.iter().map(|name| 4 + name.len()).sum::<usize>()
             }
-            What::MultiRead(paths) => {
+            Workload::MultiRead(paths) => {
                 let reads = state.reads_of(identities);
                 let read = |path: &String| {
                     let data = reads.data(path).map_or(0, |(data, _)| data.map_or(0, <[u8]>::len));
@@ -248,27 +250,27 @@ fn answer(state: &State, watches: &mut WatchTable<usize>, read: &What, identitie
                 };
                 paths.iter().map(read).sum()
             }
-            What::CountBelow(path) => {
+            Workload::CountBelow(path) => {
                 let _ = state.all_children_number(path, identities);
                 path.len()
             }
-            What::GetEphemerals(prefix) => {
+            Workload::GetEphemerals(prefix) => {
                 prefix.len() + state.ephemerals(SESSION, prefix).iter().map(String::len).sum::<usize>()
             }
-            What::SetWatches(paths) => {
+            Workload::SetWatches(paths) => {
                 let missed =
                     Missed::since(state, Zxid(0), paths.clone(), paths.clone(), paths.clone(), identities);
                 watches.arm_all(&missed, WATCHER);
                 watches.remove_watcher(WATCHER);
                 3 * paths.iter().map(|path| 4 + path.len()).sum::<usize>()
             }
-            What::Watch(path) => {
+            Workload::Watch(path) => {
                 watches.arm_recursive(path, WATCHER);
                 assert!(watches.is_armed(path, WatchKind::PersistentRecursive, WATCHER));
                 watches.disarm(path, WatchKind::Any, WATCHER);
                 path.len()
             }
-            What::Write(_) | What::Close { .. } => panic!("no read: {read:?}"),
+            Workload::Write(_) | Workload::Close { .. } => panic!("no read: {read:?}"),
         }
 }
 

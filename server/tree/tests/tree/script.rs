@@ -53,7 +53,7 @@ fn scripts() {
 
 /// Returns the script with the actual output of its commands.
 fn run(script: &str) -> String {
-    let mut player = Player::new();
+    let mut player = ScriptRunner::new();
     let blocks = script.trim_end().split("\n\n").map(|block| {
         let commands = block.split("\n----").next().unwrap_or_default();
         let mut output = String::new();
@@ -70,7 +70,7 @@ fn run(script: &str) -> String {
     blocks.collect::<Vec<_>>().join("\n\n") + "\n"
 }
 
-struct Player {
+struct ScriptRunner {
     ensemble: Ensemble,
     watches: WatchTable<char>,
     clients: BTreeMap<char, Client>,
@@ -82,7 +82,7 @@ struct Client {
     identities: Vec<Id>,
 }
 
-impl Player {
+impl ScriptRunner {
     fn new() -> Self {
         Self { ensemble: Ensemble::new(), watches: WatchTable::new(), clients: BTreeMap::new() }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::runtime::Handle;
 use tonic::Status;
-use zke_admin::insight::Question;
+use zke_admin::insight::InsightQuery;
 use zke_admin::v1::CloseConnectionsRequest;
 
 use crate::daemon::Daemon;
@@ -19,7 +19,7 @@ pub(crate) struct Front {
 
 impl Front {
     pub(super) async fn inspect(&self, word: &str) -> Result<String, Status> {
-        let question = Question::of_word(word.as_bytes());
+        let question = InsightQuery::of_word(word.as_bytes());
         let question = question.ok_or_else(|| Status::unimplemented("unknown question: update zkd"))?;
         let daemon = Arc::clone(&self.daemon);
         self.run(async move { insight::answer(&daemon, question, Caller::Administrator).await }).await

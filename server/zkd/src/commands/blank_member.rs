@@ -51,7 +51,7 @@ pub struct BlankMember {
 }
 
 /// The part of the request that depends on the archive.
-pub struct Sent {
+pub struct ArchiveParams {
     /// Checksum of the archive; empty if it is not known yet.
     pub sha256: String,
     pub sessions: OldSessions,
@@ -63,7 +63,7 @@ impl BlankMember {
     /// with the data.
     pub fn fill(
         &self,
-        sent: Sent,
+        sent: ArchiveParams,
         write: impl FnOnce(&mut Chunks) -> io::Result<()> + Send + 'static,
     ) -> Outcome<String> {
         let (Some(ensemble), Some(member), Some(pod), Some(peer_address)) =

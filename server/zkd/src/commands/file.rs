@@ -7,7 +7,7 @@ use std::path::Path;
 use zke_storage::{ArchiveError, ArchiveHeader, ArchiveReader};
 
 use super::report::{Artifact, Failure, Outcome, Reason, Report};
-use crate::checksum::Hashing;
+use crate::checksum::ChecksumReader;
 
 /// Large enough to read a network volume at full speed.
 const BUFFER_BYTES: usize = 1 << 20;
@@ -48,7 +48,7 @@ pub fn verify(path: &Path, sha256: Option<&str>) -> Outcome<Verified> {
 }
 
 pub(super) fn verify_stream(source: impl Read, name: &str, sha256: Option<&str>) -> Outcome<Verified> {
-    let mut hashing = Hashing::new(source);
+    let mut hashing = ChecksumReader::new(source);
     let verified = ArchiveReader::open(&mut hashing, name).and_then(ArchiveReader::verify);
     let header = verified.map_err(|error| because(&error))?;
     let (found, size_bytes) = hashing.finish();

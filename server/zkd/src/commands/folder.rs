@@ -42,8 +42,8 @@ impl<D: Disk> Folder<D> {
         }
     }
 
-    /// Begins an archive. It exists only after [`Written::publish`] has returned.
-    pub fn begin(&self, name: &str, header: &ArchiveHeader) -> Outcome<Unfinished<D>> {
+    /// Begins an archive. It exists only after [`UnverifiedArchive::publish`] has returned.
+    pub fn begin(&self, name: &str, header: &ArchiveHeader) -> Outcome<PartialArchive<D>> {
         let unfinished = format!("{}.tmp", archive_name(name));
         match self.disk.remove(&unfinished) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -58,7 +58,7 @@ impl<D: Disk> Folder<D> {
         let sink = Sink { file, at: 0, unsynced: 0 };
         let writer = ArchiveWriter::create(sink, header);
         let writer = writer.map_err(|error| Failure::io(format_args!("write {unfinished}"), &error))?;
-        Ok(Unfinished { writer, guard, name: name.to_owned() })
+        Ok(PartialArchive { writer, guard, name: name.to_owned() })
     }
 
     fn verify(&self, file: &str, sha256: Option<&str>) -> Outcome<Verified> {
@@ -101,34 +101,34 @@ pub(super) fn manifest_name(name: &str) -> String {
 }
 
 /// An archive that is being written. It is deleted on drop.
-pub struct Unfinished<D: Disk> {
+pub struct PartialArchive<D: Disk> {
     writer: ArchiveWriter<Sink<D::File>>,
     guard: Guard<D>,
     name: String,
 }
 
-impl<D: Disk> Unfinished<D> {
+impl<D: Disk> PartialArchive<D> {
     /// Appends data to the archive.
     pub fn write(&mut self, data: &[u8]) -> Outcome<()> {
         self.writer.write_all(data).map_err(|error| self.guard.failed("write", &error))
     }
 
     /// Makes the complete content durable, still under its temporary name.
-    pub fn close(self) -> Outcome<Written<D>> {
-        let Unfinished { writer, guard, name } = self;
+    pub fn close(self) -> Outcome<UnverifiedArchive<D>> {
+        let PartialArchive { writer, guard, name } = self;
         let sink = writer.finish().map_err(|error| guard.failed("write", &error))?;
         sink.file.sync_data().map_err(|error| guard.failed("sync", &error))?;
-        Ok(Written { guard, name })
+        Ok(UnverifiedArchive { guard, name })
     }
 }
 
 /// A durable archive that was not read back yet. It is deleted on drop.
-pub struct Written<D: Disk> {
+pub struct UnverifiedArchive<D: Disk> {
     guard: Guard<D>,
     name: String,
 }
 
-impl<D: Disk> Written<D> {
+impl<D: Disk> UnverifiedArchive<D> {
     /// Returns the temporary name of the file.
     pub fn file(&self) -> &str {
         self.guard.name.as_deref().unwrap_or_default()
@@ -136,7 +136,7 @@ impl<D: Disk> Written<D> {
 
     /// Verifies and renames the archive, then writes the manifest that `manifest` builds from the result.
     pub fn publish(self, manifest: impl FnOnce(&Verified) -> Value) -> Outcome<Verified> {
-        let Written { mut guard, name } = self;
+        let UnverifiedArchive { mut guard, name } = self;
         let folder = Folder { disk: guard.disk.clone() };
         let (archive, unfinished) = (archive_name(&name), guard.name.clone().unwrap_or_default());
         let mut verified = folder.verify(&unfinished, None)?;

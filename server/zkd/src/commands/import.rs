@@ -20,7 +20,7 @@ use zke_zookeeper_files::{
 };
 
 use super::ReportTo;
-use super::blank_member::{BlankMember, Chunks, Sent};
+use super::blank_member::{ArchiveParams, BlankMember, Chunks};
 use super::folder::storage;
 use super::report::{Failure, Outcome, Reason, Report, ZooKeeper};
 use super::restore::{because, expect_empty};
@@ -150,7 +150,7 @@ impl Import {
 
     fn fill_member(&self, state: State, epoch_above: u64) -> Outcome<String> {
         // The archive is generated while it is sent, so its SHA-256 is not known yet. It has internal checksums.
-        let sent = Sent { sha256: String::new(), sessions: OldSessions::Keep, epoch_above };
+        let sent = ArchiveParams { sha256: String::new(), sessions: OldSessions::Keep, epoch_above };
         let filled = self.member.fill(sent, move |out| write_archive(state, out))?;
         Ok(format!("are in the new ensemble: {filled}"))
     }

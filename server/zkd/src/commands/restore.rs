@@ -16,7 +16,7 @@ use zke_storage::RealDisk;
 use zke_tree::EnsembleId;
 
 use super::ReportTo;
-use super::blank_member::{BlankMember, Sent};
+use super::blank_member::{ArchiveParams, BlankMember};
 use super::file::{Verified, verify};
 use super::folder::storage;
 use super::member::chain;
@@ -64,7 +64,7 @@ impl Restore {
 
     fn restore_member(&self, sha256: &str) -> Outcome<String> {
         let file = self.file.clone();
-        let sent = Sent {
+        let sent = ArchiveParams {
             sha256: sha256.to_owned(),
             sessions: OldSessions::End,
             epoch_above: self.member.epoch_above,

@@ -12,7 +12,7 @@ use zke_wire::{FrameDecoder, Host, Listen, Role, Server, ServerId};
 use super::managed::Managed;
 use super::security::{QuorumTls, Security};
 use super::settings::{Setting, Settings};
-use super::{BindRetry, Callers, Config, ConfigError, Ensemble, Listening, Live};
+use super::{BindRetry, Callers, Config, ConfigError, Ensemble, Live, PeerListenConfig};
 
 /// The default of `snapSizeLimitInKb`, in bytes. ZooKeeper's limit is four times as large; ours is lower because the
 /// log is read back at each start.
@@ -138,7 +138,7 @@ fn is_standalone(settings: &Settings, lines: &[Setting]) -> Result<bool, ConfigE
     }
 }
 
-fn take_listening(settings: &mut Settings) -> Result<Listening, ConfigError> {
+fn take_listening(settings: &mut Settings) -> Result<PeerListenConfig, ConfigError> {
     let everywhere = settings.take_as("quorumListenOnAllIPs", Setting::bool)?.unwrap_or(false);
     let retry = settings.take_as("electionPortBindRetry", |setting| {
         let times: i32 =
@@ -149,7 +149,7 @@ fn take_listening(settings: &mut Settings) -> Result<Listening, ConfigError> {
             Err(_) => BindRetry::default(),
         })
     })?;
-    Ok(Listening { everywhere, retry: retry.unwrap_or_default(), callers: Callers::Any })
+    Ok(PeerListenConfig { everywhere, retry: retry.unwrap_or_default(), callers: Callers::Any })
 }
 
 fn refuse_distant_peers(lines: &[Setting], servers: &[Server]) -> Result<(), ConfigError> {

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write as _};
 
-use crate::view::lists::{Listed, Sessions};
+use crate::view::lists::{Listing, Sessions};
 use crate::view::{ClientView, SessionView};
 
 const WRITTEN: &str = "writing to a string cannot fail";
@@ -59,7 +59,7 @@ fn write_dump(text: &mut String, sessions: &Sessions, clients: &[ClientView]) ->
     Ok(())
 }
 
-fn write_cut<T>(text: &mut String, listed: &Listed<T>) -> fmt::Result {
+fn write_cut<T>(text: &mut String, listed: &Listing<T>) -> fmt::Result {
     listed.cut().map_or(Ok(()), |cut| writeln!(text, "{cut}"))
 }
 
@@ -103,8 +103,8 @@ mod tests {
     #[test]
     fn dump_has_the_format_of_a_zookeeper_follower() {
         let sessions = Sessions {
-            timeouts: Listed { entries: vec![(0x1000_0335, 10_000)], taken: 1, total: 1 },
-            ephemerals: Listed {
+            timeouts: Listing { entries: vec![(0x1000_0335, 10_000)], taken: 1, total: 1 },
+            ephemerals: Listing {
                 entries: BTreeMap::from([(0x1000_0335, vec!["/e".to_owned()])]),
                 taken: 1,
                 total: 1,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use crate::view::lists::{Listed, WatchSummary};
+use crate::view::lists::{Listing, WatchSummary};
 
 const WRITTEN: &str = "writing to a string cannot fail";
 
@@ -13,7 +13,7 @@ pub fn wchs(sum: WatchSummary) -> String {
     format!("{connections} connections watching {paths} paths\nTotal watches:{watches}\n")
 }
 
-pub fn wchc(listed: &Listed<BTreeMap<i64, Vec<Arc<str>>>>) -> String {
+pub fn wchc(listed: &Listing<BTreeMap<i64, Vec<Arc<str>>>>) -> String {
     let mut text = String::new();
     for (session, paths) in &listed.entries {
         writeln!(text, "0x{session:x}").expect(WRITTEN);
@@ -22,7 +22,7 @@ pub fn wchc(listed: &Listed<BTreeMap<i64, Vec<Arc<str>>>>) -> String {
     end(text, listed.cut())
 }
 
-pub fn wchp(listed: &Listed<BTreeMap<Arc<str>, Vec<i64>>>) -> String {
+pub fn wchp(listed: &Listing<BTreeMap<Arc<str>, Vec<i64>>>) -> String {
     let mut text = String::new();
     for (path, sessions) in &listed.entries {
         writeln!(text, "{path}").expect(WRITTEN);
@@ -48,17 +48,17 @@ mod tests {
     #[test]
     fn lists_are_as_in_java() {
         let paths: Vec<Arc<str>> = vec!["/a".into(), "/nope".into()];
-        let by_session = Listed {
+        let by_session = Listing {
             entries: BTreeMap::from([(0x3_0000, paths.clone()), (0x4_0000, paths[..1].to_vec())]),
             taken: 3,
             total: 3,
         };
         assert_eq!(wchc(&by_session), "0x30000\n\t/a\n\t/nope\n0x40000\n\t/a\n\n");
         let entries = BTreeMap::from([(paths[0].clone(), vec![0x3_0000, 0x4_0000])]);
-        let by_path = Listed { entries, taken: 2, total: 2 };
+        let by_path = Listing { entries, taken: 2, total: 2 };
         assert_eq!(wchp(&by_path), "/a\n\t0x30000\n\t0x40000\n\n");
-        let none: Listed<BTreeMap<i64, Vec<Arc<str>>>> =
-            Listed { entries: BTreeMap::new(), taken: 0, total: 0 };
+        let none: Listing<BTreeMap<i64, Vec<Arc<str>>>> =
+            Listing { entries: BTreeMap::new(), taken: 0, total: 0 };
         assert_eq!(wchc(&none), "\n");
         let sum = WatchSummary { connections: 1, paths: 2, watches: 2 };
         assert_eq!(wchs(sum), "1 connections watching 2 paths\nTotal watches:2\n");
@@ -66,8 +66,8 @@ mod tests {
 
     #[test]
     fn a_truncated_list_is_marked_as_truncated() {
-        let cut: Listed<BTreeMap<i64, Vec<Arc<str>>>> =
-            Listed { entries: BTreeMap::new(), taken: 7, total: 8 };
+        let cut: Listing<BTreeMap<i64, Vec<Arc<str>>>> =
+            Listing { entries: BTreeMap::new(), taken: 7, total: 8 };
         assert_eq!(wchc(&cut), "cut: the first 7 of 8\n\n");
     }
 }

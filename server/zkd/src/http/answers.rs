@@ -17,7 +17,7 @@ use zke_tree::{Configuration, MemberId};
 use crate::config::{Config, Ensemble, Listen, Role, Server};
 use crate::figures::{self, ByNamespace, Figure, QUANTILES, Value as Figured};
 use crate::four_letter;
-use crate::view::lists::{Listed, Sessions, WatchSummary};
+use crate::view::lists::{Listing, Sessions, WatchSummary};
 use crate::view::{ClientView, Mode, ServerView};
 
 type Answer = Map<String, Value>;
@@ -107,7 +107,7 @@ pub fn dump(sessions: &Sessions) -> Answer {
     answer
 }
 
-pub fn watches(listed: &Listed<BTreeMap<i64, Vec<Arc<str>>>>) -> Answer {
+pub fn watches(listed: &Listing<BTreeMap<i64, Vec<Arc<str>>>>) -> Answer {
     let paths = listed.entries.iter().map(|(session, paths)| {
         let paths: Vec<&str> = paths.iter().map(|path| &**path).collect();
         (session.to_string(), json!(paths))
@@ -118,7 +118,7 @@ pub fn watches(listed: &Listed<BTreeMap<i64, Vec<Arc<str>>>>) -> Answer {
     answer
 }
 
-pub fn watches_by_path(listed: &Listed<BTreeMap<Arc<str>, Vec<i64>>>) -> Answer {
+pub fn watches_by_path(listed: &Listing<BTreeMap<Arc<str>, Vec<i64>>>) -> Answer {
     let sessions: Answer =
         listed.entries.iter().map(|(path, sessions)| (path.to_string(), json!(sessions))).collect();
     let mut answer = keys(json!({ "path_to_session_ids": sessions }));
@@ -132,7 +132,7 @@ pub fn watch_summary(sum: WatchSummary) -> Answer {
 }
 
 /// Marks a truncated list with a key that ZooKeeper does not have.
-fn mark_truncated<T>(answer: &mut Answer, listed: &Listed<T>) {
+fn mark_truncated<T>(answer: &mut Answer, listed: &Listing<T>) {
     if let Some(cut) = listed.cut() {
         answer.insert("cut".to_owned(), cut.into());
     }

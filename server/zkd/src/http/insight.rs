@@ -10,7 +10,7 @@ use axum::Router;
 use axum::extract::{ConnectInfo, Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::get;
-use zke_admin::insight::{HTTP_HEADER, HTTP_PREFIX, Question};
+use zke_admin::insight::{HTTP_HEADER, HTTP_PREFIX, InsightQuery};
 
 use crate::config::Ensemble;
 use crate::daemon::Daemon;
@@ -32,6 +32,6 @@ async fn answer(
     if !is_forwarded {
         return Err(StatusCode::FORBIDDEN);
     }
-    let question = Question::of_word(word.as_bytes()).ok_or(StatusCode::NOT_FOUND)?;
+    let question = InsightQuery::of_word(word.as_bytes()).ok_or(StatusCode::NOT_FOUND)?;
     Ok(insight::answer(&daemon, question, Caller::Administrator).await)
 }

@@ -58,7 +58,7 @@ use Pkcs12Error::{Algorithm, Malformed, Password};
 /// [`Pkcs12Error`].
 pub fn read(bytes: &[u8], password: &str) -> Result<KeyStore, Pkcs12Error> {
     let mut safes = Der(safes(bytes).ok_or(Malformed)?);
-    let mut bags = Bags::default();
+    let mut bags = BagContents::default();
     while let Some(safe) = safes.take(0x30) {
         let (kind, content) = content(safe).ok_or(Malformed)?;
         let plain = match kind {
@@ -102,7 +102,7 @@ fn encrypted_data(content: &[u8]) -> Option<(&[u8], &[u8])> {
 
 /// The contents of the bags of all safes.
 #[derive(Default)]
-struct Bags {
+struct BagContents {
     /// The key with its local id.
     key: Option<(Vec<u8>, Option<Vec<u8>>)>,
     certificates: Vec<Certificate>,
@@ -114,7 +114,7 @@ struct Certificate {
     is_trusted: bool,
 }
 
-impl Bags {
+impl BagContents {
     fn add(&mut self, bag: &[u8], password: &str) -> Result<(), Pkcs12Error> {
         let (kind, content) = content(bag).ok_or(Malformed)?;
         let (id, is_trusted) = attributes(bag).unwrap_or_default();

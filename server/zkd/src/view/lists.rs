@@ -19,13 +19,13 @@ const MAX_BYTES: usize = 16 << 20;
 
 /// A list, with its number of entries before and after truncation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Listed<T> {
+pub struct Listing<T> {
     pub entries: T,
     pub taken: usize,
     pub total: usize,
 }
 
-impl<T> Listed<T> {
+impl<T> Listing<T> {
     /// Returns the note to show below a truncated list.
     pub fn cut(&self) -> Option<String> {
         (self.total > self.taken).then(|| format!("cut: the first {} of {}", self.taken, self.total))
@@ -87,23 +87,23 @@ pub struct WatchSummary {
 }
 
 /// Lists the sessions with watches on this server, each with the paths that it watches.
-pub fn watches_by_session(clients: &Clients) -> Listed<BTreeMap<i64, Vec<Arc<str>>>> {
-    let Listed { entries: pairs, taken, total } = watches(clients);
+pub fn watches_by_session(clients: &Clients) -> Listing<BTreeMap<i64, Vec<Arc<str>>>> {
+    let Listing { entries: pairs, taken, total } = watches(clients);
     let mut entries: BTreeMap<i64, Vec<Arc<str>>> = BTreeMap::new();
     for (session, path) in pairs {
         entries.entry(session).or_default().push(path);
     }
-    Listed { entries, taken, total }
+    Listing { entries, taken, total }
 }
 
 /// Lists the watched paths, each with the sessions that watch it.
-pub fn watches_by_path(clients: &Clients) -> Listed<BTreeMap<Arc<str>, Vec<i64>>> {
-    let Listed { entries: pairs, taken, total } = watches(clients);
+pub fn watches_by_path(clients: &Clients) -> Listing<BTreeMap<Arc<str>, Vec<i64>>> {
+    let Listing { entries: pairs, taken, total } = watches(clients);
     let mut entries: BTreeMap<Arc<str>, Vec<i64>> = BTreeMap::new();
     for (session, path) in pairs {
         entries.entry(path).or_default().push(session);
     }
-    Listed { entries, taken, total }
+    Listing { entries, taken, total }
 }
 
 pub fn watch_summary(clients: &Clients) -> WatchSummary {
@@ -113,7 +113,7 @@ pub fn watch_summary(clients: &Clients) -> WatchSummary {
 }
 
 /// Returns pairs of session and path, in order and without duplicates.
-fn watches(clients: &Clients) -> Listed<Vec<(i64, Arc<str>)>> {
+fn watches(clients: &Clients) -> Listing<Vec<(i64, Arc<str>)>> {
     let (pairs, total) = {
         let mut room = Room::new();
         let watches = clients.hub.watches.lock();
@@ -133,22 +133,22 @@ fn watches(clients: &Clients) -> Listed<Vec<(i64, Arc<str>)>> {
     let mut named: Vec<_> = named.collect();
     named.sort_unstable();
     named.dedup();
-    Listed { entries: named, taken, total }
+    Listing { entries: named, taken, total }
 }
 
 /// The sessions of the ensemble, and the ephemeral nodes of those that have some.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sessions {
     /// Session ids with their timeouts in ms.
-    pub timeouts: Listed<Vec<(i64, i32)>>,
-    pub ephemerals: Listed<BTreeMap<i64, Vec<String>>>,
+    pub timeouts: Listing<Vec<(i64, i32)>>,
+    pub ephemerals: Listing<BTreeMap<i64, Vec<String>>>,
 }
 
 pub fn sessions(clients: &Clients) -> Sessions {
     let state = clients.member.state().read();
     let timeouts = state.sessions().take(MAX_ENTRIES).map(|session| (session.id.0, session.timeout_ms));
     let timeouts: Vec<(i64, i32)> = timeouts.collect();
-    let timeouts = Listed { taken: timeouts.len(), entries: timeouts, total: state.session_count() };
+    let timeouts = Listing { taken: timeouts.len(), entries: timeouts, total: state.session_count() };
     let mut entries = BTreeMap::new();
     let (mut room, mut taken) = (Room::new(), 0);
     for session in state.sessions() {
@@ -164,7 +164,7 @@ pub fn sessions(clients: &Clients) -> Sessions {
         }
     }
     let total = if room.is_full() { state.ephemerals_count() } else { taken };
-    Sessions { timeouts, ephemerals: Listed { entries, taken, total } }
+    Sessions { timeouts, ephemerals: Listing { entries, taken, total } }
 }
 
 #[cfg(test)]

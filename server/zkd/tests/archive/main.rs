@@ -36,10 +36,10 @@ const MARGIN: u32 = 65_536;
 const USER: &[u8] = b"user:password";
 
 /// The nodes that one client wrote, each with the zxid at which it was acknowledged.
-type Written = Vec<(String, Zxid)>;
+type AcknowledgedWrites = Vec<(String, Zxid)>;
 
 /// Creates nodes one after the other until `stop` is set.
-fn write_until(server: SocketAddr, writer: usize, stop: &AtomicBool) -> Written {
+fn write_until(server: SocketAddr, writer: usize, stop: &AtomicBool) -> AcknowledgedWrites {
     let (mut client, _) = Raw::connect(server);
     let mut written = Vec::new();
     while !stop.load(Ordering::Acquire) {
@@ -139,13 +139,15 @@ fn an_archive_taken_under_load_is_the_tree_at_its_zxid() {
         let taken = backup(&members[follower].socket(), "under-load", &archives);
         thread::sleep(Duration::from_millis(300));
         stop.store(true, Ordering::Release);
-        let written: Written = writers.into_iter().flat_map(|writer| writer.join().unwrap()).collect();
+        let written: AcknowledgedWrites =
+            writers.into_iter().flat_map(|writer| writer.join().unwrap()).collect();
         (taken.succeeded(), written, acknowledged_before)
     });
     drop(holder);
     let zxid = zxid_of(&artifact);
     assert!(zxid >= acknowledged_before, "{zxid} holds what was acknowledged before: {acknowledged_before}");
-    let (inside, after): (Written, Written) = written.into_iter().partition(|(_, at)| *at <= zxid);
+    let (inside, after): (AcknowledgedWrites, AcknowledgedWrites) =
+        written.into_iter().partition(|(_, at)| *at <= zxid);
     assert!(inside.len() > 10 && after.len() > 10, "{} before, {} after", inside.len(), after.len());
 
     // A second backup with this name changes nothing, and succeeds only as a retry.

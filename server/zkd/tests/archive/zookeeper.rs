@@ -112,12 +112,12 @@ fn expect_all(client: &mut Raw, written: BTreeMap<String, Option<String>>) {
     }
 }
 
-type Seen = BTreeMap<String, (Stat, Option<Bytes>, Vec<Acl>)>;
+type NodesByPath = BTreeMap<String, (Stat, Option<Bytes>, Vec<Acl>)>;
 
 /// Returns every node outside of `/zookeeper`, as clients see it.
-fn walk(server: SocketAddr) -> Seen {
+fn walk(server: SocketAddr) -> NodesByPath {
     let (mut client, _) = Raw::connect(server);
-    let mut seen = Seen::new();
+    let mut seen = NodesByPath::new();
     let mut waiting = vec![String::new()];
     while let Some(parent) = waiting.pop() {
         let path = if parent.is_empty() { "/" } else { &parent }.to_owned();

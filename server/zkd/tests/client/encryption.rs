@@ -94,9 +94,9 @@ fn start(key_store: &Path, trust_store: &Path, properties: &[(&str, &str)]) -> S
 
 /// Accepts any certificate and keeps it, as clients of ZooKeeper often do.
 #[derive(Debug)]
-struct TakesAny;
+struct AcceptAllVerifier;
 
-impl ServerCertVerifier for TakesAny {
+impl ServerCertVerifier for AcceptAllVerifier {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,
@@ -140,7 +140,7 @@ fn client(identity: Option<&str>, version: &'static SupportedProtocolVersion) ->
         .with_protocol_versions(&[version])
         .unwrap()
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(TakesAny));
+        .with_custom_certificate_verifier(Arc::new(AcceptAllVerifier));
     let config = match identity {
         None => builder.with_no_client_auth(),
         Some(pem) => {

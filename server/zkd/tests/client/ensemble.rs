@@ -6,7 +6,7 @@ use std::time::Duration;
 use zkd::config::Config;
 use zke_consensus::clock::SystemClock;
 use zke_consensus::grpc::{GrpcTransport, Security, SharedTransport};
-use zke_consensus::{Drivers, Listed, MemberHandle, Options, PeerNode, Setup};
+use zke_consensus::{Drivers, InitialServer, MemberHandle, Options, PeerNode, Setup};
 use zke_front::hub::Hub;
 use zke_storage::RealDisk;
 use zke_tree::EnsembleId;
@@ -39,7 +39,7 @@ pub async fn standalone(config: &Config, hub: Arc<Hub>) -> MemberHandle {
     };
     let ensemble = MemberHandle::start(setup).await.unwrap();
     let node = PeerNode { name: "server.1".to_owned(), address: "127.0.0.1:2888".to_owned() };
-    let alone = [Listed { node, votes: true }];
+    let alone = [InitialServer { node, votes: true }];
     ensemble.first_start(EnsembleId([7; 16]), &alone, Duration::ZERO).await.unwrap();
     ensemble
 }

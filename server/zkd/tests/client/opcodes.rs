@@ -7,7 +7,7 @@ use zke_wire::{ErrorCode, OpCode};
 use crate::server::Server;
 
 #[derive(Debug, PartialEq, Eq)]
-enum Then {
+enum ConnectionOutcome {
     GoesOn,
     HangsUp,
 }
@@ -15,14 +15,14 @@ enum Then {
 /// The answers of ZooKeeper 3.9.5, as observed, with two exceptions: ZooKeeper lets any client create a session with an
 /// id of its choice (createSession, -10) and delete any empty node (deleteContainer, 20; CVE-2026-79993). Here, both
 /// opcodes are unknown.
-fn expected(op: i32) -> (Option<ErrorCode>, Then) {
+fn expected(op: i32) -> (Option<ErrorCode>, ConnectionOutcome) {
     match OpCode::from_i32(op) {
         // A check is only valid in a multi.
-        None | Some(OpCode::Check) => (Some(ErrorCode::Unimplemented), Then::HangsUp),
-        Some(OpCode::CloseSession) => (None, Then::HangsUp),
-        Some(OpCode::Ping | OpCode::WhoAmI) => (None, Then::GoesOn),
+        None | Some(OpCode::Check) => (Some(ErrorCode::Unimplemented), ConnectionOutcome::HangsUp),
+        Some(OpCode::CloseSession) => (None, ConnectionOutcome::HangsUp),
+        Some(OpCode::Ping | OpCode::WhoAmI) => (None, ConnectionOutcome::GoesOn),
         // The others cannot be decoded, because their record is missing.
-        Some(_) => (Some(ErrorCode::MarshallingError), Then::GoesOn),
+        Some(_) => (Some(ErrorCode::MarshallingError), ConnectionOutcome::GoesOn),
     }
 }
 
@@ -64,8 +64,8 @@ fn every_opcode_with_an_empty_body_is_answered_as_in_zookeeper() {
         assert_eq!(error, expected, "{op}");
         assert_eq!(zxid == -1, error == Some(ErrorCode::Unimplemented), "{op}: {zxid}");
         match then {
-            Then::GoesOn => assert!(goes_on(&mut raw), "{op}"),
-            Then::HangsUp => assert!(raw.hung_up(), "{op}"),
+            ConnectionOutcome::GoesOn => assert!(goes_on(&mut raw), "{op}"),
+            ConnectionOutcome::HangsUp => assert!(raw.hung_up(), "{op}"),
         }
     }
 }

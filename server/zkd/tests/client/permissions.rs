@@ -11,7 +11,7 @@ use crate::server::Server;
 
 /// The permissions that an operation needs.
 #[derive(Debug, Clone, Copy)]
-enum Needs {
+enum RequiredPermission {
     /// Any of these on the node.
     Node(i32),
     /// Any of these on its parent, regardless of the node's own ACL.
@@ -24,34 +24,36 @@ enum Needs {
     Refused(ErrorCode),
 }
 
-fn needs(op: OpCode) -> Needs {
+fn needs(op: OpCode) -> RequiredPermission {
     match op {
         OpCode::Create | OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl => {
-            Needs::Parent(perms::CREATE)
+            RequiredPermission::Parent(perms::CREATE)
         }
-        OpCode::Delete => Needs::Parent(perms::DELETE),
-        OpCode::SetData => Needs::Node(perms::WRITE),
-        OpCode::SetAcl => Needs::Node(perms::ADMIN),
-        OpCode::GetAcl => Needs::Node(perms::READ | perms::ADMIN),
+        OpCode::Delete => RequiredPermission::Parent(perms::DELETE),
+        OpCode::SetData => RequiredPermission::Node(perms::WRITE),
+        OpCode::SetAcl => RequiredPermission::Node(perms::ADMIN),
+        OpCode::GetAcl => RequiredPermission::Node(perms::READ | perms::ADMIN),
         OpCode::Exists
         | OpCode::GetData
         | OpCode::GetChildren
         | OpCode::GetChildren2
-        | OpCode::GetAllChildrenNumber => Needs::Node(perms::READ),
+        | OpCode::GetAllChildrenNumber => RequiredPermission::Node(perms::READ),
         // The permission to see an event is checked when the event occurs.
         OpCode::AddWatch
         | OpCode::CheckWatches
         | OpCode::RemoveWatches
         | OpCode::SetWatches
-        | OpCode::SetWatches2 => Needs::Nothing,
+        | OpCode::SetWatches2 => RequiredPermission::Nothing,
         // These use the path only as text, and list only the session's own ephemeral nodes.
-        OpCode::Sync | OpCode::GetEphemerals => Needs::Nothing,
-        OpCode::Ping | OpCode::Auth | OpCode::Sasl | OpCode::WhoAmI | OpCode::CloseSession => Needs::Nothing,
-        OpCode::Multi | OpCode::MultiRead => Needs::Parts,
+        OpCode::Sync | OpCode::GetEphemerals => RequiredPermission::Nothing,
+        OpCode::Ping | OpCode::Auth | OpCode::Sasl | OpCode::WhoAmI | OpCode::CloseSession => {
+            RequiredPermission::Nothing
+        }
+        OpCode::Multi | OpCode::MultiRead => RequiredPermission::Parts,
         // Refused alone; in a multi it needs READ.
-        OpCode::Check => Needs::Refused(ErrorCode::Unimplemented),
+        OpCode::Check => RequiredPermission::Refused(ErrorCode::Unimplemented),
         // Refused on a standalone server, and where it is not enabled; otherwise it needs WRITE on /zookeeper/config.
-        OpCode::Reconfig => Needs::Refused(ErrorCode::ReconfigDisabled),
+        OpCode::Reconfig => RequiredPermission::Refused(ErrorCode::ReconfigDisabled),
     }
 }
 
@@ -161,12 +163,12 @@ impl Fixture {
     }
 }
 
-fn allowed(needs: Needs, dir_perms: i32, node_perms: i32) -> bool {
+fn allowed(needs: RequiredPermission, dir_perms: i32, node_perms: i32) -> bool {
     match needs {
-        Needs::Node(any) => node_perms & any != 0,
-        Needs::Parent(any) => dir_perms & any != 0,
-        Needs::Nothing | Needs::Parts => true,
-        Needs::Refused(_) => false,
+        RequiredPermission::Node(any) => node_perms & any != 0,
+        RequiredPermission::Parent(any) => dir_perms & any != 0,
+        RequiredPermission::Nothing | RequiredPermission::Parts => true,
+        RequiredPermission::Refused(_) => false,
     }
 }
 
@@ -185,7 +187,7 @@ fn every_opcode_is_checked_against_every_permission() {
             stranger.send(if op == OpCode::Ping { -2 } else { 1 }, &request(op, &dir));
             let error = stranger.reply(op).0.err;
             let expected = match (needs, allowed(needs, dir_perms, node_perms)) {
-                (Needs::Refused(code), _) => Some(code),
+                (RequiredPermission::Refused(code), _) => Some(code),
                 (_, false) => Some(ErrorCode::NoAuth),
                 (_, true) if matches!(op, OpCode::CheckWatches | OpCode::RemoveWatches) => {
                     error.filter(|error| *error == ErrorCode::NoWatcher)
@@ -198,8 +200,8 @@ fn every_opcode_is_checked_against_every_permission() {
 }
 
 /// Returns the permissions that a part of a multi needs: the same as outside a multi, and READ for a check.
-fn part_needs(op: OpCode) -> Needs {
-    if op == OpCode::Check { Needs::Node(perms::READ) } else { needs(op) }
+fn part_needs(op: OpCode) -> RequiredPermission {
+    if op == OpCode::Check { RequiredPermission::Node(perms::READ) } else { needs(op) }
 }
 
 #[test]

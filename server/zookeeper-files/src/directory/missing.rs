@@ -3,7 +3,7 @@
 use zke_wire::Zxid;
 
 use super::replay::Replay;
-use super::{Directory, FileDamage, Numbered, epoch_of};
+use super::{Directory, FileDamage, ZxidFile, epoch_of};
 use crate::damage::Damage;
 use crate::snapshot::TreeDigest;
 
@@ -99,7 +99,7 @@ impl Directory {
 
 /// Reports that a directory has no log. Even a server with only its first snapshot may have a log in another directory,
 /// with everything that clients wrote.
-pub(super) fn without_log(snapshot: &Numbered) -> FileDamage {
+pub(super) fn without_log(snapshot: &ZxidFile) -> FileDamage {
     let what = "there is no transaction log for it. If zoo.cfg has a dataLogDir, pass both folders as \
          DATA_DIR,DATA_LOG_DIR";
     FileDamage { path: snapshot.path.clone(), damage: Damage { offset: None, what: what.into() } }

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 use zke_consensus::clock::RuntimeClock;
-use zke_consensus::{AsyncRuntime, Drivers, Listed, Options, Setup, StartError};
+use zke_consensus::{AsyncRuntime, Drivers, InitialServer, Options, Setup, StartError};
 use zke_front::clients::Clients;
 use zke_front::hub::Hub;
 use zke_front::options::Options as FrontOptions;
@@ -70,8 +70,8 @@ impl World {
     pub fn found(&self, member: usize) {
         let (ensemble, disk) = (self.member(member), self.disk(member));
         let founders = 0..self.inner.founders.load(Relaxed);
-        let listed: Vec<Listed> =
-            founders.map(|member| Listed { node: address(member), votes: true }).collect();
+        let listed: Vec<InitialServer> =
+            founders.map(|member| InitialServer { node: address(member), votes: true }).collect();
         let random = EnsembleId((u128::from(self.inner.seed) | 1 << 127).to_be_bytes());
         SimRuntime::spawn(async move {
             let started = ensemble.first_start(random, &listed, PATIENCE).await;

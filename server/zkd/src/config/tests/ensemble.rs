@@ -68,7 +68,7 @@ fn listening_on_all_ips_and_bind_retries_are_configurable() {
     };
     assert_eq!(
         listening(""),
-        Listening { everywhere: false, retry: BindRetry::UntilThere, callers: Callers::Any }
+        PeerListenConfig { everywhere: false, retry: BindRetry::UntilThere, callers: Callers::Any }
     );
     assert!(listening("quorumListenOnAllIPs=true\n").everywhere);
     let retry = |value: &str| listening(&format!("electionPortBindRetry={value}\n")).retry;
