@@ -37,7 +37,7 @@ mod report;
 mod shape;
 mod warm_up;
 
-/// For a cold build on two slow cores, with optimisation across crates.
+/// Time limit for a cold build on two slow cores, with optimisation across crates.
 const BUILD_LIMIT: Duration = Duration::from_secs(3_600);
 /// Time limit for the load generator in addition to the measured time. It normally gives up
 /// earlier.

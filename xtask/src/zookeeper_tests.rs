@@ -97,7 +97,7 @@ fn key_stores(folder: &Path) -> Result<()> {
 #[derive(Clone, Debug, PartialEq)]
 struct Class {
     name: String,
-    /// Its tests that are not run.
+    /// The tests of this class that are not run.
     left_out: Vec<String>,
 }
 

@@ -1,4 +1,5 @@
-//! Carries out one step of the plan. The expectation in the step becomes the precondition of the change.
+//! Carries out one step of the plan. The change is made only if the values that the step expects, such as a uid or a
+//! term, are still current.
 
 mod disks;
 mod pods;

@@ -342,8 +342,8 @@ fn backup_of(schedule: &ZkBackupSchedule, slot: Timestamp) -> ZkBackup {
     }
 }
 
-/// Returns the pause. `asked` is the timetable of the spec, also while the ensemble hibernates: no watch reports that
-/// the ensemble has woken, so this is checked at each slot.
+/// Returns the time until the next reconciliation. `asked` is the timetable of the spec, also while the ensemble
+/// hibernates: no watch reports that the ensemble has woken, so this is checked at each slot.
 fn requeue_after(asked: &Timetable, turn: ScheduleAction, now: Timestamp) -> Duration {
     match turn {
         ScheduleAction::Hold(_) => WHILE_HELD,

@@ -167,8 +167,8 @@ impl WantedTemplate {
         self.in_use.iter().find(|kept| kept.is(&revision.0)).map(|kept| &kept.template.pods)
     }
 
-    /// Returns the rejection of the spec's template. `None` if another template failed, or if the spec now allows more
-    /// time than at the failure.
+    /// Returns the record of a failed update to the spec's template. `None` if the update to another template failed,
+    /// or if the spec now has a longer progress deadline than the failed update had.
     pub fn rejection<'a>(&self, status: &'a ZkEnsembleStatus) -> Option<&'a RejectedTemplate> {
         let failed = |template: &str| template == self.rendered || template == self.release_0_1;
         let rejected = status.rejected.as_ref().filter(|rejected| failed(&rejected.template))?;

@@ -66,7 +66,7 @@ pub struct Observed {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeState {
     NotReady,
-    /// Not ready, and cordoned.
+    /// The node is not ready, and it is cordoned.
     Cordoned,
     /// Deleted or out of service, and the volume cannot move to another node.
     Gone,
@@ -114,7 +114,7 @@ pub enum Resize {
 pub enum PodState {
     /// No process runs in it: it is not scheduled, its image cannot be pulled, or its process keeps crashing.
     Down,
-    /// Its process runs or has just ended. The pod is not ready, or has not been ready for long enough.
+    /// The process runs or has just ended. The pod is not ready, or has not been ready for long enough.
     Running,
     /// The pod has been ready for as long as the spec requires.
     Settled,
@@ -146,7 +146,7 @@ pub struct Claim {
     pub leaving: bool,
     /// The claim has no volume yet, or one that was created for the present StatefulSet, so it never held other data.
     pub created_empty: bool,
-    /// Its volume does not have the size or the attributes of the spec yet.
+    /// The volume does not have the size or the attributes of the spec yet.
     pub changing: bool,
     /// The claim must be replaced to match the spec, for example because of its storage class.
     pub outdated: bool,
@@ -170,8 +170,8 @@ pub enum DiskState {
     Blank,
     Joining,
     Member,
-    /// Its member id was removed from the ensemble for ever. When the disk joins again, it becomes blank and gets
-    /// another id.
+    /// The disk's member id was permanently removed from the ensemble. When the disk joins again, it becomes blank and
+    /// gets another id.
     Retired,
     Corrupt,
 }
@@ -195,9 +195,9 @@ pub struct Member {
     pub ordinal: u32,
     /// The last log entry that is known to be on the member's disk.
     pub matched_index: u64,
-    /// Its log has kept up with the leader's commit index for some seconds, as measured by the leader.
+    /// The member's log has kept up with the leader's commit index for some seconds, as measured by the leader.
     pub in_sync: bool,
-    /// Its address in the membership differs from the one that follows from the spec.
+    /// The member's address in the membership differs from the one that follows from the spec.
     pub moved: bool,
     /// The member has not answered the leader for some seconds.
     pub silent: bool,

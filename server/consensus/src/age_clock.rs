@@ -34,7 +34,7 @@ impl AgeClock {
         (ahead_ms != UNKNOWN).then(|| Age::from_ms(u64::try_from(age_ms).unwrap_or(0)))
     }
 
-    /// Records that this process stamps the entries of `term`.
+    /// Records that this process is the leader of `term`, and so writes the age into its entries.
     pub fn lead(&self, term: u64) {
         self.own_term.store(term, Relaxed);
     }

@@ -30,7 +30,7 @@ pub struct Restoration {
     pub sessions: OldSessions,
 }
 
-/// The treatment of the sessions in the data, and of their ephemeral nodes.
+/// What a restore does with the sessions in the restored data, and with their ephemeral nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OldSessions {
     /// The sessions are closed, because their old ensemble may still serve them.

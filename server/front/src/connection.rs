@@ -147,7 +147,7 @@ struct AttachedSession {
 pub struct Arrival {
     pub xid: i32,
     pub received: Instant,
-    /// Size of its message.
+    /// The length of the request frame.
     pub bytes: usize,
 }
 

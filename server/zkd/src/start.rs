@@ -47,9 +47,9 @@ const RAFT_THREADS: usize = 1;
 /// The tasks that accept clients and serve probes and administrators need little CPU. A panic ends only the task that
 /// panicked, as on the threads that serve clients.
 const FRONT_THREADS: usize = 1;
-/// The same size that ZooKeeper preallocates.
+/// The size of a log segment. ZooKeeper preallocates the same size.
 pub(crate) const LOG_SEGMENT_BYTES: u64 = 64 << 20;
-/// The pod name of a standalone server.
+/// The member name of a standalone server.
 pub(crate) const ALONE_NAME: &str = "server";
 /// The socket of the admin API without an operator. Write permission on the file grants access.
 const ADMIN_SOCKET: &str = "admin.sock";

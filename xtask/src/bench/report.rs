@@ -55,7 +55,7 @@ pub enum Figure {
     MemoryMib,
     KibPerSession,
     LargeTreeMib,
-    /// From the start of a killed member with the large tree until it serves clients.
+    /// The time from the restart of a killed member with the large tree until it serves clients.
     RestartS,
     LeaderKillMs,
 }

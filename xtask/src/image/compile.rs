@@ -11,9 +11,9 @@ use zke_kit::packages::install_programs;
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 
-/// For a cold release build on two slow cores.
+/// Time limit for a cold release build on two slow cores.
 const BUILD_LIMIT: Duration = Duration::from_secs(3600);
-/// For about 30 MB over a slow connection.
+/// Time limit for downloading about 30 MB over a slow connection.
 const DOWNLOAD_LIMIT: Duration = Duration::from_secs(600);
 
 /// A profile of `Cargo.toml`.

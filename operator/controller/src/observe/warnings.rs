@@ -22,8 +22,8 @@ const EVENTS_MAX: u32 = 200;
 pub struct Warnings {
     /// The reason why the StatefulSet's controller could not create a pod, according to the newest event.
     pub pods: Option<String>,
-    /// The reason why a member's claim has no volume or its containers are not created, by ordinal. If several members
-    /// wait for the same thing, only one is listed, which is enough to see the cause.
+    /// Warnings by ordinal: why a claim has no volume, or why the containers of a pod are not created. If several
+    /// members wait for the same thing, only one is listed.
     pub members: BTreeMap<u32, String>,
 }
 

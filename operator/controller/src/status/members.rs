@@ -73,7 +73,8 @@ pub(super) fn members(ensemble: &Ensemble, observation: &Observation, now: Times
                 version: answer.map(|answer| answer.version.clone()),
                 config_hash: answer.map(|answer| answer.config_hash.clone()),
                 lag_entries,
-                // Without a majority the log does not grow, so this value triggers no further reconciliation.
+                // Shown only without a majority. The log does not grow then, so this value does not change the status
+                // again and again.
                 log: answer.filter(|answer| view.is_none() && !answer.ready).and_then(log_end),
                 message: diagnosis::of_member(observation, ordinal, now),
             }

@@ -98,7 +98,8 @@ fn run_with(seed: u64, mutant: Option<Mutant>) -> World {
     world
 }
 
-/// Checks that all pods end without faults, and that no volume is lost with them. The caller wakes the ensemble.
+/// Hibernates the ensemble without injecting faults. Checks that all pods are deleted and all volumes are kept. The
+/// caller wakes the ensemble.
 fn hibernate(world: &mut World, seed: u64) {
     let volumes = world.uids_of_volumes();
     world.desired.hibernate = true;
