@@ -222,7 +222,7 @@ async fn read_preface<S: AsyncRead + Unpin>(
     if accepts_frames && &first == FRAMES {
         return Ok((stream, info, Start::Frames));
     }
-    Err(TlsError::Accept(io::Error::new(io::ErrorKind::InvalidData, "it does not speak HTTP/2")))
+    Err(TlsError::Accept(io::Error::new(io::ErrorKind::InvalidData, "the caller does not use HTTP/2")))
 }
 
 /// A limited set of connections. At the limit, a new connection closes an existing one.

@@ -36,7 +36,7 @@ pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    #[error("reading {what} as PEM: check that the file is complete and not empty")]
+    #[error("cannot read {what} as PEM: check that the file is complete and not empty")]
     Pem {
         what: &'static str,
         #[source]
@@ -44,16 +44,16 @@ pub enum TlsError {
     },
     #[error("found no certificate in {what}: check that the file is complete and not empty")]
     NoCertificate { what: &'static str },
-    #[error("setting up TLS: check that the certificate belongs to the key and both to the CA")]
+    #[error("cannot set up TLS: check that the certificate matches the key and is signed by the CA")]
     Setup(#[source] Box<dyn std::error::Error + Send + Sync>),
-    #[error("reaching {expected_uri} at {address}")]
+    #[error("cannot reach {expected_uri} at {address}")]
     Connect {
         address: String,
         expected_uri: String,
         #[source]
         source: tonic::transport::Error,
     },
-    #[error("accepting a TLS connection")]
+    #[error("cannot accept the connection")]
     Accept(#[source] io::Error),
 }
 
@@ -294,7 +294,7 @@ impl ServerCertVerifier for PeerVerifier {
             }
             Some(uri) if uri == self.expected_uri => {
                 format!(
-                    "its certificate is outdated: it has issue number {issue}, but at least {} is required",
+                    "the peer's certificate is outdated: it has issue number {issue}, but at least {} is required",
                     self.lowest_issue
                 )
             }

@@ -105,7 +105,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
                     None
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "closing a replication stream");
+                    tracing::warn!(%error, "closing a replication stream: a request is invalid");
                     None
                 }
             }

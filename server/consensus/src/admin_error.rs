@@ -14,7 +14,7 @@ pub enum AdminError {
     Adopt(#[from] AdoptError),
     #[error("the archive cannot be restored")]
     Archive(#[source] std::io::Error),
-    #[error("the change failed")]
+    #[error("the requested operation failed")]
     Failed(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 

@@ -54,7 +54,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         parts.core.expect_member(expect)?;
         parts.core.member.adopt(ensemble, DiskState::Member)?;
         if parts.core.member.identity().state != DiskState::Member {
-            return Err(precondition("this disk is joining an ensemble that exists"));
+            return Err(precondition("this disk is already joining an existing ensemble"));
         }
         if parts.core.raft.is_initialized().await.map_err(failed)? {
             return Ok(());
@@ -138,7 +138,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         self.parts.core.expect_control(control_epoch).await?;
         let term = self.status().term;
         if term != expect_term {
-            return Err(precondition(format!("the term is {term}")));
+            return Err(precondition(format!("the term is {term}, not the expected one")));
         }
         self.parts.leadership.hand_over(to).await
     }

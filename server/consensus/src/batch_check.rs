@@ -17,9 +17,9 @@ pub(crate) const NOT_THE_LEADER: ErrorCode = ErrorCode::NoAuth;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WrongBatch {
-    #[error("it cannot be decoded: does that member run a version that is too new?")]
+    #[error("the batch cannot be decoded; the sender may run a newer version")]
     Corrupt(#[from] CorruptProposal),
-    #[error("it names another member, or its numbers differ from the announced ones")]
+    #[error("the batch names another member, or its sequence numbers differ from the announced ones")]
     Contradiction,
 }
 

@@ -150,7 +150,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                 names.join(", ")
             )));
         }
-        tracing::info!(%ensemble, voters = voters.len(), participants, "founding an ensemble");
+        tracing::info!(%ensemble, voters = voters.len(), participants, "creating a new ensemble");
         match self.initialize(ensemble, me, voters).await {
             // Another server has created the ensemble at the same time, and has added this one.
             Err(_) if parts.core.member.identity().state == DiskState::Joining => Ok(None),
@@ -186,7 +186,9 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                     addresses.ask(&node, hello, question, Answer::decode, |answer| &answer.disk.name).await;
                 match answer {
                     Ok(answer) if answer.disk.name == node.name => Ok(answer),
-                    Ok(answer) => Err(format!("it reports the name {}: its myid differs", answer.disk.name)),
+                    Ok(answer) => {
+                        Err(format!("the server reports the name {}: its myid differs", answer.disk.name))
+                    }
                     Err(error) => Err(error.to_string()),
                 }
             }
@@ -204,7 +206,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             .filter(|(_, initial_config)| initial_config.ensemble == ensemble);
         let Some((_, initial_config)) = agreed else {
             return Err(precondition(
-                "this disk began an ensemble but has no list of its servers: start the server with an empty directory",
+                "ensemble creation was interrupted and this disk has no server list: restart with an empty directory",
             ));
         };
         self.initialize(ensemble, me, initial_config.voters).await

@@ -152,7 +152,7 @@ impl Stalls {
         let before = std::mem::replace(&mut *self.reason.lock(), stalled);
         match (before, stalled) {
             (None, Some(reason)) => tracing::error!("{reason}"),
-            (Some(_), None) => tracing::info!("writes complete again"),
+            (Some(_), None) => tracing::info!("writes are no longer stalled"),
             _ => {}
         }
         before.is_none() && stalled.is_some()
@@ -185,7 +185,7 @@ pub(crate) async fn run<R: AsyncRuntime>(
             Advice::GoOn if is_new => leadership.request_transfer().await,
             Advice::GoOn => {}
             Advice::HandOver => {
-                tracing::error!("the disk does not finish a flush");
+                tracing::error!("a disk flush is taking too long; trying to hand over leadership");
                 leadership.request_transfer().await;
             }
             Advice::End => {

@@ -249,7 +249,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         tokio::select! {
             reason = self.raft_stopped() => reason,
             () = self.parts.stalls.hung() => {
-                "the disk did not finish a flush for three seconds, and no other leader is known".to_owned()
+                "a disk flush has hung for three seconds, and no other leader is known".to_owned()
             }
             index = self.parts.serving.divergence().found() => {
                 self.parts.leadership.leave_diverged().await;

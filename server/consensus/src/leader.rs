@@ -33,7 +33,7 @@ pub(crate) async fn run<R: AsyncRuntime>(
                 () = reconciler.run(term) => {}
             }
             leadership.end();
-            tracing::info!(term, "leadership has ended");
+            tracing::info!(term, "this member is no longer the leader");
         }
         // `metrics` change with each message, but they are the only ones that change together with `is_leader`. The
         // server metrics change a little earlier.

@@ -105,11 +105,11 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                     R::sleep(RELINK_PAUSE).await;
                 }
                 Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                    tracing::warn!(%leader, %error, "the leader refuses this member");
+                    tracing::warn!(%leader, %error, "the leader refuses this member's connection; retrying");
                     R::sleep(REFUSED_INTERVAL).await;
                 }
                 Err(error) => {
-                    tracing::debug!(%leader, %error, "no link to the leader yet");
+                    tracing::debug!(%leader, %error, "cannot connect to the leader yet; retrying");
                     R::sleep(REDIAL_INTERVAL).await;
                 }
             }
@@ -218,7 +218,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                 self.serving.extend_lease(sent_ms);
             }
             Ok(FromLeader::Diverged { index }) => self.serving.on_divergence(index),
-            Err(error) => tracing::warn!(%error, "ignoring a frame from the leader"),
+            Err(error) => tracing::warn!(%error, "ignoring an invalid frame from the leader"),
         }
     }
 

@@ -184,25 +184,25 @@ pub enum AdoptError {
 /// The reason why a stream from another member was closed at once.
 #[derive(Debug, thiserror::Error)]
 pub enum Refusal {
-    #[error("it belongs to another ensemble")]
+    #[error("the caller belongs to another ensemble")]
     WrongEnsemble,
-    #[error("it expects a different member than the one on this disk")]
+    #[error("the caller expects a member id that this disk does not have")]
     NotMe,
-    #[error("its id was retired: its disk has to be replaced under a new id")]
+    #[error("the caller's member id was retired: its disk has to be replaced under a new id")]
     Retired,
-    #[error("its name differs from the name that the membership has for its id")]
+    #[error("the caller's name differs from the name recorded for its member id")]
     WrongPod,
-    #[error("its certificate names another member")]
+    #[error("the caller's certificate names another member")]
     WrongCertificate,
-    #[error("its id is not in the membership that this member knows")]
+    #[error("the caller's member id is not in the receiver's membership")]
     NotAMember,
-    #[error("it uses the identity of another member")]
+    #[error("the caller uses the identity of another member")]
     WrongName,
-    #[error("it runs a version that is too old for this ensemble: {0}")]
+    #[error("the caller runs a version that is too old for this ensemble: {0}")]
     TooOld(#[source] ApplyLevelTooNew),
-    #[error("this disk is blank and waits for Bootstrap or Join")]
+    #[error("this disk is blank and waits for a Bootstrap or Join call")]
     Blank,
-    #[error("this disk cannot record its ensemble")]
+    #[error("cannot record the ensemble id on this disk")]
     Storage(#[source] StorageError),
 }
 

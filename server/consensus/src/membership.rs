@@ -24,7 +24,11 @@ pub(crate) const CHANGE_DEADLINE: Duration = Duration::from_secs(10);
 impl<R: AsyncRuntime> Core<R> {
     pub(crate) fn expect_member(&self, expect: MemberId) -> Result<(), AdminError> {
         let own = self.member.id();
-        if own == expect { Ok(()) } else { Err(precondition(format!("this disk is member {own}"))) }
+        if own == expect {
+            Ok(())
+        } else {
+            Err(precondition(format!("this disk is member {own}, not the expected one")))
+        }
     }
 
     pub(crate) fn not_leader(&self) -> AdminError {

@@ -188,7 +188,7 @@ fn read(archive: impl Read) -> io::Result<State> {
     let state = snapshots::restore(&mut archive)?;
     let (index, term) = state.applied();
     if (header.zxid, header.last.index, header.last.term) != (state.last_zxid(), index.0, term.0) {
-        return Err(io::Error::other("its header does not match its content"));
+        return Err(io::Error::other("the archive's header does not match its content"));
     }
     Ok(state)
 }

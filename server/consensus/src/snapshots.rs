@@ -127,8 +127,11 @@ impl Snapshots {
 
     /// Starts or continues to store a snapshot from another member.
     pub(crate) async fn receive(&self, header: &Header) -> io::Result<Incoming> {
-        let last =
-            header.meta.last_log_id.as_ref().ok_or_else(|| io::Error::other("a snapshot of nothing"))?;
+        let last = header
+            .meta
+            .last_log_id
+            .as_ref()
+            .ok_or_else(|| io::Error::other("the snapshot covers no log entry"))?;
         let Header { file_bytes, crc, .. } = *header;
         let of = SnapshotFingerprint { last: from_raft_id(last), file_bytes, crc };
         let files = self.files.clone();
@@ -388,7 +391,8 @@ fn from_raft_id(id: &RaftLogId) -> LogId {
 }
 
 fn from_raft(meta: &RaftSnapshotMeta) -> io::Result<SnapshotMeta> {
-    let last = meta.last_log_id.as_ref().ok_or_else(|| io::Error::other("a snapshot of nothing"))?;
+    let last =
+        meta.last_log_id.as_ref().ok_or_else(|| io::Error::other("the snapshot covers no log entry"))?;
     Ok(SnapshotMeta {
         last: from_raft_id(last),
         membership_id: meta.last_membership.log_id().as_ref().map(from_raft_id),

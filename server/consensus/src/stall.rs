@@ -22,12 +22,12 @@ pub enum Stalled {
     )]
     Full,
     #[error(
-        "a write has been under way for more than 3 seconds because the disk does not finish a flush: check the disk"
+        "a write has been pending for more than 3 seconds because a disk flush is taking too long: check the disk"
     )]
     Disk,
     #[error(
-        "a write has been under way for more than 3 seconds: check whether the leader and a majority of the members run, reach \
-         each other and have room on their volumes"
+        "a write has been pending for more than 3 seconds: check whether the leader and a majority of the members run, \
+         reach each other and have room on their volumes"
     )]
     Ensemble,
 }

@@ -177,7 +177,7 @@ fn open_disk<D: Disk>(
     let mut identity = Identity::load_or_create(disk, || fresh_member_id)?;
     identity.expect_agreement()?;
     if identity.state == DiskState::Renewing {
-        tracing::warn!(member = %identity.member, "setting the data of a former member aside");
+        tracing::warn!(member = %identity.member, "renaming the files of a former member to set-aside-*");
         identity = identity.renew(disk, log_disk, || fresh_member_id)?;
     }
     let store = SnapshotStore::open(disk.clone(), snapshots::KEEP)?;

@@ -115,7 +115,7 @@ pub(crate) async fn receive<R: AsyncRuntime>(
     let FrameStream { outgoing, incoming } = stream;
     let mut file = working::<R, _>(outgoing, begin::<R>(snapshots, header)).await?;
     let last = header.meta.last_log_id;
-    tracing::info!(?last, from = file.offset(), bytes = header.file_bytes, "receives a snapshot");
+    tracing::info!(?last, from = file.offset(), bytes = header.file_bytes, "receiving a snapshot");
     send_answer::<R>(outgoing, &Answer::From { offset: file.offset() }).await?;
     while file.offset() < header.file_bytes {
         let piece = in_time::<R, _>(incoming.recv()).await?.ok_or_else(peer::closed)?;
@@ -322,7 +322,7 @@ mod tests {
             (&Header { file_bytes: 0, ..header.clone() }, &[], "is corrupt"),
             (&Header { file_bytes: 1 << 60, ..header.clone() }, &[&bytes], "closed the stream"),
             (&other_members, &[&bytes], "differs from the announced one"),
-            (&of_nothing, &[&bytes], "of nothing"),
+            (&of_nothing, &[&bytes], "covers no log entry"),
         ] {
             let disk = SimDisk::new(2);
             let (received, _) = receive_frames(&disk, header, frames).await;

@@ -48,7 +48,7 @@ impl<D: Disk> Volumes<D> {
                 .available_bytes()
                 .map_err(|e| StorageError::io("read the free space of", "the volume", e))?;
             if shares::is_tight(free, self.segment_bytes, tree_bytes) && delete_set_aside(disk)? {
-                tracing::warn!("deleted the files set-aside-*, because the present data needs their space");
+                tracing::warn!("deleted the files set-aside-*, because the volume is short of space");
             }
         }
         Ok(())
@@ -99,7 +99,7 @@ impl VolumeWatch {
                 }
                 Ok(Err(_)) => {}
                 Err(error) => {
-                    tracing::error!(%error, "the volumes are not checked any longer");
+                    tracing::error!(%error, "cannot check the free space of the volumes; the checks have stopped");
                     return;
                 }
             }

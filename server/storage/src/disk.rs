@@ -133,7 +133,7 @@ pub fn replace_file(disk: &impl Disk, name: &str, content: &[u8]) -> Result<(), 
     let failed = |attempt| move |source| StorageError::io(attempt, name, source);
     match disk.remove(&unfinished) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            return Err(failed("clear the way for")(error));
+            return Err(failed("remove the old temporary copy of")(error));
         }
         _ => {}
     }

@@ -15,7 +15,8 @@ pub(super) fn differences(file: &[Server], configuration: &Configuration) -> Opt
     for server in file {
         let name = format!("server.{}", server.id);
         match find(server.id) {
-            None => found.push(format!("{name} is only in the file: `reconfig -add` with its line adds it")),
+            None => found
+                .push(format!("{name} is only in the file: to add it, run `reconfig -add` with its line")),
             Some(known) if known.role != server.role => {
                 found.push(format!(
                     "{name} is {} in the file, and {} in the ensemble",
@@ -111,7 +112,7 @@ mod tests {
             differences(&other, &three()).expect("they differ"),
             "server.1 is an observer in the file, and a participant in the ensemble; \
              server.2 is at x:1 in the file, and at b:1 in /zookeeper/config: both are tried; \
-             server.4 is only in the file: `reconfig -add` with its line adds it; \
+             server.4 is only in the file: to add it, run `reconfig -add` with its line; \
              server.3 is only in the ensemble: `reconfig -remove 3` removes it"
         );
     }

@@ -98,10 +98,10 @@ impl<R: AsyncRuntime> Leadership<R> {
             return;
         }
         let Some(to) = self.successor() else {
-            tracing::warn!("no other voter could lead");
+            tracing::warn!("cannot hand over leadership: no other voter is available");
             return;
         };
-        tracing::warn!(to = %MemberId(to), "handing leadership over");
+        tracing::warn!(to = %MemberId(to), "handing leadership over because writes or disk flushes are stalled");
         let raft = self.core.raft.trigger();
         let asked = R::timeout(Duration::from_millis(CHECK_INTERVAL_MS), raft.transfer_leader(to));
         if !matches!(asked.await, Ok(Ok(()))) {

@@ -33,7 +33,7 @@ pub(super) fn reached(point: Point) {
         && (*line, file.as_str()) == (point.line, point.file)
         && HITS.fetch_add(1, Relaxed) + 1 == *hits
     {
-        eprintln!("ends at {point}, as it was asked to");
+        eprintln!("crashing at {point}, as set in ZKE_CRASH_AT");
         std::process::abort();
     }
 }

@@ -43,7 +43,7 @@ pub(super) enum InvalidOperation {
     Vote { found: Vote, before: Vote },
     #[error("cannot truncate after {after:?}: the log is purged to {purged:?} and ends at {last:?}")]
     Truncate { after: Option<LogId>, purged: Option<LogId>, last: Option<LogId> },
-    #[error("the purge mark would go back from {from:?} to {to:?}")]
+    #[error("cannot purge the log up to {to:?}: it is already purged up to {from:?}")]
     Purge { from: LogId, to: LogId },
 }
 

@@ -193,9 +193,13 @@ impl Replay {
             (Some(index), true, Record::Head(head)) if *head == index.head() => return Ok(()),
             (Some(index), false, _) => index,
             (_, true, _) => {
-                return Err("the segment does not begin with the state of the log before it".to_owned());
+                return Err(
+                    "the segment's head record is missing or does not match the previous segment".to_owned()
+                );
             }
-            (None, false, _) => return Err("a record comes before the state of the first segment".to_owned()),
+            (None, false, _) => {
+                return Err("a record precedes the head record of the first segment".to_owned());
+            }
         };
         match record {
             Record::Mark => Ok(()),

@@ -79,7 +79,11 @@ impl<F: DiskFile> Segment<F> {
         read_exact_at(&file, 0, &mut header).map_err(|e| StorageError::io("read", &name, e))?;
         let bytes = check_header(&name, &header, member, first_seq)?;
         if len < bytes {
-            return Err(StorageError::corrupt(&name, len, format!("the file was cut, it had {bytes} bytes")));
+            return Err(StorageError::corrupt(
+                &name,
+                len,
+                format!("the file was cut short: its header says {bytes} bytes"),
+            ));
         }
         Ok(Segment { number, first_seq, bytes, file: Arc::new(file), last_index: None })
     }

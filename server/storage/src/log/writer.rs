@@ -260,9 +260,9 @@ impl<D: Disk> Writer<D> {
         let file = self.spare.take(len)?;
         // Header and state must be durable before the file is renamed. The name must be durable before anything relies
         // on it.
-        file.write_at(0, &start).map_err(failed("begin"))?;
+        file.write_at(0, &start).map_err(failed("write the header of"))?;
         file.sync_data().map_err(failed("sync"))?;
-        self.disk.rename(SPARE, &name).map_err(failed("name"))?;
+        self.disk.rename(SPARE, &name).map_err(failed("rename the spare segment to"))?;
         self.sync_names()?;
         self.close_segment()?;
 

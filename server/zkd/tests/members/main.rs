@@ -189,7 +189,7 @@ fn a_single_server_whose_disk_hangs_is_not_ready_until_its_writes_complete() {
     };
     assert!(asked.elapsed() > Duration::from_secs(3), "not ready after {:?}", asked.elapsed());
     assert_eq!(refused.0, 503);
-    assert!(refused.1.contains("the disk does not finish a flush"), "{}", refused.1);
+    assert!(refused.1.contains("a disk flush is taking too long"), "{}", refused.1);
     assert_eq!(probe("/livez").0, 200);
     assert!(thaw.wait().unwrap().success());
     assert_eq!(client.reply(OpCode::SetData).0.err, None);

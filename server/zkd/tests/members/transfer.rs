@@ -82,7 +82,7 @@ fn largest(folder: &Path, beginning: &str) -> u64 {
 /// Returns the offsets from which a member received snapshots, from its log.
 fn began(members: &Members, member: usize) -> Vec<u64> {
     let log = members[member].log();
-    let lines = log.lines().filter(|line| line.contains("receives a snapshot"));
+    let lines = log.lines().filter(|line| line.contains("receiving a snapshot"));
     lines
         .map(|line| line.split_once("from=").unwrap().1.split(' ').next().unwrap().parse().unwrap())
         .collect()

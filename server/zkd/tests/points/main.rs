@@ -41,7 +41,7 @@ fn a_process_that_dies_at_a_point_of_persistence_loses_nothing_it_acknowledged()
         let acknowledged = write_until_it_ends(&mut server);
         let status = server.wait_end().unwrap();
         assert_eq!(status.signal(), Some(Signal::ABORT.as_raw()), "{place}: {status}");
-        assert!(server.log().contains("as it was asked to"), "{place}");
+        assert!(server.log().contains("as set in ZKE_CRASH_AT"), "{place}");
         server.start().unwrap();
         let (mut client, _) = Raw::connect(server.address);
         for write in 0..acknowledged {
