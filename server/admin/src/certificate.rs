@@ -12,19 +12,19 @@ use x509_parser::extensions::GeneralName;
 
 /// The URI scheme of all identities.
 const IDENTITY: &str = "zkensemble://";
-/// Prefix of the name that contains the issue. It is not an identity, so members of the previous
+/// Prefix of the certificate name that holds the issue number. This name is not an identity, so members of the previous
 /// release ignore it.
 const ISSUE: &str = "zkensemble-issue:";
 
-/// The file with the lowest issue that members accept, in the folder with their certificates.
+/// The file with the lowest certificate issue number that members accept, in the folder with their certificates.
 pub const LOWEST_ISSUE_FILE: &str = "lowest-issue";
 
-/// The subject alternative name for an issue.
+/// The subject alternative name that holds a certificate's issue number.
 pub fn issue_name(issue: u64) -> String {
     format!("{ISSUE}{issue}")
 }
 
-/// The issue of the first certificate in a PEM file. `None` if there is no readable certificate.
+/// The issue number of the first certificate in a PEM file. `None` if there is no readable certificate.
 pub fn issue_of_pem(pem: &[u8]) -> Option<u64> {
     let certificate = CertificateDer::from_pem_slice(pem).ok()?;
     x509_parser::parse_x509_certificate(&certificate).ok()?;

@@ -41,8 +41,7 @@ pub async fn dial_plain(address: &str) -> io::Result<TcpStream> {
     within_deadline(tcp(address)).await
 }
 
-/// Makes the connection end some time after the other machine has failed, because a failed machine
-/// sends no reset.
+/// Enables TCP keepalive, so that the connection closes after the other machine fails. A failed machine sends no reset.
 ///
 /// # Errors
 /// If the system refuses the options.

@@ -58,11 +58,10 @@ impl<H> Handshakes<H> {
         Some(handle)
     }
 
-    /// Removes the oldest handshake of the network that has the most, for a caller that needs the
-    /// socket for another purpose.
+    /// Removes the oldest handshake of the network with the most handshakes, to free a socket for another purpose.
     pub fn take_oldest(&mut self) -> Option<H> {
         let fullest = self.by_network.values().max_by_key(|of_network| {
-            // If two networks have the same number, take the one with the oldest handshake.
+            // If two networks have equally many handshakes, take the one with the oldest handshake.
             (of_network.len(), Reverse(of_network.keys().next().copied()))
         })?;
         let (&number, &(address, _)) = fullest.first_key_value()?;

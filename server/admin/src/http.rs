@@ -45,7 +45,7 @@ async fn accept(mut socket: TcpListener, router: Router, connections: &GracefulS
     // Callers never authenticate, so each connection counts as an unfinished handshake.
     let open = Arc::new(Mutex::new(Handshakes::new(CONNECTIONS_MAX)));
     loop {
-        // Retries after errors of the system.
+        // `accept` retries after operating system errors.
         let (stream, peer): (_, SocketAddr) = Listener::accept(&mut socket).await;
         let service = TowerToHyperService::new(Extension(ConnectInfo(peer)).layer(router.clone()));
         let connection = http1::Builder::new()

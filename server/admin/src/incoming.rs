@@ -28,13 +28,13 @@ use crate::handshakes::{Handshake, Handshakes};
 use crate::log_limiter::LogLimiter;
 use crate::tls::{self, HANDSHAKE_TIMEOUT, PeerInfo, TlsError};
 
-/// Maximum number of connections that have not started HTTP/2 yet. Members and the operator need
-/// some milliseconds for this.
+/// Maximum number of connections that have not started HTTP/2 yet. Members and the operator start it within
+/// milliseconds.
 const HANDSHAKES_MAX: usize = 64;
 /// Maximum number of connections that have completed the handshake. A member has at most six to each other member, and
 /// the operator has one or two.
 const CONNECTIONS_MAX: usize = 256;
-/// Maximum number of accepted connections that the server has not taken yet. It takes them at once.
+/// Maximum number of accepted connections that the server has not taken yet. The server normally takes them at once.
 const READY_MAX: usize = 16;
 /// Pause after a failed accept, which means that the process has no file descriptors or memory
 /// left.
@@ -175,7 +175,7 @@ where
                 match greeted.unwrap_or_else(|_| Err(TlsError::Accept(io::ErrorKind::TimedOut.into()))) {
                     Ok((stream, info, start)) => {
                         let place = connections.take(address);
-                        // In both cases, the server may have stopped in the meantime.
+                        // Sending fails only if the server has stopped in the meantime.
                         match (start, frames) {
                             (Start::Frames, Some(frames)) => {
                                 let replayed = PREFACE.len();
@@ -238,7 +238,7 @@ struct SlotState {
 struct ConnectionSlot {
     places: ConnectionSlots,
     name: Handshake,
-    /// `None` after the place was given to another connection.
+    /// `None` after the slot was given to another connection.
     held: Option<oneshot::Receiver<()>>,
 }
 
@@ -272,7 +272,7 @@ impl ConnectionSlots {
 }
 
 impl ConnectionSlot {
-    /// Whether another connection has taken this place. Wakes the caller when that happens.
+    /// Whether another connection has taken this slot. Wakes the caller when that happens.
     fn poll_lost(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(held) = &mut self.held else { return Poll::Ready(()) };
         let lost = Pin::new(held).poll(cx).map(|_| ());
@@ -293,8 +293,8 @@ impl Drop for ConnectionSlot {
     }
 }
 
-/// An accepted connection. It fails when another connection takes its place. Handlers find
-/// [`PeerInfo`] in the extensions of their requests.
+/// An accepted connection. It fails when another connection takes its slot. Handlers find [`PeerInfo`] in the
+/// extensions of their requests.
 pub struct Connection<S> {
     stream: S,
     info: PeerInfo,

@@ -1,4 +1,4 @@
-//! Limits the rate of log lines that anybody can cause.
+//! Limits the rate of log lines that unauthenticated callers can trigger.
 
 use std::time::{Duration, Instant};
 

@@ -12,12 +12,13 @@ pub enum Role {
     /// A pod whose disk is in the membership, with or without a vote.
     Member,
     /// A pod whose disk is unknown to the called member. After a long downtime, a member's membership may lack the
-    /// newest members, including the leader. A newcomer may act as its leader, but may not send it other requests.
+    /// newest members, including the leader. A newcomer may act as the leader of the called member, but may not send
+    /// other requests.
     Newcomer,
     Operator,
     Backup,
     Restore,
-    /// All others: other ensembles, and certificates without an identity.
+    /// Any other caller: one from another ensemble, or with a certificate without an identity.
     Stranger,
 }
 
@@ -140,7 +141,7 @@ impl Role {
 /// The identities of one ensemble.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identities {
-    /// Ends with a slash.
+    /// The common start of the identity URIs, including the final slash.
     prefix: String,
     ensemble: String,
 }

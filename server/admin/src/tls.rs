@@ -80,12 +80,12 @@ impl ClientIdentity {
             key: Arc::new(private_key(key_pem)?),
             lowest_issue: 0,
         };
-        // Find a wrong key now, and not at the first connection.
+        // Detect a wrong key now, not at the first connection.
         identity.config(String::new())?;
         Ok(identity)
     }
 
-    /// Refuses members whose certificate has an issue below `lowest_issue`; see [`certificate`].
+    /// Refuses members whose certificate has an issue number below `lowest_issue`; see [`certificate`].
     pub fn expecting_issue(self, lowest_issue: u64) -> Self {
         Self { lowest_issue, ..self }
     }
@@ -143,7 +143,7 @@ impl Target {
     /// Creates a target whose server at `address` must have the identity `expected_uri`.
     ///
     /// # Errors
-    /// Those of [`ClientIdentity::load`].
+    /// The same as for [`ClientIdentity::load`].
     pub fn with_identity(
         address: &str,
         expected_uri: &str,
@@ -163,7 +163,7 @@ impl Target {
     /// If the address has no valid host name.
     pub fn with_config(address: &str, config: Arc<ClientConfig>) -> io::Result<Target> {
         let (host, _) = host_and_port(address)?;
-        // A zone says how this machine reaches the host, and is not a part of its name.
+        // An IPv6 zone selects the local interface, and is not part of the host name.
         let name = host.split('%').next().unwrap_or_default().to_owned();
         let name = ServerName::try_from(name).map_err(io::Error::other)?;
         Ok(Target { address: address.to_owned(), connector: TlsConnector::from(config), name })
@@ -181,7 +181,7 @@ impl Target {
     /// Opens a connection with HTTP/2. After a lost connection, the channel connects again.
     ///
     /// # Errors
-    /// Those of [`Target::dial`].
+    /// The same as for [`Target::dial`].
     pub async fn connect(self) -> Result<Channel, tonic::transport::Error> {
         let dial = tower::service_fn(move |_: http::Uri| {
             let target = self.clone();
@@ -195,7 +195,7 @@ impl Target {
 /// accepted.
 ///
 /// # Errors
-/// Those of [`ClientIdentity::load`].
+/// The same as for [`ClientIdentity::load`].
 pub fn server_config(ca_pem: &[u8], cert_pem: &[u8], key_pem: &[u8]) -> Result<Arc<ServerConfig>, TlsError> {
     let provider = provider();
     let callers = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(ca_pem)?), provider.clone())
@@ -234,7 +234,7 @@ pub fn is_accepted(ca_pem: &[u8], cert_pem: &[u8]) -> bool {
 pub struct PeerInfo {
     /// The identity in the caller's certificate, if there is exactly one.
     pub uri: Option<String>,
-    /// The issue of that certificate.
+    /// The issue number of the caller's certificate.
     pub issue: u64,
     certificate: Option<Arc<CertificateDer<'static>>>,
 }

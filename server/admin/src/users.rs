@@ -49,7 +49,7 @@ pub enum SuperUser {
 pub struct UserCertificates {
     /// The certificate of the CA, in PEM.
     pub ca: String,
-    /// See [`holder`].
+    /// The subject and key of each valid certificate, as computed by [`holder`].
     pub holders: BTreeSet<String>,
 }
 
@@ -57,7 +57,7 @@ pub struct UserCertificates {
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Tokens {
     pub audience: String,
-    /// `*` stands for all.
+    /// The namespaces whose tokens are accepted. `*` stands for all.
     pub namespaces: Vec<String>,
     /// The API server's answer at `/openid/v1/jwks`.
     pub jwks: String,

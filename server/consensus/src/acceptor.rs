@@ -30,8 +30,8 @@ use crate::types::RaftVote;
 const END_DEADLINE: Duration = Duration::from_secs(1);
 /// Interval between attempts to append a leader's entries while the log has no room for them.
 const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(20);
-/// Maximum number of checks for room in the log: one second. Then this member reports that it has no room, because the
-/// leader cannot purge entries that it is sending.
+/// Maximum number of checks for room in the log: one second. The wait is limited because the leader cannot purge
+/// entries while it sends them.
 const ROOM_CHECKS_MAX: u32 = 50;
 
 /// Serves the streams from other members.
@@ -212,7 +212,7 @@ fn expect_own(vote: &RaftVote, from: MemberId) -> io::Result<()> {
 /// is dropped earlier is reset, and the reset can arrive before the answer.
 async fn answer_and_end<R: AsyncRuntime>(stream: FrameStream, answer: Bytes) {
     let FrameStream { outgoing, mut incoming } = stream;
-    // If this fails, the caller has already timed out.
+    // If sending fails, the caller has already timed out.
     let _ = outgoing.send(answer).await;
     drop(outgoing);
     let _ = R::timeout(END_DEADLINE, async { while incoming.recv().await.is_some() {} }).await;

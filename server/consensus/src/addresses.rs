@@ -24,7 +24,8 @@ use crate::options::Configured;
 use crate::peer::{FrameStream, Hello, Transport, closed};
 use crate::types::PeerNode;
 
-/// Time before the second address is tried too. A failed machine does not answer, and a vote must arrive within 200 ms.
+/// Delay before a member's second address is tried in parallel. A failed machine does not answer, and a vote must
+/// arrive within 200 ms.
 const HEAD_START: Duration = Duration::from_millis(60);
 
 /// Opens streams to members at all their known addresses.

@@ -19,7 +19,7 @@ use crate::member::AdoptError;
 use crate::membership::{CHANGE_DEADLINE, unexpected};
 use crate::types::PeerNode;
 
-/// A member that has not answered for this time is silent. It has missed about thirty heartbeats.
+/// The time without an answer after which a member counts as silent: about thirty heartbeats.
 const SILENCE: Duration = Duration::from_secs(5);
 
 /// The progress of one member, as recorded by the leader.
@@ -79,7 +79,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         Ok(())
     }
 
-    /// Takes the next control epoch. Calls with a lower one are refused from then on.
+    /// Increments the control epoch, which fences earlier operators. Calls with a lower epoch are refused from then on.
     pub async fn take_control(&self) -> Result<u64, AdminError> {
         self.parts.core.expect_leader()?;
         match self.parts.core.commit(Command::TakeControl {}).await? {

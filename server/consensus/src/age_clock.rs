@@ -39,15 +39,15 @@ impl AgeClock {
         self.own_term.store(term, Relaxed);
     }
 
-    /// Continues from the age of a state that was loaded.
+    /// Sets the clock to the age of a loaded state.
     pub fn set(&self, age: Option<Age>) {
         if let Some(ahead_ms) = self.offset_of(age) {
             self.ahead_ms.store(ahead_ms, Relaxed);
         }
     }
 
-    /// Continues from the age after a stamped entry of `term`. Own entries do not set the clock back, because it would
-    /// lose the time that each of them takes to commit.
+    /// Sets the clock to the age in an applied entry of `term`. This process's own entries never set the clock back,
+    /// because the clock would lose their commit time.
     pub fn follow(&self, age: Option<Age>, term: u64) {
         if term != self.own_term.load(Relaxed) {
             self.set(age);

@@ -28,7 +28,7 @@ pub struct DigestReport {
     pub digest: u64,
 }
 
-/// The report for the leader. Only the newest is kept, because a link may be lost for a long time.
+/// The state digest to send to the leader. Only the newest is kept, because a link may be down for a long time.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
     newest: Mutex<Option<DigestReport>>,
@@ -36,7 +36,7 @@ pub(crate) struct Reports {
 }
 
 impl Reports {
-    /// Call this with the state after each entry.
+    /// Reports the digest of `state` if a comparison is due. Call this after each applied entry.
     pub(crate) fn applied(&self, state: &State) {
         let index = state.applied().0;
         if !index.0.is_multiple_of(INTERVAL) {
@@ -64,7 +64,7 @@ pub(crate) struct Agreement {
     pub(crate) reports: BTreeMap<LogIndex, BTreeMap<MemberId, DigestReport>>,
 }
 
-/// The result of one more report.
+/// The result of comparing a new state digest with the earlier ones.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// No reports differ so far.

@@ -10,7 +10,7 @@ pub(crate) struct Barriers {
 }
 
 impl Barriers {
-    /// Requests a barrier. The receiver gets the index that the leader answers, and fails only if the process ends.
+    /// Requests a barrier. The receiver gets the index from the leader's reply, and fails only if the process ends.
     pub(crate) fn ask(&self) -> oneshot::Receiver<u64> {
         let (sender, receiver) = oneshot::channel();
         self.waiting.lock().push(sender);
@@ -23,7 +23,7 @@ impl Barriers {
         self.asked.notified().await;
     }
 
-    /// Returns all waiting requests whose callers have not given up. So the queue cannot grow while no leader answers.
+    /// Takes all pending requests and drops the cancelled ones, so that the queue cannot grow while no leader answers.
     pub(crate) fn take(&self) -> Vec<oneshot::Sender<u64>> {
         let mut waiting = std::mem::take(&mut *self.waiting.lock());
         waiting.retain(|waiter| !waiter.is_closed());

@@ -21,8 +21,8 @@ use crate::snapshots::Snapshots;
 
 /// Time limit for the read barrier: longer than an election.
 const BARRIER_DEADLINE: Duration = Duration::from_secs(10);
-/// Time limit until this member has applied the entries up to the barrier. If it needs longer, another member
-/// is the better choice.
+/// Time limit until this member has applied the entries up to the barrier. After that, the backup should use another
+/// member.
 const CATCH_UP_DEADLINE: Duration = Duration::from_secs(30);
 
 /// The state of one ensemble after one entry, as a stream of bytes that implements [`Read`]. The next capture

@@ -67,7 +67,7 @@ impl<R: AsyncRuntime> Checks<R> {
         self.due.notified().await;
     }
 
-    /// Completes [`Checks::next`] for all tasks that wait there, if a check is due.
+    /// Completes all pending calls of [`Checks::next`], if a check is due.
     pub(crate) fn check(&self) {
         self.check_at(self.elapsed_ms());
     }
@@ -95,7 +95,7 @@ impl<R: AsyncRuntime> Checks<R> {
 
     /// Waits for the next check, or for `interval_ms` if that is shorter.
     ///
-    /// Nothing wakes the caller: it has to be part of the task that calls [`Checks::check`], and be polled after it.
+    /// This future registers no waker. Poll it in the task that calls [`Checks::check`], after that call.
     pub(crate) async fn next(&self, interval_ms: u64) {
         if interval_ms < CHECK_INTERVAL_MS {
             return R::sleep(Duration::from_millis(interval_ms)).await;

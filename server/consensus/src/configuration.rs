@@ -81,7 +81,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
             (known.serving, known.control_epoch)
         };
         if self.core.options.serve_at_once && !serving && self.has_majority_of_file() {
-            // A full backlog means that clients are served already.
+            // If the proposal is refused because the backlog is full, clients are already being served.
             let _ = self.core.proposals.propose(Command::SetServing { control_epoch, serving: true });
         }
     }
@@ -101,7 +101,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
     }
 
     async fn follow_clients(&self, first: &[Server]) -> Result<(), AdminError> {
-        // This is repeated, because other servers may have joined since the last check.
+        // Try on every check, because other servers may have joined since the last one.
         self.start_serving_if_wanted();
         let Some(configuration) = self.core.replica.peek::<R, _>(State::configuration).await else {
             return self.configure(Zxid(0), file::lines(first)).await;
@@ -160,7 +160,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
         }
     }
 
-    /// All members, as this leader sees them.
+    /// Returns the leader's view of each member.
     fn member_views(&self) -> BTreeMap<u64, MemberView> {
         let membership = self.core.membership();
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
@@ -215,7 +215,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
         let seen = |state: &State| (state.is_retired(answer.member), state.control_epoch());
         let (is_retired, control_epoch) = self.core.replica.peek::<R, _>(seen).await;
         if is_retired {
-            // The probe has told the server that it may join again, and it restarts with a blank disk.
+            // The probe allows the retired server to join again, so the server restarts with a blank disk.
             return Ok(());
         }
         let config = config_index(&self.core.membership());

@@ -20,8 +20,8 @@ use crate::replica::Replica;
 use crate::state_machine::StateMachine;
 use crate::types::{RaftLogId, RaftStoredMembership, TypeConfig};
 
-/// The time that a barrier waits for a quorum before the quorum is asked again. By default openraft waits for 200 ms,
-/// and no barrier succeeds while members answer later than that. `network.rs` gives up a heartbeat after the same time.
+/// The time that a barrier waits for a quorum before it is retried. By default openraft waits for 200 ms, and no
+/// barrier succeeds while members answer later than that. `network.rs` gives up a heartbeat after the same time.
 const BARRIER_WAIT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Core<R: AsyncRuntime> {

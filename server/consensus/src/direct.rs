@@ -23,18 +23,18 @@ use zke_wire::FrameDecoder;
 use crate::grpc::FRAME_BYTES_MAX;
 use crate::peer::{FrameStream, Hello, StreamKind};
 
-/// Time limit for the other member's part of the greeting.
+/// Time limit for the other member's hello, or for its answer to a hello.
 const GREETING_DEADLINE: Duration = Duration::from_secs(5);
 /// Maximum size of a hello and of its answer. Both contain a name and some numbers, or a sentence.
 const GREETING_BYTES_MAX: usize = 4 << 10;
-/// The free space for each read. Small frames arrive alone, and large ones need few reads.
+/// The buffer space that is reserved for reading. Small frames arrive one by one, and large ones need only a few reads.
 const READ_BYTES: usize = 64 << 10;
 /// A read buffer with less free space than this is replaced. Log entries keep their buffers alive, so the buffer must
 /// not be replaced for each small frame.
 const READ_BYTES_MIN: usize = 1 << 10;
 /// Waiting frames are collected up to this size for one write.
 const WRITE_BYTES: usize = 64 << 10;
-/// A larger write buffer is not kept.
+/// Maximum size of a write buffer that is kept for reuse.
 const WRITE_KEEP_BYTES: usize = 256 << 10;
 /// Time limit for the other side to close the connection after this side has sent its last frame. If this side closed
 /// it earlier, the last frames might be lost.
@@ -45,10 +45,10 @@ pub(crate) fn is_direct(kind: StreamKind) -> bool {
     matches!(kind, StreamKind::Append | StreamKind::Link)
 }
 
-/// A connection on which the greeting is done.
+/// A connection whose hello has been sent or received.
 pub(crate) struct Direct<S> {
     connection: S,
-    /// The bytes that were read after the greeting.
+    /// The bytes that were read after the hello or its answer.
     buffer: BytesMut,
 }
 
@@ -127,7 +127,7 @@ async fn read<S: AsyncRead>(
     let frames = FrameDecoder::new(FRAME_BYTES_MAX);
     loop {
         while let Some(frame) = frames.next(&mut buffer).map_err(io::Error::other)? {
-            // A failure means that the stream is about to end here.
+            // If sending fails, this member is already closing the stream.
             let _ = received.send(frame).await;
         }
         if buffer.capacity() - buffer.len() < READ_BYTES_MIN {

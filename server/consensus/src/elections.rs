@@ -26,18 +26,18 @@ const LEADER_SILENCE_MS_MAX: u64 = 500;
 /// The silence, in milliseconds, after which a member may lead if there is no leader: after an election that failed,
 /// and in a process that has just started.
 const VOTE_SILENCE_MS_MAX: u64 = 150;
-/// Voters take turns, so that two of them do not split the votes: each waits this much longer than the one before it,
-/// in milliseconds. On a quiet machine an election takes a tenth of it.
+/// The delay between the vote requests of two voters, in milliseconds, which avoids split votes. On an idle machine, an
+/// election takes a tenth of this time.
 const TURN_MS: u64 = 60;
 /// The minimum time that a member sleeps before it asks for votes, in milliseconds. In this time, a process that was
 /// scheduled late reads its pending messages.
 const LAST_SLEEP_MS: u64 = 100;
-/// A leader that no quorum has answered for this long, in milliseconds, stops its heartbeats. It may be able to send
-/// but not to receive, and would keep the others from electing a leader that can do both.
+/// The time without an answer from a quorum, in milliseconds, after which a leader stops its heartbeats. A leader that
+/// can send but not receive would otherwise prevent the election of a working one.
 const QUORUM_SILENCE_MS_MAX: u64 = 1_000;
-/// The time, in milliseconds, after which a leader without a quorum resumes its heartbeats, and after which it stops
-/// them again. It resumes because the others may not have been able to elect a leader. The time is longer than all
-/// turns of nine members and an election.
+/// The length of each phase, in milliseconds, while a leader without a quorum alternately pauses and resumes its
+/// heartbeats. It resumes them in case no other leader could be elected. A phase is longer than the turns of nine
+/// members plus an election.
 const PHASE_MS: u64 = 1_500;
 
 /// The state of Raft at one check.
@@ -54,7 +54,7 @@ enum Role {
     Leader,
     /// The only voter, which does not lead yet.
     Alone,
-    /// `turn` is the number of voters that ask for votes before this one.
+    /// A voter that does not lead. `turn` is the number of voters that request votes before this one.
     Follower {
         leader_known: bool,
         turn: u64,
@@ -71,7 +71,7 @@ enum Advice {
     AskForVotes,
 }
 
-/// Measures the silence for one member.
+/// Measures how long this member has received nothing from its leader or its quorum.
 #[derive(Debug, Default)]
 struct Timer {
     role: Role,
@@ -100,8 +100,8 @@ impl Timer {
                 self.ask_again_ms = if self.silent_ms < silence_ms + turn_ms {
                     silence_ms + turn_ms
                 } else {
-                    // Giving a vote ends the silence. If the vote was saved slowly, this check finds a long silence
-                    // again.
+                    // Granting a vote resets the silence timer. If the vote was saved slowly, this check measures a
+                    // long silence again.
                     self.ask_again_ms.min(self.silent_ms + VOTE_SILENCE_MS_MAX + turn_ms)
                 };
                 let advice = if self.silent_ms < self.ask_again_ms {
@@ -207,8 +207,8 @@ impl<R: AsyncRuntime> Core<R> {
         if matches!(role, Role::Follower { leader_known: true, .. })
             && since_leader_ms < LEADER_SILENCE_MS_MAX
         {
-            // Raft would return the same, except for the time that a flush took. Querying Raft costs more than the rest
-            // of this check.
+            // Do not query Raft: that costs more than the rest of this check, and the result would differ only by the
+            // time of a flush.
             return Some(RaftObservation { role, heard_ms_ago: Some(since_leader_ms) });
         }
         let last_contact = self.raft.with_raft_state(|state| state.vote_last_modified()).await.ok()?;
@@ -221,7 +221,7 @@ impl<R: AsyncRuntime> Core<R> {
         let metrics = metrics.borrow_watched();
         let (present, committed) = (&metrics.membership_config, &metrics.committed_membership_config);
         if present.voter_ids().eq([me]) {
-            // As a candidate, it only has to wait until its own vote is saved.
+            // A sole voter that is already a candidate only waits until its own vote is saved.
             return if metrics.state == ServerState::Candidate { Role::Other } else { Role::Alone };
         }
         // A voter whose removal is not committed may be the only one with all acknowledged entries.

@@ -1,5 +1,5 @@
-//! Deliberate faults of members that need more than one line; see [`zke_tree::fault`]. Never part of a
-//! released program.
+//! Deliberate bugs for tests that need more than one line of code; see [`zke_tree::fault`]. Never part of a released
+//! program.
 
 use openraft::impls::EntryPayload;
 use zke_storage::{Disk, Log, LogId, StorageError};

@@ -26,11 +26,11 @@ use crate::types::PeerNode;
 
 /// The time between two checks of the other servers.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// A server that stays outside of an ensemble, or cannot find its own, asks the others only at every tenth check. It
-/// can do nothing but log the reason.
+/// The number of checks between two queries to the other servers, while this server is outside an ensemble or cannot
+/// find its own. In that state it can only log the reason.
 const CHECKS_PER_QUESTION: u32 = 10;
-/// The number of checks that a server waits before it creates the ensemble, for each server whose turn is earlier.
-/// These checks take two seconds, which is far longer than the creation.
+/// The delay between the attempts of two servers to create the ensemble, in checks. This is two seconds, far longer
+/// than the creation takes.
 const CHECKS_PER_TURN: usize = 4;
 
 impl<R: AsyncRuntime> MemberHandle<R> {
@@ -104,7 +104,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                 }
                 Decision::Wait { why } => why,
             };
-            // Log a reason only if it remains until the next check, because most do not.
+            // Log a reason only if it lasts for two checks, because most reasons are temporary.
             if why == before && why != told {
                 tracing::warn!(reason = why, "waiting to become a member");
                 told.clone_from(&why);

@@ -58,7 +58,7 @@ impl Flushes {
         self.under_way.fetch_add(1, Ordering::Release);
     }
 
-    /// Called when that operation is durable, or failed.
+    /// Called when a log operation is durable or has failed.
     pub(crate) fn end(&self) {
         self.progress_ms.store(self.clock.boot_ms(), Ordering::Relaxed);
         self.under_way.fetch_sub(1, Ordering::Release);
@@ -71,7 +71,8 @@ impl Flushes {
 
     /// Returns how long the pending operations have made no progress, in milliseconds, or 0 if there are none.
     pub(crate) fn without_progress_ms(&self) -> u64 {
-        // The order matters: otherwise an operation that begins in between would seem to hang since the last one ended.
+        // Read the counter before the time. Otherwise an operation that begins in between would seem to hang since the
+        // last one ended.
         if self.under_way.load(Ordering::Acquire) == 0 {
             return 0;
         }
@@ -221,7 +222,7 @@ mod tests {
     #[test]
     fn a_follower_waits_for_its_disk() {
         assert_eq!(advice(|now_ms| (now_ms, false)), []);
-        // If it begins to lead, it gets as much time as any leader.
+        // A member that becomes leader during the hang gets as much time as any leader.
         assert_eq!(advice(|now_ms| (now_ms, (5_000..6_400).contains(&now_ms))), [(6_080, Advice::HandOver)]);
     }
 

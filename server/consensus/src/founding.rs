@@ -30,7 +30,7 @@ pub struct InitialServer {
 /// The number of one attempt. Numbers are unique, and the higher of two attempts has priority.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Ballot {
-    /// 0 means that there was no attempt.
+    /// The round number. 0 means that there was no attempt.
     pub round: u64,
     pub by: MemberId,
 }
@@ -42,7 +42,7 @@ pub(crate) struct InitialConfig {
     pub voters: BTreeMap<MemberId, PeerNode>,
 }
 
-/// The record on each disk. It is durable before it is sent.
+/// A disk's promises and accepted value for creating an ensemble. The record is durable before it is sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
     pub member: MemberId,

@@ -55,7 +55,7 @@ const STREAMS_MAX: u32 = 64;
 /// Maximum size of a frame. A replication request has at most 1 MiB unless it contains a single larger entry,
 /// and an entry contains at most one command above 512 KiB, which is limited by jute.maxbuffer.
 pub(crate) const FRAME_BYTES_MAX: usize = 64 << 20;
-/// Maximum number of connections that start with frames and have no task yet. They get one at once.
+/// Maximum number of accepted connections without HTTP/2 that wait for a task. They normally get one at once.
 const FRAMES_READY_MAX: usize = 16;
 
 /// The PEM files of this member, read each time they are needed.
@@ -142,14 +142,14 @@ pub struct GrpcTransport {
     direct: Mutex<HashSet<PeerNode>>,
 }
 
-/// The purpose of a connection. Urgent messages have their own, so that they do not wait for long ones.
+/// The purpose of a connection. Urgent messages have their own connection, so that large messages do not delay them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Lane {
     Control,
     Replication,
     Snapshot,
-    /// Surveys have their own lane: a connection runs on the runtime that opened it, and surveys do not use Raft's
-    /// runtime.
+    /// Surveys need their own connection: a connection runs on the runtime that opened it, and surveys do not use
+    /// Raft's runtime.
     Survey,
 }
 
@@ -381,7 +381,7 @@ pub async fn serve(
 #[derive(Clone)]
 struct Service {
     member: MemberHandle<TokioRuntime>,
-    /// `None` without certificates.
+    /// This member's certificates, or `None` if it uses none.
     credentials: Option<Arc<Credentials>>,
 }
 
@@ -396,8 +396,8 @@ impl Service {
             )));
         };
         if credentials.refuses(caller.issue) {
-            // This must not be "denied", so that a member with its previous certificate connects again with
-            // its current one.
+            // Do not return `PermissionDenied`: a member that used its previous certificate must reconnect with its
+            // current one.
             return Err(Status::unauthenticated(format!(
                 "the certificate of {name} is outdated (issue number {})",
                 caller.issue
@@ -411,7 +411,8 @@ impl Service {
         Ok(Some(name.to_owned()))
     }
 
-    /// Checks a stream that another member opens. Returns the far end of its queues, and the task that serves it.
+    /// Checks a stream that another member opens. Returns the network side of its frame queues, and the task that
+    /// serves it.
     fn accept(
         &self,
         hello: Result<Bytes, Status>,

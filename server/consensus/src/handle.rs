@@ -109,8 +109,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
 
         let linking = link.clone();
         detach::<R>(async move { linking.run().await });
-        // This task is separate from those below, because it waits for a lock that is held while files are
-        // deleted and renamed.
+        // Purging has its own task, because it waits for a lock that is held while files are deleted and renamed.
         let (purging, room) = (parts.clone(), log_room.clone());
         detach::<R>(async move {
             let Parts { core, leadership, space, .. } = &*purging;
@@ -128,7 +127,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                     volume_watch.run(core, leadership),
                 )
             };
-            // These must be polled in this order and in one task: see `Checks::next`.
+            // These futures must be polled in this order and in one task: see `Checks::next`.
             tokio::select! {
                 biased;
                 () = core.run_elections() => {}

@@ -56,7 +56,8 @@ struct TermState<R: AsyncRuntime> {
     term: u64,
     sequencer: Sequencer,
     sessions: SessionClock,
-    /// Sorted, because all links are notified in this order when holding ends, and a simulation has to repeat it.
+    /// The link to each origin. The map is sorted, so that a simulation notifies the links in the same order in every
+    /// run.
     links: BTreeMap<Origin, mpsc::Sender<Bytes>>,
     /// Gets the result of each append; see [`Leadership::await_append_results`].
     append_results: mpsc::Sender<(Origin, AppendResult<R>)>,
@@ -79,8 +80,8 @@ impl<R: AsyncRuntime> TermState<R> {
         links.map(|(_, link)| link.clone()).collect()
     }
 
-    /// Returns the frames that tell each origin where to continue after proposals were dropped. Empty while proposals
-    /// are held back.
+    /// Returns the frames that tell each origin which sequence number to send next after proposals were dropped. Empty
+    /// while proposals are held back.
     fn resume(&self) -> Vec<(mpsc::Sender<Bytes>, Bytes)> {
         if self.holding {
             return Vec::new();

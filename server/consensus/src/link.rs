@@ -37,7 +37,8 @@ const REFUSED_INTERVAL: Duration = Duration::from_millis(500);
 /// Time limit for opening a link. The leader's heartbeats use the same network, so after this time there may be a new
 /// leader.
 const DIAL_DEADLINE: Duration = Duration::from_millis(500);
-/// The time for which the link requests votes after the leader closed it. Afterwards, `elections.rs` requests them.
+/// The time for which this module requests votes after the leader has closed the link. Afterwards, `elections.rs`
+/// requests them.
 const ELECTION_HINTS_MAX: Duration = Duration::from_millis(500);
 /// The pause between two requests for votes, and the time limit for an answer from a leader that closed the link.
 const ELECTION_HINT_INTERVAL: Duration = Duration::from_millis(25);
@@ -116,7 +117,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         }
     }
 
-    /// Makes the link request the next lease whenever it is time, until the process ends.
+    /// Triggers each renewal of the serving lease, until the process ends.
     pub(crate) async fn run_leases(&self) {
         while !self.core.is_stopping() {
             self.core.checks.next(renew_interval_ms(self.core.options.lease_ms())).await;
@@ -144,7 +145,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         opened.inspect_err(|error| self.core.member.on_refusal(error))
     }
 
-    /// Drives a link until it closes or another member leads.
+    /// Sends and receives on a link until it closes or another member leads.
     async fn drive_link(&self, leader: MemberId, stream: FrameStream, touched: Vec<SessionId>) -> InFlight {
         let FrameStream { outgoing, mut incoming } = stream;
         let mut in_flight =
@@ -209,7 +210,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
             Ok(FromLeader::Resume { next_sequence }) => self.core.proposals.resume(next_sequence),
             Ok(FromLeader::BarrierAt { id, index }) => {
                 for waiter in in_flight.barriers.remove(&id).into_iter().flatten() {
-                    // The caller may have given up.
+                    // Sending fails if the caller no longer waits.
                     let _ = waiter.send(index);
                 }
             }
@@ -239,7 +240,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                 () = self.ask_for_votes(lost) => {}
             }
         };
-        // After that time, `elections.rs` decides.
+        // After this timeout, `elections.rs` decides when to request votes.
         let _ = R::timeout(ELECTION_HINTS_MAX, hints).await;
     }
 
@@ -262,7 +263,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                 }
                 ProbeResult::Silent | ProbeResult::Gone => {}
             }
-            // A candidate that has asked for votes meanwhile gets as much time as a leader.
+            // If another candidate has requested votes meanwhile, wait as long for it as for a leader.
             while let Some(left) = self.lease_left().await {
                 R::sleep(left + ELECTION_MARGIN + ELECTION_STAGGER * turn as u32).await;
             }

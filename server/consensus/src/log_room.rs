@@ -94,7 +94,7 @@ impl LogRoom {
         }
     }
 
-    /// Whether an entry of `bytes` may be given to the log now. If not, room for it is made.
+    /// Whether an entry of `bytes` may be given to the log now. If not, wakes the task that shortens the log.
     ///
     /// No entry is accepted while another one waits. If a small proposal overtook a large one, it would be
     /// refused because of its sequence number, and its origin would send both again, at once and without end.
@@ -132,7 +132,7 @@ impl LogRoom {
         self.stretched_bytes.store(bytes, Relaxed);
     }
 
-    /// Wakes [`LogRoom::review_due`], even if it is called later.
+    /// Completes the current or the next call of [`LogRoom::review_due`].
     pub(crate) fn review(&self) {
         self.review.notify_one();
     }

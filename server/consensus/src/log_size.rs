@@ -17,13 +17,14 @@ use crate::log_room::LogRoom;
 use crate::shares::Shares;
 use crate::space::Space;
 
-/// The log size from which a snapshot is taken early, in a quiet moment. A start would have to apply these bytes again,
-/// which takes about half a second. Loading the snapshot of the same nodes takes a fifth of that.
+/// The log size from which a snapshot is taken early, when there are few writes. Replaying this much log at a start
+/// takes about half a second, five times as long as loading the snapshot.
 const QUIET_LOG_BYTES: u64 = 32 << 20;
-/// A moment is quiet if at most this many entries were applied since the last check, a third of a second ago or more.
+/// Maximum number of entries applied since the last check for the load to count as low. Checks are at least a third of
+/// a second apart.
 const QUIET_ENTRIES_MAX: u64 = 32;
-/// The maximum total size of the entries that are applied in a quiet moment. A busy disk gets few entries, but large
-/// ones.
+/// Maximum size of the entries applied since the last check for the load to count as low. A busy disk gets few entries,
+/// but large ones.
 const QUIET_BYTES_MAX: u64 = 64 << 10;
 
 /// The time between two checks while entries wait for the log to become shorter, or while the volume is full.
@@ -70,8 +71,7 @@ pub(crate) async fn run<R: AsyncRuntime>(
     while !core.is_stopping() {
         let shares = space.shares();
         let snapshot = core.raft.metrics().borrow_watched().snapshot.map(|snapshot| snapshot.index);
-        // Lower than any index if nothing is applied yet, as after a restart. Then there is nothing to
-        // take a snapshot of.
+        // If nothing is applied yet, as after a restart, `applied` is lower than any index, and no snapshot is taken.
         let applied = core.replica.applied().0.map(|log_id| log_id.index);
         let purges_nothing = snapshot.is_none_or(|snapshot| log_room.last_before(snapshot, 0).is_none());
         log_room.stretch(applied <= snapshot && purges_nothing);

@@ -51,7 +51,7 @@ impl<L: LogDriver> LogStore<L> {
     async fn durable(&self, operation: impl FnOnce(&L, Done)) -> io::Result<()> {
         let (done, durable) = oneshot::channel();
         let report = self.counted(move |result| {
-            // If this fails, Raft no longer waits, because it is shutting down.
+            // Sending fails only while Raft shuts down.
             let _ = done.send(result);
         });
         operation(&self.driver, report);
@@ -105,8 +105,8 @@ impl<R: AsyncRuntime, L: LogDriver> RaftLogStorage<TypeConfig<R>> for LogStore<L
         self.durable(|log, done| log.truncate_after(after, done)).await
     }
 
-    /// Does not wait until the purge is durable. A crash before that does no harm, and if the log waits for
-    /// space, Raft must continue with the snapshot that frees it.
+    /// Purges the log without waiting until the purge is durable. A crash before that does no harm, and if the log
+    /// waits for space, Raft must continue with the snapshot that frees it.
     async fn purge(&mut self, upto: RaftLogId) -> io::Result<()> {
         self.driver.purge(from_raft(upto), self.counted(|_| ()));
         Ok(())

@@ -21,8 +21,7 @@ type Persist = Box<dyn Fn(&Identity) -> Result<(), StorageError> + Send + Sync>;
 /// This process and its disk: the identity, the name for other members, and the incarnation.
 pub struct Member {
     name: String,
-    /// Set without an operator: a blank disk joins an ensemble when the membership of that ensemble contains
-    /// its id.
+    /// Whether a blank disk joins an ensemble whose membership contains its id. True if there is no operator.
     joins_by_itself: bool,
     newest_apply_level: u32,
     identity: Mutex<Identity>,
@@ -100,8 +99,8 @@ impl Member {
         Ok(())
     }
 
-    /// Handles another member's refusal of a stream. If the reason is that this id is retired, the other member has
-    /// read that in the log of the ensemble. A member that is down when it is removed does not receive that entry.
+    /// Handles another member's refusal of a stream, and retires this disk if the refusal says that its id is retired.
+    /// A member that was down during its removal never receives the log entry about it.
     pub fn on_refusal(&self, error: &io::Error) {
         let refusal = error.get_ref().and_then(|inner| inner.downcast_ref::<Refusal>());
         if !matches!(refusal, Some(Refusal::Retired)) || self.is_retired() {

@@ -18,7 +18,7 @@ use crate::core::Core;
 use crate::proposals::Outcome;
 use crate::types::{PeerNode, RaftLogId, RaftStoredMembership, TypeConfig};
 
-/// Time limit for a change. One that takes longer is waiting for a quorum that is not available.
+/// Time limit for a membership change. A change takes longer only if no quorum is available.
 pub(crate) const CHANGE_DEADLINE: Duration = Duration::from_secs(10);
 
 impl<R: AsyncRuntime> Core<R> {

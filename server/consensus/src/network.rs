@@ -39,7 +39,8 @@ type Rpc<R, T> = Result<T, RPCError<TypeConfig<R>>>;
 /// The pause between attempts to reach a member that does not answer. It is short, so that a restarted member is found
 /// again at once. An attempt is cheap: one refused connection.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// The pauses after the first attempts. They are shorter, because a stream often breaks although its member still runs.
+/// The pauses after the first failed attempts to reach a member. They are short, because a stream often breaks although
+/// its member still runs.
 const RETRY_FIRST: [Duration; 3] =
     [Duration::from_millis(5), Duration::from_millis(20), Duration::from_millis(50)];
 
@@ -49,7 +50,7 @@ const OPEN_DEADLINE: Duration = Duration::from_millis(500);
 /// being sent to a member, so the log of a small volume stays full for this long when a member stops. The limit is
 /// longer than a slow flush, and shorter than the write stall after which a leader hands over.
 const RESULT_DEADLINE: Duration = Duration::from_secs(1);
-/// A heartbeat without an answer is repeated after this time. Members answer when their disk has finished the flush in
+/// The time after which an unanswered heartbeat is repeated. Members answer when their disk has finished the flush in
 /// progress, and ask for votes if they receive nothing meanwhile.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(HEARTBEAT_INTERVAL_MS);
 
@@ -260,15 +261,15 @@ struct Idle {
 
 /// Requests that are being sent over one stream, and their results.
 struct AppendPipeline<S, R: AsyncRuntime> {
-    /// `None` after the input has ended.
+    /// The requests to send. `None` after the last one.
     input: Option<S>,
-    /// The next request, which waits for room.
+    /// The next request, which waits for room in the stream's queue.
     next: Option<Request>,
     in_flight: usize,
     /// The last request, if it is a heartbeat.
     heartbeat: Option<Bytes>,
-    /// The number of times that the heartbeat was repeated. Their results arrive after the result of the heartbeat
-    /// itself.
+    /// The number of times that the heartbeat was repeated. The results of the repetitions arrive after that of the
+    /// original.
     repeated: usize,
     /// The number of results that are still to arrive for heartbeats that were repeated in an earlier use of the
     /// stream.
@@ -346,7 +347,7 @@ impl<S, R: AsyncRuntime> AppendPipeline<S, R> {
             if matches!(result, Ok(Ok(_))) {
                 return Some((result, Some(self)));
             }
-            // A refusal ends the stream at the other side.
+            // The other member closes the stream after a refusal.
             return Some((result, None));
         }
     }
@@ -376,8 +377,8 @@ impl<R: AsyncRuntime> NetSnapshot<TypeConfig<R>> for PeerClient<R> {
             let stream = transfer::in_time::<R, _>(self.open(StreamKind::Snapshot)).await??;
             let header = Header::of(vote, snapshot.meta, file.fingerprint());
             let vote = transfer::send::<R>(stream, header, &file).await?;
-            // The handle keeps the log after the snapshot. The member gets as much time to receive these entries as
-            // it took to write them.
+            // Keep the handle, so that the entries after the snapshot are not purged. The member gets as much time to
+            // receive them as the transfer took.
             let (handle, took) = (snapshot.snapshot, begun.elapsed());
             detach::<R>(async move {
                 R::sleep(took).await;

@@ -14,8 +14,8 @@ const VOTE_DEADLINE_MS: u64 = LEADER_LEASE_MS - 1;
 /// openraft's time limit for the answer to a heartbeat, in milliseconds. A late answer still proves that no other
 /// member led when the heartbeat was sent. `network.rs` gives up earlier.
 const HEARTBEAT_DEADLINE_MS: u64 = 5_000;
-/// The time that a leader stays after its removal, in milliseconds: enough to notify the others that the change is
-/// committed.
+/// The time for which a leader keeps leading after its removal, in milliseconds: enough to notify the others that the
+/// change is committed.
 const REMOVED_LEADER_STAYS_MS: u64 = 150;
 
 /// The settings that a daemon may choose.
@@ -59,7 +59,7 @@ impl Default for Options {
     fn default() -> Self {
         Options {
             session_timeout_ms_min: 4_000,
-            // As in ZooKeeper.
+            // The same default as in ZooKeeper.
             container_check_interval_ms: 60_000,
             snapshot_entries: 100_000,
             // A log of this size is read within seconds at a start, and fits on the small volumes that such a service
@@ -93,16 +93,17 @@ impl Options {
             election_timeout_max: LEADER_LEASE_MS,
             heartbeat_interval: 1,
             heartbeat_min_interval: None,
-            // Not used: a transfer may take any time, and ends when it makes no progress.
+            // This timeout is not used: a transfer may take any time, and fails only when it makes no progress.
             install_snapshot_timeout: 600_000,
             send_snapshot_timeout: 0,
-            // The log reader limits replication by bytes. These limit the number of entries, each of which is a batch.
+            // The log reader limits replication by bytes. These settings limit the number of entries, each of which is
+            // a batch.
             max_payload_entries: 4_096,
             max_append_entries: Some(4_096),
             replication_lag_threshold: self.keep_entries,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
             max_in_snapshot_log_to_keep: self.keep_entries,
-            // Segments are only deleted as a whole, so small steps would only cost writes.
+            // Segments are only deleted as a whole, so smaller purges would only cause extra writes.
             purge_batch_size: 1_024,
             api_channel_size: Some(4_096),
             api_batch_capacity: 4_096,

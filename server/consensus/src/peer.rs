@@ -34,11 +34,11 @@ fn version(kind: StreamKind) -> u8 {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
     pub kind: StreamKind,
-    /// `None` only in a [`StreamKind::Probe`].
+    /// The sender's ensemble. `None` only in a [`StreamKind::Probe`].
     pub ensemble: Option<EnsembleId>,
     pub from: MemberId,
     pub from_name: String,
-    /// Rises with each start of the sender's process.
+    /// A counter that rises with each start of the sender's process.
     pub from_incarnation: u64,
     /// The highest apply level that the sender supports.
     pub newest_apply_level: u32,

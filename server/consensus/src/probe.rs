@@ -79,7 +79,7 @@ impl<R: AsyncRuntime> Addresses<R> {
             }
         };
         let mut answers = join_all(self.places(to).into_iter().map(ask)).await;
-        // Answers come before errors, and the right server before others.
+        // Sort answers before errors, and the server with the expected name first.
         answers.sort_by_key(|answer| answer.as_ref().map_or(2, |answer| u8::from(*name(answer) != to.name)));
         answers.swap_remove(0)
     }

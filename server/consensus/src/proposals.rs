@@ -111,7 +111,7 @@ impl Proposals {
     pub fn on_applied(&self, applied: &Applied<'_>) {
         let mut waiters = self.waiters.lock();
         if let Some(waiter) = waiters.remove(&applied.sequence) {
-            // If this fails, the caller has stopped waiting. The command was applied anyway.
+            // If sending fails, the caller has stopped waiting. The command was applied anyway.
             let _ = waiter.send(applied.result.clone());
         }
     }

@@ -1,4 +1,4 @@
-//! The origin's part of "once, in order": the commands of this process that it has not applied yet.
+//! Keeps and resends the commands of this process until they are applied, each once and in order.
 //!
 //! Commands get consecutive sequence numbers. They are sent in batches, each of which becomes one log entry,
 //! and are kept until this member has applied them. An answer from the leader never completes a command.
@@ -18,7 +18,7 @@ use zke_tree::{Command, Now, Origin, Proposal, Settings};
 /// from their sockets. 16,384 commands of 1 KiB take 16 MiB, and at 100,000 writes per second they take 160
 /// ms.
 pub const BACKLOG_COMMANDS_MAX: usize = 16_384;
-/// The room above that limit for urgent commands: enough for all sessions that expire at one check.
+/// Extra room in a full backlog for urgent commands: enough for all sessions that expire at one check.
 const URGENT_COMMANDS_MAX: usize = 4_096;
 /// Size of the waiting commands at which new ones are refused, for few but large writes. One more command,
 /// limited by jute.maxbuffer, can exceed it.
@@ -85,7 +85,8 @@ impl Proposer {
         if self.has_room() { Ok(self.accept(command)) } else { Err(Busy) }
     }
 
-    /// Like [`propose`](Self::propose), for a small command of the leader that clients must not crowd out.
+    /// Like [`propose`](Self::propose), for a small command of the leader that must be accepted even if client writes
+    /// fill the backlog.
     pub fn propose_urgent(&mut self, command: Command) -> Result<u64, Busy> {
         let has_room = self.waiting.len() < BACKLOG_COMMANDS_MAX + URGENT_COMMANDS_MAX;
         if has_room { Ok(self.accept(command)) } else { Err(Busy) }

@@ -22,7 +22,7 @@ pub(crate) struct Reaper {
 }
 
 impl Reaper {
-    /// `interval_ms` is the time between two searches.
+    /// Creates a reaper that starts a search every `interval_ms`.
     pub fn new(interval_ms: u64) -> Reaper {
         Reaper { interval_ms, since_search_ms: 0, next: None, due: VecDeque::new() }
     }

@@ -26,7 +26,7 @@ use crate::types::{RaftEntry, RaftLogId, RaftStoredMembership};
 /// The longest time that a task of Raft waits for the state's lock, which apply may hold. A longer wait would delay
 /// heartbeats.
 const STATE_LOCK_TIMEOUT: Duration = Duration::from_millis(10);
-/// The pause before the task tries again, in which the other tasks of its thread can run.
+/// The pause before a task of Raft tries the state's lock again. Other tasks of its thread run meanwhile.
 const CHECK_PAUSE: Duration = Duration::from_millis(10);
 
 /// The daemon's reaction to applied commands.

@@ -1,4 +1,5 @@
-//! The leader's part of "once, in order": decides which batch of each origin it appends next.
+//! Decides which batch of each proposing process (origin) the leader appends next, so that commands are applied once
+//! and in order.
 //!
 //! For each origin, the leader appends only the batch with the next sequence number. A batch that comes too
 //! early (because one before it was refused) or too late (because it was already sent on an earlier link) is
@@ -39,14 +40,14 @@ pub struct Sequencer {
 }
 
 impl Sequencer {
-    /// Returns where `origin` must continue. `mark` is its last sequence number in the replicated state. It
-    /// is exact only at the first call in a term, when all entries of earlier terms are applied.
+    /// Returns the sequence number that `origin` must send next. `mark` is its last sequence number in the replicated
+    /// state, and is exact only at the first call in a term, when all entries of earlier terms are applied.
     pub fn resume_at(&mut self, origin: Origin, mark: u64) -> u64 {
         let line = self.lines.entry(origin).or_insert(Line { next: mark + 1, in_flight: 0, broken: false });
         line.next
     }
 
-    /// Returns where `origin` continues, if it has sent batches in this term and none of them was refused.
+    /// Returns the next sequence number of `origin`, if it has sent batches in this term and none of them was refused.
     pub fn next(&self, origin: Origin) -> Option<u64> {
         self.lines.get(&origin).filter(|line| !line.broken).map(|line| line.next)
     }
@@ -65,8 +66,8 @@ impl Sequencer {
         Verdict::Append
     }
 
-    /// Call this when a batch in flight was applied, or refused by Raft. Returns where the origin must
-    /// continue if one was refused and none is in flight any more. `mark` is the current sequence number in
+    /// Call this when a batch in flight was applied, or refused by Raft. Returns the sequence number from which the
+    /// origin must resend if one was refused and none is in flight any more. `mark` is the current sequence number in
     /// the replicated state.
     pub fn resolved(&mut self, origin: Origin, appended: bool, mark: u64) -> Option<u64> {
         let line = self.lines.get_mut(&origin)?;
@@ -118,7 +119,7 @@ mod tests {
         assert_eq!(sequencer.resolved(ORIGIN, true, 1), None);
         assert_eq!(sequencer.resolved(ORIGIN, false, 1), None);
         assert_eq!(sequencer.offer(ORIGIN, 4, 4), Verdict::Drop);
-        // 3 was appended after the gap. Apply skips it, so the mark is still 1.
+        // Batch 3 was appended after the gap. Apply skips it, so the mark is still 1.
         assert_eq!(sequencer.resolved(ORIGIN, true, 1), Some(2));
         assert_eq!(sequencer.offer(ORIGIN, 2, 2), Verdict::Append);
     }

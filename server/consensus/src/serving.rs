@@ -16,7 +16,7 @@ use crate::lease::ServingLease;
 
 /// The time between two checks of a member that waits to serve clients, in milliseconds.
 const WAITING_REVIEW_MS: u64 = 25;
-/// A member that has not caught up asks for a barrier again after this long without an answer.
+/// The time after which a member that has not caught up repeats an unanswered read barrier request.
 const CATCH_UP_RETRY: Duration = Duration::from_millis(500);
 
 /// Whether this member may serve clients.
@@ -51,7 +51,7 @@ pub(crate) struct ServingState<R: AsyncRuntime> {
     barriers: Arc<Barriers>,
     lease: ServingLease,
     divergence: Divergence,
-    /// The result of the last review.
+    /// Whether this member could serve clients at the last check.
     serving: Latest<Serving>,
     /// 1 plus the number of snapshots that were installed when this member last reached a read barrier. 0 before the
     /// first barrier.
@@ -70,7 +70,7 @@ impl<R: AsyncRuntime> ServingState<R> {
         }
     }
 
-    /// Returns whether this member could serve at the last review. Callers can wait for changes.
+    /// Returns whether this member could serve at the last check. Callers can wait for changes.
     pub(crate) fn latest(&self) -> &Latest<Serving> {
         &self.serving
     }

@@ -18,12 +18,12 @@ use zke_wire::SessionId;
 
 use crate::lease::renew_interval_ms;
 
-/// Maximum number of sessions and ephemeral nodes that may end at one advance. Thousands of clients may disconnect at
-/// once, and each session that ends takes some microseconds in which nothing else is applied. The others end at the
-/// next advances.
+/// Maximum number of sessions and ephemeral nodes that are deleted at one tick of the session clock. Thousands of
+/// clients may disconnect at once, and each expiry blocks other writes for some microseconds. The rest expires at later
+/// ticks.
 const ENDINGS_MAX: usize = 20_000;
-/// The cost of a session in addition to its nodes. So at most 4,000 sessions end at one advance, a quarter of the
-/// commands that may wait to be sent. A session for which there is no room starts again with a full timeout.
+/// How much a session counts towards [`ENDINGS_MAX`], in addition to its nodes. So at most 4,000 sessions expire at one
+/// tick, a quarter of the proposal backlog. A session that does not fit into the backlog gets a full timeout again.
 const SESSION_ENDINGS: usize = 5;
 
 /// The data of a replicated session that the clock needs.
@@ -128,12 +128,12 @@ impl SessionClock {
         recent.map(|(_, origin)| *origin).collect()
     }
 
-    /// Returns when a session ends unless it sends something.
+    /// Returns when a session expires unless its client sends something.
     fn end_ms(&self, deadline: &Deadline) -> u64 {
         let renew_ms = renew_interval_ms(self.lease_ms);
         let reported_ms = deadline.reporter.and_then(|origin| self.reported_ms.get(&origin.member));
         match reported_ms {
-            // Two reports are missing. A single one may just be late.
+            // The member has missed two reports. A single missing report may just be late.
             Some((reported_ms, _)) if self.now_ms > reported_ms + 2 * renew_ms => {
                 deadline.at_ms.max(reported_ms + renew_ms + self.allowed_ms(deadline.timeout_ms))
             }
@@ -189,7 +189,7 @@ mod tests {
         let mut clock = SessionClock::new(0);
         let large = SessionTiming { ephemerals: ENDINGS_MAX, ..session(1_000, 500, 0) };
         let ended = (0..100).position(|check| {
-            // The first of them ends at this advance, the second one at the next.
+            // The first session expires at this tick, the second at the next.
             let sessions = [session(check, 500, 0), session(check + 1, 500, 0), large];
             clock.advance(500, 500, sessions).contains(&(large.id, 0))
         });

@@ -11,11 +11,11 @@ use zke_storage::{Disk, StorageError, disk};
 /// The longest segment, used on an ordinary volume: as long as in ZooKeeper. At full load, a new one starts every few
 /// seconds.
 const SEGMENT_BYTES_MAX: u64 = 64 << 20;
-/// The shortest segment has room for several batches of writes.
+/// The minimum segment size: enough for several batches of writes.
 const SEGMENT_BYTES_MIN: u64 = 2 << 20;
-/// A volume of 2 GiB or more has the longest segments.
+/// The ratio of volume size to segment size. A volume of 2 GiB or more gets the maximum segment size.
 const SEGMENTS_PER_VOLUME: u64 = 32;
-/// The log prepares one segment in advance, and has two in reserve.
+/// The number of empty segments: one that the log prepares in advance, and two in reserve.
 const READY_SEGMENTS: u64 = 3;
 /// Spare space, in segments, for writes that are in progress when a limit is reached, and for the small files of a
 /// member.
@@ -39,7 +39,7 @@ impl Shares {
         let log_bytes_max = (volume_bytes / 4).max(4 * segment_bytes);
         let others = log_bytes_max.saturating_add((READY_SEGMENTS + SLACK_SEGMENTS) * segment_bytes);
         Shares {
-            // The other half is for entries that arrive while the snapshot is written.
+            // The other half of the log's share is for entries that arrive while the snapshot is written.
             snapshot_after_bytes: (log_bytes_max / 2).min(snapshot_after_bytes_max).max(segment_bytes),
             log_bytes_max,
             snapshot_bytes_max: volume_bytes.saturating_sub(others) / 2,

@@ -42,7 +42,7 @@ pub(crate) type Loaded = (State, (Option<RaftLogId>, RaftStoredMembership));
 pub struct Snapshots {
     files: Arc<dyn Files>,
     worker: Worker,
-    /// A separate thread, so that transfers do not wait while a snapshot is written.
+    /// A separate thread for transfers, so that they do not wait while a snapshot is written.
     transfers: Worker,
     /// Counts the snapshots that are being sent: each handle holds a clone.
     senders: Mutex<Arc<()>>,

@@ -9,15 +9,15 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Entries whose total size exceeds this are handled by the usual threads, because those work in parallel when there
-/// are many commands.
+/// Maximum total size of entries that are handled on Raft's thread. Larger batches go to the log and apply threads,
+/// which work in parallel.
 const SMALL_BYTES: usize = 1 << 10;
 
 #[derive(Debug, Default)]
 pub(crate) struct SoleMember(AtomicBool);
 
 impl SoleMember {
-    /// Called by the leader, which checks the membership several times a second.
+    /// Records whether this is the only member. The leader calls this several times a second.
     pub(crate) fn set(&self, alone: bool) {
         self.0.store(alone, Ordering::Relaxed);
     }

@@ -18,13 +18,14 @@ use crate::shares::Shares;
 
 /// A generous estimate of the size of a node in a snapshot, without its path and data.
 const NODE_BYTES: u64 = 128;
-/// The error for clients. ZooKeeper has no code for this, and clients understand this one as a lack of room.
+/// The error for writes that are refused for lack of space. ZooKeeper has no code for this, and this one is the
+/// closest.
 const REFUSED: ErrorCode = ErrorCode::QuotaExceeded;
 
 /// The state of the volumes of this member.
 pub(crate) struct Space {
     low: AtomicBool,
-    /// The shares at the last check.
+    /// The size limits for the log and the snapshots, as of the last check.
     shares: Mutex<Shares>,
     /// An upper limit for the size of the next snapshot: its size at the last check, plus everything that was
     /// proposed since then.
@@ -58,8 +59,8 @@ impl Space {
         *self.shares.lock()
     }
 
-    /// Adds the size of a proposal. Returns whether the tree is too large for more writes. `snapshot_bytes`
-    /// is called only if this is possible.
+    /// Adds the size of a proposal. Returns whether the tree is too large for more writes. `snapshot_bytes` is called
+    /// only if the estimate exceeds the limit.
     pub(crate) fn is_outgrown(&self, proposed_bytes: usize, snapshot_bytes: impl FnOnce() -> u64) -> bool {
         let limit = self.shares().snapshot_bytes_max;
         let before = self.snapshot_bytes.fetch_add(proposed_bytes as u64, Relaxed);
@@ -152,7 +153,7 @@ mod tests {
             (&[2], false),
             (&[1], true),
             (&[2, 3], true),
-            // Learners do not matter.
+            // Learners that are short of space cause no refusal.
             (&[2, 9], false),
             (&[1, 2, 3], true),
         ] {

@@ -8,8 +8,8 @@ use std::ops::Range;
 
 use crate::checks::CHECK_INTERVAL_MS;
 
-/// The longest time for a write, in milliseconds. Longer than an election and a slow flush together, shorter than the
-/// session timeouts that clients ask for.
+/// The time after which a pending write counts as stalled, in milliseconds. It is longer than an election plus a slow
+/// flush, and shorter than usual session timeouts.
 pub(crate) const UNDER_WAY_MS_MAX: u64 = 3_000;
 
 /// Why a write has been in progress for more than three seconds. If there are several reasons, the first one in this
@@ -32,7 +32,7 @@ pub enum Stalled {
     Ensemble,
 }
 
-/// The facts for one check.
+/// The inputs of one check for stalled writes.
 #[derive(Clone, Debug)]
 pub(crate) struct StallObservation {
     /// The sequences of this process's writes that are not applied yet.
@@ -76,8 +76,8 @@ impl StallWatch {
     }
 }
 
-/// Returns how long something has lasted, counting only the time in which this process ran. `before_ms` is the result
-/// of the last check, which was `elapsed_ms` ago, and `lasts_ms` is the duration by the clock.
+/// Returns how long a stall has lasted, counting only the time in which this process ran. `before_ms` is the result of
+/// the last check, which was `elapsed_ms` ago, and `lasts_ms` is the duration by the clock.
 pub(crate) fn count_ms(before_ms: u64, elapsed_ms: u64, lasts_ms: u64) -> u64 {
     (before_ms + elapsed_ms.min(2 * CHECK_INTERVAL_MS)).min(lasts_ms)
 }

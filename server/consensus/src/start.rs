@@ -44,15 +44,15 @@ pub enum Drivers {
 
 /// Everything that a member needs to start.
 pub struct Setup<D: Disk> {
-    /// Contains the identity and snapshots.
+    /// The disk with the identity and the snapshots.
     pub disk: D,
-    /// Contains the log. It can be the same disk.
+    /// The disk with the log. It can be the same as `disk`.
     pub log_disk: D,
     /// The length of the log's segment files on a large volume. They are shorter on a small one.
     pub segment_bytes_max: u64,
     /// The name of this member for others: the name of its pod, or `server.N`.
     pub name: String,
-    /// Set without an operator: a blank disk joins the ensemble whose membership contains its id.
+    /// Whether a blank disk joins an ensemble whose membership contains its id. True if there is no operator.
     pub joins_by_itself: bool,
     /// A random number except 0. It becomes the id of the disk, if the disk has none yet.
     pub fresh_member_id: u64,
@@ -186,7 +186,7 @@ fn open_disk<D: Disk>(
             identity = identity.finish_restoration(&store, disk, log_disk, segment_bytes)?;
             tracing::info!(member = %identity.member, "starting an ensemble from an archive");
         }
-        // Files of a restoration that a crash has interrupted.
+        // Delete the files of a restore that a crash has interrupted.
         DiskState::Blank => store.discard_staged()?,
         _ => {}
     }

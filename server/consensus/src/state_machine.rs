@@ -24,7 +24,7 @@ const APPLY_ENTRIES_MAX: usize = 256;
 /// Interval between checks for room for a snapshot. Nothing is written before there is room.
 const FULL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The time between two checks of a new snapshot that waits for the transfer of an older one. If the log is full,
+/// The interval at which a new snapshot checks whether the transfer of an older one has ended. If the log is full,
 /// writes may be delayed by this time.
 const TRANSFER_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -68,8 +68,8 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
             let entries = crate::fault::to_apply(entries);
             // Small entries are applied on the thread that Raft runs on, so that a single write does not wait for
             // another thread to wake up. This takes microseconds, and at most 50 ms, at the end of a session with the
-            // largest number of ephemeral nodes. A read may hold the lock for longer. That could only affect other
-            // members.
+            // largest number of ephemeral nodes. A read may hold the lock for longer. That would delay messages to
+            // other members, so if there are any, the lock must be free.
             let here = sole_member::are_small(entries.iter().map(bytes_of))
                 && (self.sole_member.is_alone() || self.replica.is_free());
             let replica = self.replica.clone();

@@ -45,7 +45,7 @@ pub struct MemberStatus {
     pub control_epoch: u64,
     /// Writes of this process that are not applied yet.
     pub outstanding_proposals: u64,
-    /// The level of the replicated state, and the newest one that this member supports.
+    /// The apply level of the replicated state, and the newest one that this member supports.
     pub apply_level: u32,
     pub newest_apply_level: u32,
     /// The reason if a write takes longer than three seconds.

@@ -17,7 +17,7 @@ pub(crate) struct StateSummary {
     pub control_epoch: u64,
     pub apply_level: u32,
     pub last_zxid: Zxid,
-    /// `None` before apply level 2.
+    /// The age of the ensemble. `None` before apply level 2.
     pub age: Option<Age>,
     pub ttl_nodes: usize,
     /// The approximate size of a snapshot.

@@ -21,7 +21,7 @@ use crate::types::PeerNode;
 
 /// Time limit for the answer of a member. Even if a member is unreachable, a page loads in less than a second.
 const ANSWER_DEADLINE: Duration = Duration::from_millis(600);
-/// A member that has not answered the leader for this time has missed about ten heartbeats.
+/// The time without an answer to the leader after which a member is shown as silent: about ten heartbeats.
 const HEARD_WITHIN: Duration = Duration::from_millis(1_500);
 
 /// The answer of one member.
@@ -40,7 +40,7 @@ pub struct Replication {
     /// The number of committed log entries that the member lacks. 0 while it keeps up, although some are always in
     /// transit.
     pub lag_entries: u64,
-    /// Whether it answers heartbeats.
+    /// Whether the member answers heartbeats.
     pub is_heard: bool,
 }
 
@@ -59,7 +59,7 @@ impl MemberReport {
         out.freeze()
     }
 
-    /// Ignores bytes after the known fields, so that a later release can add some.
+    /// Decodes a report. Ignores bytes after the known fields, so that a later release can add some.
     pub(crate) fn decode(bytes: Bytes) -> Decoded<MemberReport> {
         const MEMBER_BYTES: usize = 17;
         let mut from = Decoder::new(bytes, "answer to a survey");

@@ -29,10 +29,9 @@ use crate::state_machine::is_full;
 use crate::transfer_frame::{Answer, Header};
 use crate::types::RaftVote;
 
-/// A transfer ends after this long without progress: no piece was accepted, and the receiver did not report
-/// that it is working. It is longer than a short interruption of a network or disk, because a new stream must
-/// first check everything that was received. It is short, because the receiver does not catch up until the
-/// transfer continues.
+/// The time without an accepted piece or a progress report after which a transfer fails. It outlasts a short network or
+/// disk outage, because a new stream must first check all received data. A longer limit would delay the receiver's
+/// catching up.
 const STALL_DEADLINE: Duration = Duration::from_secs(10);
 /// Interval between the receiver's reports that it is working. Some of these reports may arrive late.
 const WORKING_INTERVAL: Duration = Duration::from_secs(1);
@@ -152,7 +151,7 @@ pub(crate) async fn working<R: AsyncRuntime, T>(
         if let Ok(done) = R::timeout(WORKING_INTERVAL, work.as_mut()).await {
             return done;
         }
-        // If this fails, the sender no longer listens. The work is useful anyway.
+        // If this report cannot be sent, continue: the work is still useful for the next attempt.
         let _ = outgoing.try_send(Answer::Working.encode());
     }
 }

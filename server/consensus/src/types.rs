@@ -61,7 +61,7 @@ impl<T> Completion<T> {
 
 impl<R: AsyncRuntime, T: OptionalSend + 'static> Responder<TypeConfig<R>, T> for Completion<T> {
     fn on_complete(self, result: T) {
-        // If this fails, the receiver was dropped at the end of its term.
+        // If sending fails, the receiver was dropped at the end of its term.
         let _ = self.0.send(result);
     }
 }

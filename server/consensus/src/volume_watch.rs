@@ -17,8 +17,8 @@ use crate::worker::Worker;
 /// The number of intervals between two checks of the volumes while nothing is written. The checks continue because
 /// other programs may fill the volumes.
 const CHECKS_WHILE_IDLE: u32 = 6;
-/// A leader without room tries to hand over again after this many checks: ten seconds. Writes are held back while it
-/// tries.
+/// The number of checks between two hand-over attempts of a leader that is short of space: ten seconds. Writes are held
+/// back during an attempt.
 const CHECKS_PER_HAND_OVER: u32 = 32;
 
 /// Checks the volumes for a tree of this many bytes, and restores the reserve of the log.
@@ -41,7 +41,7 @@ pub(crate) struct Volumes<D> {
 }
 
 impl<D: Disk> Volumes<D> {
-    /// Deletes the data of a former member from a volume before the present one runs short of space there.
+    /// Deletes the data of a former member before a volume runs short of space.
     fn reclaim(&self, tree_bytes: u64) -> Result<(), StorageError> {
         for disk in [&self.disk, &self.log_disk] {
             let free = disk
@@ -59,7 +59,7 @@ impl<D: Disk> Volumes<D> {
             let volume_bytes = shares::volume_bytes(disk)?;
             Ok::<_, StorageError>(Shares::of(volume_bytes, self.segment_bytes, self.snapshot_after_bytes_max))
         };
-        // If both are on one volume, the numbers are the same.
+        // If the log and the snapshots are on one volume, both disks give the same limits.
         Ok(Shares { snapshot_bytes_max: of(&self.disk)?.snapshot_bytes_max, ..of(&self.log_disk)? })
     }
 }
@@ -111,7 +111,8 @@ impl VolumeWatch {
     /// received at the last check. If it receives more, the next check comes soon, so that even a fast disk cannot
     /// write more than the reserve between two checks.
     ///
-    /// The log is also reviewed after the first interval without writes, which is the best moment for a snapshot.
+    /// The length of the log is also checked after the first interval without writes, which is the best moment for a
+    /// snapshot.
     async fn wait_written<R: AsyncRuntime>(&self, core: &Core<R>, written: u64) {
         for check in 1..=CHECKS_WHILE_IDLE {
             core.checks.next(CHECK_INTERVAL_MS).await;

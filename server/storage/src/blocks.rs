@@ -106,7 +106,7 @@ impl<R: io::Read> BlockReader<R> {
         Ok((reader, content))
     }
 
-    /// An error for content that the caller refuses.
+    /// Creates an error for content that the caller finds invalid.
     pub fn damaged(&self, what: &'static str) -> BlockError {
         self.error(BlockErrorKind::Damaged(what))
     }

@@ -18,7 +18,7 @@ const BYTES_MAX: usize = 256;
 /// The identity of this disk. Changes are durable after [`Identity::save`] returned.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// `None` until the disk belongs to an ensemble.
+    /// The ensemble that the disk belongs to, if any.
     pub ensemble: Option<EnsembleId>,
     pub member: MemberId,
     /// The number of processes that have started on this disk.
@@ -110,6 +110,8 @@ impl Identity {
         self.save(disk)
     }
 
+    /// Checks that the disk is not marked as diverged.
+    ///
     /// # Errors
     /// If the state on this disk is known to differ from the ensemble's.
     pub fn expect_agreement(&self) -> Result<(), StorageError> {

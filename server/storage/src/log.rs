@@ -74,8 +74,8 @@ impl LogOptions {
             must_exist: false,
             // The size that ZooKeeper preallocates. At full load, a segment fills in a few seconds.
             segment_bytes: 64 << 20,
-            // Enough for a follower that is half a second behind at full load. Older entries come
-            // from the page cache.
+            // This cache is enough for a follower that is half a second behind at full load. Older entries come from
+            // the page cache.
             tail_cache_bytes: 16 << 20,
         }
     }
@@ -116,7 +116,7 @@ impl<D: Disk> Log<D> {
         let (must_exist, tail_cache_bytes) = (options.must_exist, options.tail_cache_bytes);
         let salt = record::salt(options.member);
         let found = recovery::recover(&disk, &options)?;
-        // Only after the checks above, so that a disk that fails them is not changed.
+        // Open the reserve only after the log was checked, so that a damaged disk is not changed.
         let reserve = Reserve::open(disk.clone(), options.segment_bytes)?;
         let (writer, index, torn) = match found {
             None if must_exist => return Err(StorageError::Missing { file: "log-*".to_owned() }),

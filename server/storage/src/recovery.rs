@@ -26,7 +26,8 @@ impl Identity {
         stage: impl FnOnce(MemberId) -> Result<(), E>,
     ) -> Result<(), E> {
         assert!(self.state == DiskState::Recovering, "only a disk in state Recovering can be recovered");
-        // Derived from the ensemble id, so it is random but the same after a crash. The staged snapshot contains it.
+        // The member id is derived from the ensemble id, so it is random but the same after a crash. The staged
+        // snapshot contains it.
         let member = MemberId(self.ensemble.map_or(0, |id| u128::from_be_bytes(id.0) as u64).max(1));
         if SnapshotStore::open_read_only(disk.clone()).staged()?.is_none() {
             stage(member)?;

@@ -15,7 +15,7 @@ use zke_storage::{
 const CHUNK_BYTES: usize = 450_000;
 /// The size of a block with its header.
 const BLOCK_BYTES: u64 = 8 + 262_144;
-/// More than is written between two syncs.
+/// A snapshot size that exceeds the bytes written between two syncs.
 const LARGE_BYTES: usize = 5 << 20;
 
 fn meta(index: u64) -> SnapshotMeta {
@@ -137,7 +137,7 @@ fn an_interrupted_transfer_can_be_completed() {
     let store = open(&disk);
     assert_eq!(load(&store, 9), content(1_000_000, 0));
     assert_eq!(partials(&disk), [""; 0]);
-    // Sent again because the reply was lost. All of it is already there.
+    // The snapshot is sent again because the reply was lost. The receiver already has all of it.
     let receiver = store.receive(sent.of).unwrap();
     assert_eq!(receiver.offset(), receiver.file_bytes());
     assert_eq!(receiver.verify().unwrap().publish().unwrap(), meta(9));

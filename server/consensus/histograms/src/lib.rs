@@ -21,7 +21,7 @@ impl<T> Histogram<T> {
     }
 }
 
-/// Zero samples.
+/// Percentiles of a histogram without samples.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PercentileStats {
     pub samples: u64,

@@ -11,14 +11,14 @@ use zke_wire::{Role, Server};
 
 use crate::types::PeerNode;
 
-/// One member, as the leader sees it.
+/// The leader's view of one member.
 #[derive(Clone, Debug)]
 pub(super) struct MemberView {
     pub node: PeerNode,
     pub votes: bool,
-    /// Whether it had all entries that were committed 640 ms earlier.
+    /// Whether the member had all entries that were committed 640 ms earlier.
     pub keeps_up: bool,
-    /// Whether it has kept up for five seconds.
+    /// Whether `keeps_up` has been true for five seconds.
     pub in_sync: bool,
 }
 

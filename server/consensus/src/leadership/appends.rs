@@ -32,8 +32,8 @@ const WRONG_BATCH_PAUSE: Duration = Duration::from_millis(500);
 pub(super) type AppendResult<R> = oneshot::Receiver<ClientWriteResult<TypeConfig<R>>>;
 
 impl<R: AsyncRuntime> Leadership<R> {
-    /// Appends a batch if it is the next one of its origin. Returns where the origin must continue, if the origin has
-    /// to be notified.
+    /// Appends a batch if it is the next one of its origin. Returns the sequence number from which the origin must
+    /// resend, if any.
     pub(super) async fn append(
         &self,
         term: u64,
@@ -42,7 +42,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         encoded: Bytes,
     ) -> io::Result<Option<u64>> {
         if !self.log_room.takes(encoded.len() as u64, self.space.shares()) {
-            // Every origin is told where to continue when there is room again: see `resume_proposals`.
+            // Drop the batch. `resume_proposals` asks every origin to resend when the log has room again.
             return Ok(None);
         }
         let encoded = if origin.member == self.core.member.id() {
@@ -52,7 +52,7 @@ impl<R: AsyncRuntime> Leadership<R> {
                 Ok(checked) => checked,
                 Err(error) => {
                     tracing::error!(member = %origin.member, %error, "refused a batch of writes from a member");
-                    // The member sends the batch again as soon as there is a link.
+                    // Pause first, because the member resends the batch as soon as it has a new link.
                     R::sleep(WRONG_BATCH_PAUSE).await;
                     return Err(io::Error::other(error));
                 }
@@ -84,8 +84,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         Ok(None)
     }
 
-    /// Waits for the result of each append, in the order of the log. If Raft refused one, tells its origin where to
-    /// continue.
+    /// Waits for the result of each append, in the order of the log. If Raft refused one, asks its origin to resend.
     pub(super) async fn await_append_results(
         self: Arc<Self>,
         term: u64,
@@ -114,7 +113,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     pub(crate) fn resume_proposals(&self) {
         let links = self.state.lock().as_ref().map(TermState::resume).unwrap_or_default();
         for (link, frame) in links {
-            // In a task of its own, because a busy link must not delay the others. The task ends with the link.
+            // Send in a separate task, because a busy link must not delay the others. The task ends with the link.
             detach::<R>(async move { drop(link.send(frame).await) });
         }
     }

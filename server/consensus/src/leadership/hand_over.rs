@@ -14,9 +14,10 @@ use crate::checks::CHECK_INTERVAL_MS;
 /// entry.
 const MATCH_WAIT: Duration = Duration::from_millis(200);
 const MATCH_POLL: Duration = Duration::from_millis(1);
-/// Time limit for the new leader. openraft needs one round trip and one fdatasync.
+/// Time limit for the new leader to take over. openraft needs one round trip and one fdatasync.
 const TRANSFER_DEADLINE: Duration = Duration::from_secs(1);
-/// Time limit for a leader with a wrong state to hand over. If it fails, the others elect a new one.
+/// Time limit for the hand-over by a leader whose state differs from the majority's. After that, the others elect a new
+/// leader.
 const HAND_OVER_DEADLINE: Duration = Duration::from_secs(1);
 
 impl<R: AsyncRuntime> Leadership<R> {
@@ -64,8 +65,8 @@ impl<R: AsyncRuntime> Leadership<R> {
         moved.await.map_err(|_| AdminError::Timeout)
     }
 
-    /// Holds back new proposals, or accepts them again. In the second case, every origin is told from which
-    /// sequence to continue, because batches that arrived in between were dropped.
+    /// Holds back new proposals, or accepts them again. When they are accepted again, every origin is asked to resend
+    /// the batches that were dropped in between.
     fn hold(&self, holding: bool) {
         let links = {
             let mut state = self.state.lock();
@@ -74,7 +75,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             state.resume()
         };
         for (link, frame) in links {
-            // A link that is lost or blocked gets this information when it is opened again.
+            // If the link is closed or full, the member gets its next sequence number when it reconnects.
             let _ = link.try_send(frame);
         }
     }
@@ -86,7 +87,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             tracing::error!(%error, "cannot record that the state of this disk is wrong");
         }
         if self.core.raft.is_leader() {
-            // If this fails, the others elect a new leader as soon as this process has ended.
+            // If the hand-over fails, the others elect a new leader as soon as this process has ended.
             let _ = R::timeout(HAND_OVER_DEADLINE, self.hand_over(None)).await;
         }
     }

@@ -113,7 +113,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         }
     }
 
-    /// Waits until this member performs the duties of a term, and returns the term. Returns `None` if it is not the
+    /// Waits until this member has started to act as the leader, and returns the term. Returns `None` if it is not the
     /// leader.
     async fn wait_begun(&self) -> Option<u64> {
         loop {
@@ -126,7 +126,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             if !self.core.raft.is_leader() {
                 return None;
             }
-            // Leadership may end before the duties begin, and that is not announced.
+            // Poll with a timeout: there is no notification if leadership ends before `begin` is called.
             let _ = R::timeout(LEADING_REVIEW, changed).await;
         }
     }

@@ -45,7 +45,7 @@ impl<R: AsyncRuntime> Leadership<R> {
                 self.persist_age(&mut proposed_age);
             }
             (before, before_ms) = (R::Instant::now(), now_ms);
-            // Samples are taken at the check that is nearest to their time.
+            // Take each sample at the check that is nearest to its due time.
             if now_ms + interval_ms / 2 >= sampled_ms + SAMPLE_INTERVAL_MS {
                 sampled_ms = now_ms;
                 self.sample_sync(term);
@@ -57,11 +57,12 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// Expires silent sessions. At most `step_ms_max` of the elapsed time counts: enough for a late wake-up, but not
     /// for a suspension of the process.
     async fn expire_sessions(&self, term: u64, elapsed_ms: u64, step_ms_max: u64) {
-        // Clients cannot connect again before they are admitted. From then on, their sessions have the full timeout.
+        // No session expires while the ensemble refuses clients. When it accepts them, each session gets its full
+        // timeout.
         if !self.core.replica.summary().serving {
             return;
         }
-        // A skipped check would lose its time, and large writes would then extend all timeouts.
+        // Wait for the state instead of skipping this check. Otherwise large writes would extend all session timeouts.
         let sessions =
             self.core.replica.peek::<R, _>(|state| state.sessions().map(timed).collect::<Vec<_>>()).await;
         #[cfg(feature = "fault")]
@@ -81,7 +82,7 @@ impl<R: AsyncRuntime> Leadership<R> {
                 self.core.replica.observer().expiring(session, reporter, &reporting);
             }
             if self.core.proposals.propose_urgent(Command::CloseSession { session, attach_epoch }).is_err() {
-                // The clock has given the session a full timeout again, and will report it again.
+                // The session clock has restarted the timeout, so the expiry is proposed again later.
                 return;
             }
         }
@@ -91,14 +92,14 @@ impl<R: AsyncRuntime> Leadership<R> {
         let search = |from| {
             self.core.replica.try_peek(|state| {
                 let now = self.now();
-                // Before apply level 2, apply compares with a wall clock that never runs backwards.
+                // Before apply level 2, TTL nodes expire by a wall clock that never runs backwards.
                 let wall_ms = now.wall_ms.max(state.now().wall_ms);
                 state.expired_nodes(Now { wall_ms, ..now }, from)
             })
         };
         for path in reaper.check(elapsed_ms, search) {
             if self.core.proposals.propose(Command::DeleteContainer { path }).is_err() {
-                // Clients have priority. The next search finds the node again.
+                // Client writes have priority. The next search finds the node again.
                 return;
             }
         }
@@ -115,7 +116,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         let unwritten_ms = now.ms().saturating_sub(written.max(*proposed).ms());
         if ttl_nodes > 0 && unwritten_ms >= AGE_UNWRITTEN_MS_MAX {
             *proposed = now;
-            // If there is no room, other writes bring the age into the log.
+            // If the backlog is full, the queued writes record the age in the log.
             let _ = self.core.proposals.propose(Command::KeepTime {});
         }
     }

@@ -34,7 +34,7 @@ use crate::worker::Worker;
 
 type Config = TypeConfig<TokioRuntime>;
 
-/// Small, so that the suite uses several segments.
+/// A small segment size, so that the suite uses several segments.
 const SEGMENT_BYTES: u64 = 64 << 10;
 const MEMBER: MemberId = MemberId(1);
 

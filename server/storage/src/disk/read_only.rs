@@ -73,7 +73,7 @@ impl Disk for ReadOnlyDisk {
         refused()
     }
 
-    /// Zero, because no files can be created here.
+    /// Returns zero, because no files can be created in a read-only directory.
     fn available_bytes(&self) -> io::Result<u64> {
         Ok(0)
     }

@@ -31,7 +31,7 @@ pub struct RealDisk {
 #[derive(Debug)]
 struct Directory {
     path: PathBuf,
-    /// Kept open for `sync_dir`.
+    /// The directory itself, kept open for `sync_dir`.
     handle: File,
     /// Closing this file releases the lock.
     _lock: File,

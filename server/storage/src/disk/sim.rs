@@ -89,7 +89,7 @@ impl SimDisk {
         self.state.lock().points.len() as u64
     }
 
-    /// The points of all changing operations since [`SimDisk::new`].
+    /// The source locations of all operations that changed the disk since [`SimDisk::new`].
     pub fn points(&self) -> Vec<Point> {
         self.state.lock().points.clone()
     }

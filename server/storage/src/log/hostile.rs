@@ -12,7 +12,7 @@ const SEGMENT_BYTES: usize = 1 << 14;
 /// payload.
 ///
 /// # Panics
-/// Unless the log is refused, or is unchanged after it is opened again.
+/// If the log opens, but differs when it is opened again.
 pub fn records(bytes: &[u8]) {
     let disk = disk(bytes);
     let Ok(first) = open(&disk) else { return };

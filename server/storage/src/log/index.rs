@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use super::entry::{LogId, Vote};
 use super::record::Head;
 
-/// The place of an entry.
+/// The location of an entry: in memory or on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Slot {
     /// The entry is only in memory. The number identifies the append operation.

@@ -40,7 +40,7 @@ impl<D: Disk> LogInspection<D> {
     /// Reads the log of `member`. Returns `None` if there is none.
     ///
     /// # Errors
-    /// Those of [`super::Log::open`] if flushed data is damaged or missing.
+    /// The same as for [`super::Log::open`] if flushed data is damaged or missing.
     pub fn of(disk: &D, member: MemberId) -> Result<Option<Self>, StorageError> {
         let Some(ReadBack { index, segments, next_seq, tail, leftovers }) =
             recovery::read_back(disk, member)?

@@ -40,7 +40,7 @@ const CLOSED: u8 = 9;
 /// The kinds of records in the log.
 #[derive(Debug, Clone)]
 pub(super) enum Record {
-    /// Written after each flush, without a sync. If it is present, that flush was complete.
+    /// A record that proves that the previous flush was complete. It is written without a sync.
     Mark,
     /// The first record of every segment. It contains the state of the log, so that older segments
     /// can be removed.

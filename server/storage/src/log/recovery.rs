@@ -264,7 +264,8 @@ fn leftovers<F: DiskFile>(
     Ok(found)
 }
 
-/// Erases the remains and writes the last flush again, so that everything that was read is durable.
+/// Erases the remains of an unfinished flush and writes the last flush again, so that everything that was read is
+/// durable.
 fn make_durable<F: DiskFile>(
     segment: &Segment<F>,
     tail: &Tail,

@@ -39,8 +39,8 @@ const JOB_BYTES: usize = 128;
 /// itself.
 pub struct LogThread<D: Disk> {
     queue: Arc<Queue>,
-    /// Locked only by the thread that has set [`WriteQueue::writing`] or, while that flag is not set, by the holder
-    /// of the queue's lock. No thread ever waits for this lock.
+    /// The writer of the segment files. It is locked only by the thread that has set [`WriteQueue::writing`] or, while
+    /// that flag is not set, by the holder of the queue's lock. No thread ever waits for this lock.
     writer: Arc<Mutex<Writer<D>>>,
     view: Arc<View<D::File>>,
     thread: Option<JoinHandle<()>>,
@@ -334,7 +334,7 @@ fn bytes_of(entries: &[Entry]) -> usize {
 }
 
 impl<D: Disk> Drop for LogThread<D> {
-    /// No caller can be writing now, because it would still hold the handle.
+    /// Stops the log's thread. No caller can be writing now, because a writing caller holds a handle.
     fn drop(&mut self) {
         self.queue.state.lock().closed = true;
         self.queue.work.notify_one();

@@ -62,8 +62,8 @@ struct Run<F> {
     positions: Vec<Position>,
 }
 
-/// Between two entries there are at most a few marks and votes. A wider gap contains truncated
-/// entries, and is not read.
+/// Maximum gap between two entries that are read in one call. A few marks and votes fit into it. A wider gap contains
+/// truncated entries, and is skipped.
 const RUN_GAP_BYTES: u32 = 4096;
 
 /// The maximum size of one read, unless one entry is larger.

@@ -37,8 +37,8 @@ pub(super) struct Writer<D: Disk> {
     failed: bool,
 }
 
-/// Larger batches are written in parts, so that the buffer stays small. There is still only one
-/// fdatasync, after the last part.
+/// Size of the write buffer. Larger batches are written in parts, so that the buffer stays small. There is still only
+/// one fdatasync, after the last part.
 const BUFFER_BYTES: usize = 4 << 20;
 
 /// The space reserved in every segment for its closing record.
@@ -108,8 +108,7 @@ impl<D: Disk> Writer<D> {
         if self.failed {
             return Err(StorageError::Poisoned);
         }
-        // Reset only at the end, because every early return below leaves the files in an unknown
-        // state.
+        // Clear `failed` only at the end, because every early return below leaves the files in an unknown state.
         self.failed = true;
         let mut placed = Vec::with_capacity(records.len());
         for NumberedRecord { ticket, record } in records {
@@ -122,8 +121,7 @@ impl<D: Disk> Writer<D> {
         view.publish(&placed, self.segments.iter());
         self.drop_purged(view)?;
         self.mark()?;
-        // Early enough for the spare segment to be ready in time, and late enough that a small log
-        // has none.
+        // Prepare the next segment when this one is half full: it is then ready in time, and a small log needs none.
         if self.offset > self.current().bytes / 2 {
             self.spare.prepare();
         }

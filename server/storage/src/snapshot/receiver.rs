@@ -136,7 +136,7 @@ impl<D: Disk> SnapshotReceiver<D> {
             Ok(file) => self.resume(&name, file),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let file = disk.create(&name).map_err(|e| StorageError::io("create", &name, e))?;
-                // Without this, a power loss could remove the name, and with it all synced data.
+                // Sync the directory. Otherwise a power loss could remove the file's name, and with it all synced data.
                 disk.sync_dir().map_err(|e| StorageError::io("sync the directory of", &name, e))?;
                 self.place = Destination::Partial(file);
                 Ok(())

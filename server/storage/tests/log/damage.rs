@@ -103,8 +103,8 @@ fn a_missing_segment_is_noticed() {
         let damaged = disk.fork();
         damaged.remove(name).unwrap();
         match open(damaged) {
-            // All of its entries were purged. A crash between the purge and the removal leaves the
-            // same files.
+            // All entries of the missing segment were purged. A crash between the purge and the removal leaves the same
+            // files.
             Ok(state) => {
                 assert!(state == whole && *name == names[0], "the log opened without {name} of {names:?}")
             }

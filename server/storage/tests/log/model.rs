@@ -98,7 +98,7 @@ impl State {
                 Some(entry) => Op::Purge(entry.id),
                 None => Op::Append(vec![random.entry(term, self.next_index())]),
             },
-            // As if a snapshot of a leader that is ahead was installed.
+            // Purge beyond the last entry, as after installing a leader's snapshot.
             _ => Op::Purge(LogId { term, index: self.next_index() + random.below(5) }),
         }
     }
@@ -121,7 +121,7 @@ pub fn small() -> LogOptions {
     LogOptions { segment_bytes: 4096, tail_cache_bytes: 600, ..LogOptions::new(MEMBER) }
 }
 
-/// SplitMix64.
+/// The SplitMix64 random number generator.
 pub struct Random(pub u64);
 
 impl Random {
@@ -141,7 +141,7 @@ impl Random {
         let len = match self.below(12) {
             0 => 0,
             1 => 3000,
-            // Larger than a segment.
+            // A payload that is larger than a segment.
             2 if self.below(4) == 0 => 6000,
             _ => self.below(300),
         };

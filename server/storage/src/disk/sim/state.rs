@@ -15,7 +15,7 @@ pub(super) struct State {
     pub names: BTreeMap<String, usize>,
     pub durable_names: BTreeMap<String, usize>,
     pub unsynced_names: Vec<NameChange>,
-    /// The points of all operations.
+    /// The source locations of all operations.
     pub points: Vec<Point>,
     /// Faults by the number of the operation.
     pub faults: BTreeMap<u64, Fault>,
