@@ -168,7 +168,10 @@ impl Endings {
             keep(&mut self.recent.lock()[kind as usize], verdict, RECENT_MAX);
         }
         if expired > LOGGED_MAX {
-            tracing::info!(sessions = expired - LOGGED_MAX, "more sessions expired: see zke sessions");
+            tracing::info!(
+                sessions = expired - LOGGED_MAX,
+                "more sessions expired than are logged: see zke sessions"
+            );
         }
     }
 }

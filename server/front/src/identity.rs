@@ -36,13 +36,11 @@ pub struct Identities(Vec<Id>);
 pub enum AuthError {
     /// The message does not contain the name of the scheme: a client that confuses the two fields sends a password in
     /// it.
-    #[error(
-        "cannot authenticate by a scheme of this name: digest, ip and, with a certificate, x509 are known here"
-    )]
+    #[error("cannot authenticate by an unknown scheme: use digest, ip or, with a certificate, x509")]
     UnknownScheme,
-    #[error("cannot authenticate by digest: DigestAuthenticationProvider.enabled=false has switched it off")]
+    #[error("cannot authenticate by digest: DigestAuthenticationProvider.enabled=false disables this scheme")]
     DigestOff,
-    #[error("cannot authenticate by x509: the client has shown no certificate")]
+    #[error("cannot authenticate by x509: the client has sent no certificate")]
     NoCertificate,
     #[error("the client's ensemble name is not in ensembleAuthName")]
     OtherEnsemble,
@@ -57,7 +55,8 @@ pub enum AuthError {
     #[error("cannot authenticate by k8s: {0}")]
     Token(TokenError),
     #[error(
-        "cannot add another identity: a connection has at most {MAX_IDENTITIES}, of {MAX_IDENTITY_BYTES} bytes together"
+        "cannot add another identity: a connection has at most {MAX_IDENTITIES} identities, with \
+         {MAX_IDENTITY_BYTES} bytes in total"
     )]
     TooMany,
 }

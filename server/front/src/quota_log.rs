@@ -32,7 +32,7 @@ impl QuotaLog {
             if self.may_log() {
                 // The debug format escapes control characters in the path.
                 let path: String = path.chars().take(SHOWN_CHARS_MAX).collect();
-                tracing::warn!(?path, ?measure, usage, limit, refused, "quota exceeded");
+                tracing::warn!(?path, ?measure, usage, limit, refused, "a write exceeds a quota");
             }
         }
     }

@@ -29,18 +29,18 @@ const TEXT_MAX_CHARS: usize = 300;
 /// Why a client is refused.
 #[derive(Debug, thiserror::Error)]
 pub enum Reason {
-    #[error("there are too many connections from its address: maxClientCnxns allows {max}")]
+    #[error("there are too many connections from the client's address: maxClientCnxns allows {max}")]
     ConnectionsOfAddress { max: NonZeroU32 },
     #[error("there are too many connections: maxCnxns allows {max}")]
     Connections { max: NonZeroU32 },
     #[error(
-        "there are too many connections for the limit on open files: it leaves {connections} for clients and {reserved} for \
-         all else. Raise the limit (ulimit -n, or LimitNOFILE of systemd)"
+        "there are too many connections for the limit on open files: it leaves {connections} for clients and \
+         {reserved} for other uses. Raise the limit (ulimit -n, or LimitNOFILE of systemd)"
     )]
     OpenFiles { connections: usize, reserved: usize },
     #[error(
-        "the system refuses the connection: {0}. If too many files are open, raise the limit (ulimit -n, or LimitNOFILE of \
-         systemd)"
+        "the system refuses the connection: {0}. If too many files are open, raise the limit (ulimit -n, or \
+         LimitNOFILE of systemd)"
     )]
     System(io::Error),
     #[error(
@@ -51,25 +51,27 @@ pub enum Reason {
     Frame(#[from] FrameError),
     #[error("clients are not served: {0}")]
     NotServing(NotServing),
-    #[error("it has seen a later state ({seen}) than this member has")]
+    #[error("the client has seen a later state ({seen}) than this member has")]
     Behind { seen: Zxid },
     #[error(
-        "its TLS handshake failed: {0}. Check that it uses TLS, trusts this server and has a valid certificate"
+        "the TLS handshake failed: {0}. Check that the client uses TLS, trusts this server and has a valid certificate"
     )]
     Tls(io::Error),
-    #[error("it has not authenticated, which enforce.auth.schemes (auth.requireAuthentication) requires")]
+    #[error(
+        "the client has not authenticated, which enforce.auth.schemes (auth.requireAuthentication) requires"
+    )]
     Anonymous,
-    #[error("its credentials are refused: {0}")]
+    #[error("the credentials are refused: {0}")]
     Credentials(AuthError),
-    #[error("its credentials are refused: {0}")]
+    #[error("the credentials are refused: {0}")]
     Sasl(SaslError),
     /// SASL failed, but the configuration lets the client stay connected without being authenticated.
-    #[error("its credentials are refused: {0}")]
+    #[error("the credentials are refused: {0}")]
     NonFatalSasl(SaslError),
     /// A password was ignored. The client is not refused, because the current password may follow.
-    #[error("it is wrong or outdated, or its user was removed")]
+    #[error("the password is wrong or outdated, or its user was removed")]
     IgnoredPassword,
-    #[error("it sent an invalid request")]
+    #[error("the client sent an invalid request")]
     Foreign,
 }
 

@@ -67,7 +67,7 @@ impl<T> Arena<T> {
         if self.chunks.last().is_none_or(|last| last.len() == CHUNK) {
             self.chunks.push(Vec::with_capacity(CHUNK));
         }
-        self.chunks.last_mut().expect("was pushed if there was none").push(Some(value));
+        self.chunks.last_mut().expect("a chunk was just added if none had room").push(Some(value));
         slot
     }
 

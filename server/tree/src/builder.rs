@@ -31,8 +31,8 @@ pub enum InvalidNode {
     #[error("{path:?} is a duplicate, has an empty name, or precedes its parent")]
     Place { path: String },
     #[error(
-        "the access control list of {path:?} names {scheme:?}, which is no scheme of zkd: give the node another \
-         list with setAcl in ZooKeeper first"
+        "the access control list of {path:?} names {scheme:?}, a scheme that zkd does not support: give the node \
+         another list with setAcl in ZooKeeper first"
     )]
     Scheme { path: String, scheme: String },
     #[error("{path:?} has an invalid owner: {owner:#x}")]

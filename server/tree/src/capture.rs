@@ -42,7 +42,7 @@ impl<T> Capture<T> {
     /// # Panics
     /// If an earlier snapshot was not dropped yet. Only one can be tracked at a time.
     pub fn begin(&mut self, end: u32, handle: &Arc<()>) {
-        assert!(self.live().is_none(), "one snapshot at a time: drop the one before");
+        assert!(self.live().is_none(), "one snapshot at a time: drop the previous snapshot first");
         self.running = Some(Running {
             handle: Arc::downgrade(handle),
             next: 0,

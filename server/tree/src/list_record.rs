@@ -182,7 +182,7 @@ impl ExpandedListReader {
             }
         }
         if self.current.is_some() {
-            return Err(Malformed { what: "acl: its frame ends too early", offset: 0 });
+            return Err(Malformed { what: "acl (its frame ends too early)", offset: 0 });
         }
         Ok(true)
     }

@@ -25,12 +25,12 @@ pub const FIRST_INDEX: LogIndex = LogIndex(1);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NewEnsembleError {
     #[error(
-        "start a new ensemble: epoch {seen} plus {EPOCH_MARGIN} exceeds the maximum of {RAISE_EPOCH_MAX}; \
+        "cannot start a new ensemble: epoch {seen} plus {EPOCH_MARGIN} exceeds the maximum of {RAISE_EPOCH_MAX}; \
          copy the data with a client instead"
     )]
     EpochTooHigh { seen: u64 },
     #[error(
-        "start a new ensemble: the ephemeral node {path:?} has no session or has children; use another archive"
+        "cannot start a new ensemble: the ephemeral node {path:?} has no session or has children; use another archive"
     )]
     Orphan { path: String },
 }

@@ -139,7 +139,7 @@ impl Extra {
     /// negative.
     pub fn change_below(&mut self, nodes: i32, bytes: i64) {
         let subtree_len = self.subtree_len.get().wrapping_add_signed(nodes);
-        self.subtree_len = NonZeroU32::new(subtree_len).expect("no more nodes go than there were");
+        self.subtree_len = NonZeroU32::new(subtree_len).expect("a subtree always contains its root");
         self.bytes_below = self.bytes_below.wrapping_add_signed(bytes);
     }
 }

@@ -71,9 +71,9 @@ pub(crate) fn read(from: &mut Reader) -> Result<Record, Malformed> {
     let [owner, pzxid, cversion] = [long()?, long()?, long()?];
     let (version, aversion) = (from.i32("version")?, from.i32("aversion")?);
     let name = from.bytes("name")?;
-    let follows = from.u8("what follows a name")?;
+    let follows = from.u8("flags of a node")?;
     if follows & !(HAS_DATA | HAS_AGE) != 0 {
-        return Err(from.malformed("what follows a name"));
+        return Err(from.malformed("flags of a node"));
     }
     Ok(Record {
         index,

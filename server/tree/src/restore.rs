@@ -110,7 +110,7 @@ impl SnapshotReader {
         let wrong = |what| CorruptSnapshot { what, offset };
         let is_whole = self.unread.is_empty() && self.written_out.is_none();
         let (Some(facts), Some((digest, num_nodes)), true) = (self.facts, self.promised, is_whole) else {
-            return Err(wrong("end: it stops too early"));
+            return Err(wrong("end (the snapshot is truncated)"));
         };
         let tree = self.nodes.into_tree(join).map_err(wrong)?;
         if tree.len() as u64 != num_nodes {
@@ -176,7 +176,7 @@ impl SnapshotReader {
             kind::HEADER => {
                 self.version = from.u8("version")?;
                 if !matches!(self.version, VERSION | VERSION_WRITTEN_OUT) {
-                    return Err(from.malformed("version: it was made by a newer one"));
+                    return Err(from.malformed("format version (a newer program wrote the snapshot)"));
                 }
                 self.facts = Some(read_facts(&mut from)?);
             }
@@ -250,7 +250,7 @@ impl Nodes {
 
     fn push_list(&mut self, index: u32, list: AccessList) -> Result<(), &'static str> {
         let list = self.acls.acquire(Arc::new(list));
-        if self.lists.insert(index, list).is_none() { Ok(()) } else { Err("acl: its number is there twice") }
+        if self.lists.insert(index, list).is_none() { Ok(()) } else { Err("acl (duplicate number)") }
     }
 
     fn push(&mut self, record: Record) -> Result<(), &'static str> {
@@ -279,7 +279,7 @@ impl Nodes {
 
     fn into_tree(mut self, join: Join<'_>) -> Result<Tree, &'static str> {
         if self.old_index.is_empty() {
-            return Err("nodes: there is no root");
+            return Err("tree (there is no root)");
         }
         let slots = (0..self.nodes.end()).filter_map(Slot::from_index);
         for (slot, &old_parent) in slots.zip(&self.old_parent).skip(1) {
@@ -304,7 +304,9 @@ impl Nodes {
 fn read_facts(from: &mut Reader) -> Result<Facts, Malformed> {
     let apply_level = from.u32("apply level")?;
     if apply_level > NEWEST_APPLY_LEVEL {
-        return Err(from.malformed("apply level: it was made by a newer version, run that or a later one"));
+        return Err(
+            from.malformed("apply level (a newer version wrote the snapshot: run that or a later version)")
+        );
     }
     let facts = Facts {
         apply_level,
@@ -335,7 +337,7 @@ fn read_identities(from: &mut Reader, sessions: &mut Sessions) -> Result<(), Mal
         let attach_epoch = sessions.get(id).map(|session| session.attach_epoch);
         let identified = attach_epoch.map(|epoch| sessions.identify(id, epoch, &identities));
         if !matches!(identified, Some(Ok(()))) {
-            return Err(from.malformed("session of identities: there is none"));
+            return Err(from.malformed("session of identities (no such session)"));
         }
     }
     Ok(())
@@ -348,7 +350,7 @@ fn read_sessions(from: &mut Reader) -> Result<Sessions, Malformed> {
         let mut session = Session::new(id, from.array("password")?, from.i32("timeout")?);
         session.attach_epoch = from.u32("attach epoch")?;
         if sessions.get(id).is_some() {
-            return Err(from.malformed("session: it is there twice"));
+            return Err(from.malformed("session (duplicate id)"));
         }
         sessions.insert(session);
     }
@@ -407,7 +409,7 @@ mod tests {
     fn invalid_trees_are_refused() {
         let root = || record(0, None, "");
         let wrong = [
-            (vec![], "nodes: there is no root"),
+            (vec![], "tree (there is no root)"),
             (vec![record(0, Some(0), "a")], "parent or name of a node"),
             (vec![root(), record(1, None, "")], "parent or name of a node"),
             (vec![root(), record(1, Some(0), "")], "parent or name of a node"),
@@ -415,8 +417,14 @@ mod tests {
             (vec![root(), record(2, Some(0), "a"), record(2, Some(0), "b")], "order of nodes"),
             (vec![root(), record(1, Some(7), "a")], "parent of a node"),
             (vec![root(), Record { acl: 4, ..record(1, Some(0), "a") }], "acl of a node"),
-            (vec![root(), record(1, Some(0), "a"), record(2, Some(0), "a")], "name: two children share it"),
-            (vec![root(), record(1, Some(2), "a"), record(2, Some(1), "b")], "parents: they form a cycle"),
+            (
+                vec![root(), record(1, Some(0), "a"), record(2, Some(0), "a")],
+                "name (two children have the same name)",
+            ),
+            (
+                vec![root(), record(1, Some(2), "a"), record(2, Some(1), "b")],
+                "tree (the parent links form a cycle)",
+            ),
         ];
         for (records, expected) in wrong {
             assert_eq!(tree_of(records).err(), Some(expected));
@@ -427,7 +435,10 @@ mod tests {
     fn frames_of_another_order_or_version_are_refused() {
         let refusal = |bytes: &[u8]| State::restore([bytes]).err().map(|error| error.what);
         assert_eq!(refusal(&[kind::SESSIONS, 0, 0, 0, 1, 0]), Some("order of frames"));
-        assert_eq!(refusal(&[kind::HEADER, 0, 0, 0, 1, 9]), Some("version: it was made by a newer one"));
-        assert_eq!(refusal(&[]), Some("end: it stops too early"));
+        assert_eq!(
+            refusal(&[kind::HEADER, 0, 0, 0, 1, 9]),
+            Some("format version (a newer program wrote the snapshot)")
+        );
+        assert_eq!(refusal(&[]), Some("end (the snapshot is truncated)"));
     }
 }

@@ -241,7 +241,7 @@ fn put_frame(out: &mut Vec<u8>, kind: u8, put_body: impl FnOnce(&mut Vec<u8>)) {
     let len_at = out.len();
     out.put_u32(0);
     put_body(out);
-    let len =
-        u32::try_from(out.len() - len_at - 4).expect("a frame holds one small table or one step's things");
+    let len = u32::try_from(out.len() - len_at - 4)
+        .expect("a frame holds one small table or the items of one step");
     out[len_at..len_at + 4].copy_from_slice(&len.to_be_bytes());
 }

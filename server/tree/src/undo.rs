@@ -19,7 +19,7 @@ pub(crate) enum Undo {
 }
 
 /// The reason why the nodes of an undo are always found.
-const AS_IT_WAS: &str = "every later change was taken back";
+const AS_IT_WAS: &str = "every later change was undone";
 
 impl Undo {
     /// Releases the data that was kept for the undo. Call this when the change is final.

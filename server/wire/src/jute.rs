@@ -25,7 +25,7 @@ pub trait Record: Sized {
 /// After a malformed connect request, it closes the connection.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    #[error("cannot read {field}: the message ends inside it")]
+    #[error("cannot read {field}: the message ends inside this field")]
     Truncated { field: &'static str },
     #[error("cannot read {field}: length {length} is negative or beyond the end of the message")]
     Length { field: &'static str, length: i32 },
@@ -33,7 +33,7 @@ pub enum DecodeError {
     Null { field: &'static str },
     #[error("cannot read {field}: it is not UTF-8")]
     Text { field: &'static str },
-    #[error("cannot read {field}: {value} is not one of its values")]
+    #[error("cannot read {field}: {value} is not a known value")]
     UnknownValue { field: &'static str, value: i32 },
 }
 

@@ -46,9 +46,9 @@ pub struct Server {
 pub enum BadServer {
     #[error("the N in server.N must be a whole number")]
     Id,
-    #[error("several addresses for one server are not served yet: write one")]
+    #[error("several addresses for one server are not supported: specify only one")]
     SeveralAddresses,
-    #[error("the role is participant or observer")]
+    #[error("the role must be participant or observer")]
     Role,
     #[error("write it as host:peerPort:electionPort[:role][;[address:]clientPort]")]
     Form,

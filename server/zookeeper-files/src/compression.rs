@@ -45,13 +45,13 @@ impl<R: BufRead> SnappyJava<R> {
                 let mut header = [0; HEADER_BYTES - 4];
                 self.from.read_exact(&mut header)?;
                 if header[..4] != MAGIC[4..] {
-                    return Err(invalid("no header of snappy-java"));
+                    return Err(invalid("the snappy-java header is missing"));
                 }
                 continue;
             }
             let len = u32::from_be_bytes(len) as usize;
             if len > BLOCK_BYTES_MAX {
-                return Err(invalid("an impossible length of a compressed block"));
+                return Err(invalid("a compressed block has an invalid length"));
             }
             let mut compressed = Vec::new();
             self.from.by_ref().take(len as u64).read_to_end(&mut compressed)?;
@@ -60,7 +60,7 @@ impl<R: BufRead> SnappyJava<R> {
             }
             // Check the length first: the decoder reserves as much memory as the block claims to need.
             if snap::raw::decompress_len(&compressed).map_err(invalid)? > BLOCK_BYTES_MAX {
-                return Err(invalid("an impossible length of a block"));
+                return Err(invalid("a decompressed block would be too long"));
             }
             self.block = self.decoder.decompress_vec(&compressed).map_err(invalid)?;
         }

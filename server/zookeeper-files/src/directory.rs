@@ -68,25 +68,25 @@ pub enum DirectoryError {
     #[error("cannot read {}", path.display())]
     Io { path: PathBuf, source: io::Error },
     #[error(
-        "{} contains no snapshot and no transaction log of ZooKeeper: name its dataDir, which has a folder version-2",
+        "{} contains no snapshot and no transaction log of ZooKeeper: pass its dataDir, which has a folder version-2",
         path.display()
     )]
     Nothing { path: PathBuf },
     #[error(
-        "{} contains snapshots of ZooKeeper, but no transaction log: name the dataDir first, and the dataLogDir \
+        "{} contains snapshots of ZooKeeper, but no transaction log: pass the dataDir first, and the dataLogDir \
          after the comma",
         path.display()
     )]
     NoLog { path: PathBuf },
     #[error(
-        "{} contains newer transaction logs than {}: name the dataDir alone, or with the dataLogDir that its server \
+        "{} contains newer transaction logs than {}: pass the dataDir alone, or with the dataLogDir that its server \
          used last",
         data_dir.display(),
         log_dir.display()
     )]
     StaleLogDir { data_dir: PathBuf, log_dir: PathBuf },
     #[error(
-        "{} does not begin with the first transaction, and there is no snapshot: name both the dataDir and the \
+        "{} does not begin with the first transaction, and there is no snapshot: pass both the dataDir and the \
          dataLogDir, with a comma between them",
         path.display()
     )]

@@ -52,7 +52,7 @@ impl Log {
         let offset = self.offset;
         let Some((checksum, payload)) = framed(&self.rest) else {
             return if holds_record(self.rest.get(1..).unwrap_or_default()) {
-                Err(Damage::at(offset, "a record cannot be read, but records after it can"))
+                Err(Damage::at(offset, "a record cannot be read, although later records are intact"))
             } else if is_cut(&self.rest) {
                 Err(Damage::at(
                     offset,

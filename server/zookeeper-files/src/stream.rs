@@ -63,7 +63,7 @@ impl<R: BufRead> Stream<R> {
             -1 => return Ok(None),
             len => usize::try_from(len).ok().filter(|len| *len <= FIELD_BYTES_MAX),
         };
-        let len = len.ok_or_else(|| Damage::at(begin, "a length is impossible"))?;
+        let len = len.ok_or_else(|| Damage::at(begin, "a length field is out of range"))?;
         let mut bytes = Vec::new();
         let read = self.from.by_ref().take(len as u64).read_to_end(&mut bytes);
         match read {

@@ -118,7 +118,11 @@ impl Connection {
 
     fn close_unread(&self, inner: &mut Inner) {
         if inner.ending < CloseStage::Cut {
-            tracing::warn!(peer = %self.peer, bytes = inner.outbox.len(), "closing a connection that does not read");
+            tracing::warn!(
+                peer = %self.peer,
+                bytes = inner.outbox.len(),
+                "closing a connection: its client does not read its replies"
+            );
             inner.trace.record_cause(Cause::Unread);
             inner.end(CloseStage::Cut, &self.signals, &self.stats);
         }

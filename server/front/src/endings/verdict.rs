@@ -67,13 +67,13 @@ pub enum CloseReason {
     Invalid,
     #[error("the rest of a long request did not arrive")]
     PartialRequest,
-    #[error("there was no memory for its watches")]
+    #[error("there was no memory for the client's watches")]
     Watches,
     #[error("the credentials were missing or wrong")]
     Credentials,
     #[error("zke balance asked for it")]
     Balance,
-    #[error("it was shutting down")]
+    #[error("the member was shutting down")]
     Shutdown,
 }
 

@@ -32,9 +32,10 @@ impl Tree {
             &mut || counted = tree.count(slots.clone()),
         );
         if !are_distinct {
-            return Err("name: two children share it");
+            return Err("name (two children have the same name)");
         }
-        let Totals { parents, size_bytes, digest, large } = counted.ok_or("parents: they form a cycle")?;
+        let Totals { parents, size_bytes, digest, large } =
+            counted.ok_or("tree (the parent links form a cycle)")?;
         self.children = children;
         self.size_bytes += size_bytes;
         self.digest = digest;

@@ -84,7 +84,7 @@ pub(super) fn verify(from: &Source, accept_loss: Option<Zxid>) -> Outcome<Report
     let accepted_epoch = directory.accepted_epoch();
     let (mut state, summary) = read(&directory, OnLoss::of(accept_loss.map(Some)))?;
     let begun = state.begin_with_sessions(u64::try_from(accepted_epoch).unwrap_or_default());
-    begun.map_err(|error| Failure::new(Reason::InvalidRequest, format!("cannot {error}")))?;
+    begun.map_err(|error| Failure::new(Reason::InvalidRequest, error.to_string()))?;
     let message = format!("{summary} of {} can be imported", directory.folder().display());
     let zookeeper = ZooKeeper { position: summary.position, accepted_epoch };
     Ok(Report { zookeeper: Some(zookeeper), ..Report::succeeded(message) })

@@ -44,7 +44,7 @@ impl Directory {
         {
             let what = format!(
                 "there is no snapshot, and the first log begins with {}: earlier changes may be missing. If zoo.cfg \
-                 has a dataLogDir, name the dataDir as well",
+                 has a dataLogDir, pass the dataDir as well",
                 Zxid(first.zxid)
             );
             return wrong(what);
@@ -100,7 +100,7 @@ impl Directory {
 /// Reports that a directory has no log. Even a server with only its first snapshot may have a log in another directory,
 /// with everything that clients wrote.
 pub(super) fn without_log(snapshot: &ZxidFile) -> FileDamage {
-    let what = "there is no transaction log for it. If zoo.cfg has a dataLogDir, pass both folders as \
+    let what = "there is no transaction log for this snapshot. If zoo.cfg has a dataLogDir, pass both folders as \
          DATA_DIR,DATA_LOG_DIR";
     FileDamage { path: snapshot.path.clone(), damage: Damage { offset: None, what: what.into() } }
 }

@@ -152,12 +152,12 @@ fn invalid_server_lines_are_refused() {
         ("server.2=127.0.0.1:2888:0", form),
         ("server.2=127.0.0.1:2888:3888:observer:x", form),
         ("server.2=127.0.0.1:2888:3888;", form),
-        ("server.2=127.0.0.1:2889:3888:leader", "the role is participant or observer"),
+        ("server.2=127.0.0.1:2889:3888:leader", "the role must be participant or observer"),
         ("server.01=127.0.0.1:2889:3888", "server.1 has the same id or address: each server needs its own"),
         ("server.2=127.0.0.1:2888:3889", "server.1 has the same id or address: each server needs its own"),
         (
             "server.2=127.0.0.1:1:2|127.0.0.2:1:2",
-            "several addresses for one server are not served yet: write one",
+            "several addresses for one server are not supported: specify only one",
         ),
     ] {
         assert_eq!(refusal(&format!("{alone}{line}\n")), format!("zoo.cfg:4: {line}: {problem}"));
