@@ -14,7 +14,7 @@ pub struct Activity {
     pub established_ms: u64,
     /// The latest operation, as ZooKeeper's four-letter abbreviation.
     pub operation: &'static str,
-    /// The xid of the latest answer. -1 before the first answer, as in ZooKeeper. The same is true of `zxid`.
+    /// The xid of the latest answer. As in ZooKeeper, this field and `zxid` are -1 before the first answer.
     pub cxid: i64,
     pub zxid: i64,
     /// The time of the latest answer, in ms since this process started.

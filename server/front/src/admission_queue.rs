@@ -15,8 +15,8 @@ use crate::client_origin::ClientOrigin;
 use crate::clients::Clients;
 use crate::connection::Connection;
 
-/// The longest time that a client may wait. An election after the leader was killed takes half of this time. The
-/// clients' own timeout for each server is longer.
+/// The longest time that a client may wait for admission. An election after a crash of the leader takes half as long.
+/// The clients' own timeout for each server is longer.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 /// The number of clients that may wait: as many as connect at once when a member has failed. More would only fill the
 /// memory.
@@ -52,7 +52,7 @@ impl AdmissionQueue {
         let mut deadline = pin!(R::sleep(WAIT_MAX));
         loop {
             let mut opened = pin!(clients.hub.opened());
-            // No change is missed from here on, so this is the time to check.
+            // Register for the notification before the check, so that no change is missed.
             opened.as_mut().enable();
             if let Some(connection) = admit() {
                 return Some(connection);

@@ -51,7 +51,7 @@ struct Queue {
 }
 
 impl Audit {
-    /// Starts the thread that writes the lines. It ends after this value is dropped and the queue is empty.
+    /// Starts the thread that writes the lines. The thread ends after this value is dropped and the queue is empty.
     ///
     /// # Errors
     /// If the system cannot start a thread.
@@ -83,7 +83,7 @@ impl Audit {
         lines(applied.command, &applied.result, identities, ip, &mut self.until_refused());
     }
 
-    /// Logs the ephemeral nodes that were deleted with a session. This process closed the session.
+    /// Logs the ephemeral nodes that were deleted with a session that this process closed.
     pub fn session_closed(&self, session: SessionId, applied: &Applied<'_>) {
         let deleted = applied.events.iter().filter(|event| event.kind == EventKind::NodeDeleted);
         let mut put = self.until_refused();
@@ -106,8 +106,8 @@ impl Audit {
         }
     }
 
-    /// Returns a function that queues the lines of one command. After a line was refused, it only counts the others as
-    /// lost: a line must be formatted to find out that it does not fit.
+    /// Returns a function that queues the lines of one command. After one line did not fit, the function counts the
+    /// others as lost, to avoid the cost of formatting them.
     fn until_refused(&self) -> impl FnMut(&dyn Fn() -> String) {
         let mut has_room = true;
         move |line: &dyn Fn() -> String| {
@@ -145,7 +145,7 @@ impl Audit {
 
 type Outcome = Result<Reply, zke_wire::ErrorCode>;
 
-/// Passes a function for each line to `put`, so that lines that are not queued need not be formatted.
+/// Calls `put` for each line, with a function that formats it. Lines that are not queued are thus never formatted.
 fn lines(
     command: &Command,
     outcome: &Outcome,
@@ -227,7 +227,7 @@ fn user(identities: &[Id], ip: IpAddr) -> String {
     if shown.is_empty() { ip.to_string() } else { shown.join(",") }
 }
 
-/// Returns the part of an identity that may be shown: the part after the colon of a digest is as good as a password.
+/// Returns the part of an identity that may be logged. The hash of a digest is omitted: it is as secret as a password.
 fn public(id: &Id) -> &str {
     if id.scheme == "digest" { id.id.split(':').next().unwrap_or_default() } else { &id.id }
 }

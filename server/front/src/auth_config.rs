@@ -14,20 +14,20 @@ use crate::token::Tokens;
 pub struct AuthConfig {
     pub digest: Switch,
     pub digest_algorithm: DigestAlgorithm,
-    /// Names of this ensemble; `None` if the scheme `ensemble` is not served.
+    /// The names of this ensemble. `None` if the scheme `ensemble` is disabled.
     pub ensembles: Option<Vec<String>>,
-    /// Whether the scheme `key` is served.
+    /// Whether the scheme `key` is enabled.
     pub has_key_scheme: bool,
     /// The digests of the super users, each as `user:digest`.
     pub super_digests: Vec<Secret>,
     pub x509_super_user: Option<String>,
     /// `skipACL`: every client has the rights of a super user.
     pub skips_acl: bool,
-    /// `None` if SASL is not served.
+    /// The users of SASL. `None` if SASL is disabled.
     pub sasl_users: Option<Users>,
-    /// `None` without `zke.usersFile`.
+    /// The accounts from `zke.usersFile`. `None` if that key is not set.
     pub accounts: Option<Accounts>,
-    /// `None` if the scheme `k8s` is not served.
+    /// The accepted service account tokens. `None` if the scheme `k8s` is disabled.
     pub tokens: Option<Tokens>,
 }
 
@@ -59,7 +59,7 @@ pub type SharedCredentials = RwLock<Arc<AuthConfig>>;
 /// Users of SASL by name, with their passwords.
 pub type Users = HashMap<String, Secret>;
 
-/// Whether a scheme is served. On is ZooKeeper's default.
+/// Whether a scheme is enabled. ZooKeeper's default is `On`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Switch {
     #[default]

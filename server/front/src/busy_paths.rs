@@ -12,7 +12,7 @@ use crate::stats::Gauge;
 
 /// Maximum number of counted paths. Above it, the less busy half is dropped.
 const PATHS_MAX: usize = 1_024;
-/// The length at which paths are cut. A path can have a megabyte.
+/// The length at which paths are truncated. A path can be a megabyte long.
 const PATH_MAX_BYTES: usize = 256;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub struct BusyPaths {
 }
 
 impl BusyPaths {
-    /// Counts until `period` completes, and returns the busiest path first. Only one call may run at a time.
+    /// Counts requests until `period` completes. Returns the paths, the busiest first. Only one call may run at a time.
     pub async fn measure(&self, period: impl Future<Output = ()>) -> Vec<(String, AccessCounts)> {
         self.paths.lock().clear();
         let _measuring = self.measuring.hold();

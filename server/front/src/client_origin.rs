@@ -1,4 +1,4 @@
-//! A client that is about to ask for a session.
+//! The address and TLS details of a client that has no session yet.
 
 use std::net::SocketAddr;
 

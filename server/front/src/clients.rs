@@ -45,7 +45,7 @@ const UNREAD_MAX_BYTES: u64 = 32 << 20;
 /// Fills a buffer with unpredictable bytes, for session passwords and nonces.
 pub type Random = Box<dyn Fn(&mut [u8]) + Send + Sync>;
 
-/// The client side of one process.
+/// The state that all client connections of one process share.
 pub struct Clients<R: AsyncRuntime = TokioRuntime> {
     pub member: MemberHandle<R>,
     pub hub: Arc<Hub>,
@@ -99,7 +99,7 @@ impl<R: AsyncRuntime> Clients<R> {
     }
 
     /// Runs the tasks that all connections share, as long as it is polled: admits clients while the ensemble allows it,
-    /// requests read barriers, gives verdicts, and closes connections whose clients do not read.
+    /// requests read barriers, determines why sessions ended, and closes connections whose clients do not read.
     pub async fn run(&self) {
         tokio::select! {
             biased;
@@ -208,9 +208,9 @@ impl<R: AsyncRuntime> Clients<R> {
         self.throttle.as_ref().is_none_or(|bucket| bucket.lock().take(self.uptime()))
     }
 
-    /// Whether `connection` may be shown the state of this member now. Without a lease, the leader may already have
-    /// expired the session. Such a connection is also cut, but only later, and much later if the process was suspended
-    /// meanwhile.
+    /// Whether `connection` may read this member's state now. Without a serving lease it may not, because the leader
+    /// may already have expired the session. The connection is then closed too, but that can happen much later if the
+    /// process was suspended.
     pub(crate) fn may_read(&self, connection: &Connection) -> bool {
         #[cfg(feature = "fault")]
         if zke_tree::fault::is_on("read-without-lease") {
@@ -228,7 +228,7 @@ impl<R: AsyncRuntime> Clients<R> {
         Arc::clone(&self.auth_config.read())
     }
 
-    /// Returns the time for which clients have been served here, by the clock of the runtime.
+    /// Returns the time since this process began to serve clients, by the clock of the runtime.
     pub fn uptime(&self) -> Duration {
         self.began.elapsed()
     }

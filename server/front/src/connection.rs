@@ -49,12 +49,11 @@ pub use event_text::SharedEvents;
 pub use expensive::NoRoom;
 pub use outbox::Outbox;
 
-/// The number of requests of one connection that may wait for an answer. With more, the socket is not read. ZooKeeper
-/// allows as many for a whole server (globalOutstandingLimit), so no client that worked there is slowed down here.
+/// Maximum number of pending requests of one connection. At this limit, the socket is not read. ZooKeeper has the same
+/// limit for a whole server (globalOutstandingLimit), so no client that worked there is slowed down here.
 pub const MAX_OUTSTANDING: usize = 1_000;
-/// Limit on the bytes of pending requests of one connection. Above it, the socket is not read. Without it, a thousand
-/// messages of jute.maxbuffer would take a gigabyte for each client while there is no leader. A client can have four of
-/// the largest requests in progress.
+/// Limit on the bytes of pending requests of one connection: four requests of the maximum size. Above the limit, the
+/// socket is not read. Otherwise each client could queue a gigabyte of requests while there is no leader.
 const OUTSTANDING_MAX_BYTES: usize = 4 << 20;
 /// Limit on the bytes of pending requests of all connections together. At this limit, each connection may have one
 /// request. A disk that writes half a gigabyte per second needs 60 ms for them, so more would only add latency.
@@ -121,16 +120,16 @@ struct Inner {
     trace: Trace,
 }
 
-/// The stages in which a connection ends. It never returns to an earlier stage.
+/// The stages in which a connection ends. A connection never returns to an earlier stage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CloseStage {
     Open,
-    /// Takes no further requests, and ends when the pending ones are answered. Only the reader may begin this stage,
-    /// since it may hold requests that it has read and not queued yet.
+    /// The connection accepts no further requests, and ends when the pending ones are answered. Only the reader may
+    /// begin this stage, since it may hold requests that it has read and not queued yet.
     Draining,
-    /// Ends when the queued bytes are written.
+    /// The connection ends when the queued bytes are written.
     Flushing,
-    /// Ends at once. Pending requests and queued bytes are dropped.
+    /// The connection ends at once. Pending requests and queued bytes are dropped.
     Cut,
 }
 
@@ -175,7 +174,7 @@ struct DeferredReply {
 pub enum Blocked {
     /// The ensemble's backlog is full: wait for room, then try again.
     Busy,
-    /// The connection takes no more requests.
+    /// The connection accepts no more requests.
     Over,
 }
 
@@ -379,7 +378,7 @@ impl Connection {
         .await
     }
 
-    /// Waits until another request may be taken from the socket. Returns false if the connection takes no more.
+    /// Waits until another request may be read from the socket. Returns false if the connection is closing.
     pub async fn has_room(&self, outstanding_max: Option<NonZeroU32>) -> bool {
         self.until(|inner| self.room(inner, outstanding_max)).await
     }
@@ -405,7 +404,7 @@ impl Connection {
         inner.room_unless_closing(room)
     }
 
-    /// Waits until a write may be proposed. Returns false if the connection takes no more.
+    /// Waits until a write may be proposed. Returns false if the connection is closing.
     pub async fn takes_writes(&self) -> bool {
         self.until(|inner| inner.room_unless_closing(inner.fifo.takes_writes())).await
     }

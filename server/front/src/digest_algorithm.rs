@@ -6,7 +6,7 @@ use aws_lc_rs::digest::{self, Algorithm};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DigestAlgorithm(&'static Algorithm);
 
-/// ZooKeeper's default.
+/// Returns ZooKeeper's default algorithm.
 impl Default for DigestAlgorithm {
     fn default() -> Self {
         Self(&digest::SHA1_FOR_LEGACY_USE_ONLY)

@@ -1,4 +1,5 @@
-//! Verdicts about sessions and connections that have ended: in the log, as counters, and as lists of the recent ones.
+//! Verdicts: explanations of why sessions and connections have ended. They are logged and counted, and the recent ones
+//! are kept.
 //!
 //! The process to which a session was attached last gives the verdict, because only it has the measurements. If that
 //! process no longer reports to the leader, the leader gives one. Nothing here is replicated, and no decision of the
@@ -28,8 +29,8 @@ pub(crate) use verdict::{Cause, CloseReason, Facts};
 /// Maximum number of kept verdicts of each [`Kind`], so that many of one kind do not displace the others. Each takes
 /// about 250 bytes.
 const RECENT_MAX: usize = 1_000;
-/// Maximum number of endings that wait for the next check: more than can occur in a second. Further endings get no
-/// verdict.
+/// Maximum number of ended sessions and connections that wait for the next check: more than can end in a second.
+/// Further ones get no verdict.
 const WAITING_MAX: usize = 100_000;
 /// Maximum number of log lines for one check. Thousands of sessions may expire at once.
 const LOGGED_MAX: usize = 100;
@@ -53,7 +54,7 @@ pub struct Verdict {
     pub text: String,
 }
 
-/// This process's information about an ending.
+/// The information that this process has about the end of a session or a connection.
 #[derive(Debug, Clone)]
 pub(crate) enum Evidence {
     Closed(SocketAddr),
@@ -62,10 +63,10 @@ pub(crate) enum Evidence {
     Nothing,
 }
 
-/// The last attachment of a session.
+/// The process to which a session was last attached.
 #[derive(Debug, Default)]
 struct LastAttachment {
-    /// `None` if this process has only loaded the session from a snapshot.
+    /// The process that attached the session. `None` if the session is known only from a snapshot.
     origin: Option<Origin>,
     attach_epoch: u32,
     is_here: bool,
@@ -90,7 +91,8 @@ impl Endings {
     /// Records that the process `origin` has created or attached a session. `own` means that `origin` is this process.
     pub(crate) fn attached(&self, session: SessionId, attach_epoch: u32, origin: Origin, own: bool) {
         let mut homes = self.homes.lock();
-        // The client may have given up before this was applied. Then its previous connection shows why.
+        // The client may have disconnected before the attach was applied. Keep the measurements of its previous
+        // connection, which then explain the end of the session.
         let evidence =
             homes.remove(&session).filter(|home| home.is_here && own).and_then(|home| home.evidence);
         homes.insert(session, LastAttachment { origin: Some(origin), attach_epoch, is_here: own, evidence });
@@ -117,7 +119,8 @@ impl Endings {
         }
     }
 
-    /// Records the end of any session of the ensemble. `evidence` is that of its open connection here.
+    /// Records the end of any session of the ensemble. `evidence` describes its open connection to this process, if
+    /// any.
     pub(crate) fn ended(&self, session: SessionId, evidence: Option<Evidence>) {
         let home = self.homes.lock().remove(&session).unwrap_or_default();
         let earlier = home.evidence.map(|evidence| *evidence).or(home.is_here.then_some(Evidence::Nothing));
@@ -133,7 +136,7 @@ impl Endings {
         self.homes.lock().remove(&session);
     }
 
-    /// Forgets the sessions that have ended or moved in the entries that a snapshot has replaced.
+    /// Forgets the sessions that ended or moved, according to a snapshot that was just installed.
     pub(crate) fn replaced(&self, state: &State) {
         let epoch = |id: &SessionId| state.session(*id).map(|session| session.attach_epoch);
         self.homes.lock().retain(|id, home| epoch(id) == Some(home.attach_epoch));

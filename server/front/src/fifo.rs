@@ -1,4 +1,4 @@
-//! The order of one session: which of its requests may be answered now.
+//! Keeps the requests of one session in order, and decides which may be answered now.
 //!
 //! Answers are sent in the order of the requests. A read is evaluated after all earlier writes of its session, and
 //! before any later one. A connection with nothing outstanding does not need the queue: its reads are evaluated on
@@ -35,18 +35,18 @@ pub const CHEAP_COST_MAX: usize = 256 << 10;
 
 #[derive(Debug)]
 enum QueuedRequest<W, R> {
-    /// Proposed; completes when it is applied.
+    /// A write that was proposed. It completes when it is applied.
     Write(W),
-    /// Waits for the numbered read barrier.
+    /// A sync that waits for the read barrier with this number.
     Sync(u64, R),
-    /// Waits only for earlier requests. Used for reads, pings and refusals.
+    /// A read, ping or refusal that waits only for earlier requests.
     Cheap(usize, R),
-    /// Waits for earlier requests, and also for a thread that has time for it.
+    /// A read that waits for earlier requests, and is then answered on the connection's own thread.
     Expensive(R),
 }
 
-/// A write was applied that the connection does not wait for: an invariant is broken and its answers can no longer
-/// be trusted, so the connection must be closed.
+/// The error for an applied write that the connection does not expect. The order of answers can no longer be trusted,
+/// so the connection must be closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("cannot answer in order: a write was applied that is not the next one of its session")]
 pub struct OutOfOrder;
@@ -97,7 +97,7 @@ impl<W, R> Fifo<W, R> {
         }
     }
 
-    /// Puts back a read that was taken and is not finished, as an expensive one. Not allowed while there are
+    /// Puts an unfinished read back into the queue, as an expensive read. Not allowed while there are
     /// [writes](Self::has_writes).
     pub fn put_back(&mut self, request: R) {
         self.expensive += 1;
@@ -236,7 +236,7 @@ mod tests {
     #[test]
     fn a_write_is_not_proposed_while_a_sync_waits_for_its_barrier() {
         assert_eq!(answers("s1 w2 barrier1 w2 done"), ",held,s1,,w2");
-        // The barrier is enough: the sync itself may still wait for an earlier write of its session.
+        // A write may be proposed once the barrier is reached, even if the sync still waits for an earlier write.
         assert_eq!(answers("w1 s2 w3 barrier1 w3 done done"), ",,held,,,w1+s2,w3");
     }
 

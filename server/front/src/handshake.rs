@@ -22,14 +22,14 @@ use crate::clients::{Clients, Random};
 use crate::connection::{CloseStage, Connection};
 use crate::refusal_log::Reason;
 
-/// The longest time that a client waits here for the state that it has already seen elsewhere. A member that lags
-/// longer than this is not worth waiting for, and clients give each server at least as long to answer.
+/// The longest time that a client waits for this member to reach the last zxid that the client has seen. After that,
+/// another member is the better choice. Clients allow each server at least this long to answer.
 const CATCH_UP: Duration = Duration::from_secs(1);
 /// The size of the first read: enough for a connect request, and for the requests that some clients send right after
 /// it.
 const FIRST_READ: usize = 512;
-/// The longest first message. A connect request has some 50 bytes. A client without a session must not be able to use
-/// as much memory as others.
+/// Maximum size of the first message. A connect request has about 50 bytes. The limit is low, so that a client without
+/// a session cannot use much memory.
 const FIRST_MESSAGE_MAX_BYTES: usize = 4 << 10;
 
 /// Reads until the first message is complete. Returns `None` if the peer disconnects or sends an invalid message. The

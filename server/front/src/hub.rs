@@ -59,10 +59,10 @@ pub struct Hub {
 #[derive(Default)]
 struct Local {
     serving: bool,
-    /// Whether clients that ask for it may read without a quorum. Never true together with `serving`.
+    /// Whether clients that allow read-only mode are served without a quorum. Never true together with `serving`.
     read_only: bool,
     admitted: u64,
-    /// Sorted, because all connections are cut in this order, and a simulation has to repeat it.
+    /// The connections by id. The map is sorted, so that a simulation always closes them in the same order.
     connections: BTreeMap<ConnectionId, Arc<Connection>>,
     sessions: HashMap<SessionId, ConnectionId>,
 }
@@ -112,18 +112,18 @@ impl Hub {
 
     /// Removes a connection whose socket is closed, and its watches. The session continues.
     pub fn forget(&self, connection: &Connection) {
-        // The connection is cut first, so that the connection arms no watch after its watches were removed.
+        // Close the connection first, so that it cannot set a watch after its watches were removed.
         connection.end(CloseStage::Cut);
         let (session, evidence) = (connection.session(), self.evidence(connection));
         let mut local = self.local.lock();
         local.connections.remove(&connection.id());
         if local.sessions.get(&session) == Some(&connection.id()) {
             local.sessions.remove(&session);
-            // Under the lock, so that the end of the session finds either the connection or this record.
+            // Record this under the lock, so that the end of the session finds either the connection or the record.
             self.endings.disconnected(session, evidence);
         }
         drop(local);
-        // In steps, because the apply thread needs the watches too.
+        // Remove the watches in steps, because the apply thread needs their lock too.
         while self.watches.lock().remove_some(connection.id()) {}
     }
 
@@ -178,7 +178,7 @@ impl Hub {
             local.serving = serving;
             std::mem::take(&mut local.read_only)
         };
-        // Clients that could only read connect again, and may write then.
+        // Read-only clients are disconnected, so that they reconnect with write access.
         if !serving || was_read_only {
             self.cut_all();
         }
@@ -280,8 +280,8 @@ impl Hub {
 
     /// Sends the events of one command to the connections that watch for them.
     fn send_events(&self, events: &[Event]) {
-        /// A create or delete has two events. More events, and long ones, are shared by the connections that receive
-        /// them.
+        /// The number of events of a create or delete. If a command has more events, or long ones, the connections
+        /// share one encoded copy.
         const FEW: usize = 2;
         const CHEAP: usize = 1 << 10;
         if events.len() <= FEW && events.iter().all(|event| event.cost() <= CHEAP) {

@@ -34,8 +34,8 @@ pub struct Identities(Vec<Id>);
 /// connection is closed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AuthError {
-    /// The message does not contain the name of the scheme: a client that confuses the two fields sends a password in
-    /// it.
+    /// The scheme is unknown. The message omits its name, because a client that swaps the two fields sends its password
+    /// as the scheme.
     #[error("cannot authenticate by an unknown scheme: use digest, ip or, with a certificate, x509")]
     UnknownScheme,
     #[error("cannot authenticate by digest: DigestAuthenticationProvider.enabled=false disables this scheme")]
@@ -84,10 +84,10 @@ impl Identities {
         match scheme {
             // The address is an identity from the start of the connection, and nothing in the request can change it.
             "ip" => Ok(()),
-            // The same is true of the certificate.
+            // The certificate is an identity from the start of the connection.
             "x509" if self.0.iter().any(|id| id.scheme == "x509") => Ok(()),
             "x509" => Err(AuthError::NoCertificate),
-            // This adds no identity. The client asks whether this is the ensemble that it looks for.
+            // The scheme `ensemble` adds no identity. It only checks that the client has reached the right ensemble.
             "ensemble" => match &auth_config.ensembles {
                 None => Err(AuthError::UnknownScheme),
                 Some(names) if auth.is_empty() || names.is_empty() => Ok(()),
@@ -97,7 +97,7 @@ impl Identities {
             "digest" if auth_config.digest == Switch::Off => Err(AuthError::DigestOff),
             "digest" => {
                 let id = digest(auth, auth_config.digest_algorithm);
-                // All are compared, so that the time does not reveal which one matched.
+                // Compare with all super digests, so that the time does not reveal which one matched.
                 let mut superuser = Choice::from(0);
                 for digest in &auth_config.super_digests {
                     superuser |= digest.reveal().as_bytes().ct_eq(id.as_bytes());
@@ -233,7 +233,7 @@ mod tests {
         let digest = |text, algorithm| digest(text, DigestAlgorithm::named(algorithm).unwrap());
         assert_eq!(digest(b"user:pass", "SHA1"), "user:smGaoVKd/cQkjm7b88GyorAUz20=");
         assert_eq!(digest(b"super:secret", "SHA-1"), "super:lK75jTNcA+U9vtVEw5vB51mj/w4=");
-        // Made by Java's MessageDigest.
+        // The expected digests were computed with Java's MessageDigest.
         assert_eq!(digest(b"user:pass", "sha-256"), "user:70yRTFkWmLJo2zxkFj6v2nIJpjDyNuvw7r8EVGDfcjo=");
         assert_eq!(digest(b"user:pass", "SHA3-256"), "user:MKfo05p7nYw1Yb/bzA4GEyZLUt02iFpxN0ASiDBnsjw=");
     }

@@ -15,14 +15,14 @@ pub struct Options {
     /// `globalOutstandingLimit` or `request_throttle_max_requests`: while this many requests of all connections wait
     /// for an answer, each connection may have only one.
     pub outstanding_max: Option<NonZeroU32>,
-    /// `connection_throttle_tokens` and the settings that belong to it.
+    /// `connection_throttle_tokens` and its related settings.
     pub connection_throttle: Option<ConnectionThrottle>,
     /// `nio.sessionlessCnxnTimeout`: how long a connection may take to get a session.
     pub sessionless_timeout: Duration,
-    /// False with an explicit `extendedTypesEnabled=false`: nodes with a time to live are refused.
+    /// Whether TTL nodes may be created. False only with an explicit `extendedTypesEnabled=false`.
     pub ttl_nodes: bool,
-    /// False with `localSessionsEnabled=true`, unless `localSessionsUpgradingEnabled=true`: ephemeral nodes are then
-    /// refused.
+    /// Whether ephemeral nodes may be created. False with `localSessionsEnabled=true`, unless
+    /// `localSessionsUpgradingEnabled=true`.
     pub ephemeral_nodes: bool,
     /// `readonlymode.enabled`: without a quorum, clients that ask for read-only mode may connect and read.
     pub read_only_mode: bool,
@@ -31,7 +31,7 @@ pub struct Options {
     /// A client must authenticate by one of these schemes before it sends other requests. Empty if no authentication is
     /// required.
     pub required_schemes: Vec<String>,
-    /// `None` if SASL is not served.
+    /// The settings for SASL. `None` if SASL is disabled.
     pub sasl: Option<SaslOptions>,
 }
 

@@ -15,14 +15,14 @@ use crate::stats::Stats;
 const SHARE_BYTES: usize = 16 << 10;
 /// Memory for all connections together: 64 of the longest requests at the default of `jute.maxbuffer`.
 const ALL_MAX_BYTES: u64 = 64 << 20;
-/// Time limit for a request to arrive while others need the room. A megabyte takes a tenth of that at 16 Mbit/s.
+/// Time limit for a request to arrive while other requests need the memory. A megabyte takes 0.5 s at 16 Mbit/s.
 const TIME_LIMIT: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The request that one connection is sending.
 pub struct PartialRequest<'a, R: AsyncRuntime> {
     stats: &'a Stats,
-    /// The announced length of the request, or 0 until it has used its share.
+    /// The announced length of the request, or 0 until the request exceeds `SHARE_BYTES`.
     bytes: usize,
     is_reserved: bool,
     begun: R::Instant,
@@ -51,7 +51,7 @@ impl<'a, R: AsyncRuntime> PartialRequest<'a, R> {
         while self.bytes > 0 && !self.is_reserved {
             if !self.is_full() {
                 self.stats.half_sent_bytes.add(self.bytes as u64);
-                // The wait for room does not count against the sender.
+                // The time spent waiting for memory does not count towards the sender's time limit.
                 (self.is_reserved, self.begun) = (true, R::Instant::now());
             } else if self.begun.elapsed() >= self.time_limit {
                 return false;
@@ -62,12 +62,12 @@ impl<'a, R: AsyncRuntime> PartialRequest<'a, R> {
         true
     }
 
-    /// Returns when the request has taken too long while others need the room.
+    /// Returns when the request has exceeded its time limit while other requests need the memory.
     pub async fn overdue(&self) {
         if self.bytes == 0 {
             return std::future::pending().await;
         }
-        // Boxed, because this is rare. Otherwise every connection would reserve memory for a timer.
+        // The future is boxed, because this wait is rare. Otherwise every connection would reserve memory for a timer.
         Box::pin(async {
             R::sleep_until(self.begun + self.time_limit).await;
             while !self.is_full() {

@@ -18,9 +18,9 @@ use crate::connection::Connection;
 pub struct Pending(Mutex<VecDeque<(u64, Arc<Connection>)>>);
 
 impl Pending {
-    /// Proposes a command for `connection`, whose lock the caller holds. So the sequences have the order of the
-    /// session, and the command cannot complete before the connection waits for it. The connection does not wait for
-    /// `before`, which is applied just before the command.
+    /// Proposes a command for `connection`. The caller must hold the connection's lock, so that commands are numbered
+    /// in the order of the session, and none completes before the connection waits for it. `before` is applied just
+    /// before the command, and the connection does not wait for its result.
     ///
     /// # Errors
     /// [`Busy`] if the ensemble has no room.
@@ -51,7 +51,7 @@ impl Pending {
         None
     }
 
-    /// Removes everything, because all connections are cut.
+    /// Removes all waiting connections. Call this when all connections are cut.
     pub fn clear(&self) {
         self.0.lock().clear();
     }

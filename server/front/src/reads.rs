@@ -26,8 +26,8 @@ const WATCHES_AT_A_TIME: usize = 500;
 /// Limit on the memory of the watches of one connection: about 500,000 watches. Further ones are refused with
 /// ThrottledOp.
 const WATCHES_MAX_BYTES: usize = 128 << 20;
-/// Limit on the memory of all watches here. At this limit, a connection gets another watch only below
-/// `WATCHES_SHARE_BYTES`.
+/// Limit on the memory of all watches of this process. At this limit, a connection can add a watch only while its
+/// watches take less than `WATCHES_SHARE_BYTES`.
 const ALL_WATCHES_MAX_BYTES: usize = 512 << 20;
 /// The memory for watches that each connection may always use: some 4,000 watches, more than most clients ever have.
 const WATCHES_SHARE_BYTES: usize = 1 << 20;
@@ -36,7 +36,7 @@ const WATCHES_SHARE_BYTES: usize = 1 << 20;
 const COST_MIN: usize = 256;
 /// The cost of a name in a list of children, which has to be found and copied.
 const COST_OF_CHILD: usize = 128;
-/// The cost of one path of many, which has to be looked up or put together.
+/// The cost of looking up or building one path, in a request with many paths.
 const COST_OF_PATH: usize = 1 << 10;
 
 /// An upper bound on the length of the stat and the headers of one answer. A buffer that is even one byte too short
@@ -69,9 +69,9 @@ impl ReadContext<'_> {
 /// The outcome of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadOutcome {
-    /// The reply is written, with the events before it. Contains the number of messages.
+    /// The reply is written, preceded by its events. The value is the number of messages.
     Whole(u64),
-    /// Only events are written. Contains their number. The rest of the request still has to be answered.
+    /// Only events are written, and the value is their number. The rest of the request still has to be answered.
     Part(u64),
     /// Nothing was done, since the reply would be longer than allowed.
     TooLong,
@@ -112,7 +112,7 @@ pub fn cost(read: &Read, state: &State) -> usize {
 
 fn cost_of_children(path: &str, state: &State) -> usize {
     match state.extent(path).children.saturating_mul(COST_OF_CHILD) {
-        // Adding up the lengths would be expensive itself.
+        // The read is expensive anyway, so skip summing the lengths, which is slow.
         cost if cost > CHEAP_COST_MAX => cost,
         cost => cost + state.copied_names_bytes(path),
     }
@@ -314,7 +314,7 @@ fn multi_read_bytes(reads: &Reads<'_>, ops: &[ReadOp]) -> usize {
     for op in ops {
         bytes += match op {
             ReadOp::GetData { path } => reads.data(path).map_or(0, |(data, _)| data.map_or(0, <[u8]>::len)),
-            // Each name has to be found as well.
+            // The factor covers the cost of looking up each name.
             ReadOp::GetChildren { path } => reads.names_bytes(path).saturating_mul(4),
         };
         if bytes > MULTI_READ_MAX_BYTES {
@@ -342,7 +342,7 @@ fn read_one(reads: &Reads<'_>, op: &ReadOp, context: &ReadContext<'_>) -> MultiR
 fn who_am_i(identities: &[Id]) -> Response {
     let clients = identities.iter().map(|id| ClientInfo {
         auth_scheme: id.scheme.clone(),
-        // The part after a digest's colon is omitted: it is as good as a password to clients that may read ACLs.
+        // Omit the hash of a digest: it is as secret as a password.
         user: match id.scheme.as_str() {
             "digest" => id.id.split(':').next().unwrap_or_default().to_owned(),
             _ => id.id.clone(),

@@ -20,8 +20,8 @@ use crate::identity::AuthError;
 use crate::sasl::SaslError;
 
 const INTERVAL: Duration = Duration::from_secs(60);
-/// The number of lines that are remembered, which takes some 60 KiB. Beyond it, all other addresses share one line a
-/// minute for each reason.
+/// Maximum number of tracked pairs of reason and address, which take about 60 KiB. Beyond it, all other addresses share
+/// one line a minute for each reason.
 const LINES_MAX: usize = 1_000;
 /// Maximum length of a logged reason, which may quote the client's input.
 const TEXT_MAX_CHARS: usize = 300;
@@ -82,7 +82,7 @@ pub struct RefusalLog {
     recent: Mutex<VecDeque<Refusal>>,
 }
 
-/// A line that was logged.
+/// A refusal that was logged.
 #[derive(Debug, Clone)]
 pub struct Refusal {
     pub time: SystemTime,
@@ -123,7 +123,7 @@ impl RefusalLog {
         self.recent.lock().iter().cloned().collect()
     }
 
-    /// Returns how many lines were left out since the last one, if one is due `now`.
+    /// Returns the number of lines that were omitted since the last one, or `None` if no line is due at `now`.
     fn is_due(&self, address: Option<IpAddr>, reason: &Reason, now: Instant) -> Option<u64> {
         let is_recent = |line: &Line| now.saturating_duration_since(line.written) < INTERVAL;
         let mut key = (discriminant(reason), address);

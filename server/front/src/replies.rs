@@ -59,7 +59,7 @@ fn result(op: &WriteOp, reply: &Reply) -> MultiResult {
         (_, Reply::Created { path, .. }) => MultiResult::Create { path: path.clone() },
         (_, Reply::Stat(stat)) => MultiResult::SetData { stat: *stat },
         (WriteOp::Check { .. }, _) => MultiResult::Check,
-        // The only other operation that a multi can contain.
+        // Delete is the only remaining operation that a multi can contain.
         _ => MultiResult::Delete,
     }
 }

@@ -16,15 +16,16 @@ pub enum Action {
     Write(WriteOp),
     /// The last request of a session. It is replicated through the log.
     Close,
-    /// Answered from this member's state, after the session's earlier writes.
+    /// A read. It is answered from this member's state, after the session's earlier writes.
     Read(Read),
-    /// Answered like `Read`, but after a read barrier.
+    /// A sync. It is answered like `Read`, but after a read barrier.
     Sync { path: String },
-    /// Answered on arrival.
+    /// An `auth` request. It is answered on arrival.
     Auth { scheme: String, auth: Bytes },
-    /// Answered on arrival.
+    /// A SASL token. It is answered on arrival.
     Sasl { token: Bytes },
-    /// Answered Unimplemented in its turn; then the connection ends.
+    /// A request that no real client sends. It is answered Unimplemented after earlier requests; then the connection
+    /// ends.
     Foreign,
 }
 
@@ -57,7 +58,7 @@ pub enum Read {
     Sync {
         path: String,
     },
-    /// Boxed, because it is rare and much larger than the other variants.
+    /// A setWatches request. It is boxed, because it is rare and much larger than the other variants.
     SetWatches(Box<SetWatches>),
     AddWatch {
         path: String,
@@ -77,7 +78,7 @@ pub enum Read {
     MultiRead {
         ops: Vec<ReadOp>,
     },
-    /// An answer that is known already and only waits for its turn.
+    /// A refused request. Its error is sent after the answers to earlier requests.
     Refused(ErrorCode),
 }
 

@@ -28,7 +28,7 @@ pub enum Exchange {
     Challenged {
         nonce: String,
     },
-    /// Succeeded or failed; a connection authenticates once.
+    /// The exchange has succeeded or failed. A connection can authenticate only once.
     Over,
 }
 
@@ -150,7 +150,7 @@ impl Response {
         if password.is_none() || !fits {
             return Err(SaslError::Denied);
         }
-        // This shows the client that the server has the password, too.
+        // `rspauth` proves to the client that the server has the password, too.
         let answer = format!("rspauth={}", self.digest_of("", &secret));
         Ok(Step::Authenticated { user: self.user, answer })
     }
@@ -186,7 +186,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// `name=value` or `name="value"`, with commas between.
+/// The comma-separated directives of a response, each `name=value` or `name="value"`.
 struct Directives(Vec<(String, Vec<u8>)>);
 
 impl Directives {
@@ -222,7 +222,7 @@ impl Directives {
     }
 }
 
-/// Splits a text after the value at its beginning.
+/// Splits a text into the directive value at its beginning and the rest.
 fn value(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     let Some(quoted) = text.strip_prefix(b"\"") else {
         let end = text.iter().position(|byte| *byte == b',').unwrap_or(text.len());

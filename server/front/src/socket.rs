@@ -29,7 +29,7 @@ use crate::requests::{self, Action, Read};
 
 /// Time limit for sending the last bytes of a connection, and then again for the peer to disconnect.
 pub const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
-/// The time between two checks whether there is room for a long answer.
+/// The time between two checks for enough memory to send a long answer.
 const ROOM_INTERVAL: Duration = Duration::from_millis(50);
 /// The initial and the maximum size of a read while a request is incomplete. The size grows for a client that sends a
 /// lot.
@@ -38,7 +38,7 @@ const READ_MAX_BYTES: usize = 64 << 10;
 
 /// Why the reader stopped.
 enum Stop {
-    /// The peer has disconnected or has sent something that is not a request. It gets no further answers.
+    /// The peer has disconnected or has sent an invalid request. No further answers are sent.
     HungUp,
     /// No further request is read. Queued answers are still written.
     NoMore,
@@ -61,7 +61,7 @@ pub fn serve<R: AsyncRuntime>(
     async move {
         let Some((connection, is_attached)) = begun.await else { return false };
         let flushed = {
-            // Pinned first, because `select!` needs twice the size of the futures that are moved into it.
+            // Pin the futures first, because `select!` needs twice the size of the futures that are moved into it.
             let cut = pin!(connection.cut());
             let read = pin!(read(clients, &connection, &mut from, &mut buffer, is_attached));
             let answer_expensive = pin!(answer_expensive(clients, &connection));
@@ -101,7 +101,7 @@ async fn begin<R: AsyncRuntime>(
     let may_read_only = request.read_only == Some(true);
     let Some(connection) = clients.admission_queue.admit(clients, &client_origin, may_read_only).await else {
         clients.stats.connections_rejected.add(1);
-        // Not logged while this member shuts down: its clients connect to the others.
+        // Do not log the refusal while this member shuts down: its clients connect to other members.
         if let Serving::No(reason) = clients.member.serving().get()
             && !clients.stop.is_cancelled()
         {
@@ -164,8 +164,8 @@ async fn requests<R: AsyncRuntime>(
                         Err(wait) => {
                             let handled = wait_and_handle(wait, clients, connection, frame, received);
                             let stop = Box::pin(connection.hold_back(handled)).await;
-                            // The requests in the buffer can take longer than the session's timeout, and no ping is
-                            // read meanwhile.
+                            // Keep the session alive: handling the buffered requests can take longer than its timeout,
+                            // and no ping is read meanwhile.
                             clients.hub.touch(connection);
                             stop
                         }
@@ -233,8 +233,8 @@ thread_local! {
     static ARRIVED: RefCell<Box<[u8]>> = RefCell::new(vec![0; READ_MAX_BYTES].into());
 }
 
-/// Waits for bytes and appends them to `buffer`. Reads the rest of an incomplete request directly to its end, up to
-/// about `want` bytes.
+/// Waits for bytes and appends them to `buffer`. If `buffer` holds an incomplete request, reads about `want` bytes
+/// directly into it.
 async fn receive(
     from: &mut (impl AsyncRead + Unpin + Send),
     buffer: &mut BytesMut,
@@ -270,13 +270,13 @@ fn too_slow(connection: &Connection) -> Stop {
 
 /// The condition that must be met before a request can be handled.
 enum Wait {
-    /// Room for the request or its answer.
+    /// There must be room for the request or its answer.
     Room,
-    /// The answers to earlier reads, because the request is a write.
+    /// Earlier reads must be answered, because the request is a write.
     Reads,
-    /// Room in the backlog of the ensemble.
+    /// There must be room in the backlog of the ensemble.
     Backlog,
-    /// The completion of the ensemble change that the request has proposed.
+    /// The ensemble change that the request has proposed must be complete.
     Ensemble,
 }
 
@@ -313,7 +313,7 @@ async fn wait_and_handle<R: AsyncRuntime>(
     }
 }
 
-/// Handles one request until it is answered or only waits for its turn.
+/// Answers one request, or queues it after the earlier requests.
 ///
 /// # Errors
 /// [`Wait`], if that is not possible now.
@@ -411,7 +411,7 @@ async fn wait_for_ensemble<R: AsyncRuntime>(clients: &Clients<R>, connection: &C
     }
 }
 
-/// Refuses nodes of a kind that the configuration has switched off.
+/// Refuses the creation of node kinds that the configuration disables.
 fn served(options: &Options, action: Action) -> Action {
     match action {
         Action::Write(op) => match refusal(options, &op) {
@@ -434,8 +434,8 @@ fn refusal(options: &Options, op: &WriteOp) -> Option<ErrorCode> {
     }
 }
 
-/// Empties access control lists with a scheme that is not served. Apply refuses an empty list with
-/// InvalidACL, as ZooKeeper refuses a scheme without a provider. Otherwise nobody could open the node.
+/// Empties access control lists that use a disabled scheme, because nobody could access such a node. An empty list is
+/// then refused with InvalidACL, as ZooKeeper refuses a scheme without a provider.
 fn empty_unserved_lists(op: &mut WriteOp, is_unserved: &dyn Fn(&str) -> bool) {
     match op {
         WriteOp::Create { acl, .. }

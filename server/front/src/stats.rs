@@ -36,11 +36,11 @@ pub struct Stats {
     pub answers_waiting: Gauge,
     /// Connections that were closed because their clients did not read while others needed the memory.
     pub unread_closed: Counter,
-    /// Connect requests, of new sessions and of old ones.
+    /// Connect requests, for new and for existing sessions.
     pub connection_requests: Counter,
     /// Connections that were refused because of a limit, or because this member did not serve.
     pub connections_rejected: Counter,
-    /// Connections that this server closed without being asked to.
+    /// Connections that this server closed on its own initiative.
     pub connections_dropped: Counter,
     /// Connections that have not sent their first message yet.
     pub handshakes: Gauge,
@@ -84,7 +84,7 @@ pub struct Stats {
     pub writes: Latency,
 }
 
-/// Begins to count the uptime.
+/// Creates empty statistics. The uptime starts now.
 impl Default for Stats {
     fn default() -> Self {
         Self {
@@ -134,7 +134,7 @@ impl Stats {
         self.started.elapsed()
     }
 
-    /// Returns the uptime at `moment`. Adding the time that an answer took saves reading the clock again.
+    /// Returns the uptime at `moment`, without reading the clock again.
     pub fn uptime_at(&self, moment: Instant) -> Duration {
         moment.duration_since(self.started)
     }
@@ -156,8 +156,8 @@ impl Stats {
         amounts.record(watches as u64);
     }
 
-    /// Resets what ZooKeeper's `srst` resets: packets, latencies and sizes of responses. Everything else only ever
-    /// rises.
+    /// Resets the same values as ZooKeeper's `srst`: packets, latencies and sizes of responses. The other counters are
+    /// never reset.
     pub fn reset(&self) {
         self.received.reset();
         self.sent.reset();
@@ -185,7 +185,7 @@ impl Counter {
     }
 }
 
-/// A number that rises and falls. What is subtracted must have been added before.
+/// A number that rises and falls. Subtract only amounts that were added before.
 #[derive(Debug, Default)]
 pub struct Gauge(AtomicU64);
 
@@ -250,7 +250,7 @@ impl Amounts {
         raise(&self.max, amount);
     }
 
-    /// `None` as long as nothing is recorded.
+    /// Returns the current values, or `None` if nothing was recorded yet.
     pub fn read(&self) -> Option<AmountsRead> {
         let count = self.count.load(Relaxed);
         (count > 0).then(|| AmountsRead {
@@ -280,8 +280,8 @@ pub struct AmountsRead {
     pub last: u64,
 }
 
-/// Lowers `least` to `value` if `value` is smaller. It rarely is, and a load is cheaper than an atomic write that other
-/// cores have to see.
+/// Lowers `least` to `value` if `value` is smaller. That is rare, so a load comes first: it is cheaper than an atomic
+/// write.
 fn lower(least: &AtomicU64, value: u64) {
     if value < least.load(Relaxed) {
         least.fetch_min(value, Relaxed);
@@ -406,7 +406,7 @@ impl Latency {
 pub struct LatencySummary {
     pub count: u64,
     pub sum_us: u64,
-    /// `u64::MAX` as long as nothing is counted.
+    /// The shortest latency, or `u64::MAX` if nothing was counted yet.
     min_us: u64,
     max_us: u64,
 }

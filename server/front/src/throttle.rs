@@ -16,7 +16,7 @@ pub struct ConnectionThrottle {
     pub fill_time_ms: NonZeroU32,
 }
 
-/// The tokens that are left.
+/// A token bucket that limits the rate of new connections.
 #[derive(Debug)]
 pub struct Bucket {
     throttle: ConnectionThrottle,

@@ -12,12 +12,12 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// Real tokens have about 1 KiB.
+/// Maximum size of a token. Real tokens have about 1 KiB.
 const TOKEN_MAX_BYTES: usize = 8 << 10;
 /// The allowed difference between the clock of the API server and ours. Kubernetes allows the same.
 const LEEWAY_S: u64 = 60;
 
-/// The tokens that are accepted.
+/// The audience, namespaces and keys against which tokens are checked.
 #[derive(Debug)]
 pub struct Tokens {
     audience: String,
@@ -45,7 +45,7 @@ pub enum TokenError {
 
 #[derive(Deserialize)]
 struct Claims {
-    /// A list, or a text if there is only one audience (RFC 7519).
+    /// The audiences: a list, or a string if there is only one (RFC 7519).
     aud: Value,
     sub: String,
     nbf: u64,
@@ -112,7 +112,7 @@ impl Tokens {
 
 impl Key {
     fn verify(&self, message: &[u8], signed: &[u8]) -> Option<()> {
-        /// The first byte of a point with both coordinates (SEC 1).
+        /// The first byte of an uncompressed elliptic curve point (SEC 1).
         const UNCOMPRESSED: u8 = 4;
         let (algorithm, x, y) = match self {
             Self::RS256 { n, e } => {

@@ -9,9 +9,9 @@
 pub enum Effect {
     /// The key has the same effect as in ZooKeeper.
     Honoured,
-    /// Supported, with a difference that users should know.
+    /// The key is supported, with a difference that users should know.
     Differs(&'static str),
-    /// No effect, because zkd has no such component, or always does what the key enables.
+    /// The key has no effect, because zkd has no such component, or always does what the key enables.
     NotNeeded(&'static str),
     /// The key is not supported. Users who set it may miss a feature.
     NotServed(&'static str),

@@ -20,7 +20,7 @@ use crate::digest::{Digest, DigestStream};
 pub struct AccessList {
     entries: Box<[Entry]>,
     group: Arc<Group>,
-    /// Computed on first use, because only the first of several equal lists needs it.
+    /// The digest of the list. It is computed on first use, because only the first of several equal lists needs it.
     digest: OnceLock<u64>,
     memory_bytes: usize,
 }
@@ -44,7 +44,7 @@ pub(crate) struct Entry {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Grantee {
     Anyone,
-    /// The group that belongs to the list.
+    /// Every member of the list's [`Group`].
     Group,
     One(Arc<Principal>),
 }
@@ -114,7 +114,7 @@ impl AccessList {
         self.entries.is_empty()
     }
 
-    /// The size of all expanded entries, as [`put_acl`](crate::codec::Put::put_acl) writes them.
+    /// The size of all expanded entries, as [`put_acl`](crate::codec::BufMutExt::put_acl) writes them.
     pub fn written_bytes(&self) -> usize {
         let group: usize =
             self.group.members.iter().map(|one| written_bytes(one.scheme.name(), &one.id)).sum();
@@ -181,7 +181,7 @@ impl Hash for AccessList {
 
 impl Group {
     pub fn new(members: Vec<Principal>) -> Self {
-        /// Randomly seeded, so that clients cannot choose identities whose hashes collide.
+        /// The hasher has a random seed, so that clients cannot choose identities whose hashes collide.
         static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::default);
         Self { hash: HASHER.hash_one(&members), members: members.into() }
     }
@@ -206,7 +206,7 @@ fn written_bytes(scheme: &str, id: &str) -> usize {
 }
 
 impl Grantee {
-    /// Returns `None` if no stored list can contain this identity.
+    /// Converts an identity. Returns `None` if no stored list can contain it.
     pub fn of(scheme: &str, id: &str) -> Option<Grantee> {
         if scheme == WORLD {
             return (id == ANYONE).then_some(Grantee::Anyone);
@@ -216,7 +216,7 @@ impl Grantee {
 }
 
 impl Principal {
-    /// Returns `None` for a scheme that no stored list can contain. Does not check whether the id
+    /// Converts an identity. Returns `None` for a scheme that no stored list can contain. Does not check whether the id
     /// is valid in that scheme.
     pub fn of(scheme: &str, id: &str) -> Option<Principal> {
         let scheme = Scheme::of(scheme)?;

@@ -400,7 +400,7 @@ mod tests {
         let [a, b] = identities.clone().map(|id| Acl { perms: perms::READ, id });
         let expected = vec![a.clone(), b.clone(), acl[3].clone(), acl[4].clone()];
         assert_eq!(stored(&acl, &identities), Ok(expected));
-        // Apply level 1 stores them as ZooKeeper does.
+        // Apply level 1 stores these entries as ZooKeeper does.
         let old = stored_form(&acl, &Requester::new(&identities)).expect("a valid list").to_vec();
         assert_eq!(old, [b.clone(), a.clone(), b.clone(), a, b, acl[3].clone(), acl[4].clone()]);
     }
@@ -414,7 +414,7 @@ mod tests {
         assert_eq!(stored(&addresses(ACL_MAX_ENTRIES + 1), &[]), Err(ErrorCode::InvalidAcl));
         let same = vec![entry(1, "ip", "::1"); 2 * ACL_MAX_ENTRIES];
         assert_eq!(stored(&same, &[]), Ok(same[..1].to_vec()));
-        // The `auth` entries differ only in bits without a meaning.
+        // The `auth` entries differ only in unused permission bits.
         let auth = |count: i32| -> Vec<Acl> { (0..count).map(|n| entry(n << 5 | 1, "auth", "")).collect() };
         assert!(stored(&auth(10), &users(100, 10)).is_ok());
         assert_eq!(stored(&auth(11), &users(100, 10)), Err(ErrorCode::InvalidAcl));

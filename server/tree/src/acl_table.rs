@@ -8,7 +8,7 @@ use crate::arena::Slot;
 use crate::capture::Capture;
 use crate::interned::Interned;
 
-/// A reference to a list in the table. Like every slot, it has no meaning on other members.
+/// A reference to a list in the table. It is valid only on this member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct AclRef(Slot);
 

@@ -16,12 +16,12 @@ pub(crate) struct Capture<T> {
 }
 
 struct Running<T> {
-    /// Alive as long as the caller keeps the snapshot. Dropping the snapshot ends the capture.
+    /// A reference that is alive as long as the caller keeps the snapshot. Dropping the snapshot ends the capture.
     handle: Weak<()>,
     /// Slots before `next` are written. Slots from `end` on were empty at the start.
     next: u32,
     end: u32,
-    // Used for lookups only, never iterated.
+    // This map is never iterated, so its order cannot affect results.
     before: HashMap<u32, OriginalSlot<T>, foldhash::fast::RandomState>,
     held_bytes: usize,
 }

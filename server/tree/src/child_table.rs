@@ -14,7 +14,7 @@ use crate::slot_table::SlotTable;
 
 pub(crate) struct ChildTable {
     table: SlotTable,
-    /// Has a random seed, so that clients cannot choose names whose hashes collide.
+    /// The hasher has a random seed, so that clients cannot choose names whose hashes collide.
     hasher: RandomState,
 }
 

@@ -63,7 +63,8 @@ pub enum Command {
     /// level. It may be proposed only when every member supports that level, and may be applied
     /// only by a program that supports it.
     RaiseApplyLevel { to: u32 },
-    /// Has no effect, except that its entry carries the leader's clocks. Used while no client writes.
+    /// Advances the replicated clocks while no client writes: its log entry carries the leader's clocks. It has no
+    /// other effect.
     KeepTime {},
 }
 
@@ -79,7 +80,7 @@ impl Command {
 
     /// The approximate size of the command in the log, used to split batches.
     pub fn size_hint(&self) -> usize {
-        /// Space for ids, numbers and lengths of the largest command.
+        /// An upper bound on the bytes for the ids, numbers and lengths of one command.
         const FIXED_BYTES: usize = 64;
         match self {
             Command::DeleteContainer { path } => FIXED_BYTES + path.len(),

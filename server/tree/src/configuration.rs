@@ -143,7 +143,7 @@ impl fmt::Display for Configuration {
 
 fn parse(line: &str) -> Result<Server, ErrorCode> {
     Server::parse_line(line).map_err(|error| match error {
-        // ZooKeeper does not catch Java's exception for this case, so clients get this error.
+        // ZooKeeper returns MarshallingError for a server id that is not a number, because of an uncaught exception.
         BadServer::Id => ErrorCode::MarshallingError,
         BadServer::SeveralAddresses | BadServer::Role | BadServer::Form => ErrorCode::BadArguments,
     })

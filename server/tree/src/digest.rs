@@ -80,7 +80,7 @@ impl DigestStream {
         self.rest_len = rest.len();
     }
 
-    /// Adds a number in the encoding of [`put_varint`](crate::codec::Put::put_varint).
+    /// Adds a number in the encoding of [`put_varint`](crate::codec::BufMutExt::put_varint).
     pub fn varint(&mut self, value: u64) {
         let mut bytes = [0; 10];
         let mut unwritten = &mut bytes[..];
@@ -100,7 +100,7 @@ mod tests {
 
     use super::*;
 
-    /// Members of two versions compare these values during an upgrade.
+    /// The hash function must stay the same, because members of two versions compare digests during an upgrade.
     #[test]
     fn the_function_never_changes() {
         assert_eq!(Digest::new(1).word(2).bytes(b"twelve bytes").value(), 7_620_011_731_088_191_729);

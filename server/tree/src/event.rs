@@ -68,9 +68,9 @@ pub struct Event {
     pub kind: EventKind,
     pub path: Arc<str>,
     pub table: Table,
-    /// The list that must allow a connection to read ([`may_read`](crate::may_read)), or else it does not receive the
-    /// event. This is the node's own list, the parent's for NodeChildrenChanged, and the list at the time of deletion
-    /// for NodeDeleted.
+    /// The access control list that decides which connections receive the event ([`may_read`](crate::may_read)). It is
+    /// the parent's list for NodeChildrenChanged, the list at the time of deletion for NodeDeleted, and otherwise the
+    /// node's own list.
     pub acl: Arc<AccessList>,
     pub zxid: Zxid,
     /// The size of the data that was written. 0 for NodeDeleted and NodeChildrenChanged.
@@ -80,9 +80,9 @@ pub struct Event {
 /// The watches that an event triggers. A watcher in both tables is notified once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Table {
-    /// Watches that exists and getData set. Persistent and recursive watches are triggered too.
+    /// The watches that are set by `exists` and `getData`. Persistent and recursive watches are triggered too.
     Data,
-    /// Watches that getChildren sets. Persistent watches are triggered too, recursive ones are not.
+    /// The watches that are set by `getChildren`. Persistent watches are triggered too, recursive ones are not.
     Child,
     Both,
 }

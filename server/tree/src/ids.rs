@@ -43,7 +43,7 @@ impl FromStr for EnsembleId {
     }
 }
 
-/// The text does not consist of exactly the hex digits of an id.
+/// The error for a text that is not an id with the right number of hex digits.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("cannot read {what} from {text:?}: give exactly {digits} hex digits")]
 pub struct ParseIdError {
@@ -88,7 +88,7 @@ impl fmt::Display for Term {
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Origin {
     pub member: MemberId,
-    /// Rises at each start of the member's process.
+    /// A number that increases at each start of the member's process.
     pub incarnation: u64,
 }
 

@@ -11,13 +11,13 @@ use crate::slot_table::SlotTable;
 pub(crate) struct Interned<T> {
     items: Arena<Item<T>>,
     by_content: SlotTable,
-    /// Has a random seed, so that clients cannot choose values whose hashes collide.
+    /// The hasher has a random seed, so that clients cannot choose values whose hashes collide.
     hasher: RandomState,
 }
 
 struct Item<T> {
     value: Arc<T>,
-    /// Stored, so that the removal of a large value takes no longer than that of a small one.
+    /// The hash of the value. It is stored so that removing a large value is as fast as removing a small one.
     hash: u64,
     users: u64,
 }

@@ -148,7 +148,7 @@ pub(crate) struct ExpandedListReader {
     /// The list that is being read: its index, the number of missing entries, and the entries so
     /// far.
     current: Option<(u32, usize, Vec<Entry>)>,
-    // Used for lookups only, never iterated.
+    // This set is never iterated, so its order cannot affect results.
     known: HashSet<Arc<Principal>, RandomState>,
 }
 

@@ -13,8 +13,8 @@ use crate::marks::Marks;
 use crate::state::{Scratch, State};
 
 /// The amount by which the epoch and the term are raised above all known values. Unreachable members of the old
-/// ensemble may still be running. They would need this many elections, one per second for most of a day, before one
-/// zxid could mean two different changes.
+/// ensemble may still be running. They would need this many elections (18 hours at one per second) to reach the zxids
+/// of the new ensemble.
 pub const EPOCH_MARGIN: u32 = 65_536;
 
 /// The log of the new ensemble starts after this entry. The index is not 0, because consensus uses
@@ -175,7 +175,7 @@ mod tests {
         assert_eq!(state.applied(), (FIRST_INDEX, Term(12 + 65_536)));
         assert!(state.exists("/kept/e-1", &[]).is_err() && state.exists("/kept/e-2", &[]).is_err());
         assert_eq!(stat(&state, "/kept/n-0000000002"), stat(&before, "/kept/n-0000000002"));
-        // The same as after closing the sessions one by one.
+        // The result must be the same as after closing the sessions one by one.
         let (old, new) = (stat(&before, "/kept"), stat(&state, "/kept"));
         assert_eq!((new.num_children, new.cversion), (old.num_children - 2, old.cversion + 2));
         assert_eq!((new.pzxid, state.last_zxid()), (Zxid::new(1 + 65_536, 2), Zxid::new(1 + 65_536, 2)));

@@ -16,15 +16,15 @@ use crate::quota_text::QuotaText;
 pub(crate) struct Node {
     pub acl: AclRef,
     pub extra: Option<Slot>,
-    /// `None` only for the root.
+    /// The slot of the parent. `None` only for the root.
     pub parent: Option<Slot>,
     pub next_sibling: Option<Slot>,
     pub previous_sibling: Option<Slot>,
     /// The length of the name in `content`. The highest bit is set if the node has data, even empty
     /// data.
     name_len: u32,
-    /// The name, the data, for large data the digest of the content (or zeros until that is
-    /// computed), the stamps, and the length of the stamps in one byte.
+    /// One allocation with, in this order: the name; the data; the digest of the content, only if the data is large
+    /// (zeros until it is computed); the stamps; and one byte with the length of the stamps.
     content: Box<[u8]>,
 }
 
@@ -96,7 +96,7 @@ impl Stamps {
     }
 }
 
-/// Reads a number that [`BufMutExt::put_varint`](crate::codec::Put::put_varint) has written.
+/// Reads a number that [`put_varint`](crate::codec::BufMutExt::put_varint) has written.
 fn varint(from: &mut &[u8]) -> u64 {
     let (mut value, mut shift) = (0, 0);
     while let Some((&byte, rest)) = from.split_first() {
@@ -115,7 +115,7 @@ impl Extra {
         Owner::from_stored(self.owner)
     }
 
-    /// The initial fields for a node that had none.
+    /// The default additional fields for a node that has none yet.
     pub fn of(node: &Node) -> Self {
         Self::first(node.stamps().czxid)
     }
@@ -220,7 +220,7 @@ impl Node {
         self.repacked(data, &Stamps { mzxid: zxid, mtime_ms: time_ms, version, ..self.stamps() })
     }
 
-    /// The content for new data that no client wrote: the version and all times stay the same.
+    /// Returns the content for data that the server itself writes. The version and all times stay the same.
     pub fn refilled(&self, data: &[u8]) -> NodeContent {
         self.repacked(Some(data), &self.stamps())
     }

@@ -87,7 +87,8 @@ impl<W: Copy + Eq + Hash> WatchTable<W> {
 /// Intermediate results while the events are processed one by one.
 struct NoticeBuilder<'a, W: Clone> {
     lists: Vec<(Cow<'a, Watchers<W>>, EventList)>,
-    /// The index in `lists` of a path's watchers, by their address. Never iterated.
+    /// The index in `lists` for each set of watchers, keyed by the memory address of the set. The map is never
+    /// iterated.
     places: HashMap<*const Watchers<W>, usize, FixedState>,
     watches: Vec<usize>,
     here: usize,

@@ -12,11 +12,11 @@ use hashbrown::HashTable;
 use crate::slot_table::{SHARDS, shard_of};
 
 pub(crate) struct PathMap<T> {
-    // Never iterated, because the order would differ between processes. Sharded, because a growing table moves all its
-    // entries.
+    // The tables are never iterated, because the order would differ between processes. There are several shards,
+    // because a growing table moves all its entries.
     shards: Vec<HashTable<Entry<T>>>,
     len: usize,
-    /// Has a random seed, so that clients cannot choose paths whose hashes collide.
+    /// The hasher has a random seed, so that clients cannot choose paths whose hashes collide.
     hasher: RandomState,
 }
 

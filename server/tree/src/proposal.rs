@@ -8,8 +8,8 @@ use crate::codec::{BufMutExt, Malformed, Reader};
 use crate::command::Command;
 use crate::ids::{MemberId, Origin};
 
-/// The first byte of a proposal, which determines the fields that the leader sets. This version has
-/// the time, the settings and the age.
+/// The newest version of the encoding, which has the time, the settings and the age. The version is the first byte of a
+/// proposal, and determines the fields that the leader sets.
 const VERSION: u8 = 3;
 /// The version with time and settings. Members encode proposals in this version, and leaders use it before apply level
 /// 2.

@@ -50,7 +50,7 @@ impl Quota {
     /// The quota for the node at `path`, which need not exist.
     pub fn of(tree: &Tree, path: &str) -> Option<Quota> {
         let mut at = tree.find(ROOT)?;
-        // Most ensembles have no quotas, and this check is their only cost.
+        // Fast path: most ensembles have no quotas.
         if tree.extra(at.slot).num_children == 0 || path == "/zookeeper" || path.starts_with("/zookeeper/") {
             return None;
         }
@@ -111,8 +111,8 @@ fn counted(tree: &Tree, at: Place) -> Usage {
     })
 }
 
-/// Call this after a node was created. If the node completes a quota, returns the place and path of the stats node, and
-/// the current usage as text.
+/// Initializes the usage of a quota. Call this after a node was created. If the quota now has both of its nodes,
+/// returns the place and path of the stats node, and the current usage as text.
 pub(crate) fn begun(tree: &Tree, path: &str) -> Option<(Place, String, Vec<u8>)> {
     let (parent, name) = path.strip_prefix(ROOT)?.rsplit_once('/')?;
     if parent.is_empty() || !matches!(name, LIMITS | STATS) {

@@ -13,7 +13,7 @@ pub(crate) const STATS: &str = "zookeeper_stats";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct QuotaText {
     pub limits: Limits,
-    /// `None` unless the text has both numbers.
+    /// The usage. `None` unless the text has both the node count and the bytes.
     pub usage: Option<Usage>,
 }
 

@@ -115,7 +115,8 @@ impl State {
     /// `NoNode`, `NoAuth`; `MarshallingError` for a list that is too long for a reply. Such lists
     /// cannot be set any more. Existing ones can be replaced with setACL.
     pub fn get_acl(&self, path: &str, identities: &[Id]) -> Result<(Vec<Acl>, Stat), ErrorCode> {
-        /// Four times the largest message that clients accept by default (`jute.maxbuffer`).
+        /// Maximum size of a returned list: four times the largest message that clients accept by default
+        /// (`jute.maxbuffer`).
         const SHOWN_MAX_BYTES: usize = 4 << 20;
         let requester = Requester::new(identities);
         let place = self.readable(path, perms::READ | perms::ADMIN, &requester)?;

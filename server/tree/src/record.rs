@@ -12,13 +12,13 @@ use crate::node::{Extra, Node, Stamps};
 
 /// Flags in the byte after a node's name, for optional fields.
 const HAS_DATA: u8 = 1;
-/// Set only for a TTL node that was written to since apply level 2.
+/// The flag for a record that contains an age. It is set only for a TTL node that was written to since apply level 2.
 const HAS_AGE: u8 = 2;
 
 /// The fields of a znode in a snapshot.
 pub(crate) struct Record {
     pub index: u32,
-    /// `None` for the root, which comes first.
+    /// The slot of the parent. `None` for the root, which is the first record.
     pub parent: Option<u32>,
     pub acl: u32,
     pub stamps: Stamps,

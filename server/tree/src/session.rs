@@ -17,13 +17,13 @@ pub struct Session {
     pub password: [u8; 16],
     /// The timeout that was negotiated when the session was last attached.
     pub timeout_ms: i32,
-    /// 0 at creation, and incremented by each attach. Only the connection with the latest value may write.
+    /// The number of times that the session was attached again. Only the connection with the latest value may write.
     pub attach_epoch: u32,
     /// Identities of the connection that owns the session, if they were set. Sessions with equal
     /// lists share one.
     pub(crate) identities: Option<Arc<[Id]>>,
     pub(crate) ephemerals: BTreeSet<Slot>,
-    /// The total length of the paths of its ephemeral nodes.
+    /// The total length of the paths of the session's ephemeral nodes.
     ephemeral_bytes: usize,
 }
 
@@ -135,7 +135,7 @@ impl Sessions {
     /// Groups the sessions by their list of identities. The groups are ordered by their first session.
     pub fn by_identities(&self) -> Vec<(&[Id], Vec<SessionId>)> {
         let mut groups: Vec<(&[Id], Vec<SessionId>)> = Vec::new();
-        // By address, because equal lists are stored once. Used for lookups only, never iterated.
+        // The key is the memory address of a list, because equal lists are stored once. The map is never iterated.
         let mut places = HashMap::new();
         for session in self.by_id.values() {
             let Some(identities) = &session.identities else { continue };
@@ -205,7 +205,7 @@ impl Sessions {
 
 /// Removes a list that no session uses any more.
 fn release(lists: &mut BTreeSet<Arc<[Id]>>, identities: Option<Arc<[Id]>>) {
-    /// One reference in the table, and one held by this function.
+    /// The reference count of an unused list: one reference in the table, and one held by this function.
     const UNUSED: usize = 2;
     if let Some(identities) = identities.filter(|identities| Arc::strong_count(identities) == UNUSED) {
         lists.remove(&identities);

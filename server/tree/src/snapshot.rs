@@ -27,7 +27,7 @@ pub(crate) const VERSION_WRITTEN_OUT: u8 = 1;
 /// level. Programs that cannot read that version would need more memory for such lists than members
 /// usually have.
 const WRITTEN_OUT_MAX_BYTES: u64 = 64 << 20;
-/// Size of kind and length.
+/// The size of a frame's header: its kind and its length.
 pub(crate) const FRAME_HEADER_LEN: usize = 5;
 
 pub(crate) mod kind {
@@ -48,7 +48,7 @@ const SLOTS_PER_STEP: usize = 65_536;
 /// change.
 pub struct Snapshot {
     handle: Arc<()>,
-    /// Everything except lists and nodes. It is small, so it is encoded at the start.
+    /// The encoded state without lists and nodes. This part is small, so it is encoded at the start.
     head: Vec<u8>,
     head_taken: usize,
     lists: ListWriter,

@@ -45,14 +45,14 @@ pub(crate) struct Scratch {
     over_quota: Vec<OverQuota>,
 }
 
-/// The replicated state except for the tables.
+/// The replicated state except for the tree, the sessions and the marks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Facts {
     pub zxid: Zxid,
     pub applied: (LogIndex, Term),
     /// The time that clients see in a Stat, in ms since the Unix epoch.
     pub wall_ms: i64,
-    /// Zero before apply level 2.
+    /// The age of the ensemble. Zero before apply level 2.
     pub age: Age,
     pub serving: bool,
     pub control_epoch: u64,
@@ -139,8 +139,8 @@ impl State {
                 self,
                 Applied { origin: proposal.origin, sequence, command, zxid, result, events, over_quota },
             );
-            // Clear now: freeing a hundred thousand events takes milliseconds, which must not delay a small next
-            // command.
+            // Clear the events now: freeing a hundred thousand of them takes milliseconds, which must not delay the
+            // next command.
             scratch.events.clear();
             scratch.over_quota.clear();
         }
@@ -356,7 +356,7 @@ impl State {
         if control_epoch == self.facts.control_epoch { Ok(()) } else { Err(ErrorCode::BadVersion) }
     }
 
-    /// The caller of `apply` has checked that this program supports the level.
+    /// Raises the apply level. The caller of `apply` has checked that this program supports the new level.
     fn raise_apply_level(&mut self, to: u32) -> Result<Reply, ErrorCode> {
         if Some(to) != self.facts.apply_level.checked_add(1) {
             return Err(ErrorCode::BadVersion);
@@ -419,7 +419,7 @@ fn tree_of_fresh_zookeeper() -> Tree {
     let zookeeper = tree.adopt(tree.root(), &node("zookeeper", &open));
     tree.adopt(zookeeper, &node("quota", &open));
     let config = tree.adopt(zookeeper, &node("config", &open));
-    // ZooKeeper creates the node and then sets this list with version -1, which clients see as aversion.
+    // ZooKeeper creates the node and then sets this list with version -1, which clients see in the field `aversion`.
     tree.replace_acl(config, readable, -1);
     tree
 }

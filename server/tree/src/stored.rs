@@ -8,7 +8,7 @@ use crate::state::State;
 /// A znode with all fields that ZooKeeper stores.
 #[derive(Debug, Clone, Copy)]
 pub struct StoredNode<'a> {
-    /// Empty for the root.
+    /// The path of the node. It is empty for the root.
     pub path: &'a str,
     pub data: Option<&'a [u8]>,
     pub acl: &'a [Acl],
@@ -18,7 +18,7 @@ pub struct StoredNode<'a> {
     pub ctime_ms: i64,
     pub mtime_ms: i64,
     pub version: i32,
-    /// Children ever created. ZooKeeper has 32 bits for them.
+    /// The number of children that were ever created. ZooKeeper stores it in 32 bits.
     pub cversion: i64,
     pub aversion: i32,
     /// The owner in ZooKeeper's encoding: a session, a container, a TTL, or 0.

@@ -39,7 +39,7 @@ pub(crate) struct Transaction<'a> {
     pub undo: Option<Vec<Undo>>,
     pub apply_level: u32,
     pub lists: BoundedLists,
-    /// The field of the same name in `Facts`.
+    /// The ensemble's server list, while a client has overwritten its node: see `Facts::overwritten_config`.
     pub overwritten_config: &'a mut Option<Bytes>,
 }
 
@@ -205,7 +205,7 @@ impl Transaction<'_> {
         current: Option<Configuration>,
         change: &Reconfig,
     ) -> Result<Reply, ErrorCode> {
-        /// With fewer voters, ZooKeeper would have to become a standalone server.
+        /// The minimum number of voters. With fewer, ZooKeeper would have to become a standalone server.
         const VOTERS_MIN: usize = 2;
         self.sessions.check(session, attach_epoch)?;
         if !self.settings.reconfig_enabled {
@@ -227,8 +227,8 @@ impl Transaction<'_> {
         Ok(self.write_configuration(place, &configuration))
     }
 
-    /// Refuses more servers than ZooKeeper has ids for. The limit is needed because every later change reads all
-    /// servers.
+    /// Refuses a configuration with more servers than ZooKeeper has ids for. The limit is needed because every later
+    /// change reads all servers.
     fn bounded(&self, configuration: Configuration) -> Result<Configuration, ErrorCode> {
         const SERVERS_MAX: usize = 255;
         let fits = self.apply_level < BOUNDED_APPLY_LEVEL || configuration.servers().count() <= SERVERS_MAX;
@@ -344,7 +344,7 @@ impl Transaction<'_> {
             && self.overwritten_config.is_none()
             && self.tree.node(node).stamps().version == CONFIG_VERSION
         {
-            // As in ZooKeeper, this changes what clients read, and not the ensemble.
+            // As in ZooKeeper, a write to the config node changes only the text that clients read, not the ensemble.
             *self.overwritten_config = self.tree.node(node).data().map(Bytes::copy_from_slice);
         }
         let before = self.tree.set_data(node, data, self.zxid, self.now);

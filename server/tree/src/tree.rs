@@ -44,7 +44,7 @@ pub(crate) struct Tree {
     digest: u64,
 }
 
-/// A node that was found, with the parts of counters and digests that depend on its path.
+/// The slot of a node, with the hash and the length of its path, which digests and counters need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Place {
     pub slot: Slot,

@@ -378,7 +378,7 @@ impl<W: Copy + Eq + Hash> Watches<W> {
         if held.paths.is_empty() {
             self.by_watcher.remove(&watcher);
         } else if held.paths.len() < held.paths.capacity() / 8 {
-            // The limits on memory count only the watches, not the unused part of the table.
+            // Shrink the table, because the memory limits count only the watches, not its unused capacity.
             held.paths.shrink_to(2 * held.paths.len(), |path| path.hash);
         }
         self.count -= 1;

@@ -21,7 +21,7 @@ const CHUNK_SLOTS: u32 = 512;
 /// The longest name that is stored with the short names, so that the copy of a chunk has at most 64 KiB.
 const SHORT_MAX_BYTES: usize = 127;
 
-/// Names of children. A short one takes one byte more than its text.
+/// The names of some children of one node. Each short name takes one byte more than its text.
 #[derive(Debug, Clone, Default)]
 struct Chunk {
     /// The short names, each with a one-byte length prefix.
@@ -231,7 +231,7 @@ mod tests {
     fn a_returned_list_does_not_change() {
         const WIDE: u32 = 600;
         let parent = slot(0);
-        // Some are longer than a short name.
+        // Some names exceed `SHORT_MAX_BYTES`.
         let name = |child: u32| format!("child-{child}{}", "x".repeat(child as usize % 7 * 30));
         let names =
             |children: &BTreeSet<u32>| children.iter().map(|child| name(*child)).collect::<BTreeSet<_>>();

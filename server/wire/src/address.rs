@@ -87,7 +87,7 @@ impl fmt::Display for Address {
 /// A port that this server opens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listen {
-    /// `None` means every address of the machine, IPv4 and IPv6.
+    /// The address to listen on. `None` means every address of the machine, IPv4 and IPv6.
     pub host: Option<Host>,
     pub port: u16,
 }

@@ -17,7 +17,7 @@ pub struct ChildrenReply {
     pub count: usize,
     /// The total length of all names.
     pub name_bytes: usize,
-    /// Set for getChildren2.
+    /// The stat of the node. Set only for getChildren2.
     pub stat: Option<Stat>,
 }
 

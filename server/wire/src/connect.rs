@@ -18,7 +18,7 @@ pub struct ConnectRequest {
     pub last_zxid_seen: Zxid,
     /// The requested session timeout. The server limits it to its configured range.
     pub timeout_ms: i32,
-    /// [`SessionId::NONE`] for a new session.
+    /// The session to reconnect, or [`SessionId::NONE`] for a new session.
     pub session_id: SessionId,
     /// The password of the session to reconnect. It can have any length, since it comes from
     /// outside. Null is read as empty.
@@ -143,7 +143,7 @@ fn read_password(from: &mut Reader) -> Result<[u8; PASSWORD_LEN], DecodeError> {
         .map_err(|_| DecodeError::Length { field: "passwd", length: password.len() as i32 })
 }
 
-/// The only optional field of the protocol. It is present if there is a byte left.
+/// Reads the read-only flag, the only optional field of the protocol. It is present if there is a byte left.
 fn read_only(from: &mut Reader) -> Result<Option<bool>, DecodeError> {
     if from.remaining() == 0 { Ok(None) } else { from.bool("readOnly").map(Some) }
 }

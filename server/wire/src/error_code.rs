@@ -61,7 +61,7 @@ numbered! {
         AuthFailed = -115,
         Closing = -116,
         Nothing = -117,
-        /// Never sent. The server closes the connection instead.
+        /// This server never sends this code. It closes the connection instead.
         SessionMoved = -118,
         NotReadOnly = -119,
         EphemeralOnLocalSession = -120,

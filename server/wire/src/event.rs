@@ -33,7 +33,7 @@ numbered! {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WatcherEvent {
     pub kind: EventKind,
-    /// Shared, since many connections may receive the same event.
+    /// The path of the node. It is shared, since many connections may receive the same event.
     pub path: Arc<str>,
 }
 

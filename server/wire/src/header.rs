@@ -15,7 +15,7 @@ pub mod xid {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RequestHeader {
-    /// Chosen by the client, and returned in the reply.
+    /// The number of the request. The client chooses it, and the reply repeats it.
     pub xid: i32,
     /// The raw opcode: see [`OpCode::from_i32`](crate::OpCode::from_i32). An unknown opcode gets an error reply; it is
     /// not a decoding error.
@@ -41,7 +41,7 @@ pub struct ReplyHeader {
     /// The zxid of the write, or of the last write that the server had applied. Clients remember
     /// the highest one.
     pub zxid: Zxid,
-    /// `None` is ZooKeeper's 0 (OK). After an error, there is no body.
+    /// The error, or `None` for ZooKeeper's 0 (OK). A reply with an error has no body.
     pub err: Option<ErrorCode>,
 }
 

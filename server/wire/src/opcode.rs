@@ -18,7 +18,7 @@ numbered! {
         Sync = 9,
         Ping = 11,
         GetChildren2 = 12,
-        /// Valid only in a multi. As a single request it gets the reply for an unknown opcode.
+        /// A version check, valid only in a multi. As a single request it gets the reply for an unknown opcode.
         Check = 13,
         Multi = 14,
         Create2 = 15,

@@ -31,8 +31,8 @@ pub fn name(path: &str) -> &str {
     path.rsplit_once('/').map_or(path, |(_, name)| name)
 }
 
-/// ZooKeeper checks UTF-16 units and forbids surrogates, so every character beyond the basic plane
-/// is forbidden too.
+/// Whether ZooKeeper forbids this character in a path. It checks UTF-16 units and forbids surrogates, so every
+/// character beyond the basic plane is forbidden too.
 fn is_forbidden(c: char) -> bool {
     matches!(c, '\0'..='\u{1f}' | '\u{7f}'..='\u{9f}' | '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..)
 }

@@ -14,7 +14,8 @@ use crate::opcode::OpCode;
 /// are as the client sent them. `version` -1 matches any version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
-    /// create, and create2 when `with_stat`. `flags` are for [`CreateMode::from_flags`](crate::CreateMode::from_flags).
+    /// Creates a node (create, or create2 if `with_stat`). [`CreateMode::from_flags`](crate::CreateMode::from_flags)
+    /// decodes `flags`.
     Create {
         path: String,
         data: Option<Bytes>,
@@ -57,13 +58,13 @@ pub enum Request {
     GetAcl {
         path: String,
     },
-    /// `version` is compared with the node's aversion.
+    /// Replaces the access control list. `version` is compared with the node's `aversion`.
     SetAcl {
         path: String,
         acl: Vec<Acl>,
         version: i32,
     },
-    /// getChildren, and getChildren2 when `with_stat`.
+    /// Lists the children of a node (getChildren, or getChildren2 if `with_stat`).
     GetChildren {
         path: String,
         watch: bool,
@@ -125,17 +126,18 @@ pub enum Request {
         persistent: Vec<String>,
         persistent_recursive: Vec<String>,
     },
-    /// `mode` 0 is persistent, 1 persistent and recursive.
+    /// Adds a watch that stays until it is removed. `mode` 0 is persistent, 1 is persistent and recursive.
     AddWatch {
         path: String,
         mode: i32,
     },
-    /// `kind` is a WatcherType: 1 children, 2 data, 3 any, 4 persistent, 5 persistent and recursive.
+    /// Checks whether a watch is set. `kind` is a WatcherType: 1 children, 2 data, 3 any, 4 persistent, 5 persistent
+    /// and recursive.
     CheckWatches {
         path: String,
         kind: i32,
     },
-    /// `kind` is the same as in `CheckWatches`.
+    /// Removes watches. `kind` is the same as in `CheckWatches`.
     RemoveWatches {
         path: String,
         kind: i32,
@@ -243,7 +245,7 @@ impl Request {
             OpCode::Ping => Self::Ping,
             OpCode::CloseSession => Self::Close,
             OpCode::Auth => {
-                // This field has never had a meaning.
+                // ZooKeeper has never used the field `type` of an auth request.
                 from.int("auth type")?;
                 Self::Auth { scheme: from.string("scheme")?, auth: from.buffer("auth")?.unwrap_or_default() }
             }

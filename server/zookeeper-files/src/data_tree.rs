@@ -32,7 +32,8 @@ pub struct Stat {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
     pub data: Option<Box<[u8]>>,
-    /// `None` if a fuzzy snapshot refers to a list that it does not contain. The log after it contains the list.
+    /// The access control list. `None` if a fuzzy snapshot refers to a list that it does not contain. The log after the
+    /// snapshot then supplies the list.
     pub acl: Option<Arc<[Acl]>>,
     pub stat: Stat,
 }
@@ -158,7 +159,7 @@ impl DataTree {
         // The parent was deleted before the snapshot reached it. The log deletes this node later.
         let Some(parent) = self.nodes.get_mut(parent) else { return };
         let stat = &mut parent.stat;
-        // Logs of the oldest versions contain -1.
+        // Logs of the oldest versions have no cversion of the parent, which is read as -1.
         let cversion = if parent_cversion == -1 { stat.cversion.wrapping_add(1) } else { parent_cversion };
         if cversion > stat.cversion {
             (stat.cversion, stat.pzxid) = (cversion, node.stat.czxid);

@@ -34,9 +34,9 @@ const FOLDERS: [&str; 4] = ["version-2", "", "data/version-2", "zookeeper/data/v
 #[derive(Debug)]
 pub struct Directory {
     folder: PathBuf,
-    /// The newest first.
+    /// The snapshots, newest first.
     snapshots: Vec<ZxidFile>,
-    /// The oldest first.
+    /// The transaction logs, oldest first.
     logs: Vec<ZxidFile>,
     accepted_epoch: i64,
     current_epoch: Option<i64>,
@@ -178,7 +178,7 @@ fn separate_logs(
     own_logs: &[ZxidFile],
     log_dir: &Path,
 ) -> Result<Vec<ZxidFile>, DirectoryError> {
-    // Read first, because both may be the same folder of a running server.
+    // Read the logs of `data_dir` first: both paths may be the same folder, to which a running server still appends.
     let own_end = end_of(own_logs)?;
     let (_, _, logs) = find(log_dir)?;
     if logs.is_empty() {

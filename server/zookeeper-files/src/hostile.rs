@@ -21,7 +21,7 @@ pub fn files(bytes: &[u8]) {
         let content = decompressed(name, bytes).take(CONTENT_BYTES_MAX);
         if let Ok(snapshot) = Snapshot::read(std::io::BufReader::new(content)) {
             let mut written = Vec::new();
-            // This fails if a node has no access control list.
+            // Ignore the result: writing fails if a node has no access control list.
             let _ = snapshot.write(&mut written).and_then(|()| written.flush());
         }
     }

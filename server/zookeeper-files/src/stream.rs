@@ -55,8 +55,8 @@ impl<R: BufRead> Stream<R> {
         self.array().map(i64::from_be_bytes)
     }
 
-    /// Reads a length-prefixed buffer. Returns `None` for null. Does not allocate by the length field, which may be
-    /// wrong.
+    /// Reads a length-prefixed buffer. Returns `None` for null. Memory is not reserved in advance, because the length
+    /// field may be wrong.
     pub fn buffer(&mut self) -> Result<Option<Vec<u8>>, Damage> {
         let begin = self.offset;
         let len = match self.int()? {

@@ -18,7 +18,7 @@ pub(crate) struct Transaction {
 
 #[derive(Debug)]
 pub(crate) enum Change {
-    /// The request was refused.
+    /// No change, because the request was refused.
     Nothing,
     CreateSession {
         timeout_ms: i32,
@@ -36,7 +36,7 @@ pub(crate) enum Change {
     Delete {
         path: String,
     },
-    /// `version` is the new version of the node.
+    /// Replaces the data of a node. `version` is the new version of the node.
     SetData {
         path: String,
         data: Option<Bytes>,

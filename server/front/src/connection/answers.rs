@@ -138,8 +138,8 @@ impl Connection {
         let before = inner.unwritten_bytes;
         while let Some(mut asked) = inner.fifo.next_ready() {
             inner.release_outstanding(asked.arrival, &self.stats);
-            // The data may have grown since the read was queued. The read cannot wait if a later write is already
-            // proposed.
+            // The data may have grown since the read was queued. The read cannot be postponed if a later write is
+            // already proposed.
             let left = (before + CHEAP_COST_MAX).saturating_sub(inner.unwritten_bytes);
             let max_bytes = if inner.fifo.has_writes() { usize::MAX } else { left.max(SMALL_ANSWER_BYTES) };
             if self.answer(inner, &mut asked, state, watches, max_bytes) == ReadOutcome::TooLong {

@@ -1,4 +1,4 @@
-//! Authentication of clients. It is answered at once, before pending requests, as ZooKeeper does and clients expect.
+//! Authenticates clients. As in ZooKeeper, such a request is answered at once, before pending requests.
 
 use bytes::Bytes;
 use zke_consensus::{AsyncRuntime, MemberHandle};
@@ -14,8 +14,8 @@ use crate::options::SaslOptions;
 use crate::sasl::{Passwords, SaslError, Step};
 use crate::token::{TokenError, Tokens};
 
-/// Maximum number of wrong passwords that one connection may repeat after a reconnect. It cannot have more identities
-/// either. Without a limit, a client could guess passwords as fast as it can send them.
+/// Maximum number of wrong passwords that are ignored after a reconnect. It equals the limit on the identities of a
+/// connection. Without a limit, a client could guess passwords as fast as it can send them.
 const IGNORED_PASSWORDS_MAX: u8 = 64;
 
 /// Methods for the reader task.
@@ -146,8 +146,8 @@ impl Connection {
         false
     }
 
-    /// Adds the identities that need no request, such as the subject of a certificate. To be called before there is a
-    /// session.
+    /// Adds the identities that need no request, such as the subject of a certificate. Call this before the session is
+    /// attached.
     ///
     /// # Errors
     /// [`AuthError::TooMany`]; the caller ends the connection.

@@ -24,12 +24,12 @@ pub struct SharedEvents {
 struct Shared {
     /// The end offset of this event's message. The message begins where the previous one ends.
     end: usize,
-    /// `None` if the event has triggered no watch.
+    /// The access control list that decides who receives the event. `None` if the event has triggered no watch.
     acl: Option<Arc<AccessList>>,
 }
 
 impl SharedEvents {
-    /// `watches` is the number of watches that each event triggered. An event without any is not encoded.
+    /// Encodes the events that triggered a watch. `watches` is the number of watches that each event triggered.
     pub fn new(events: &[Event], watches: &[usize], stats: &Arc<Stats>) -> Self {
         let mut messages = BytesMut::new();
         let (mut acls, mut acl_bytes) = (HashSet::new(), 0);
@@ -106,7 +106,7 @@ impl EventText {
 
 fn merge(lists: &[Arc<EventList>]) -> Vec<u32> {
     let mut numbers: Vec<u32> = lists.iter().flat_map(|list| &list.numbers).copied().collect();
-    // This sort is fast for parts that are in order already.
+    // This sort is fast for input that consists of sorted runs.
     numbers.sort();
     numbers.dedup();
     numbers

@@ -1,4 +1,5 @@
-//! Measurements of a connection that explain its end. Times are those of [`Clients::uptime`](crate::clients::Clients).
+//! Measurements that explain why a connection ended. Times are relative to the start of
+//! [`Clients::uptime`](crate::clients::Clients).
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

@@ -21,16 +21,17 @@ const LONG_ANSWERS_MAX_BYTES: u64 = 24 << 20;
 const ANSWERS_MAX_BYTES: u64 = 48 << 20;
 /// The maximum data size of one node at the default of jute.maxbuffer.
 const ANSWER_BYTES: u64 = 1 << 20;
-/// An answer up to this length never waits for room: most are shorter, and a socket accepts this much at once.
+/// An answer up to this length never waits for memory. Most answers are shorter, and a socket accepts this much at
+/// once.
 const SHORT_ANSWER_BYTES: u64 = 64 << 10;
 
-/// The answer has to wait until clients have read other answers.
+/// The error for an answer that must wait for memory, until clients have read other answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NoRoom;
 
 impl Connection {
-    /// Whether a read is answered on arrival, whatever it costs, if no earlier request waits. This is true for reads of
-    /// one node, as long as there is room for the data of any node.
+    /// Whether a read is answered on arrival, regardless of its cost, if no earlier request is pending. This is true
+    /// for reads of one node, as long as there is memory for a node of the maximum size.
     pub(super) fn is_cheap_here(&self, read: &Read) -> bool {
         match read {
             Read::GetData { .. } => self.stats.unwritten_bytes.get() < LONG_ANSWERS_MAX_BYTES,
@@ -74,8 +75,8 @@ impl Connection {
     }
 }
 
-/// Returns the maximum length of an answer while this many bytes are unwritten. If there are very few, the length is
-/// unlimited, since only the size of the tree bounds the longest answers.
+/// Returns the maximum length of an answer while this many bytes are unwritten. With very few unwritten bytes there is
+/// no maximum, because the longest answers can be as large as the tree.
 fn room(unwritten_bytes: u64) -> usize {
     if unwritten_bytes < SHORT_ANSWER_BYTES {
         return usize::MAX;

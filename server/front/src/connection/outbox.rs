@@ -28,8 +28,8 @@ const OUTBOX_SHARES: [(u64, usize); 2] = [(64 << 20, 16 << 10), (32 << 20, 256 <
 /// written.
 const COPIED_EVENTS_BYTES: usize = 1 << 10;
 /// Two limits: the unwritten bytes of all clients at which events are no longer shared, and the length up to which
-/// events are then copied. Longer events close the connection. A client that does not read would keep shared events in
-/// memory.
+/// events are then copied. Longer events close the connection. Otherwise clients that do not read would keep any number
+/// of shared events in memory.
 const SHARING_MAX: (u64, usize) = (64 << 20, 16 << 10);
 
 /// Initial size of the outbox: most answers fit into it.
@@ -143,8 +143,8 @@ impl Connection {
 
 /// Methods for the writer task.
 impl Connection {
-    /// Moves the next bytes into `out`, which must be empty, and returns what to do. The bytes that were taken before
-    /// have been written. `now` is measured from any moment that is the same for all calls.
+    /// Moves the next bytes into `out`, which must be empty, and returns the writer's next action. Call this after the
+    /// previous bytes were written. `now` must use the same starting point in all calls.
     pub fn take_outbox(&self, out: &mut BytesMut, now: impl FnOnce() -> Duration) -> Outbox {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
@@ -161,7 +161,7 @@ impl Connection {
         if unwritten < before && inner.fifo.is_expensive_next() {
             self.signals.raise(Signal::ExpensiveDue);
         }
-        // Only if there was output. Otherwise the reader and the writer would wake each other forever.
+        // Wake the reader only if there was output. Otherwise the reader and the writer would wake each other forever.
         if had_output && inner.reader_waits {
             self.signals.raise(Signal::Progress);
         }

@@ -13,7 +13,7 @@ use super::event_text::EventText;
 /// encode while the connection's lock is held.
 const PIECE_BYTES: usize = 32 << 10;
 
-/// A text that shares its memory with others until it is written out.
+/// A long message that is encoded only while it is sent, from data that is shared with other connections or the tree.
 pub(super) enum LongText {
     Events(EventText),
     Children(ChildrenText),
@@ -21,7 +21,7 @@ pub(super) enum LongText {
 
 #[derive(Default)]
 pub(super) struct Unsent {
-    /// Bytes, each followed by a long text.
+    /// The older part of the queue: pairs of encoded bytes and the long text that follows them.
     earlier: VecDeque<(BytesMut, LongText)>,
     /// Length of all bytes in `earlier`, without the long texts.
     earlier_bytes: usize,

@@ -8,7 +8,7 @@ use super::verdict::{self, Facts, Incident, IncidentKind, Reason};
 
 /// The shortest delay that counts as a stall. A busy machine delays timers and flushes by less than this.
 const STALL_MIN: Duration = Duration::from_millis(500);
-/// Two minutes of samples, which is three times the longest session timeout of the default settings.
+/// The number of samples that are kept: two minutes, or three times the longest default session timeout.
 const KEPT_MAX: usize = 128;
 
 /// The measurements of one check.

@@ -6,8 +6,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
-/// The time after a stall in which it can still explain an ending. A stall is measured once a second, and a busy
-/// machine may need another second to show its effects.
+/// The time after a stall in which the stall can still explain the end of a connection. Stalls are measured once a
+/// second, and a busy machine may need another second to show their effects.
 const AFTERMATH: Duration = Duration::from_secs(2);
 
 /// Why a session or a connection ended. Dashboards depend on these names: never rename one.
@@ -47,7 +47,7 @@ impl Reason {
 /// The event that ended a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cause {
-    /// The client closed it, or opened another one.
+    /// The client closed the connection, or opened another one.
     Client,
     /// The connection was still open when its session expired.
     Expiry,
@@ -111,9 +111,9 @@ pub enum IncidentKind {
 /// Returns the reason with a human-readable explanation. `others` is the mean latency of the other clients meanwhile.
 pub fn judge(facts: &Facts, incidents: &[Incident], others: Option<Duration>) -> (Reason, String) {
     let Facts { at, cause, timeout, silent, unread, unanswered, latency } = *facts;
-    // A little less than two thirds, because the client's clock started earlier than ours.
+    // The threshold is a little below two thirds of the timeout, because the client's timer started earlier than ours.
     let threshold = timeout * 3 / 5;
-    // The total length of the troubles that overlap the last `period` of the connection.
+    // Sums the durations of the incidents that overlap the last `period` of the connection.
     let lasted = |kind, period| -> Duration {
         let near = |one: &&Incident| one.during.start <= at && at <= one.during.end + period;
         let near = incidents.iter().filter(|one| one.kind == kind).filter(near);

@@ -3,7 +3,8 @@
 use super::{DIGEST_URI, Directives, REALM, Response};
 use crate::secret::Secret;
 
-/// Returns the response to a challenge of this process. It never leaves the process, so the client's nonce is fixed.
+/// Returns the response to a challenge of this process. The response never leaves the process, so the client's nonce
+/// can be a constant.
 pub fn respond(challenge: &[u8], user: &str, password: &Secret) -> String {
     let response = Response {
         user: user.to_owned(),

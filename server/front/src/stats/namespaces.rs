@@ -7,7 +7,7 @@ use parking_lot::RwLock;
 /// Maximum number of top nodes with their own statistics. All are kept until the process ends, even if the node is
 /// deleted. Further ones are not counted.
 const NAMESPACES_MAX: usize = 1_000;
-/// Top nodes with a longer name are not counted: a name can have a megabyte.
+/// Maximum length of the name of a counted top node. A name can be a megabyte long.
 const NAME_BYTES_MAX: usize = 256;
 
 #[derive(Debug, Default)]

@@ -52,7 +52,7 @@ impl Tree {
                 }
             }
         }
-        // Children before their parents, so that each subtree is complete when it is added.
+        // Process children before their parents, so that each subtree is complete when it is added.
         for place in parents.places.into_iter().rev() {
             if let Some(parent) = self.nodes[place.slot].parent {
                 let (nodes, bytes) = self.subtree(place.slot);
@@ -94,9 +94,9 @@ struct Totals {
 
 /// The nodes that have children.
 struct Parents {
-    /// Sorted so that each node comes after its parent.
+    /// The nodes, sorted so that each comes after its parent.
     places: Vec<Place>,
-    // Used for lookups only, never iterated.
+    // This map is never iterated, so its order cannot affect results.
     by_slot: HashMap<Slot, Place, FixedState>,
 }
 

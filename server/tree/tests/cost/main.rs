@@ -121,7 +121,8 @@ impl fmt::Display for WorstCase {
     }
 }
 
-/// `size` is the approximate number of items in the scene and in the largest requests.
+/// Measures the cost of random requests. `size` is the approximate number of items in the scene and in the largest
+/// requests.
 fn try_all(
     seed: u64,
     size: usize,

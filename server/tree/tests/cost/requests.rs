@@ -73,7 +73,7 @@ pub const KINDS: [&str; 23] = [
 
 /// A node with more children than can be copied in a short time.
 pub const VERY_WIDE: &str = "/very-wide";
-/// Nodes with the largest data that a request can write: `/large-N`.
+/// The number of nodes `/large-N`, which have the largest data that a request can write.
 pub const LARGE_NODES: usize = 10;
 /// The limits node of a quota, with a long text.
 pub const LIMITS: &str = "/zookeeper/quota/quoted/zookeeper_limits";
@@ -178,7 +178,7 @@ pub fn random(kind: &'static str, size: usize, random: &mut StdRng) -> Request {
     Request { kind, what, proved }
 }
 
-/// An `auth` entry that differs from others only in bits without a meaning.
+/// An `auth` entry that differs from others only in unused permission bits.
 pub fn auth(number: usize) -> Acl {
     Acl { perms: (number as i32) << 5 | perms::ALL, id: Id::new("auth", "") }
 }

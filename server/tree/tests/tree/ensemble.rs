@@ -23,7 +23,7 @@ pub struct Outcome {
     pub over_quota: Vec<OverQuota>,
 }
 
-/// No random command uses this member id.
+/// The origin of the test's commands. No random command uses this member id.
 const ORIGIN: Origin = Origin { member: MemberId(1000), incarnation: 1 };
 
 impl Ensemble {

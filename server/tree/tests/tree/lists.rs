@@ -31,7 +31,7 @@ fn apply_level_1_stores_acls_as_the_first_version_did() {
     assert!(create(&mut ensemble, 20, 60).result.is_ok());
     let (acl, _) = ensemble.state.get_acl("/n", &[Id::new("super", "")]).expect("it is there");
     assert_eq!(acl.len(), 1 + 20 * 60 + 1);
-    // The digest in the first version.
+    // The expected digest was computed by the first version of the program.
     assert_eq!(ensemble.state.digest(), 9_019_279_217_078_506_603);
     let restored = State::restore([snapshot(&mut ensemble.state)]).expect("a snapshot");
     assert_eq!(restored.digest(), ensemble.state.digest());

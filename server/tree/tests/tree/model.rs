@@ -17,8 +17,7 @@ use crate::{quota, random};
 #[derive(Debug, Clone)]
 struct Node {
     data: Option<Bytes>,
-    /// cversion is the stored value. Data length and number of children are computed when they are
-    /// needed.
+    /// The stat, with `cversion` in its stored form. Data length and number of children are computed on demand.
     stat: Stat,
     expiry: Expiry,
 }

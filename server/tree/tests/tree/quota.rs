@@ -10,7 +10,7 @@ use zke_wire::{Acl, Id, SessionId};
 use crate::ensemble::Ensemble;
 use crate::random;
 
-/// No random command uses this session id.
+/// The session that sets the quota. No random command uses this id.
 const SESSION: SessionId = SessionId(1000);
 
 /// The commands that set a quota on `/a`, which need not exist.

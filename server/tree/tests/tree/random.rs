@@ -9,7 +9,7 @@ use zke_tree::{
 };
 use zke_wire::{Acl, ErrorCode, Id, SessionId, Zxid, perms};
 
-/// Usually the path of a node that may exist, sometimes an invalid path.
+/// Generates a path: usually of a node that may exist, sometimes an invalid one.
 pub fn path() -> impl Strategy<Value = String> {
     let name = prop::sample::select(vec!["a", "b", "c"]);
     let ordinary = vec(name, 0..4).prop_map(|names| format!("/{}", names.join("/")));
@@ -64,7 +64,7 @@ fn reconfig() -> impl Strategy<Value = WriteOp> {
     })
 }
 
-/// Usually valid server lines.
+/// Generates server lines, most of them valid.
 fn servers() -> impl Strategy<Value = String> {
     prop_oneof![9 => "server[.][1-4]=h[1-4]:1:2;3(,server[.][1-4]=h[1-4]:1:2;3){0,3}", 1 => "[a-z=.:;]{0,9}"]
 }
@@ -121,7 +121,7 @@ pub fn command() -> impl Strategy<Value = Command> {
     prop_oneof![
         30 => client_command(write_op(acl())),
         10 => session_command(),
-        // At apply level 1 these are never proposed, but applying them must work.
+        // These commands are never proposed at apply level 1, but applying them must work.
         5 => client_command(write_op(acl())).prop_map(naming),
         3 => delete_container(),
         1 => client_command(reconfig()),
@@ -145,7 +145,7 @@ fn settings() -> impl Strategy<Value = Settings> {
     })
 }
 
-/// The leader's clocks: with an age as from apply level 2 on, or without one as before.
+/// Generates the leader's clocks, with an age (apply level 2 and later) or without one (level 1).
 fn now() -> impl Strategy<Value = Now> {
     (0..1000i64, prop::option::of(0..1000u64))
         .prop_map(|(wall_ms, age_ms)| Now { wall_ms, age: age_ms.map(Age::from_ms) })

@@ -87,7 +87,7 @@ impl ScriptRunner {
         Self { ensemble: Ensemble::new(), watches: WatchTable::new(), clients: BTreeMap::new() }
     }
 
-    /// Returns `None` if the line is not a command.
+    /// Runs one line of a script. Returns `None` if the line is not a command.
     fn run(&mut self, line: &str, out: &mut String) -> Option<()> {
         let words: Vec<&str> = line.split(' ').collect();
         match words[..] {
@@ -361,7 +361,7 @@ const PERMS: [(char, i32); 5] = [
     ('a', perms::ADMIN),
 ];
 
-/// `none` is the empty list.
+/// Parses an access control list. `none` is the empty list.
 fn parse_acl(text: &str) -> Option<Vec<Acl>> {
     let entries = text.split(',').filter(|entry| *entry != "none");
     let entry = |entry: &str| {
@@ -422,7 +422,7 @@ fn letter(name: &str) -> Option<char> {
     name.parse().ok()
 }
 
-/// a is session 1, b is session 2, and so on.
+/// Returns the session of a client name: `a` is session 1, `b` is session 2, and so on.
 fn session_of(name: char) -> SessionId {
     SessionId(i64::from(u32::from(name)) - i64::from(u32::from('a')) + 1)
 }

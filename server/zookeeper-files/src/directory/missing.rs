@@ -1,4 +1,4 @@
-//! Finds changes that the server had, and that are missing in its files.
+//! Detects changes that the server had applied but that are missing from its files.
 
 use zke_wire::Zxid;
 
@@ -76,7 +76,7 @@ impl Directory {
     /// Reports that the newest log ends before the snapshot.
     pub(super) fn short_log(&self, replay: &Replay) -> Option<FileDamage> {
         let newest = self.logs.last().filter(|_| replay.last == replay.begun)?;
-        // The name counts, because an export has an empty log with the zxid of its snapshot.
+        // The zxid in the log's name counts too, because an export has an empty log that is named after its snapshot.
         let end = newest.zxid.max(replay.skipped);
         // No transaction has the counter 0.
         let needed = if replay.begun as u32 == 0 { replay.highest } else { replay.begun };

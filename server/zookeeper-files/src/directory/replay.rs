@@ -16,7 +16,7 @@ use crate::log::Log;
 use crate::snapshot::{Snapshot, TreeDigest};
 use crate::transaction::{Change, Transaction};
 
-/// The state of a server, as its files contain it.
+/// The state of a server, restored from its files.
 #[derive(Debug)]
 pub struct Restored {
     pub tree: DataTree,
