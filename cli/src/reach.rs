@@ -124,7 +124,7 @@ pub fn answered<T>(answers: Vec<(&Member, Result<T>)>) -> Result<Vec<(&Member, T
     for (member, answer) in answers {
         match answer {
             Ok(answer) => good.push((member, answer)),
-            Err(error) => errors.push(error.context(format!("cannot ask {}", member.name))),
+            Err(error) => errors.push(error.context(format!("cannot query {}", member.name))),
         }
     }
     if good.is_empty() {

@@ -114,5 +114,5 @@ fn input(file: &Path) -> Result<Vec<u8>> {
 
 /// Returns the error for an answer of the wrong kind. This cannot happen: the request determines how it is decoded.
 fn wrong_answer<T>() -> Result<T> {
-    bail!("the server sent an answer of another kind")
+    bail!("the server sent an answer of the wrong type")
 }

@@ -70,7 +70,7 @@ pub async fn run(target: &Target<'_>, asked: &Console, format: Format) -> Result
         }
     });
     forward.await;
-    Err(Exit::Failed.because("the system refuses further connections"))
+    Err(Exit::Failed.because("cannot accept further connections on the local port"))
 }
 
 impl Console {

@@ -75,7 +75,7 @@ pub async fn run(target: &Target<'_>, filter: &Filter, format: Format) -> Result
         filter.session.as_ref().filter(|_| lists.connected.is_empty() && lists.ended.is_empty())
     {
         return Err(Exit::NotFound
-            .because(format!("no member remembers session {session}: search their logs for it")));
+            .because(format!("no member has a record of session {session}: search the members' logs")));
     }
     format.print(&lists, || {
         let parts = [

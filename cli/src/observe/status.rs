@@ -209,7 +209,9 @@ fn operator(KubernetesStatus { status, is_current }: KubernetesStatus<'_>, now: 
     let at_rest = find(condition::READY, "True").filter(|ready| ready.reason != "AsSpecified");
     let stalled = message(condition::STALLED, "True");
     let doing = match (&status.operation, at_rest) {
-        _ if !is_current => "has not seen the present spec yet. If this lasts, check that it runs".to_owned(),
+        _ if !is_current => {
+            "has not processed the current spec yet. If this persists, check that it is running".to_owned()
+        }
         (_, Some(ready)) => ready.message.clone(),
         (Some(operation), _) => format!("{}, for {}", operation.type_, since(operation.started_at.0, now)),
         _ if find(condition::READY, "True").is_some() => "nothing to do".to_owned(),

@@ -60,7 +60,8 @@ pub async fn run(target: &Target<'_>, asked: &Balance, format: Format) -> Result
         0 => "the load is even".to_owned(),
         _ if asked.dry_run => format!("{left} would have to move (dry run)"),
         _ => format!(
-            "{left} more would have to move, but their clients own ephemeral nodes, write all the time, or return to a full member"
+            "{left} more would have to move, but their clients own ephemeral nodes, write all the time, \
+             or reconnect to a busy member"
         ),
     };
     let row =

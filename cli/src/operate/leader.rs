@@ -38,7 +38,7 @@ pub async fn run(target: &Target<'_>, asked: &Move, format: Format) -> Result<()
         None => asked.by_socket(target).await?,
     };
     let message = if from == to {
-        format!("{to} leads already")
+        format!("{to} is already the leader")
     } else {
         format!("moved the leader from {from} to {to}")
     };
@@ -50,8 +50,10 @@ impl Move {
     async fn by_operator(&self, managed: &Managed) -> Result<(String, String)> {
         let status = &managed.status;
         if let Some(operation) = &status.operation {
-            return Err(Exit::Conflict
-                .because(format!("the operator is busy with {}: try again after it", operation.type_)));
+            return Err(Exit::Conflict.because(format!(
+                "the operator is busy with {}: try again when it has finished",
+                operation.type_
+            )));
         }
         let from = status.leader.clone().ok_or_else(no_leader)?;
         let voters =

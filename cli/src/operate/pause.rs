@@ -35,7 +35,7 @@ pub async fn run(place: &ConnectOptions, asked: &Change, wanted: DesiredState, f
             "is suspended: the operator changes nothing until zke resume",
         ),
         DesiredState::Hibernated => {
-            (json!({"hibernate": true}), "hibernating", "hibernates: no member runs until zke resume")
+            (json!({"hibernate": true}), "hibernating", "is hibernated: no member runs until zke resume")
         }
         DesiredState::Running => (json!({"suspend": false, "hibernate": false}), "resuming", "is ready"),
     };

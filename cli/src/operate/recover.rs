@@ -98,7 +98,7 @@ fn by_operator(managed: &Managed, format: Format) -> Result<()> {
         paragraphs([
             table(["CANDIDATE", "TERM", "INDEX"], candidates.iter().map(row)),
             format!("A recovery would keep the data of {survivor}. Committed log entries that it is known to lack: {lost}.\n"),
-            format!("{WARNING}To recover, give this to kubectl apply:\n"),
+            format!("{WARNING}To recover, apply this manifest with kubectl:\n"),
             yaml,
         ])
     })

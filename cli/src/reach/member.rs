@@ -72,7 +72,7 @@ impl Member {
             }
         };
         serde_json::from_str(&answer)
-            .map_err(|_| Exit::Unavailable.because(format!("it answered: {:.200}", answer.trim())))
+            .map_err(|_| Exit::Unavailable.because(format!("unexpected answer: {:.200}", answer.trim())))
     }
 
     /// Sends a four-letter word.
@@ -95,11 +95,9 @@ impl Member {
         let answer = within(self.request_timeout, exchange(stream, &request)).await?;
         match answer.split_once("\r\n\r\n") {
             Some((head, body)) if head.split(' ').nth(1) == Some("200") => Ok(body.to_owned()),
-            Some(_) => {
-                Err(Exit::Denied
-                    .because("it does not answer zke: its zkd is too old, or its disk is corrupt"))
-            }
-            None => Err(Exit::Unavailable.because("its process does not listen")),
+            Some(_) => Err(Exit::Denied
+                .because("the member does not answer zke: its zkd is too old, or its disk is corrupt")),
+            None => Err(Exit::Unavailable.because("zkd is not listening in the pod")),
         }
     }
 

@@ -45,7 +45,7 @@ impl Session {
         for member in target.members.iter().filter(|member| is_remote || member.has_socket()) {
             let begun = within(member.request_timeout, Self::begin(member, tls.as_ref())).await;
             session = begun
-                .with_context(|| format!("no member grants a session (see zke status): {}", member.name));
+                .with_context(|| format!("no member accepts a session (see zke status): {}", member.name));
             if session.is_ok() {
                 break;
             }
@@ -77,7 +77,7 @@ impl Session {
         loop {
             let granted = session.conversation.granted();
             let granted = granted.map_err(|_| {
-                Exit::Unavailable.because("it speaks another protocol: check the port and --tls")
+                Exit::Unavailable.because("the server uses another protocol: check the port and --tls")
             })?;
             if let Some(granted) = granted {
                 session.ping_interval = Duration::from_millis(granted.timeout_ms.unsigned_abs().into()) / 3;

@@ -190,7 +190,7 @@ pub async fn write_all(
     writes: Vec<(&str, Request)>,
     harmless: Option<ErrorCode>,
 ) -> Result<()> {
-    const PARTLY: &str = "only a part of the znodes may have changed";
+    const PARTLY: &str = "the change may be incomplete";
     let bar = output::progress(verb, Some(writes.len()));
     for batch in writes.chunks(BATCH) {
         let answers =

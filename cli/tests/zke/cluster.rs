@@ -118,7 +118,10 @@ fn operate(shell: &Shell, ensemble: &Ensemble<'_>) -> Result<()> {
     ensure!(uids(&ensemble.pods()?).iter().all(|pod| !before.contains(pod)));
 
     shell.expect("zke suspend && zke restart", &["is suspended", "zke resume first", "[exit 7]"])?;
-    shell.expect("zke resume && zke hibernate && zke status", &["hibernates: run zke resume", "[exit 5]"])?;
+    shell.expect(
+        "zke resume && zke hibernate && zke status",
+        &["is hibernated: run zke resume", "[exit 5]"],
+    )?;
     ensure!(ensemble.pods()?.is_empty());
     shell.expect("zke resume && zke get /app/a/b", &["world"]).map(drop)
 }

@@ -109,7 +109,7 @@ pub fn verdict(members: &[Member]) -> (&'static str, &'static str, String) {
                 "A majority runs, but no leader confirms it. The leader is slow, or one is being elected.";
             return ("warn", "Uncertain", reason.to_owned());
         }
-        None => return ("bad", "No quorum", "This member reaches no majority of the voters.".to_owned()),
+        None => return ("bad", "No quorum", "This member cannot reach a majority of the voters.".to_owned()),
         Some(0) => "Writes stop if one voter fails.".to_owned(),
         Some(spare) => format!("Writes continue after the loss of {}.", text::counted(spare, "voter")),
     };

@@ -110,7 +110,9 @@ async fn begin(
 ) -> Option<AcceptedClient> {
     // Register the socket with the runtime of the client's thread, because that runtime must receive its events.
     let stream = TcpStream::from_std(stream)
-        .inspect_err(|error| tracing::warn!(%peer, %error, "cannot read from a client"))
+        .inspect_err(
+            |error| tracing::warn!(%peer, %error, "closing a connection: cannot register its socket"),
+        )
         .ok()?;
     let until = Instant::now() + daemon.config.client_options.sessionless_timeout;
     let accepted = tokio::select! {

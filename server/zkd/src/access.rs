@@ -76,7 +76,7 @@ impl Access {
             let access = Arc::clone(self);
             // A mounted file may be slow. If it hangs, only this loop stops.
             if let Err(error) = tokio::task::spawn_blocking(move || access.reload()).await {
-                tracing::error!(%error, "the check for changed certificates and users failed");
+                tracing::error!(%error, "cannot reload certificates and users: trying again later");
             }
         }
     }

@@ -63,7 +63,7 @@ pub(crate) async fn serve(
         return server
             .serve_with_incoming(UnixListenerStream::new(socket))
             .await
-            .context("serving the admin API");
+            .context("cannot serve the admin API");
     };
     let credentials = Arc::new(start::credentials(managed));
     let service = AdminServer::new(Service {
@@ -79,7 +79,7 @@ pub(crate) async fn serve(
         .with_context(|| format!("cannot listen for the operator on {listen}"))?;
     let incoming = tls_incoming(socket, move || credentials.server(), None);
     let server = Server::builder().max_concurrent_streams(STREAMS_MAX).add_service(service);
-    server.serve_with_incoming(ReceiverStream::new(incoming)).await.context("serving the admin API")
+    server.serve_with_incoming(ReceiverStream::new(incoming)).await.context("cannot serve the admin API")
 }
 
 struct Service {
@@ -279,7 +279,7 @@ impl Admin for Service {
         let asked = request.get_ref();
         let own_pod = member.status().name;
         if asked.pod != own_pod {
-            return Err(Status::failed_precondition(format!("this is member {own_pod}")));
+            return Err(Status::failed_precondition(format!("wrong pod: this is member {own_pod}")));
         }
         let id = ensemble_id(&asked.ensemble_id)?;
         let expect = MemberId(asked.expect_member_id);

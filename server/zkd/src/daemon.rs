@@ -96,7 +96,7 @@ impl Daemon {
                 logging::set_filter(live.log_filter.as_deref());
                 self.slots.limit_per_address(live.max_client_cnxns);
                 self.live.lock().clone_from(live);
-                tracing::debug!(settings = ?live, "applied");
+                tracing::debug!(settings = ?live, "applied the live settings");
                 Ok(())
             };
             followed.reload(|| read, apply);

@@ -35,7 +35,7 @@ impl<C: PartialEq> FollowedFiles<C> {
             Err(error) => {
                 if last_read.take().is_some() {
                     let error = &error as &dyn Error;
-                    tracing::warn!(error, "cannot read the {name} again: the previous ones stay in use");
+                    tracing::warn!(error, "cannot reload the {name}: the previous ones stay in use");
                 }
                 return;
             }

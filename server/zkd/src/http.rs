@@ -70,8 +70,8 @@ async fn serve(listen: Option<&Listen>, router: Router, stop: &CancellationToken
     match listener::bind(listen).await {
         Ok(socket) => zke_admin::http::serve(socket, router, stop.cancelled()).await,
         Err(error) => {
-            tracing::warn!(port = listen.port, %error, "cannot serve HTTP: there are no probes, metrics and admin \
-                 commands");
+            tracing::warn!(port = listen.port, %error, "cannot serve HTTP: probes, metrics and admin commands are \
+                 not available on this port");
         }
     }
 }

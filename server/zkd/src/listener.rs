@@ -184,7 +184,9 @@ fn admit(
     }
     let stream = match stream.into_std() {
         Ok(stream) => stream,
-        Err(error) => return tracing::debug!(%peer, %error, "cannot hand a client to its thread"),
+        Err(error) => {
+            return tracing::debug!(%peer, %error, "closing a connection: cannot move it to a worker thread");
+        }
     };
     let (worker, place) = workers.place();
     let resources = ConnectionResources { slot, _worker_token: place };
@@ -193,7 +195,7 @@ fn admit(
 
 fn report(ended: Result<(), tokio::task::JoinError>) {
     if let Err(error) = ended {
-        tracing::error!(%error, "serving a connection failed");
+        tracing::error!(%error, "a connection was closed because its task failed");
     }
 }
 

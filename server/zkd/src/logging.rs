@@ -33,7 +33,7 @@ pub fn init() {
 /// Replaces the filter. `None` restores the filter of `RUST_LOG`.
 pub(crate) fn set_filter(directives: Option<&str>) {
     if let Some(Err(error)) = FILTER.get().map(|handle| handle.reload(filter(directives))) {
-        tracing::error!(%error, "cannot change the filter of the log");
+        tracing::error!(%error, "cannot change the log filter");
     }
 }
 

@@ -35,7 +35,7 @@ pub(crate) async fn follow(daemon: Arc<Daemon>, my_id: ServerId, peers: Listen, 
         {
             let open = daemon.client_address.borrow().clone();
             if let Some(address) = moved(open.as_ref(), before.clients.as_ref(), line.clients.as_ref()) {
-                tracing::warn!(%address, "reconfig has moved the port for clients: write it into this server's file too");
+                tracing::warn!(%address, "reconfig has moved the port for clients: update this server's zoo.cfg too");
                 daemon.client_address.send_replace(Some(address));
             }
             if line.peer.port != before.peer.port {
@@ -72,7 +72,7 @@ fn moved(open: Option<&Listen>, before: Option<&Listen>, now: Option<&Listen>) -
 }
 
 async fn serve_members(address: Listen, security: Security, member: MemberHandle) {
-    tracing::warn!(%address, "reconfig has moved the port for members: write it into the files of all servers too");
+    tracing::warn!(%address, "reconfig has moved the port for members: update zoo.cfg on all servers too");
     let serving = async {
         let socket = peer_port::bind(&address, BindRetry::Always).await?;
         anyhow::Ok(grpc::serve(socket, security, member).await?)

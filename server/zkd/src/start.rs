@@ -165,7 +165,7 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<StopReason> {
     let administration = admin::serve(open, members.clone(), daemon.config.data_dir.clone(), resets);
     let administration = raft.spawn(async {
         if let Err(error) = administration.await {
-            tracing::error!("there is no admin API, and therefore no backup: {error:#}");
+            tracing::error!("the admin API has failed, so backups are not possible: {error:#}");
         }
     });
     if let Membership::Servers { my_id, .. } = &members
@@ -210,7 +210,7 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<StopReason> {
         ended.context("serving clients failed")?;
     }
     if tokio::time::timeout(SHUTDOWN_DEADLINE, member.shutdown()).await.is_err() {
-        tracing::warn!("Raft did not stop in time: it waits for the disk");
+        tracing::warn!("Raft did not stop in time, probably because the disk hangs: stopping anyway");
     }
     if let Some(audit) = clients.hub.audit.get() {
         audit.server("serverStop");
@@ -249,7 +249,7 @@ async fn leave(member: &MemberHandle, clients: &Clients) {
     match tokio::time::timeout(HAND_OVER_DEADLINE, member.hand_over()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::warn!(%error, "stopping without a transfer of leadership"),
-        Err(_) => tracing::warn!("stopping without a transfer of leadership: it took too long"),
+        Err(_) => tracing::warn!("stopping without a transfer of leadership: the transfer timed out"),
     }
     clients.stop.cancel();
 }

@@ -95,7 +95,7 @@ impl Overview {
             }
             Health::Unavailable if asked < all => (BAD, format!("may be unavailable: {serving}")),
             Health::Unavailable => (BAD, format!("has no quorum: {serving}")),
-            Health::Hibernated => (DOUBTFUL, "hibernates: run zke resume to start it".to_owned()),
+            Health::Hibernated => (DOUBTFUL, "is hibernated: run zke resume to start it".to_owned()),
         };
         for (state, what) in [
             (State::Lagging, "lagging"),

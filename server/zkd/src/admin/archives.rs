@@ -45,7 +45,7 @@ pub(super) async fn snapshot(member: &MemberHandle, data_dir: &Path) -> Result<S
         let send =
             |chunk| matches!(runtime.block_on(timeout(CHUNK_DEADLINE, chunks.send(chunk))), Ok(Ok(())));
         if let Err(error) = send_all(capture, &send) {
-            tracing::error!(%error, "cannot read the saved state back to send it");
+            tracing::error!(%error, "cannot send the state for a backup: reading it from the disk failed");
             // The caller may have disconnected.
             let _ = send(Err(Status::data_loss(format!("cannot read back the state: {error}"))));
         }
@@ -70,7 +70,7 @@ fn send_all(
     let mut part = SnapshotPart::Header(header);
     loop {
         if !send(Ok(api::SnapshotChunk { part: Some(part) })) {
-            tracing::warn!("stopped sending the state: the caller closed the connection, or does not read");
+            tracing::warn!("stopped sending the state: the caller closed the connection or stopped reading");
             return Ok(());
         }
         let mut data = Vec::with_capacity(CHUNK_BYTES);
@@ -106,13 +106,14 @@ pub(super) async fn restore(
     mut stream: Streaming<api::RestoreChunk>,
 ) -> Result<(), Status> {
     let first = timeout(CHUNK_DEADLINE, stream.message()).await;
-    let first = first.map_err(|_| Status::deadline_exceeded("no request came"))??;
+    let first =
+        first.map_err(|_| Status::deadline_exceeded("the restore request did not arrive in time"))??;
     let Some(RestorePart::Request(asked)) = first.and_then(|chunk| chunk.part) else {
         return Err(Status::invalid_argument("the first message must be the request"));
     };
     let own_pod = member.status().name;
     if asked.pod != own_pod {
-        return Err(Status::failed_precondition(format!("this is member {own_pod}")));
+        return Err(Status::failed_precondition(format!("wrong pod: this is member {own_pod}")));
     }
     let restoration = Restoration {
         ensemble: ensemble_id(&asked.ensemble_id)?,
@@ -145,7 +146,10 @@ async fn feed(mut stream: Streaming<api::RestoreChunk>, chunks: mpsc::Sender<io:
             Ok(Ok(None)) => return,
             Ok(Ok(Some(api::RestoreChunk { part: Some(RestorePart::Data(data)) }))) => Ok(Bytes::from(data)),
             Ok(Ok(Some(_))) => Err(io::Error::other("received a message without data")),
-            Ok(Err(status)) => Err(io::Error::other(format!("the stream broke: {}", status.message()))),
+            Ok(Err(status)) => Err(io::Error::other(format!(
+                "the transfer of the archive was interrupted: {}",
+                status.message()
+            ))),
             Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the caller stopped sending")),
         };
         let last = chunk.is_err();

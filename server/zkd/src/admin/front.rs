@@ -20,7 +20,7 @@ pub(crate) struct Front {
 impl Front {
     pub(super) async fn inspect(&self, word: &str) -> Result<String, Status> {
         let question = InsightQuery::of_word(word.as_bytes());
-        let question = question.ok_or_else(|| Status::unimplemented("unknown question: update zkd"))?;
+        let question = question.ok_or_else(|| Status::unimplemented("unknown query: update zkd"))?;
         let daemon = Arc::clone(&self.daemon);
         self.run(async move { insight::answer(&daemon, question, Caller::Administrator).await }).await
     }
@@ -30,8 +30,11 @@ impl Front {
         let closed = self.run(async move {
             daemon.insight.close_connections(&daemon.clients, asked.expect_ticket, asked.count as usize)
         });
-        let closed =
-            closed.await?.ok_or_else(|| Status::failed_precondition("this ticket was used already"))?;
+        let closed = closed.await?.ok_or_else(|| {
+            Status::failed_precondition(
+                "this request to close connections is outdated: its ticket was used already",
+            )
+        })?;
         Ok(closed as u32)
     }
 

@@ -29,7 +29,9 @@ impl Reset {
         };
         let own = status.as_ref().map_or(0, |status| status.identity.member.0);
         if own != expect {
-            return Err(Status::failed_precondition(format!("this disk is member {own:016x}")));
+            return Err(Status::failed_precondition(format!(
+                "wrong member id: this disk is member {own:016x}"
+            )));
         }
         if status.is_some_and(|status| matches!(status.serving, Serving::Yes)) {
             return Err(Status::failed_precondition(

@@ -161,8 +161,8 @@ impl fmt::Display for Losses {
         if large_nodes > 0 {
             writeln!(
                 f,
-                "{large_nodes} nodes have more data than ZooKeeper accepts, up to {largest_bytes} bytes: start it \
-                 and its clients with a higher -Djute.maxbuffer"
+                "{large_nodes} nodes have more data than ZooKeeper accepts, up to {largest_bytes} bytes: start \
+                 ZooKeeper and its clients with a higher -Djute.maxbuffer"
             )?;
         }
         if counted_out > 0 {

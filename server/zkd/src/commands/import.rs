@@ -193,7 +193,9 @@ fn read(directory: &Directory, on_loss: OnLoss) -> Outcome<(State, Summary)> {
 
 fn expect_all(restored: &Restored, on_loss: OnLoss) -> Outcome<()> {
     for damage in &restored.passed_over {
-        eprintln!("used an older snapshot and the log after it, because this one is damaged: {damage}");
+        eprintln!(
+            "used an older snapshot and the log after it, because a newer snapshot is damaged: {damage}"
+        );
     }
     if let Some(damage) = &restored.short_log {
         eprintln!(

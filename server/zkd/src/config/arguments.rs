@@ -43,7 +43,7 @@ pub struct Arguments {
 fn property(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').unwrap_or((text, ""));
     if name.is_empty() {
-        Err("a property has a name".to_owned())
+        Err("the name of the property is missing: write -Dname=value".to_owned())
     } else {
         Ok((name.to_owned(), value.to_owned()))
     }
