@@ -65,7 +65,7 @@ pub async fn interruptible<T>(work: impl Future<Output = Result<T>>) -> Result<T
     }
 }
 
-/// Exits at an unhandled Ctrl-C, because Tokio never restores the default action of a signal. Needs its own thread,
+/// Exits on an unhandled Ctrl-C, because Tokio never restores the default action of a signal. Needs its own thread,
 /// because printing blocks the main thread.
 fn exit_at_unhandled_interrupt() {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };

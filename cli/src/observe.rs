@@ -1,4 +1,4 @@
-//! The commands that look at an ensemble and change nothing.
+//! The commands that inspect an ensemble and change nothing.
 
 pub mod console;
 pub mod report;
@@ -13,7 +13,7 @@ use zke_admin::insight::Summary;
 
 use crate::reach::Target;
 
-/// A value with the member that has reported it.
+/// A value, and the member that reported it.
 #[derive(Serialize)]
 struct FromMember<T> {
     member: String,

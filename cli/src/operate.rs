@@ -36,7 +36,7 @@ pub struct Wait {
     /// In Kubernetes: return as soon as the request is stored
     #[arg(long)]
     no_wait: bool,
-    /// How long to wait. The operator continues after that
+    /// How long to wait. The operator continues its work after a timeout
     #[arg(long, value_name = "TIME", default_value = "15m", value_parser = crate::args::duration)]
     timeout: Duration,
 }
@@ -127,7 +127,7 @@ fn data_dir(place: &ConnectOptions) -> Result<&Path> {
     })
 }
 
-/// Runs a command of the installed `zkd`, which can read its own file format. Returns its report and its message.
+/// Runs a command of the installed `zkd`, because only `zkd` can read its files. Returns the report and the message.
 fn zkd(command: &str, arguments: impl FnOnce(&mut Command) -> &mut Command) -> Result<(Value, String)> {
     let beside = env::current_exe().ok().map(|own| own.with_file_name("zkd")).filter(|path| path.exists());
     let mut program = Command::new(beside.unwrap_or_else(|| "zkd".into()));

@@ -64,7 +64,7 @@ pub fn write(bytes: &[u8]) -> Result<()> {
 }
 
 pub fn note(text: &str) {
-    // There is no other place to report this error.
+    // A failed write to standard error cannot be reported anywhere.
     let _ = writeln!(io::stderr(), "{}", printable(text, "\n"));
 }
 

@@ -31,7 +31,7 @@ pub struct ConnectOptions {
     /// The ZkEnsemble [default: the only one in the namespace]
     #[arg(short, long, global = true, value_name = "NAME")]
     ensemble: Option<String>,
-    /// Its namespace [default: that of the kubeconfig]
+    /// The namespace of the ZkEnsemble [default: that of the kubeconfig]
     #[arg(short, long, global = true, value_name = "NAME")]
     namespace: Option<String>,
     /// The context in the kubeconfig
@@ -56,7 +56,7 @@ pub struct ConnectOptions {
 /// The ensemble and the members that the arguments select.
 pub struct Target<'a> {
     pub place: &'a ConnectOptions,
-    /// `None` outside Kubernetes.
+    /// The ZkEnsemble; `None` outside Kubernetes.
     pub managed: Option<Managed>,
     pub members: Vec<Member>,
 }
@@ -109,13 +109,13 @@ impl Target<'_> {
         answers
     }
 
-    /// Returns the members that answer, and warns of the others.
+    /// Returns the members that answer, and prints a warning for each other member.
     pub async fn reachable(&self) -> Result<Vec<(&Member, Summary)>> {
         answered(self.survey().await)
     }
 }
 
-/// Returns the answers, and warns of the missing ones.
+/// Returns the answers, and prints a warning for each member that did not answer.
 ///
 /// # Errors
 /// The first error, if no member has answered.

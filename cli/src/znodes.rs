@@ -24,7 +24,7 @@ use crate::reach::session::Session;
 pub enum Command {
     /// List the children of a znode
     Ls(read::Ls),
-    /// Print the data of a znode. Into a pipe or a file, the bytes are unchanged
+    /// Print the data of a znode. A pipe or a file receives the bytes unchanged
     Get {
         /// The znode
         #[arg(value_parser = path)]

@@ -15,14 +15,14 @@ use crate::exit::{Exit, sentence};
 use crate::output::{self, Format};
 use crate::reach::{HTTP_PORT, Target, leads};
 
-/// A browser opens six connections to a host.
+/// Maximum number of forwarded connections. A browser opens six to one host.
 const CONNECTIONS_MAX: usize = 64;
 
 #[derive(Args)]
 pub struct Console {
     #[command(flatten)]
     pub named: EnsembleName,
-    /// The member [default: the leader]
+    /// The member whose console to open [default: the leader]
     #[arg(long, value_name = "NAME")]
     member: Option<String>,
     /// The local port [default: a free one]. Outside Kubernetes: the member's admin.serverPort [default: 8080]

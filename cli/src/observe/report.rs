@@ -33,7 +33,7 @@ pub struct Report {
     /// The file to create [default: zke-report-TIME.tar.gz]
     #[arg(short, long)]
     file: Option<PathBuf>,
-    /// Outside Kubernetes: add this log of zkd, without what it says about clients. Can be repeated
+    /// Outside Kubernetes: add this log of zkd, with client data removed. Can be repeated
     #[arg(long, value_name = "FILE")]
     log: Vec<PathBuf>,
 }

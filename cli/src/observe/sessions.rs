@@ -1,4 +1,4 @@
-//! `sessions`: the connected sessions of all members, and their verdicts on ended sessions and connections.
+//! `sessions`: the connected sessions of all members, and the reasons why sessions and connections ended.
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
@@ -37,10 +37,10 @@ pub struct Filter {
     /// Show only this client
     #[arg(long, value_name = "IP[:PORT]")]
     client: Option<String>,
-    /// Show only what has ended within this time, for example 10m
+    /// Show only sessions and connections that ended within this time, for example 10m
     #[arg(long, value_name = "TIME", value_parser = duration)]
     since: Option<Duration>,
-    /// Show this many rows of each list. JSON and YAML have all
+    /// Show this many rows of each list. JSON and YAML output is not limited
     #[arg(long, value_name = "N", default_value_t = 30)]
     limit: usize,
 }
@@ -88,7 +88,7 @@ pub async fn run(target: &Target<'_>, filter: &Filter, format: Format) -> Result
 
 impl Filter {
     fn apply(&self, Lists { connected, ended }: &mut Lists, now_ms: u64) {
-        // A member that was unavailable has the measurements, so its verdict replaces the leader's.
+        // Prefer the verdict of a member that was unavailable to the leader's: only that member has the measurements.
         let is_expiry = |one: &Ending| one.event == "Expired";
         let measured =
             ended.iter().map(|one| &one.value).filter(|one| is_expiry(one) && one.client.is_some());

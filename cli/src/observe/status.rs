@@ -187,7 +187,7 @@ fn silent(asked: &str, error: &anyhow::Error, status: Option<&ZkEnsembleStatus>)
     }
 }
 
-/// Describes a member that the arguments do not name.
+/// Describes a member that was not queried, because the command line does not list it.
 fn not_asked(peer: &Peer) -> Row {
     let is_silent = peer.progress.is_some_and(|progress| progress.silent);
     let problem = match is_silent {

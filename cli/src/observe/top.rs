@@ -28,7 +28,7 @@ pub struct Top {
     /// The time between two rounds
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = duration)]
     interval: Duration,
-    /// End after this many rounds [default: at Ctrl-C on a terminal, otherwise 1]
+    /// Exit after this many rounds [default: at Ctrl-C on a terminal, otherwise 1]
     #[arg(long, value_name = "N")]
     count: Option<u64>,
     /// Show this many paths and clients

@@ -25,7 +25,7 @@ pub struct Backup {
     /// The volume claim for the archive [default: that of the schedule or the last backup]. Outside Kubernetes: a directory
     #[arg(long, value_name = "CLAIM|DIR")]
     to: Option<String>,
-    /// The name of the backup [default: made from the time]
+    /// The name of the backup [default: derived from the current time]
     #[arg(long)]
     name: Option<String>,
     #[command(flatten)]
@@ -34,12 +34,12 @@ pub struct Backup {
 
 #[derive(Args)]
 pub struct Restore {
-    /// A ZkBackup. Outside Kubernetes: an archive file, with --data-dir for an empty directory
+    /// The ZkBackup to restore. Outside Kubernetes: an archive file, with --data-dir for an empty directory
     backup: String,
     /// The name of the new ZkEnsemble. It gets the spec of the ensemble that was backed up
     #[arg(long, value_name = "NAME")]
     to: Option<String>,
-    /// The number of its members
+    /// The number of members of the new ensemble
     #[arg(long, value_name = "N", requires = "to")]
     replicas: Option<u32>,
     /// The size of each volume, for example 10Gi. Required if the old ensemble is deleted

@@ -22,9 +22,10 @@ use crate::output::{self, Format, PLAIN, cell, counted, paragraphs, table};
 use crate::reach::Target;
 use crate::reach::member::{Member, needs_socket};
 
-/// The operator forwards a request within a second, unless it restarts.
+/// Time limit for the operator to forward a request. It needs a second, unless it is restarting.
 const OPERATOR_LIMIT: Duration = Duration::from_secs(90);
-/// After scaling from three to five members, only two of five clients reconnect to a new member.
+/// Connections that may be closed for each one that must move. After scaling from three to five members, only two of
+/// five clients reconnect to a new member.
 const ATTEMPTS_PER_MOVE: u64 = 3;
 
 #[derive(Args)]
@@ -34,7 +35,7 @@ pub struct Balance {
     /// Close at most this many connections at a time
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     batch: u32,
-    /// The time for these clients to connect again
+    /// The pause after each batch, in which its clients reconnect
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = duration)]
     interval: Duration,
     /// Only show how many connections would have to move
@@ -42,7 +43,7 @@ pub struct Balance {
     dry_run: bool,
 }
 
-/// The connections of each member.
+/// The number of connections of each member.
 type Counts = BTreeMap<String, u64>;
 
 pub async fn run(target: &Target<'_>, asked: &Balance, format: Format) -> Result<()> {

@@ -1,4 +1,4 @@
-//! `move-leader`.
+//! `move-leader`: transfers leadership to another voter.
 
 use std::ops::ControlFlow::{Break, Continue};
 use std::time::Duration;
@@ -25,7 +25,7 @@ pub struct Move {
     /// The new leader, as zke status names it [default: a follower that is in sync]
     #[arg(long, value_name = "MEMBER")]
     to: Option<String>,
-    /// How long to wait. The request is withdrawn after that
+    /// How long to wait. The request is withdrawn after a timeout
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = duration)]
     timeout: Duration,
 }
@@ -67,7 +67,7 @@ impl Move {
             if now.leader.as_ref() == Some(&to) {
                 return Ok(Break(()));
             }
-            // Repeated in each round, because an election invalidates the request.
+            // Repeat the request in each round, because an election invalidates the request.
             let request = MoveLeader { to: to.clone(), term: now.term.ok_or_else(no_leader)? };
             managed.annotate(MoveLeader::ANNOTATION, Some(&request.to_string())).await?;
             Ok(Continue(format!("waiting for the operator to move the leader to {to}")))
@@ -123,7 +123,7 @@ impl Move {
         until(&output::progress("moving", None), self.timeout, poll).await
     }
 
-    /// Chooses among the healthy voters, each with a measure of its lag.
+    /// Chooses the new leader. `voters` has the lag and the name of each healthy voter.
     fn choose(&self, leader: &str, mut voters: Vec<(u64, &str)>) -> Result<String> {
         voters.sort_unstable();
         let followers: Vec<_> =

@@ -21,7 +21,7 @@ const WARNING: &str = "Nothing was changed. A recovery ends all sessions, and lo
 pub struct Recover {
     #[command(flatten)]
     pub named: EnsembleName,
-    /// Change nothing. Required: this command only prints the step that recovers
+    /// Change nothing. Required: this command only prints how to start the recovery
     #[arg(long, required = true)]
     dry_run: bool,
     /// Outside Kubernetes: the dataLogDir of the stopped server in --data-dir, if it has one

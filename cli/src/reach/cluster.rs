@@ -1,4 +1,4 @@
-//! The API server of Kubernetes, with the rights of the kubeconfig.
+//! Access to the API server of Kubernetes, with the rights of the kubeconfig.
 //!
 //! Objects are plain JSON here, so that fields of a newer operator survive a copy.
 
@@ -120,7 +120,7 @@ impl Cluster {
         let forwarded =
             within(self.request_timeout, async { pods.portforward(pod, &ports).await.map_err(refusal) });
         match forwarded.await {
-            // Callers retry if a member is unavailable, which it is while its pod is being replaced.
+            // A pod is missing during its replacement. Report it as unavailable, so that callers retry.
             Err(error) if Exit::of(&error) == Exit::NotFound => {
                 Err(Exit::Unavailable.because("its pod does not run"))
             }
@@ -194,7 +194,7 @@ pub fn name_of(object: &Value) -> &str {
     object["metadata"]["name"].as_str().unwrap_or_default()
 }
 
-/// Whether the operator has reported on the present spec of a custom resource.
+/// Whether the operator has reported on the current spec of a custom resource.
 pub fn is_observed(object: &Value) -> bool {
     object["status"]["observedGeneration"] == object["metadata"]["generation"]
 }

@@ -46,7 +46,7 @@ pub struct Login {
     /// Your certificate, as PEM
     #[arg(long, global = true, value_name = "FILE")]
     cert: Option<PathBuf>,
-    /// Its key, as PEM [default: in the file of --cert]
+    /// The private key of your certificate, as PEM [default: in the file of --cert]
     #[arg(long, global = true, value_name = "FILE")]
     key: Option<PathBuf>,
     /// The name in the server's certificate [default: the host, or the client Service]

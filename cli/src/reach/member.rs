@@ -19,14 +19,14 @@ use super::login::Tls;
 use super::{CLIENT_PORT, HTTP_PORT, SECURE_CLIENT_PORT, within, words};
 use crate::exit::Exit;
 
-/// Enough for the list of 400,000 sessions.
+/// Maximum size of an answer: enough for a list of 400,000 sessions.
 const ANSWER_MAX_BYTES: usize = 64 << 20;
 
 pub trait Stream: AsyncRead + AsyncWrite + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Unpin> Stream for S {}
 
 pub struct Member {
-    /// The pod, the address or the data directory.
+    /// The member's name in the output: its pod, address or data directory.
     pub name: String,
     pub route: Route,
     pub request_timeout: Duration,

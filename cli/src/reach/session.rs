@@ -66,7 +66,7 @@ impl Session {
     async fn begin(member: &Member, tls: Option<&Tls>) -> Result<Self> {
         let mut session = Self {
             stream: member.dial(tls).await?,
-            // One extra request, so that the session can be closed during a batch.
+            // Allow one extra pending request, so that the session can be closed during a batch.
             conversation: Conversation::begin(&new_session(TIMEOUT_MS), BATCH + 1),
             request_timeout: member.request_timeout,
             ping_interval: Duration::ZERO,
@@ -157,7 +157,7 @@ impl Session {
     }
 
     pub async fn close(mut self) {
-        // The session expires by itself if this fails.
+        // The session expires by itself if the close request fails.
         let _ = self.call(Request::Close).await;
     }
 

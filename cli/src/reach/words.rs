@@ -16,7 +16,7 @@ pub fn summary(address: &str, srvr: &str) -> Result<Summary> {
             .because("no answer to srvr: check the port, --tls, and the limit maxClientCnxns"));
     }
     let version = field(srvr, "Zookeeper version:").unwrap_or_default();
-    // ZooKeeper appends the id of its commit.
+    // ZooKeeper appends a commit id to its version.
     let end: &[char] = if version.contains("zkd") { &[','] } else { &[',', '-'] };
     let serving = !["", "read-only"].contains(&role);
     Ok(Summary {
@@ -74,7 +74,7 @@ pub async fn load(member: &Member) -> Result<Load> {
     };
     let received = |srvr| number(srvr, "Received:").unwrap_or(0);
     Ok(Load {
-        // The second `srvr` is counted too.
+        // The server also counts our second `srvr` as a request.
         requests: rate(received(&after).saturating_sub(1), received(&before)),
         latency_ms: field(&after, "Latency min/avg/max:").and_then(|all| all.split('/').nth(1)?.parse().ok()),
         queued: number(&after, "Outstanding:").unwrap_or(0),

@@ -1,4 +1,4 @@
-//! The file of `export` and `import`. People may write it by hand.
+//! The file format of `export` and `import`. People may write it by hand.
 
 use anyhow::{Context as _, Result, bail};
 use base64::Engine as _;
@@ -46,8 +46,8 @@ impl Document {
         if bytes.trim_ascii_start().starts_with(b"{") {
             return Ok(serde_json::from_slice(bytes)?);
         }
-        // The default counts refuse the export of a large tree. The size of the file bounds them, and the parser has a
-        // separate limit for the events that aliases repeat.
+        // The parser's default limits would refuse a large tree. The file size bounds these counts, and the parser has
+        // a separate limit for the events that aliases repeat.
         let budget = serde_saphyr::budget! {
             max_events: usize::MAX,
             max_nodes: usize::MAX,
@@ -55,7 +55,7 @@ impl Document {
             max_anchors: usize::MAX,
             max_merge_keys: usize::MAX,
             enforce_alias_anchor_ratio: false,
-            // An escape such as \L is shorter than its character.
+            // An escape such as \L has fewer bytes than the character that it stands for.
             max_total_scalar_bytes: bytes.len().saturating_mul(2).saturating_add(ALIAS_BYTES_MAX),
         };
         Ok(serde_saphyr::from_slice_with_options(bytes, serde_saphyr::options! { budget: budget })?)

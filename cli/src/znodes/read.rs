@@ -22,7 +22,7 @@ pub struct Ls {
     /// Also show size, children, time of the last change, and owner
     #[arg(short, long)]
     long: bool,
-    /// List the paths of all znodes below it
+    /// List the paths of all descendants of the znode
     #[arg(short = 'R', short_alias = 'r', long)]
     recursive: bool,
 }
@@ -32,7 +32,7 @@ pub struct Tree {
     /// The znode
     #[arg(default_value = "/", value_parser = path)]
     path: String,
-    /// Show only this many levels below it
+    /// Show only this many levels below the znode
     #[arg(short, long, value_name = "N")]
     depth: Option<usize>,
 }
@@ -44,7 +44,7 @@ pub struct Du {
     /// Show this many subtrees
     #[arg(long, value_name = "N", default_value_t = 20)]
     limit: usize,
-    /// Compare the bytes of paths and data, or the number of znodes
+    /// Sort by the bytes of paths and data, or by the number of znodes
     #[arg(long, default_value = "bytes")]
     sort: Measure,
 }
@@ -197,7 +197,7 @@ impl Du {
 
 /// Returns the sums of all subtrees down to `depth_max`.
 fn usages(found: &[VisitedNode], depth_max: usize) -> Vec<Usage<'_>> {
-    // For each depth: the bytes and nodes of the subtrees whose parent comes next.
+    // For each depth: the bytes and nodes of the subtrees whose parent has not been visited yet.
     let mut sums: Vec<(u64, u64)> = Vec::new();
     let mut usages = Vec::new();
     for VisitedNode { path, depth, stat } in found.iter().rev() {

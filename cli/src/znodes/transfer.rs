@@ -1,4 +1,4 @@
-//! `export`, `import`, and `cp`, which is both.
+//! `export`, `import` and `cp`. A copy is an export followed by an import.
 //!
 //! An export is complete or fails. An import checks the whole document, and looks for existing nodes, before its first
 //! write. A new node is never open to anybody except the caller and the identities in its ACL.
@@ -54,7 +54,7 @@ pub struct Cp {
     /// The path of the copy
     #[arg(value_parser = path_to_change)]
     to: String,
-    /// Also copy everything below it
+    /// Also copy all descendants of the znode
     #[arg(short, short_alias = 'R', long)]
     recursive: bool,
     #[command(flatten)]
@@ -63,7 +63,7 @@ pub struct Cp {
 
 #[derive(Args)]
 struct Rules {
-    /// Replace the data and ACLs of znodes that exist. Without it, nothing is written if one exists
+    /// Replace the data and ACLs of znodes that exist. Otherwise nothing is written if any of them exists
     #[arg(long)]
     overwrite: bool,
     /// Ignore the ACLs of the source: new znodes are open to everybody
@@ -117,7 +117,7 @@ impl Export {
 
     fn node(&self, path: String, data: Option<Bytes>, acl: &[Acl]) -> Result<Node> {
         let acl = if self.no_acl { &[] } else { acl };
-        // Servers replace digests with x for clients without the right `a`. Nobody could use a copy of such an entry.
+        // Servers replace digests with x for clients without ADMIN permission. A copy of such an entry is useless.
         if acl.iter().any(|entry| entry.id.scheme == "digest" && entry.id.id.ends_with(":x")) {
             return Err(Exit::Denied.because(format!(
                 "cannot read the whole ACL of {path}: log in as its owner, or use --no-acl"

@@ -9,9 +9,9 @@ use crate::reach::session::{BATCH, Session, refused};
 
 pub struct VisitedNode {
     pub path: String,
-    /// 0 for the root of the subtree.
+    /// The depth below the root of the subtree, which has depth 0.
     pub depth: usize,
-    /// `None` if an ACL hides the node. Its children are unknown then.
+    /// The stat; `None` if an ACL hides the node, and with it its children.
     pub stat: Option<Stat>,
 }
 

@@ -21,10 +21,10 @@ pub struct Watch {
     /// The znode. It does not have to exist yet
     #[arg(value_parser = path)]
     path: String,
-    /// Also watch everything below it
+    /// Also watch all descendants of the znode
     #[arg(short, short_alias = 'R', long)]
     recursive: bool,
-    /// End after this many changes
+    /// Exit after this many changes
     #[arg(long, value_name = "N")]
     count: Option<u64>,
 }
@@ -40,7 +40,7 @@ impl Watch {
 
     async fn begin(&self, target: &Target<'_>) -> Result<Session> {
         let (mut session, what) = (Session::open(target).await?, format!("watch {}", self.path));
-        // The server would accept the watch, and never send an event.
+        // Check the ACL first: the server accepts a watch on an unreadable node, but never sends an event.
         if session.call(Request::Exists { path: self.path.clone(), watch: false }).await?
             == Err(ErrorCode::NoAuth)
         {
@@ -79,7 +79,7 @@ impl Watch {
 
 fn print(format: Format, event: &str, path: &str, zxid: Option<Zxid>) -> Result<()> {
     let time = format!("{:.3}", Timestamp::now());
-    // ZooKeeper before 3.9 sends -1.
+    // ZooKeeper before 3.9 sends -1 as the zxid of an event.
     let zxid = zxid.filter(|zxid| zxid.0 >= 0).map(|zxid| zxid.to_string());
     let line = || format!("{time}  {event:<19}  {}\n", paint(PLAIN, path));
     format.print_next(&json!({"time": time, "event": event, "path": path, "zxid": zxid}), line)

@@ -23,7 +23,7 @@ pub struct Set {
     /// The znode
     #[arg(value_parser = path_to_change)]
     path: String,
-    /// Its new data
+    /// The new data of the znode
     #[arg(required_unless_present = "file", allow_negative_numbers = true)]
     data: Option<String>,
     /// Read the data from this file, or from standard input with -
@@ -45,13 +45,13 @@ pub struct Rm {
     /// The znode
     #[arg(value_parser = path_to_change)]
     path: String,
-    /// Also delete everything below it
+    /// Also delete all descendants of the znode
     #[arg(short, short_alias = 'R', long)]
     recursive: bool,
-    /// Succeed if it does not exist
+    /// Succeed if the znode does not exist
     #[arg(short, long)]
     force: bool,
-    /// Delete only if it has this version
+    /// Delete only if the znode has this version
     #[arg(long, value_name = "N", conflicts_with = "recursive")]
     if_version: Option<i32>,
     /// Only count the znodes
@@ -208,7 +208,7 @@ pub async fn write_all(
 pub async fn create_parents(session: &mut Session, path: &str) -> Result<()> {
     for (end, _) in path.match_indices('/').skip(1) {
         let parent = &path[..end];
-        // A create would need the right to create, even if the node exists.
+        // Check with `exists` first: `create` needs the CREATE permission even if the node exists.
         if session.call(Request::Exists { path: parent.to_owned(), watch: false }).await?
             == Err(ErrorCode::NoNode)
             && let Err(code) = session.call(create(parent, Some(Bytes::new()), Vec::new())).await?

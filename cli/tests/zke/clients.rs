@@ -63,7 +63,7 @@ pub fn reading(
 /// Tests `top`, `balance` and `sessions` with clients of the first server. Returns the id of a session that has expired.
 pub fn observe_and_balance(shell: &Shell, servers: &[SocketAddr]) -> Result<String> {
     let mut clients: Vec<_> = (0..12).map(|_| Client::connect(servers[0], 40_000)).collect();
-    // The oldest connection, which would be closed first.
+    // Give an ephemeral node to the oldest connection, which `balance` would otherwise close first.
     ensure!(clients[0].raw.call(raw::create("/owned", "", 1)).is_ok());
     let owner = clients[0].id();
     reading(&mut clients, &servers[1..], || {

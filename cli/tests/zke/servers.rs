@@ -1,4 +1,4 @@
-//! Servers from a `zoo.cfg`.
+//! Tests `zke` with servers that are configured by a `zoo.cfg`.
 
 use std::env;
 
@@ -40,7 +40,7 @@ fn each_command_works_with_the_servers_of_a_zoo_cfg() -> Result<()> {
     remote.expect("zke hibernate", &["service manager", "[exit 2]"])?;
     remote.expect("zke console --no-browser --port 9", &["http://127.0.0.1:9/console"])?;
     let next = (servers.leader()? + 1) % 3 + 1;
-    // Repeated, because a busy machine may cause another election.
+    // The move is retried, because a busy machine may cause another election.
     let moved = format!("zke move-leader --to server.{next} {} && zke status", dirs.join(" "));
     remote.eventually(&moved, &[&format!("server.{next}  leader")])?;
     let _watch = remote.start("later", "watch /app")?;

@@ -5,7 +5,7 @@ use zke_wire::{Acl, Id, perms};
 use crate::problem::Problem;
 use crate::text;
 
-/// The letter of a permission is the first one of its name.
+/// The permissions with their names. The first letter of a name is its abbreviation.
 const PERMISSIONS: [(i32, &str); 5] = [
     (perms::CREATE, "create"),
     (perms::DELETE, "delete"),

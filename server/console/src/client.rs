@@ -16,15 +16,15 @@ use crate::context::RequestContext;
 use crate::problem::Problem;
 use crate::text;
 
-/// The limit for each answer, and the timeout of the session. An election takes much less.
+/// The time limit for each answer, and the timeout of the session. An election takes much less.
 const TIMEOUT_MS: u16 = 10_000;
 const PIPE_BYTES: usize = 64 << 10;
-/// The longest reply is the one to a `multi` of deletes, with 13 bytes for each delete.
+/// Maximum size of a reply. The longest reply answers a `multi` of deletes, with 13 bytes for each delete.
 const REPLY_MAX_BYTES: usize = 1 << 20;
 
 pub async fn send(context: &RequestContext, request: Request) -> Result<(), Problem> {
     let max_bytes = context.console.clients.options.max_message_len;
-    // The server would close the connection without an explanation.
+    // Check the length here, because the server would close the connection without an explanation.
     if context.console.clients.frames.next(&mut encode(&request)).is_err() {
         let limit = text::size(max_bytes);
         return Err(Problem::Invalid(format!("The request is longer than {limit} (jute.maxbuffer).")));
@@ -63,7 +63,7 @@ impl Client {
         }
         let response = self.call(request).await;
         if response != Err(Problem::NoAnswer) {
-            // A session that is not closed expires.
+            // The session expires by itself if the close request fails.
             let _ = self.call(&Request::Close).await;
         }
         let Response::Multi { results } = response? else { return Ok(()) };

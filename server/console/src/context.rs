@@ -26,7 +26,7 @@ use crate::{Console, Mode, gate};
 
 /// The pause after a page, as a multiple of its render time. A flood of requests gets at most a quarter of one core.
 const PAUSE_FACTOR: u32 = 3;
-/// A page that was slow because the machine is busy must not delay the next one for seconds.
+/// The longest pause after a page. On a busy machine, one slow page must not delay the next one for seconds.
 const PAUSE_MAX: Duration = Duration::from_millis(300);
 /// The longest time that a request waits for its turn.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -6,7 +6,7 @@ use serde::de::IgnoredAny;
 
 use crate::problem::Problem;
 
-/// The most text that is shown, so that a browser renders it quickly. The download has all data.
+/// Maximum size of the text that is shown, so that a browser renders it quickly. The download has all data.
 const TEXT_MAX_BYTES: usize = 64 << 10;
 const HEX_MAX_BYTES: usize = 8 << 10;
 const HEX_LINE_BYTES: usize = 16;
@@ -23,7 +23,7 @@ pub enum Format {
 }
 
 impl Format {
-    /// The value in a query, and the label.
+    /// Returns the format's name in a URL query, and its label on the page.
     pub fn names(self) -> (&'static str, &'static str) {
         match self {
             Self::Json => ("json", "JSON"),

@@ -1,4 +1,4 @@
-//! The figures of the last ten minutes, so that charts show what happened before somebody opened them.
+//! The figures of the last ten minutes, so that charts also show the time before the page was opened.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -94,7 +94,7 @@ fn header(context: &RequestContext, member: &str) -> Markup {
     }
 }
 
-/// The address of the login, which then returns to the current page.
+/// Returns the URL of the login page, which redirects back to the current page.
 pub fn login_url(context: &RequestContext) -> String {
     url("login", &[("next", &context.uri.to_string())])
 }

@@ -40,7 +40,7 @@ use zke_front::clients::Clients;
 use history::{History, Sample};
 use logins::Logins;
 
-/// The longest login form, which contains the address of the next page.
+/// Maximum size of a login form, which contains the address of the next page.
 const LOGIN_MAX_BYTES: usize = 64 << 10;
 const OFF: &str = "The console is switched off. To use it, set zke.console=read in zoo.cfg, or server.console: Read in \
                    the ZkEnsemble.\n";
@@ -56,7 +56,7 @@ pub enum Mode {
 
 pub struct Settings {
     pub mode: Mode,
-    /// `namespace/name` under the operator.
+    /// The `namespace/name` of the ZkEnsemble, if the operator manages this member.
     pub ensemble: Option<String>,
     /// The IP address of the HTTP port, if it has only one. Local connections to the port have this source address.
     pub address: Option<IpAddr>,
@@ -69,7 +69,7 @@ pub struct Console {
     settings: Settings,
     logins: Mutex<Logins>,
     history: Mutex<History>,
-    /// One permit: pages are rendered one after the other.
+    /// A semaphore with one permit, so that pages are rendered one at a time.
     turn: Arc<Semaphore>,
 }
 

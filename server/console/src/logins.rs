@@ -1,6 +1,6 @@
 //! The logins of this process, each with the random token that its browser has in a cookie.
 //!
-//! They contain credentials, not identities: a password that was changed on the server stops working at the next page.
+//! Logins contain credentials, not identities: a password changed on the server stops working at the next page.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use zke_front::login::Login;
 
 /// Maximum number of logins, far above normal use. One more login evicts the oldest.
 const LOGINS_MAX: usize = 256;
-/// A working day.
+/// The lifetime of a login: one working day.
 const LIFETIME: Duration = Duration::from_secs(8 * 3_600);
 
 /// The active logins, oldest first.

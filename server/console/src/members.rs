@@ -58,7 +58,7 @@ impl Health {
         }
     }
 
-    /// The CSS class and the name.
+    /// Returns the CSS class and the label of this state.
     pub fn class_and_label(self) -> (&'static str, &'static str) {
         match self {
             Self::InSync => ("good", "in sync"),

@@ -14,7 +14,7 @@ pub enum Problem {
     Refused(ErrorCode),
     /// Wrong input, explained in whole sentences.
     Invalid(String),
-    /// The reason, in lower case.
+    /// A failed login, with the reason in lower case.
     LoginFailed(String),
     LoginNeeded,
     SuperUserNeeded,

@@ -24,7 +24,7 @@ pub struct Walk<'a> {
     pending: Vec<(String, String)>,
     position: String,
     work_left: usize,
-    /// Whether a path was too long.
+    /// Whether a node was skipped because its path is too long.
     pub has_skipped: bool,
 }
 
@@ -51,7 +51,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// The last path that is done. It ends with a slash if the nodes below it are done too.
+    /// Returns the last visited path. It ends with a slash if its subtree is finished too.
     pub fn position(&self) -> &str {
         &self.position
     }

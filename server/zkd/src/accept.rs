@@ -271,8 +271,8 @@ mod tests {
         unreachable!("only the type is needed")
     }
 
-    /// Each client needs this memory, half a KiB for its [`Connection`](zke_front::connection::Connection), and the
-    /// memory of the runtime, the socket and the replicated session.
+    /// Besides its task, each client needs half a KiB for its [`Connection`](zke_front::connection::Connection), and
+    /// memory for the runtime, the socket and the replicated session.
     #[test]
     fn a_silent_client_needs_less_than_a_kibibyte_for_its_task() {
         let size = size_of_future(|| serve(any(), any(), any(), PortProtocol::Plain, any()));

@@ -33,7 +33,7 @@ pub struct Access {
     files: FollowedFiles<Contents>,
 }
 
-/// An error in the files. The server then does not start, or keeps its previous users.
+/// An error in the files with certificates or users. The server then does not start, or keeps its previous users.
 #[derive(Debug, thiserror::Error)]
 pub enum AccessError {
     #[error("cannot read {}", path.display())]
@@ -53,7 +53,7 @@ pub enum AccessError {
 }
 
 impl Access {
-    /// Reads the files.
+    /// Reads the files with certificates, users and super digests.
     ///
     /// # Errors
     /// [`AccessError`], which names the file.
@@ -81,10 +81,10 @@ impl Access {
         }
     }
 
-    /// Reads the files again.
+    /// Reloads the certificates, users and super digests.
     pub fn reload(&self) {
-        // The revision of the users also covers the certificates. So read the users before the certificates, and apply
-        // them afterwards.
+        // The revision of the users also covers the certificates. So the order is: read the users, reload the
+        // certificates, apply the users.
         let contents = Contents::read(&self.security);
         if let Some(tls) = &self.tls {
             tls.reload();

@@ -32,18 +32,18 @@ use crate::config::Listen;
 use crate::listener;
 use crate::start::{self, Membership};
 
-/// Simultaneous calls on one connection. The operator makes one call after the other.
+/// Maximum number of simultaneous calls on one connection. The operator makes one call at a time.
 const STREAMS_MAX: u32 = 16;
 
 /// The disk that the API manages.
 #[derive(Clone)]
 pub(crate) enum Disk {
     Open(Front),
-    /// The message of the error, with file and offset.
+    /// A corrupt disk, with the error message that names the file and the offset.
     Corrupt(String),
 }
 
-/// Serves until it fails or is dropped.
+/// Serves the admin API until an error occurs or the future is dropped.
 pub(crate) async fn serve(
     disk: Disk,
     members: Membership,
@@ -85,7 +85,7 @@ pub(crate) async fn serve(
 struct Service {
     disk: Disk,
     config_hash: String,
-    /// `None` on the unix socket.
+    /// The TLS credentials of this member; `None` on the unix socket.
     credentials: Option<Arc<Credentials>>,
     data_dir: PathBuf,
     resets: mpsc::Sender<Reset>,
@@ -108,7 +108,7 @@ impl Service {
         Err(Status::permission_denied(format!("{caller} may not call {method:?} in ensemble {asked}")))
     }
 
-    /// Returns the ensemble, if the caller is allowed to use `method`.
+    /// Returns the member, if the caller is allowed to use `method`.
     fn member<T>(&self, request: &Request<T>, method: Method) -> Result<&MemberHandle, Status> {
         Ok(&self.front(request, method)?.daemon.clients.member)
     }
@@ -182,8 +182,8 @@ impl Service {
     }
 }
 
-/// Returns the state of the disk. If a member crashed after the call to begin an ensemble but before it began one, its
-/// disk counts as blank, so that the call is repeated.
+/// Returns the state of the disk. If a member crashed before it completed the call that creates an ensemble, its disk
+/// counts as blank, so that the call is repeated.
 fn disk_state(status: &MemberStatus) -> api::DiskState {
     let named = status.members.contains_key(&status.identity.member);
     match status.identity.state {

@@ -33,7 +33,7 @@ pub use folder::Folder;
 pub(crate) use recover::finish_recovery;
 pub use report::{Artifact, Failure, Reason, Report};
 
-/// What `zkd` does besides serving.
+/// The one-shot commands of `zkd`.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Command {
     /// Write the data of an ensemble to an archive
@@ -58,7 +58,7 @@ pub enum Command {
     Status(config::Arguments),
 }
 
-/// Where the outcome is written to, besides stderr.
+/// The destination of a command's report, besides stderr.
 #[derive(Debug, Clone, Args)]
 pub struct ReportTo {
     /// Write the result to this file, as one JSON object of at most 4000 bytes
@@ -76,7 +76,7 @@ pub struct Verify {
     /// Check whether zkd import accepts these directories: the dataDir of a stopped ZooKeeper server, and its dataLogDir if it has one
     #[arg(long, value_name = "DIR[,LOGDIR]", conflicts_with = "file")]
     from: Option<import::Source>,
-    /// Accept that files are damaged and that their newest intact state ends with this transaction
+    /// Accept damaged files, if their newest intact state ends with this transaction
     #[arg(long, value_name = "ZXID", require_equals = true, requires = "from", value_parser = import::parse_zxid)]
     accept_loss: Option<Zxid>,
     #[command(flatten)]
@@ -117,7 +117,7 @@ pub fn run(command: Command) -> ExitCode {
 fn run_inspect(inspect: &inspect::Inspect) -> ExitCode {
     let mut out = BufWriter::new(io::stdout().lock());
     let inspected = inspect.run(&mut out);
-    // A reader that stopped early, such as head, is no error.
+    // A reader that stopped early, such as head, is not an error.
     let _ = out.flush();
     match inspected {
         Ok(()) => ExitCode::SUCCESS,
@@ -135,7 +135,7 @@ fn run_inspect(inspect: &inspect::Inspect) -> ExitCode {
 fn check(file: &Path) -> ExitCode {
     match config::check(file) {
         Ok(report) => {
-            // A reader that stopped early, such as head, is no error.
+            // A reader that stopped early, such as head, is not an error.
             let _ = write!(io::stdout(), "{report}");
             if report.starts { ExitCode::SUCCESS } else { ExitCode::FAILURE }
         }

@@ -69,7 +69,7 @@ pub struct Config {
     pub reconfig_enabled: bool,
     /// `standaloneEnabled`: whether reconfig refuses to reduce the ensemble to a single voter.
     pub standalone_enabled: bool,
-    /// `audit.enable`.
+    /// `audit.enable`: whether the audit log is written.
     pub audit: bool,
     pub four_letter_words: Whitelist,
     /// `zke.logFilter`: replaces `RUST_LOG`.
@@ -91,8 +91,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// The settings that this server writes into entries while it leads. Under the operator, clients cannot change the
-    /// ensemble.
+    /// Returns the settings that this server writes into log entries while it leads. Under the operator, clients
+    /// cannot change the ensemble.
     pub fn replicated(&self) -> zke_tree::Settings {
         zke_tree::Settings {
             enforce_quota: self.enforce_quota,
@@ -112,7 +112,7 @@ pub enum Ensemble {
         my_id: ServerId,
         servers: Vec<Server>,
         listening: PeerListenConfig,
-        /// `None` if connections between servers are not encrypted.
+        /// The TLS settings; `None` if connections between servers are not encrypted.
         tls: Option<Box<QuorumTls>>,
     },
     /// The members that our operator announces over the admin port.
@@ -152,7 +152,7 @@ pub enum BindRetry {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Loaded {
     pub config: Config,
-    /// One sentence each, with file and line. They are logged after logging is set up.
+    /// The warnings, each one sentence with file and line. They are logged after logging is set up.
     pub warnings: Vec<String>,
 }
 
@@ -167,7 +167,7 @@ pub enum ConfigError {
     Read { path: PathBuf, source: std::io::Error },
     #[error("cannot read {}: write the N of this server's own server.N line into it", path.display())]
     ReadMyId { path: PathBuf, source: std::io::Error },
-    /// A line of a file or a property of the command line.
+    /// An invalid or unsupported line of a file or property of the command line.
     #[error("{origin}: {problem}")]
     Refused { origin: Origin, problem: String },
     #[error("{}: {key} is missing: {advice}", file.display())]

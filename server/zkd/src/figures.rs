@@ -80,7 +80,7 @@ pub fn all(view: &ServerView, stats: &Stats, version: &str) -> Vec<Figure> {
     figures.0
 }
 
-/// A figure with one value for each top node.
+/// A figure with one value for each top-level node.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ByNamespace {
     pub name: &'static str,
@@ -88,7 +88,7 @@ pub struct ByNamespace {
     pub values: Vec<(Box<str>, Value)>,
 }
 
-/// The figures that ZooKeeper has for each top node. They contain the names of nodes, so they are only for callers that
+/// Returns ZooKeeper's figures for each top-level node. They contain node names, so they are only for callers that
 /// may use the four-letter word `mntr`.
 pub fn by_namespace(stats: &Stats) -> [ByNamespace; 3] {
     let counter = |counter: &Counter| Value::Counter(counter.get());

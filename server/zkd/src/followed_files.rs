@@ -9,14 +9,14 @@ use parking_lot::Mutex;
 
 /// The contents `C` of some files at their last read.
 pub struct FollowedFiles<C> {
-    /// A plural for log messages, such as `users`.
+    /// The name of the contents in log messages: a plural, such as `users`.
     name: &'static str,
     /// The contents at the last read, valid or not; `None` if the files could not be read.
     last_read: Mutex<Option<C>>,
 }
 
 impl<C: PartialEq> FollowedFiles<C> {
-    /// Begins with contents that are already in use.
+    /// Starts to track files whose `contents` are already in use.
     pub fn new(name: &'static str, contents: C) -> Self {
         Self { name, last_read: Mutex::new(Some(contents)) }
     }

@@ -188,7 +188,7 @@ impl Whitelist {
     }
 }
 
-/// `srvr` alone, as in ZooKeeper.
+/// The default whitelist has only `srvr`, as in ZooKeeper.
 impl Default for Whitelist {
     fn default() -> Self {
         Self::Words(vec!["srvr".to_owned()])

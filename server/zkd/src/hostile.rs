@@ -1,4 +1,4 @@
-//! Runs the code for files and requests on malformed input.
+//! Feeds malformed input to the code that parses files and handles requests.
 //!
 //! Built only for tests and for `fuzz/`. Tests run these functions for seconds, and a fuzzer for hours. A function
 //! panics if it finds a bug.

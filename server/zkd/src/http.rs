@@ -24,7 +24,7 @@ use crate::daemon::Daemon;
 use crate::figures::{self, ByNamespace};
 use crate::{listener, view};
 
-/// Limit for locking the state. A thread that holds the lock for longer is stuck: a batch takes about a millisecond.
+/// Time limit for locking the state. A thread that holds the lock for longer is stuck: a batch takes about 1 ms.
 const LIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves on the configured addresses until `stop` is cancelled.
@@ -41,7 +41,7 @@ pub async fn run(daemon: Arc<Daemon>, stop: CancellationToken) {
 /// Returns the routes of probes, metrics and admin commands.
 pub fn admin(daemon: Arc<Daemon>) -> Router {
     let router: Router<Arc<Daemon>> = Router::new()
-        // The default health check of HAProxy.
+        // HAProxy's default health check sends `OPTIONS /`.
         .route("/", options(|| async { StatusCode::OK }))
         .route("/livez", get(livez))
         .route("/readyz", get(readyz))
@@ -120,8 +120,8 @@ async fn metrics_text(State(daemon): State<Arc<Daemon>>) -> Answer {
     }
 }
 
-/// Returns the figures for each top node, but only if the four-letter word `mntr` is allowed, because HTTP callers are
-/// anonymous.
+/// Returns the figures for each top-level node, but only if the four-letter word `mntr` is allowed, because HTTP
+/// callers are anonymous.
 fn by_namespace(daemon: &Daemon) -> Vec<ByNamespace> {
     let is_allowed = daemon.allows_word("mntr");
     if is_allowed { figures::by_namespace(&daemon.clients.stats).into() } else { Vec::new() }

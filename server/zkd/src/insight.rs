@@ -18,7 +18,7 @@ use crate::daemon::Daemon;
 use crate::view::recent::Recent;
 use crate::view::{self, millis};
 
-/// Callers within this time share one measurement, which bounds the work that a flood of queries causes.
+/// The time for which callers share one measurement. Sharing bounds the work that a flood of queries causes.
 const SHARED_FOR: Duration = Duration::from_millis(100);
 /// Time limit for confirming leadership, which never succeeds without a majority.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);

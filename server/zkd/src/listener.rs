@@ -20,7 +20,7 @@ use crate::config::Listen;
 use crate::daemon::Daemon;
 use crate::workers::Workers;
 
-/// Connections that the kernel queues while we are busy: all clients of a failed member connect at once.
+/// The length of the kernel's accept queue. It is large because all clients of a failed member connect at once.
 const BACKLOG: i32 = 4_096;
 /// The kernel's send buffer for one client; the kernel allocates twice this size. Enough for 100 MB/s within a
 /// data centre, and for 2 MB/s with a delay of 50 ms.
@@ -62,7 +62,7 @@ pub(crate) fn preferred(found: impl Iterator<Item = SocketAddr>) -> Option<Socke
 /// Binds a socket for clients to exactly this address.
 ///
 /// # Errors
-/// A system error.
+/// The system's error, for example if the port is in use.
 pub fn bind_address(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     // A restarted server can bind its port again, although connections of the previous process still linger.
@@ -173,12 +173,12 @@ fn admit(
             return daemon.clients.refusal_log.log(Some(peer.ip()), &reason);
         }
     };
-    // Replies are small and clients wait for them.
+    // Send replies without delay, because they are small and clients wait for them.
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%peer, %error, "cannot set TCP_NODELAY");
     }
-    // Otherwise the system buffers up to 4 MiB for each client that does not read, and we notice a slow client only
-    // after that.
+    // Limit the send buffer. By default the kernel buffers up to 4 MiB for each client that does not read, which
+    // delays the detection of slow clients.
     if let Err(error) = SockRef::from(&stream).set_send_buffer_size(SEND_BUFFER_BYTES) {
         tracing::debug!(%peer, %error, "cannot set SO_SNDBUF");
     }

@@ -22,7 +22,7 @@ use crate::view::ServerView;
 /// Returns the figures in Prometheus' text format.
 ///
 /// # Errors
-/// If two of them have the same name. A test checks that they do not.
+/// If two metrics have the same name. A test checks that they do not.
 pub fn text(
     daemon: &Daemon,
     view: &ServerView,
@@ -52,7 +52,7 @@ impl Families {
         }
     }
 
-    /// Adds one metric for each top node, with the node's name in the label of ZooKeeper's provider.
+    /// Adds one metric for each top-level node, with the node's name in the label of ZooKeeper's provider.
     fn by_namespace(&mut self, ByNamespace { name, help, values }: &ByNamespace) {
         let labelled = values.iter().filter_map(|(namespace, value)| {
             let (kind, mut metric) = metric(value)?;

@@ -102,7 +102,7 @@ mod tests {
         let port = taken.local_addr().unwrap().port();
         for (listen, expected) in [
             (listen("no-such-name.invalid", 2888), true),
-            // Reserved for documentation, so no machine has it.
+            // This address is reserved for documentation, so no machine has it.
             (listen("192.0.2.1", 2888), true),
             (listen("127.0.0.1", port), false),
         ] {

@@ -17,11 +17,11 @@ use crate::config::{BindRetry, Listen, ServerId};
 use crate::daemon::Daemon;
 use crate::peer_port;
 
-/// The configuration is read at most this often, however many entries are applied.
+/// Minimum interval between two reads of the configuration, however many entries are applied.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Follows the line of `my_id` as long as it is polled. `peers` is the peer address from the file. That port stays
-/// open, because the files of the other servers name it.
+/// Applies changes of the `server.N` line of `my_id`, as long as it is polled. `peers` is the peer address from the
+/// file. That port stays open, because the files of the other servers name it.
 pub(crate) async fn follow(daemon: Arc<Daemon>, my_id: ServerId, peers: Listen, security: Security) {
     let member = &daemon.clients.member;
     member.serving().until(|serving| (serving == Serving::Yes).then_some(())).await;

@@ -26,17 +26,17 @@ const UNFINISHED_MAX: usize = 4_096;
 pub struct ConnectionSlots {
     /// Connections that the limit on open files allows.
     by_files: usize,
-    /// `maxCnxns`.
+    /// `maxCnxns`: the limit for all addresses together.
     in_all_max: Option<NonZeroU32>,
     taken: Mutex<SlotState>,
     stats: Arc<Stats>,
 }
 
 struct SlotState {
-    /// `maxClientCnxns`.
+    /// `maxClientCnxns`: the limit for one address.
     per_address_max: Option<NonZeroU32>,
     total: usize,
-    /// Addresses without a connection are not kept.
+    /// The number of connections of each address. Addresses without a connection are removed.
     per_address: HashMap<IpAddr, u32>,
     unfinished: Handshakes<PendingHandshake>,
 }
@@ -61,7 +61,7 @@ pub struct ConnectionSlot {
     address: IpAddr,
     /// False after this connection was evicted.
     is_kept: bool,
-    /// `None` once the connection is finished.
+    /// The pending handshake and its eviction signal; `None` after the first message has arrived.
     unfinished: Option<Box<(Handshake, CancellationToken)>>,
 }
 

@@ -44,8 +44,8 @@ use crate::{http, listener, old_data, peer_port, reconfig_ports, shutdown};
 /// single write on three members took a tenth more CPU, and was answered in 0.49 ms instead of 0.46. Long tasks run on
 /// separate threads.
 const RAFT_THREADS: usize = 1;
-/// The tasks that accept clients and serve probes and administrators need little CPU. A panic ends only the task that
-/// panicked, as on the threads that serve clients.
+/// The number of threads that accept clients and serve probes and administrators, which needs little CPU. A panic
+/// ends only the task that panicked, as on the threads that serve clients.
 const FRONT_THREADS: usize = 1;
 /// The size of a log segment. ZooKeeper preallocates the same size.
 pub(crate) const LOG_SEGMENT_BYTES: u64 = 64 << 20;
@@ -53,11 +53,11 @@ pub(crate) const LOG_SEGMENT_BYTES: u64 = 64 << 20;
 pub(crate) const ALONE_NAME: &str = "server";
 /// The socket of the admin API without an operator. Write permission on the file grants access.
 const ADMIN_SOCKET: &str = "admin.sock";
-/// Limit for the handover of leadership during a shutdown. It takes a few milliseconds, or fails.
+/// Time limit for the handover of leadership during a shutdown. It takes a few milliseconds, or fails.
 const HAND_OVER_DEADLINE: Duration = Duration::from_millis(1_500);
-/// Raft waits for its last flush, which never ends on a disk that hangs. Unacknowledged writes may be lost.
+/// Time limit for stopping Raft, whose last flush never ends on a disk that hangs. Unacknowledged writes may be lost.
 const SHUTDOWN_DEADLINE: Duration = Duration::from_secs(1);
-/// The queue of the audit log holds at most one second of writes.
+/// Time limit for writing the rest of the audit log at shutdown. Its queue holds at most one second of writes.
 const AUDIT_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Why a server ended without an error.
@@ -310,7 +310,7 @@ fn setup(
             session_timeout_ms_min,
             container_check_interval_ms,
             snapshot_entries,
-            // A fifth: the ratio of the defaults of both settings.
+            // Keep a fifth of the entries between two snapshots, as the default settings do.
             keep_entries: (snapshot_entries / 5).max(1),
             snapshot_log_bytes: config.snap_size_limit,
             serve_at_once: !managed,

@@ -81,7 +81,7 @@ pub enum TlsError {
 }
 
 impl ClientTls {
-    /// Reads the files.
+    /// Reads the certificates and the key.
     ///
     /// # Errors
     /// [`TlsError`], which names the file.
@@ -97,7 +97,7 @@ impl ClientTls {
         })
     }
 
-    /// Reads the files again.
+    /// Reloads the certificates and the key.
     pub fn reload(&self) {
         let read = || Contents::read(&self.settings);
         self.files.reload(read, |contents| {
@@ -230,7 +230,7 @@ fn password(store: &Store) -> Result<Option<Secret>, TlsError> {
 fn provider(names: &[String]) -> Result<CryptoProvider, TlsError> {
     let mut provider = aws_lc_rs::default_provider();
     if !names.is_empty() {
-        // Java's names. rustls writes those of TLS 1.3 with another prefix.
+        // The configuration uses Java's names. rustls gives the suites of TLS 1.3 another prefix.
         provider.cipher_suites.retain(|suite| {
             let name = format!("{:?}", suite.suite()).replace("TLS13_", "TLS_");
             names.contains(&name)

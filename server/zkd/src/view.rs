@@ -132,7 +132,7 @@ pub struct SessionView {
 }
 
 impl Mode {
-    /// The word that monitoring tools look for.
+    /// Returns the name of this mode, as monitoring tools expect it.
     pub fn name(self) -> &'static str {
         match self {
             Self::Leader(_) => "leader",

@@ -5,7 +5,7 @@
 //! look for work. With such wake-ups, a single write cost a fifth more CPU and was answered in 0.31 ms instead of 0.27
 //! (medians, two cores).
 //!
-//! Never moves a connection: a busy client slows down only the clients of its own thread.
+//! A connection never moves to another thread, so a busy client slows down only the clients of its own thread.
 
 use std::io;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use std::thread::{self, Builder};
 use tokio::runtime::{self, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Name of these threads.
+/// The name of the threads that serve clients.
 pub const NAME: &str = "clients";
 
 /// The running threads. On drop, they stop and close their remaining connections.
@@ -26,7 +26,7 @@ pub struct Workers {
 
 struct Worker {
     runtime: Handle,
-    /// Cloned for each connection: the clones are counted.
+    /// The token that each connection clones. The number of clones is the number of connections.
     place: WorkerToken,
 }
 
@@ -45,7 +45,7 @@ impl Workers {
         Ok(Workers { workers, _stop: stop.drop_guard() })
     }
 
-    /// Returns the thread for the next connection, and a place on it.
+    /// Returns the thread for the next connection, and the token that counts the connection there.
     pub fn place(&self) -> (&Handle, WorkerToken) {
         let fewest = self.workers.iter().min_by_key(|worker| worker.connections());
         let worker = fewest.unwrap_or(&self.workers[0]);
@@ -81,7 +81,7 @@ mod tests {
         let counts = || workers.workers.iter().map(Worker::connections).collect::<Vec<_>>();
         let mut places: Vec<_> = (0..counts().len() * 3).map(|_| workers.place().1).collect();
         assert!(counts().iter().all(|count| *count == 3), "{:?}", counts());
-        // The first place is on the first thread, which then has the fewest connections.
+        // Dropping the first token leaves the first thread with the fewest connections.
         places.remove(0);
         places.push(workers.place().1);
         assert!(counts().iter().all(|count| *count == 3), "{:?}", counts());

@@ -38,7 +38,7 @@ pub fn log(text: &str) -> String {
                 // A span may have fields in braces.
                 Some(format!("{time} {level} {} {message}\n", module.split('{').next()?))
             }
-            // The reason why the process ended, with its causes on the following lines.
+            // Other lines may be the error that ended the process, followed by its causes.
             _ => {
                 is_fatal |= line.starts_with("Error: ");
                 (is_fatal || line.starts_with("thread '")).then(|| format!("{line}\n"))
@@ -48,7 +48,7 @@ pub fn log(text: &str) -> String {
     text.lines().filter_map(redact).collect()
 }
 
-/// Converts a line of the JSON format.
+/// Converts a log line from JSON to text.
 fn as_text(line: &str) -> Option<String> {
     let line: Value = serde_json::from_str(line).ok()?;
     let fields: String =
@@ -77,7 +77,7 @@ pub fn object(value: &mut Value) {
                         all.retain(|name, _| name.starts_with(zke_api::GROUP))
                     }
                     (name, value) if FREE_TEXT.contains(&name) => *value = REMOVED.into(),
-                    // The end of the log of a container that has crashed.
+                    // The termination message quotes the end of the log of a crashed container.
                     ("terminated", Value::Object(state)) => drop(state.remove("message")),
                     (_, value) => object(value),
                 }

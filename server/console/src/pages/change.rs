@@ -72,7 +72,7 @@ impl Change {
         }
     }
 
-    /// The name in an address, and the title.
+    /// Returns the name of this change in a URL, and the title of its form.
     fn names(self) -> (&'static str, &'static str) {
         match self {
             Self::Create => ("create", "New child"),
@@ -155,7 +155,7 @@ impl Change {
             Self::Acl => Some(reader.state.read().get_acl(node, reader.identities)?.1),
             Self::Create | Self::Delete => None,
         };
-        // The versions of a node that was deleted and created again begin at 0 again.
+        // Compare the czxid too, because the versions of a recreated node restart at 0.
         if edited.is_some_and(|stat| stat.czxid.0 as u64 != fields.seen) {
             return Err(ErrorCode::BadVersion.into());
         }

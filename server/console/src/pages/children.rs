@@ -9,7 +9,7 @@ use crate::paging::{Paged, ROWS};
 use crate::problem::Problem;
 use crate::text::{self, url};
 
-/// Shorter lists are shown without a filter.
+/// The number of children from which a list has a filter field.
 const FILTER_FROM: usize = 10;
 
 pub fn list(reader: Reader<'_>, parent: &str, filter: &str, page: usize) -> Result<Markup, Problem> {

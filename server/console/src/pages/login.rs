@@ -25,7 +25,7 @@ struct Fields {
     scheme: String,
     user: String,
     password: String,
-    /// The page to open afterwards.
+    /// The page to open after the login.
     next: String,
 }
 

@@ -12,7 +12,7 @@ use crate::problem::Problem;
 use crate::text::{self, url};
 use crate::walk::Walk;
 
-/// The work for one page: this many nodes, or 12 MiB of data.
+/// The work limit for one page: this many nodes, or 12 MiB of data.
 const WORK: usize = 50_000;
 /// The longest search text. The work for each node grows with its length.
 const TEXT_MAX_BYTES: usize = 256;
@@ -24,7 +24,7 @@ const CONTEXT_BYTES: usize = 40;
 struct Query {
     q: String,
     path: String,
-    /// Data is searched too, unless this is empty.
+    /// The checkbox "Also in data": any value that is not empty enables it.
     data: String,
     /// The position at which the previous page ended.
     after: String,

@@ -23,7 +23,7 @@ const WATCHES_MAX: usize = 20_000;
 #[serde(default)]
 struct Query {
     id: String,
-    /// The page of each list.
+    /// The page number in the list of ephemeral nodes.
     ephemerals: usize,
     watches: usize,
 }

@@ -16,7 +16,7 @@ use crate::paging::Paged;
 use crate::problem::Problem;
 use crate::text::{self, url};
 
-/// The value in the query and the label of each order. The first one is the default.
+/// The sort orders, each with its name in the URL and its label. The first one is the default.
 const ORDERS: [(&str, &str); 4] = [
     ("watches", "Most watches"),
     ("ephemerals", "Most ephemeral nodes"),

@@ -22,14 +22,14 @@ use zke_tree::MemberId;
 use super::{ensemble_id, refused};
 use crate::checksum::VerifyingReader;
 
-/// Bytes of one message; far below the default limit of gRPC.
+/// The size of one gRPC message; far below the default limit.
 const CHUNK_BYTES: usize = 256 << 10;
 /// Queued messages between the thread and the connection: enough to keep both busy.
 const CHUNKS_WAITING_MAX: usize = 4;
 /// Time limit for one message of a caller, in either direction. A caller whose volume hangs for longer is disconnected.
 const CHUNK_DEADLINE: Duration = Duration::from_secs(60);
-/// Free space that a capture leaves for the log that is written meanwhile. On a small volume, an eighth of the volume:
-/// the largest possible log between two snapshots.
+/// Free space that is reserved for the log while a backup is written to the disk. On a small volume, an eighth of the
+/// volume is reserved instead: the largest possible log between two snapshots.
 const SPARE_BYTES_MAX: u64 = 256 << 20;
 
 pub(super) type Snapshot = ReceiverStream<Result<api::SnapshotChunk, Status>>;
@@ -53,7 +53,7 @@ pub(super) async fn snapshot(member: &MemberHandle, data_dir: &Path) -> Result<S
     Ok(ReceiverStream::new(stream))
 }
 
-/// Sends until the end, or until the caller no longer reads.
+/// Sends the captured state to its end, or until the caller stops reading.
 fn send_all(
     mut capture: Capture,
     send: &dyn Fn(Result<api::SnapshotChunk, Status>) -> bool,
@@ -159,7 +159,7 @@ async fn feed(mut stream: Streaming<api::RestoreChunk>, chunks: mpsc::Sender<io:
     }
 }
 
-/// The data of a stream, for a thread that reads it.
+/// A blocking reader of the data of a stream.
 struct Incoming {
     chunks: mpsc::Receiver<io::Result<Bytes>>,
     rest: Bytes,

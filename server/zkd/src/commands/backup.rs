@@ -24,12 +24,12 @@ use super::folder::{Folder, storage};
 use super::member::{MemberTarget, runtime, status, within};
 use super::report::{Failure, Outcome, Reason, Report};
 
-/// The member writes its state to its disk before it sends the first byte.
+/// Time limit for the first message. The member writes its whole state to its disk before it sends anything.
 const FIRST_CHUNK_DEADLINE: Duration = Duration::from_secs(600);
 const CHUNK_DEADLINE: Duration = Duration::from_secs(60);
 /// Age at which unfinished files are deleted. No Job runs that long.
 const SWEEP_AGE: Duration = Duration::from_secs(24 * 3_600);
-/// Leaves room for the extensions of a file name.
+/// Maximum length of an archive's name. It leaves room for file name extensions.
 const NAME_BYTES_MAX: usize = 200;
 
 #[derive(Debug, Clone, Args)]
@@ -113,7 +113,7 @@ impl Backup {
     }
 }
 
-/// The state, as a member sends it.
+/// The stream in which a member sends its state.
 struct Stream {
     header: ArchiveHeader,
     left_bytes: u64,

@@ -19,13 +19,13 @@ use zke_tree::{EnsembleId, MemberId};
 use super::member::{MemberTarget, runtime, status, within};
 use super::report::{Failure, Outcome, Reason};
 
-/// Bytes of one message; far below the default limit of gRPC.
+/// The size of one gRPC message; far below the default limit.
 const CHUNK_BYTES: usize = 256 << 10;
 /// Queued messages between the writer of the archive and the connection.
 const CHUNKS_WAITING_MAX: usize = 4;
-/// The member reads the whole archive, builds the state, and writes it to its disk.
+/// Time limit for the member to read the whole archive, build the state, and write it to its disk.
 const RESTORE_DEADLINE: Duration = Duration::from_secs(3_600);
-/// The member restarts and reads the state from its disk.
+/// Time limit for the member to restart and read the state from its disk.
 const RESTART_DEADLINE: Duration = Duration::from_secs(300);
 const RESTART_POLL: Duration = Duration::from_millis(200);
 
@@ -190,7 +190,7 @@ fn feed(
     let mut out = Chunks { unsent: Vec::new(), chunks };
     let written = out.send(Part::Request(request)).and_then(|()| write(&mut out)).and_then(|()| out.flush());
     match written {
-        // The member's answer has the reason.
+        // The member has closed the stream; its answer gives the reason.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         written => written,
     }

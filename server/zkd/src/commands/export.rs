@@ -31,7 +31,7 @@ pub struct Export {
     /// The data directory of a stopped server. If there are several servers, use that of the last leader
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
-    /// The directory of its log, if the configuration has a dataLogDir
+    /// The directory of the server's log, if the configuration has a dataLogDir
     #[arg(long, value_name = "DIR")]
     log_dir: Option<PathBuf>,
     /// Write a dataDir of ZooKeeper to this empty directory
@@ -45,8 +45,8 @@ impl Export {
     pub(super) fn run(&self) -> Outcome<Report> {
         expect_empty(&self.to)?;
         let state = self.state()?;
-        // One above the last zxid that clients have seen. After a reconnect, ZooKeeper notifies clients only of later
-        // changes, and they must learn that the ephemeral nodes of other sessions were deleted.
+        // Use a zxid above the last one that clients have seen. After a reconnect, ZooKeeper notifies clients only of
+        // later changes, and they must learn that the ephemeral nodes of other sessions were deleted.
         let zxid = Zxid(state.last_zxid().0 + 1);
         let (tree, losses) = into_tree(&state, zxid)?;
         drop(state);
@@ -62,7 +62,7 @@ impl Export {
                 format!("the data in {to} differs from what was written: delete the directory and try again");
             return Err(Failure::new(Reason::ChecksumMismatch, message));
         }
-        // Counted as in `srvr`, where the root counts twice.
+        // Count nodes as `srvr` does: the root counts twice.
         let (nodes, sessions) = (snapshot.tree.nodes().len() + 1, snapshot.tree.sessions().len());
         let message = format!(
             "{nodes} nodes and {sessions} sessions up to zxid {zxid} are in {to}; start ZooKeeper with dataDir={to}"
@@ -119,7 +119,7 @@ fn expect_exportable(data_dir: &Path, state: DiskState) -> Outcome<()> {
             let message = format!("{dir} contains an unfinished restore: start its server once to finish it");
             Err(Failure::new(Reason::NotFound, message))
         }
-        // Not refused, because it may be the only disk that is left.
+        // A removed member's disk is accepted, because it may be the only one left.
         DiskState::Retired | DiskState::Renewing => {
             eprintln!(
                 "warning: {dir} was removed from its ensemble and lacks all later writes: use the directory of the \

@@ -9,7 +9,7 @@ use zke_storage::{ArchiveError, ArchiveHeader, ArchiveReader};
 use super::report::{Artifact, Failure, Outcome, Reason, Report};
 use crate::checksum::ChecksumReader;
 
-/// Large enough to read a network volume at full speed.
+/// The size of the read buffer: large enough to read a network volume at full speed.
 const BUFFER_BYTES: usize = 1 << 20;
 
 /// An archive that was read completely and verified.
@@ -40,7 +40,7 @@ impl Verified {
 /// Reads the archive at `path`; `sha256` is the expected checksum of the file, if it is known.
 ///
 /// # Errors
-/// A [`Failure`] that says what is wrong with it, and where.
+/// A [`Failure`] that says what is wrong with the archive, and where.
 pub fn verify(path: &Path, sha256: Option<&str>) -> Outcome<Verified> {
     let name = path.display().to_string();
     let file = File::open(path).map_err(|error| Failure::io(format_args!("open {name}"), &error))?;

@@ -15,7 +15,7 @@ use super::report::{Failure, Outcome, Reason};
 
 /// The number of bytes written between two syncs, so that the last fsync does not take as long as the whole backup.
 const SYNC_EVERY_BYTES: u64 = 16 << 20;
-/// A manifest is a few hundred bytes.
+/// Maximum size of a manifest. A real one has a few hundred bytes.
 const MANIFEST_BYTES_MAX: usize = 16 << 10;
 
 /// The archives of one ensemble.
@@ -296,7 +296,7 @@ mod tests {
             disk.inject(operation, Fault::PowerLoss);
             assert!(take(&disk, &[7; 600_000]).is_err());
             let disk = disk.crash();
-            // This reads every byte if there is a manifest; a corrupt archive would be made again.
+            // An archive with a manifest must pass a full verification.
             if Folder::new(disk.clone()).read_manifest("daily").unwrap().is_some() {
                 assert!(Folder::new(disk.clone()).kept("daily").unwrap().is_some(), "operation {operation}");
             }

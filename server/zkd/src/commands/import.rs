@@ -43,7 +43,7 @@ pub struct Import {
         conflicts_with_all = ["member", "socket", "ensemble_id"]
     )]
     data_dir: Option<PathBuf>,
-    /// Write its log to this empty directory, if its configuration has a dataLogDir
+    /// Write the new server's log to this empty directory, if its configuration has a dataLogDir
     #[arg(long, value_name = "DIR", requires = "data_dir")]
     log_dir: Option<PathBuf>,
     /// The number of the new server in a zoo.cfg with server.N lines. The other servers start with empty directories and
@@ -185,7 +185,7 @@ fn read(directory: &Directory, on_loss: OnLoss) -> Outcome<(State, Summary)> {
     let ended = tree.end_sessions(zxid, |id| is_session_id(SessionId(id)));
     let sessions = tree.sessions().len();
     let state = into_state(tree, zxid)?;
-    // Counted as in `srvr`, so that users can compare.
+    // Count nodes as `srvr` does, so that users can compare.
     let position = Position { epoch, zxid };
     let summary = Summary { nodes: state.node_count(), sessions, ended, position };
     Ok((state, summary))
@@ -342,7 +342,7 @@ impl Line {
         if self.is_shown {
             let name = progress.file.file_name().unwrap_or_default().display();
             let [read, all] = [progress.read_bytes, progress.file_bytes].map(|bytes| bytes.div_ceil(1 << 20));
-            // A failure to print it does not matter.
+            // A failure to print the progress does not matter.
             let _ = write!(io::stderr(), "\r\x1b[Kreading {name}: {read} of {all} MiB");
         }
     }

@@ -22,7 +22,7 @@ const SNAPSHOT_CHUNK_BYTES: usize = 256 << 10;
 pub struct Inspect {
     /// The data directory of a stopped server, or a copy of it
     directory: PathBuf,
-    /// The directory of its log, if the configuration has a dataLogDir
+    /// The directory of the server's log, if the configuration has a dataLogDir
     #[arg(long, value_name = "DIRECTORY")]
     log: Option<PathBuf>,
     /// Print every entry of the log
@@ -55,7 +55,7 @@ impl Inspect {
     /// Prints the contents of the disk, as far as they can be read.
     ///
     /// # Errors
-    /// The first [`InspectError`]. Everything before the flaw is still printed.
+    /// The first [`InspectError`]. Everything before the error is still printed.
     pub fn run(&self, out: &mut impl Write) -> Result<(), InspectError> {
         let disk = ReadOnlyDisk::open(&self.directory)?;
         let Some(identity) = Identity::load(&disk)? else {
@@ -83,7 +83,7 @@ impl Inspect {
         };
         print_log(out, &log)?;
         check_entries(out, &log, self.entries)?;
-        // Checked last, so that the contents of such a disk can be analysed.
+        // Check for diverged data last, so that the contents of a diverged disk are still printed.
         identity.expect_agreement()?;
         match log.recovered.purged {
             Some(purged) if newest.is_none_or(|newest| newest < purged) => {

@@ -17,16 +17,16 @@ use super::report::{Failure, Outcome, Reason};
 /// Time limit for retrying the connection: a pod may be restarting. After that, the Job itself retries.
 const DIAL_DEADLINE: Duration = Duration::from_secs(30);
 const DIAL_INTERVAL: Duration = Duration::from_millis(500);
-/// The member answers from its memory.
+/// Time limit for a status call, which the member answers from memory.
 const STATUS_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Which member is meant, and how it is reached.
+/// The options that select a member and the way to reach it.
 #[derive(Debug, Clone, Args)]
 pub struct MemberTarget {
     /// The identity of the member, such as zkensemble://namespace/ensemble/pod
     #[arg(long, value_name = "URI", requires = "address", requires = "tls_dir")]
     pub member: Option<String>,
-    /// The address of its admin API
+    /// The address of the member's admin API
     #[arg(long, value_name = "HOST:PORT", requires = "member")]
     pub address: Option<String>,
     /// The folder with ca.crt, tls.crt and tls.key

@@ -21,10 +21,10 @@ pub struct Recover {
     /// The data directory of a stopped server
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
-    /// The directory of its log, if the configuration has a dataLogDir
+    /// The directory of the server's log, if the configuration has a dataLogDir
     #[arg(long, value_name = "DIR")]
     log_dir: Option<PathBuf>,
-    /// Recover, and lose all sessions and the writes that this server lacks. Without it, nothing is changed
+    /// Recover, and lose all sessions and the writes that this server lacks. Otherwise nothing is changed
     #[arg(long)]
     accept_data_loss: bool,
     #[command(flatten)]

@@ -9,7 +9,7 @@ use zke_storage::archive::FORMAT_VERSION;
 use zke_wire::Zxid;
 use zke_zookeeper_files::Position;
 
-/// Kubernetes cuts a container's termination message at 4096 bytes.
+/// Maximum size of a report. Kubernetes truncates a container's termination message at 4096 bytes.
 const REPORT_BYTES_MAX: usize = 4_000;
 
 /// The outcome in one word.
@@ -22,10 +22,10 @@ pub enum Reason {
     Corrupt,
     /// The archive is intact, but not the expected one.
     ChecksumMismatch,
-    /// A newer version wrote it.
+    /// A newer version of zkd wrote the data.
     NewerFormat,
     NotFound,
-    /// The member answered with a refusal.
+    /// The member refused the request.
     MemberRefused,
     /// The member did not answer in time. Another attempt may succeed.
     MemberSilent,
@@ -34,7 +34,7 @@ pub enum Reason {
     IoFailed,
     /// Another process uses the same folder.
     InUse,
-    /// The command line contains something that is not allowed.
+    /// An argument is missing or invalid.
     InvalidRequest,
 }
 

@@ -24,7 +24,7 @@ use super::report::{Failure, Outcome, Reason, Report};
 use crate::checksum::{ChecksumMismatch, VerifyingReader};
 use crate::start::{ALONE_NAME, LOG_SEGMENT_BYTES};
 
-/// Large enough to read a network volume at full speed.
+/// The size of the read buffer: large enough to read a network volume at full speed.
 const BUFFER_BYTES: usize = 1 << 20;
 
 #[derive(Debug, Clone, Args)]
@@ -103,7 +103,7 @@ pub(super) fn expect_empty(data_dir: &Path) -> Outcome<()> {
     };
     for entry in entries {
         let name = entry.map_err(|error| read(&error))?.file_name();
-        // Left by the file system, or by an earlier attempt that was refused.
+        // Ignore the entries that the file system or an earlier, refused attempt has created.
         if name != "lost+found" && name != "lock" {
             let message = format!(
                 "{} is not empty: it contains {}. Use a new directory, or delete this one if an earlier attempt left \

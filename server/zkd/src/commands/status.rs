@@ -13,13 +13,13 @@ use crate::listener;
 
 /// Time limit for the connection, and again for the answer. Docker waits 30 s for a health check by default.
 const LIMIT: Duration = Duration::from_secs(10);
-/// The answer of `srvr` has about 300 bytes.
+/// Maximum size of the answer to `srvr`, which has about 300 bytes.
 const ANSWER_BYTES_MAX: u64 = 4_096;
 
 pub fn run(arguments: &Arguments) -> ExitCode {
     match ask(arguments) {
         Ok(answer) => {
-            // A reader that stopped early, such as head, is no error.
+            // A reader that stopped early, such as head, is not an error.
             let _ = std::io::stdout().write_all(answer.as_bytes());
             ExitCode::SUCCESS
         }

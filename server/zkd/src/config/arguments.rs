@@ -10,7 +10,7 @@ use crate::commands::Command;
 #[derive(Debug, Clone, Parser)]
 #[command(name = "zkd", version, args_conflicts_with_subcommands = true)]
 pub struct CommandLine {
-    /// How to serve, unless there is a command.
+    /// The settings of the server, used if no command is given.
     #[command(flatten)]
     pub serve: Arguments,
 

@@ -10,7 +10,7 @@ use super::zoo_cfg::read_limit;
 use super::{Config, ConfigError, read_text};
 use crate::four_letter::Whitelist;
 
-/// The fields of [`Config`] with the same names.
+/// The settings that change without a restart. Each field has the meaning of the same field in [`Config`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Live {
     pub log_filter: Option<String>,

@@ -1,7 +1,7 @@
 //! The environment variables of the official `zookeeper` image, such as `ZOO_MY_ID` and `ZOO_SERVERS`.
 //!
-//! They apply only if the command line names neither a file nor a directory. As in that image, existing files `zoo.cfg`
-//! and `myid` have priority over them. No file is written, so a changed variable has an effect at the next start.
+//! The variables apply only if the command line names neither a file nor a directory. As in that image, existing files
+//! `zoo.cfg` and `myid` have priority. No file is written, so a changed variable takes effect at the next start.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -88,7 +88,7 @@ impl Variables {
         if settings.peek("dataLogDir").is_none() && log_is_in(Path::new(LOG_VOLUME), data_dir) {
             settings.add_line("ZOO_DATA_LOG_DIR", &format!("dataLogDir={LOG_VOLUME}"));
         }
-        // The image has a default line with this port. Lines for ZooKeeper 3.4 have no port for clients.
+        // The image's default `server.1` line has this port. Lines for ZooKeeper 3.4 have no port for clients.
         let has_servers = settings.prefixed("server.").next().is_some();
         let has_port = settings.prefixed("server.").any(|line| line.value.contains(';'))
             || settings.peek("clientPort").is_some()

@@ -5,7 +5,7 @@ use std::str::Chars;
 /// One `key=value` of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Property {
-    /// Number of its first line, from 1.
+    /// The number of the property's first line, counted from 1.
     pub line: usize,
     pub key: String,
     /// The value without surrounding spaces, as ZooKeeper reads it.

@@ -46,7 +46,7 @@ pub struct Security {
     /// Subject of the certificate of a super user.
     pub x509_super_user: Option<String>,
     pub sasl: Option<Sasl>,
-    /// `None` if no file with SASL users is configured.
+    /// The SASL options; `None` if no file with SASL users is configured.
     pub sasl_options: Option<SaslOptions>,
     /// A client must authenticate with one of these schemes before its first request. Empty if none is required.
     pub required_schemes: Vec<String>,
@@ -79,7 +79,7 @@ pub struct QuorumTls {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HostNames {
     Checked,
-    /// `ssl.quorum.hostnameVerification=false`.
+    /// Host names are not checked: `ssl.quorum.hostnameVerification=false`.
     Any,
 }
 
@@ -125,7 +125,7 @@ pub enum Password {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sasl {
     pub jaas: PathBuf,
-    /// Name of the section in that file.
+    /// The name of the section in the JAAS file.
     pub section: String,
 }
 
@@ -251,7 +251,7 @@ impl Tls {
 }
 
 impl QuorumTls {
-    /// Takes the keys, even if TLS is off. They have an effect only with `wanted`, the setting that enables TLS.
+    /// Takes the `ssl.quorum.*` keys, even if TLS is off. They apply only with `wanted`, the setting that enables TLS.
     pub(super) fn take(
         settings: &mut Settings,
         wanted: Option<&Setting>,

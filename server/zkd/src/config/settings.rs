@@ -86,7 +86,7 @@ impl Setting {
     }
 }
 
-/// Shown in place of a secret.
+/// The text that is shown in place of a secret.
 pub(super) const HIDDEN: &str = "(hidden)";
 
 /// Returns whether a value must not be shown: a password, or something from which a password can be found.
@@ -98,7 +98,7 @@ pub(super) fn is_secret(key: &str) -> bool {
 
 /// Prefix of the environment variables that are settings.
 const VARIABLE_PREFIX: &str = "ZKD_";
-/// Variables with this prefix that are not settings: the format of the log, and those that Kubernetes sets for a
+/// The `ZKD_` variables that are not settings: the format of the log, and those that Kubernetes sets for a
 /// Service named zkd.
 const OTHER_VARIABLES: [&str; 4] = ["LOG", "PORT", "PORT_", "SERVICE_"];
 

@@ -403,7 +403,7 @@ fn read_url(setting: &Setting) -> Result<String, ConfigError> {
     }
 }
 
-/// Takes the address for metrics alone. It is opened for any configured metrics provider, and always serves the
+/// Takes the address of the metrics port. It is opened for any configured metrics provider, and always serves the
 /// Prometheus format. The exceptions are the two providers in ZooKeeper's package `impl`, which open no port.
 fn take_metrics_http(settings: &mut Settings, default: Option<Host>) -> Result<Option<Listen>, ConfigError> {
     let opens_port = |class: &Setting| !class.value.starts_with("org.apache.zookeeper.metrics.impl.");

@@ -41,7 +41,7 @@ fn write_config(
     writeln!(text, "initLimit={}", config.init_limit_ticks)?;
     writeln!(text, "syncLimit={}", config.sync_limit_ticks)?;
     writeln!(text, "electionAlg=3")?;
-    // The servers of the file, until the ensemble has written its first configuration.
+    // Show the servers of the file until the ensemble has written its first configuration.
     let current = match configuration {
         Some(configuration) => configuration.servers().cloned().collect(),
         None => servers.clone(),

@@ -32,7 +32,7 @@ pub fn environment() -> Vec<(&'static str, String)> {
     let found = [
         ("zookeeper.version", Some(version())),
         ("host.name", kernel("hostname")),
-        // ZooKeeper's tests look for it.
+        // ZooKeeper's tests require this property.
         ("java.version", Some("none".to_owned())),
         ("os.name", kernel("ostype")),
         ("os.arch", Some(env::consts::ARCH.to_owned())),

@@ -31,7 +31,7 @@ pub fn wchp(listed: &Listing<BTreeMap<Arc<str>, Vec<i64>>>) -> String {
     end(text, listed.cut())
 }
 
-/// ZooKeeper ends these lists with an empty line.
+/// Ends a list with the truncation note, if any, and with an empty line as ZooKeeper does.
 fn end(mut text: String, cut: Option<String>) -> String {
     if let Some(cut) = cut {
         text.push_str(&cut);

@@ -363,7 +363,7 @@ pub fn zabstate(config: &Config, status: &MemberStatus) -> Answer {
 
 fn alone_or_managed(status: &MemberStatus) -> Answer {
     if status.members.len() <= 1 {
-        // As in ZooKeeper.
+        // ZooKeeper gives the same answer in this case.
         return keys(json!({ "voting": false, "zabstate": "" }));
     }
     let state = if status.serving == Serving::Yes { "broadcast" } else { "election" };

@@ -51,7 +51,7 @@ const COMMANDS: [(&str, &[&str]); 27] = [
     ("watches_by_path", &["wchp"]),
 ];
 
-/// This command is not in the table above: it has no short name, and it comes last in ZooKeeper's index.
+/// The only command that is not in `COMMANDS`: it has no short name, and it comes last in ZooKeeper's index.
 const ZABSTATE: &str = "zabstate";
 
 const TOO_MANY: &str = "too many requests for long lists are in progress: try again";

@@ -87,7 +87,7 @@ fn skip_alias_and_date(from: &mut Bytes<'_>) -> Result<(), JksError> {
 
 fn certificate(from: &mut Bytes<'_>, version: u32) -> Result<Vec<u8>, JksError> {
     if version == 2 {
-        // The certificate type, which is always "X.509".
+        // Skip the certificate type, which is always "X.509".
         from.short_field()?;
     }
     from.long_field().map(<[u8]>::to_vec)
@@ -152,7 +152,7 @@ impl<'a> Bytes<'a> {
 mod tests {
     use super::*;
 
-    /// Made by keytool of Java 17: an EC key with a certificate of its own, and a trusted certificate.
+    /// A store from keytool of Java 17: an EC key with its own certificate, and a trusted certificate.
     const STORE: &[u8] = include_bytes!("testdata/keytool.jks");
     const PASSWORD: &str = "apassword";
 

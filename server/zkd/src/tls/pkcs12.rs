@@ -45,7 +45,7 @@ pub enum Pkcs12Error {
     Malformed,
     #[error("the password is wrong, or the file is damaged")]
     Password,
-    /// The caller's error message explains how to convert the file.
+    /// An unsupported encryption algorithm. The caller's error message explains how to convert the file.
     #[error("it is encrypted by an old algorithm")]
     Algorithm,
 }
@@ -253,7 +253,7 @@ fn number(bytes: &[u8]) -> Option<NonZeroU32> {
 mod tests {
     use super::*;
 
-    /// Made by keytool of Java 17: an EC key with a certificate of its own, and a trusted certificate.
+    /// A store from keytool of Java 17: an EC key with its own certificate, and a trusted certificate.
     const STORE: &[u8] = include_bytes!("testdata/keytool.p12");
     const PASSWORD: &str = "apassword";
 

@@ -31,7 +31,7 @@ use crate::config::ClientAuth;
 
 #[derive(Debug)]
 pub struct ClientVerifier {
-    /// `None` if no certificate of the trust store may sign others.
+    /// The verifier of chains; `None` if no certificate of the trust store may sign others.
     chains: Option<Arc<dyn ClientCertVerifier>>,
     anchors: Vec<CertificateDer<'static>>,
     subjects: Vec<DistinguishedName>,

@@ -11,10 +11,9 @@ use zke_front::connection::ConnectionId;
 
 use super::{ClientView, SessionView};
 
-/// This many entries take about ten milliseconds to copy, and produce a few megabytes of text. Beyond that, a total is
-/// more useful.
+/// Maximum number of entries in a list. They take about ten milliseconds to copy, and produce a few megabytes of text.
 const MAX_ENTRIES: usize = 100_000;
-/// Total length of the paths in a list. One path can be a megabyte long.
+/// Maximum total length of the paths in a list. One path can be a megabyte long.
 const MAX_BYTES: usize = 16 << 20;
 
 /// A list, with its number of entries before and after truncation.

@@ -83,7 +83,7 @@ fn zookeeper_sessions_survive_import_into_zkd_and_export_back() {
     );
     let Ok(Response::Data { stat, .. }) = client.call(raw::get("/kept/mine")) else { panic!("it is gone") };
     assert_eq!(stat.ephemeral_owner, SESSION);
-    // A session that ZooKeeper cannot take over.
+    // Open a session on zkd, which ZooKeeper cannot take over.
     let (mut other, _) = Raw::connect(server.address);
     other.call(raw::create("/kept/other", "", 1)).unwrap();
     client.call(raw::create("/new", "written here", 0)).unwrap();
@@ -165,7 +165,7 @@ fn data_imported_on_one_of_three_servers_is_replicated_to_the_others() {
     }
 }
 
-/// The same as under the operator, where a Job reads the files and the process of the new ensemble runs elsewhere.
+/// Imports as under the operator, where a Job reads the files and the process of the new ensemble runs elsewhere.
 #[test]
 fn a_blank_member_takes_the_data_and_the_sessions() {
     let _turn = turn();

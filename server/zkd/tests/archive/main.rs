@@ -31,7 +31,7 @@ use zke_wire::{Acl, ConnectRequest, ErrorCode, Id, OpCode, Request, Response, Se
 use members::Members;
 use program::{serve, text, turn, zkd};
 
-/// Epoch and term are raised by this much.
+/// The amount by which a restore raises the epoch and the term.
 const MARGIN: u32 = 65_536;
 const USER: &[u8] = b"user:password";
 
@@ -200,7 +200,7 @@ fn an_archive_taken_under_load_is_the_tree_at_its_zxid() {
     let (header, _) = old.reply(OpCode::Create);
     assert!(header.zxid.epoch() > zxid.epoch().max(newest_seen.epoch()) + MARGIN, "{}", header.zxid);
     old.call(Request::Close).unwrap();
-    // After the second start, it is a member like any other, and later writes are there, too.
+    // After a restart, the restored server is an ordinary member and also has the later writes.
     server.kill().unwrap();
     server.start().unwrap();
     let mut client = authenticated(server.address);
@@ -300,7 +300,7 @@ fn a_caller_that_disconnects_during_a_backup_does_not_harm_the_member() {
     let temp = TempDir::new().unwrap();
     let server = serve(&temp.path().join("data"));
     let (mut client, _) = Raw::connect(server.address);
-    // More data than queues and sockets can hold.
+    // Write more data than queues and sockets can hold.
     let large = "x".repeat(900_000);
     for node in 0..40 {
         client.call(raw::create(&format!("/large-{node}"), &large, 0)).unwrap();

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use zke_kit::build::zkd_or;
 use zke_kit::server::{self, Server};
 
-/// Processes of a debug build would slow each other down, so that leases in an ensemble expire.
+/// Serializes the tests: parallel debug builds would slow each other down until leases expire.
 static ONE_TEST_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 /// Waits until no other test runs. Hold the guard for as long as the test runs.

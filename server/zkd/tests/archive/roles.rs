@@ -97,7 +97,7 @@ fn each_role_has_exactly_the_permissions_in_the_table() {
         fs::write(temp.path().join("prod-0").join(LOWEST_ISSUE_FILE), "2").unwrap();
         let refused = vote(&old).await.map(drop).unwrap_err();
         assert!(refused.to_string().contains("is outdated (issue number 1)"), "{refused}");
-        // Not permanent: the caller connects again, perhaps with a newer certificate.
+        // The refusal is not permanent: the caller connects again, perhaps with a newer certificate.
         assert_ne!(refused.kind(), io::ErrorKind::PermissionDenied);
         vote(&new).await.unwrap();
         let ended = timeout(Duration::from_secs(60), before.incoming.recv()).await;

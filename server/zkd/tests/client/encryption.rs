@@ -92,7 +92,7 @@ fn start(key_store: &Path, trust_store: &Path, properties: &[(&str, &str)]) -> S
     Server::start_with(&all)
 }
 
-/// Accepts any certificate and keeps it, as clients of ZooKeeper often do.
+/// A verifier that accepts any server certificate, as clients of ZooKeeper often do.
 #[derive(Debug)]
 struct AcceptAllVerifier;
 
@@ -336,7 +336,7 @@ fn stalled_handshakes_do_not_block_other_clients() {
     ]);
     let identity = secure.authority.leaf("client");
     for address in [secure.secure(), secure.server.address] {
-        // Three times as many as the server allows at the same time.
+        // Stall the handshakes of three times as many connections as `maxClientCnxns` allows.
         let stalled: Vec<_> = (0..60)
             .map(|_| {
                 let mut stalled = raw::dial(address);
@@ -361,7 +361,7 @@ fn stalled_and_silent_handshakes_time_out() {
     silent.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     stalled.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     client(None, &version::TLS13).write_tls(&mut stalled).unwrap();
-    // Reads the answer to its hello, and the end of the stream.
+    // Read the server's answer to the hello, until the server closes the connection.
     let _ = stalled.read_to_end(&mut Vec::new());
     let of_stalled = begun.elapsed();
     assert_eq!(silent.read(&mut [0; 1]).unwrap_or(0), 0);
@@ -442,7 +442,7 @@ fn java_key_stores_and_x509_v1_certificates_are_accepted() {
         let get_in = |name: &str| session(server.secure.unwrap(), Some(&identity(name)), version);
         let mut client = get_in("client.pem").unwrap();
         assert_eq!(raw::who_am_i(&mut client)[1..], [("x509".to_owned(), "CN=client".to_owned())]);
-        // One is expired, one is signed by a certificate that may not sign, and one by another key than the CA's.
+        // Refused certificates: expired, signed by a certificate that may not sign, and not signed by the CA's key.
         for name in ["expired.pem", "under-client.pem", "forged.pem"] {
             assert!(get_in(name).is_none(), "{name}");
         }

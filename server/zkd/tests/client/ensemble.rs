@@ -11,7 +11,7 @@ use zke_front::hub::Hub;
 use zke_storage::RealDisk;
 use zke_tree::EnsembleId;
 
-/// Small, because every test has its own log.
+/// The size of a log segment: small, because every test has its own log.
 const SEGMENT_BYTES: u64 = 1 << 20;
 
 /// Starts a member on a blank disk, as the only one of its ensemble.

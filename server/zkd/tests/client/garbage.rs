@@ -39,7 +39,7 @@ fn random_requests_are_answered_in_order_or_end_the_connection() {
         for xid in 1..=20 {
             out.extend_from_slice(&frame(&mut random, xid));
         }
-        // A close request, so that the connection ends in any case.
+        // Append a close request, so that the connection ends in any case.
         Request::Close.encode(21, &mut out);
         raw.write(&out);
         let mut last = 0;

@@ -9,7 +9,7 @@ use zke_wire::{Acl, Id, OpCode, Request, Response, WatcherEvent, perms};
 
 use crate::server::Server;
 
-/// Makes far more events than are copied at once for one connection, so they are sent in several pieces.
+/// The number of changes: far more events than are copied at once, so they are sent in several pieces.
 const CHANGES: usize = 3_000;
 
 fn multi(ops: Vec<Request>) -> Request {

@@ -142,7 +142,7 @@ fn a_forbidden_operation_in_a_multi_is_a_marshalling_error_and_the_connection_st
     assert!(client.call(raw::exists("/")).is_ok());
 }
 
-/// As many operations as fit into a frame of the usual size, all undone by the last one.
+/// The multi fills a frame of the default size. Its last operation fails, which undoes all others.
 #[test]
 fn a_multi_with_thousands_of_operations_is_atomic() {
     let server = Server::start();
@@ -181,7 +181,7 @@ fn a_multi_read_answers_each_read_independently_and_sets_no_watch() {
     ];
     assert_eq!(results(client.call(Request::MultiRead { ops })), expected);
     assert_eq!(results(client.call(Request::MultiRead { ops: vec![] })), []);
-    // An event would arrive before the reply.
+    // If this delete triggered an event, it would arrive before the reply.
     client.call(raw::delete("/a/b")).unwrap();
     client.call(raw::set("/a", "two")).unwrap();
 }

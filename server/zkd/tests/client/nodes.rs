@@ -140,7 +140,7 @@ fn descendants_are_counted_and_the_ephemerals_of_a_session_are_listed() {
     other.call(raw::create("/p/o", "", 1)).unwrap();
     let below = |path: &str| Request::GetAllChildrenNumber { path: path.to_owned() };
     assert_eq!(client.call(below("/p")), Ok(Response::ChildrenNumber(4)));
-    // Includes the three nodes that exist from the beginning.
+    // The count includes the three nodes that exist from the beginning.
     assert_eq!(client.call(below("/")), Ok(Response::ChildrenNumber(9)));
     assert_eq!(client.call(below("/none")), Err(ErrorCode::NoNode));
     let ephemerals = |client: &mut Raw, prefix: Option<&str>| {

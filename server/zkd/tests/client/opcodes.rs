@@ -21,7 +21,7 @@ fn expected(op: i32) -> (Option<ErrorCode>, ConnectionOutcome) {
         None | Some(OpCode::Check) => (Some(ErrorCode::Unimplemented), ConnectionOutcome::HangsUp),
         Some(OpCode::CloseSession) => (None, ConnectionOutcome::HangsUp),
         Some(OpCode::Ping | OpCode::WhoAmI) => (None, ConnectionOutcome::GoesOn),
-        // The others cannot be decoded, because their record is missing.
+        // Other requests cannot be decoded, because their record is missing.
         Some(_) => (Some(ErrorCode::MarshallingError), ConnectionOutcome::GoesOn),
     }
 }

@@ -12,13 +12,13 @@ use crate::server::Server;
 /// The permissions that an operation needs.
 #[derive(Debug, Clone, Copy)]
 enum RequiredPermission {
-    /// Any of these on the node.
+    /// Any of these permissions on the node.
     Node(i32),
-    /// Any of these on its parent, regardless of the node's own ACL.
+    /// Any of these permissions on the parent, regardless of the node's own ACL.
     Parent(i32),
     /// No permission: the operation only concerns the connection or the session.
     Nothing,
-    /// The permissions of its parts, each checked separately.
+    /// The permissions of the operations in a multi, each checked separately.
     Parts,
     /// Refused for everybody with this error.
     Refused(ErrorCode),
@@ -44,15 +44,15 @@ fn needs(op: OpCode) -> RequiredPermission {
         | OpCode::RemoveWatches
         | OpCode::SetWatches
         | OpCode::SetWatches2 => RequiredPermission::Nothing,
-        // These use the path only as text, and list only the session's own ephemeral nodes.
+        // Neither request reads the node at its path, and `getEphemerals` lists only the session's own nodes.
         OpCode::Sync | OpCode::GetEphemerals => RequiredPermission::Nothing,
         OpCode::Ping | OpCode::Auth | OpCode::Sasl | OpCode::WhoAmI | OpCode::CloseSession => {
             RequiredPermission::Nothing
         }
         OpCode::Multi | OpCode::MultiRead => RequiredPermission::Parts,
-        // Refused alone; in a multi it needs READ.
+        // A check is refused outside a multi; inside one it needs READ.
         OpCode::Check => RequiredPermission::Refused(ErrorCode::Unimplemented),
-        // Refused on a standalone server, and where it is not enabled; otherwise it needs WRITE on /zookeeper/config.
+        // Reconfig is refused if it is disabled or the server is standalone. Else it needs WRITE on /zookeeper/config.
         OpCode::Reconfig => RequiredPermission::Refused(ErrorCode::ReconfigDisabled),
     }
 }
@@ -297,7 +297,7 @@ fn a_recursive_watch_sends_no_events_for_children_without_read_permission() {
     assert_eq!((event.kind, &*event.path), (EventKind::NodeCreated, &*format!("{dir}/open")));
 }
 
-/// CVE-2026-59739.
+/// Regression test for ZooKeeper's CVE-2026-59739.
 #[test]
 fn set_watches_sends_no_events_for_a_node_that_is_no_longer_readable() {
     let mut fixture = Fixture::new();

@@ -54,7 +54,7 @@ fn reconfig_is_refused_unless_it_is_enabled_and_the_connection_stays_open() {
     let reconfig = Request::Reconfig { joining: None, leaving: None, new_members: None, config_id: -1 };
     raw.send(7, &reconfig);
     let (header, _) = raw.reply(OpCode::Ping);
-    // A write that failed: it has a zxid.
+    // The reply to a failed write has a zxid.
     assert_eq!((header.xid, header.zxid.0 > 0, header.err), (7, true, Some(ErrorCode::ReconfigDisabled)));
     assert!(raw.call(raw::get("/")).is_ok());
 }
@@ -80,7 +80,7 @@ fn frames_out_of_bounds_end_the_connection() {
         raw.write(&bytes(&frame.replace(' ', "")));
         assert!(raw.hung_up(), "{frame}");
     }
-    // The limit itself is allowed.
+    // A frame of exactly the maximum length is allowed.
     let (mut raw, _) = Raw::connect(server.address);
     let path_of_4083 = format!("/{}", "x".repeat(4_082));
     assert_eq!(raw.call(raw::get(&path_of_4083)), Err(ErrorCode::NoNode));
@@ -127,7 +127,7 @@ fn max_client_cnxns_limits_the_connections_of_one_address() {
     let held: Vec<_> = (0..2).map(|_| Raw::connect(server.address)).collect();
     assert!(Raw::dial(server.address).hung_up());
     drop(held);
-    // The server notices a little later that they are closed.
+    // The server notices a little later that the connections are closed.
     let again = (0..100).any(|_| {
         std::thread::sleep(std::time::Duration::from_millis(20));
         let mut raw = Raw::dial(server.address);

@@ -35,7 +35,7 @@ fn a_session_is_resumed_with_its_ephemerals() {
     assert!(first.hung_up(), "one session has one connection");
     let stat = raw::stat_of(second.call(raw::exists("/mine")));
     assert_eq!(stat.ephemeral_owner, granted.session_id.0);
-    // The same after the client has closed its connection.
+    // The session can also be resumed after the client has closed its connection.
     drop(second);
     let mut third = Raw::dial(server.address);
     assert_eq!(third.ask_session(&same_session(&granted)).session_id, granted.session_id);
@@ -208,7 +208,7 @@ fn a_member_that_stops_serving_disconnects_its_clients_and_refuses_new_ones() {
 #[test]
 fn a_client_that_connects_during_a_short_pause_in_serving_waits_and_is_admitted() {
     let server = Server::start();
-    // On a busy machine, this moment may be over before this thread runs.
+    // Retry, because on a busy machine the pause may be over before this thread runs.
     let admitted = (0..20).any(|_| {
         server.clients.hub.serve(false);
         let mut early = Raw::dial(server.address);

@@ -216,7 +216,7 @@ fn a_persistent_watch_stays_until_it_is_removed() {
     let (mut client, _) = Raw::connect(server.address);
     let (mut writer, _) = Raw::connect(server.address);
     client.send(3, &add_watch("/p", 0));
-    // The only successful answer whose body is an error record.
+    // This is the only successful answer whose body is an error record.
     let frame = client.frame();
     assert_eq!((&frame[12..16], &frame[16..]), (&[0; 4][..], &[0; 4][..]));
     assert_eq!(client.call(add_watch("/r", 1)), Ok(Response::AddWatch));
@@ -253,7 +253,7 @@ fn a_persistent_watch_stays_until_it_is_removed() {
     assert_eq!(client.call(remove_watches("/p", 3)), Err(ErrorCode::NoWatcher));
     assert_eq!(client.call(remove_watches("/r", 6)), Err(ErrorCode::MarshallingError));
     assert_eq!(client.call(remove_watches("/r", 5)), Ok(Response::Empty));
-    // An event would arrive before the reply.
+    // If this write triggered an event, it would arrive before the reply.
     client.call(raw::set("/p", "z")).unwrap();
     client.call(raw::set("/r/c", "z")).unwrap();
 }

@@ -29,7 +29,7 @@ fn measure() {
         client.call(watching(get(&format!("/wide/item-{number:06}")))).unwrap();
         client
     };
-    // In parallel, so that many sessions share a flush.
+    // Open the sessions in parallel, so that many sessions share a flush.
     let _sessions: Vec<Raw> = thread::scope(|scope| {
         let connect = |first| scope.spawn(move || Vec::from_iter((first..10_000).step_by(50).map(watcher)));
         Vec::from_iter((1..=50).map(connect)).into_iter().flat_map(|part| part.join().unwrap()).collect()
@@ -56,7 +56,7 @@ fn measure() {
         for _ in 0..ROUNDS {
             without.extend(write_and_read(&mut client));
             thread::scope(|scope| {
-                // Faster than a person clicks.
+                // Open pages faster than a person clicks.
                 scope.spawn(|| pages.extend(repeat(TURN / 4, open)));
                 with.extend(write_and_read(&mut client));
             });

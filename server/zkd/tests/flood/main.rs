@@ -116,7 +116,7 @@ fn read_until(is_over: &AtomicBool, client: &mut Raw) -> (usize, Duration) {
     (answered, longest)
 }
 
-/// Two gigabytes of answers between large writes.
+/// The flood requests two gigabytes of answers, between large writes.
 #[test]
 fn a_flood_that_reads_no_answers_is_throttled_and_other_clients_are_served() {
     let Outcome { answered, longest, grown_mib } =
@@ -130,7 +130,7 @@ fn a_flood_that_reads_no_answers_is_throttled_and_other_clients_are_served() {
     assert!(grown_mib < 200, "{grown_mib} MiB");
 }
 
-/// The longest possible answers, for requests of 300 bytes.
+/// Requests of 300 bytes cause the longest possible answers.
 #[test]
 fn large_answers_share_a_memory_limit_and_a_slow_reader_is_still_answered() {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);

@@ -16,15 +16,15 @@ use zke_kit::ports::free_ports;
 use zke_kit::server::{self, Server};
 use zke_wire::{ConnectResponse, SessionId};
 
-/// Nine processes of a debug build would slow each other down so much that elections fail.
+/// Serializes the tests: nine processes of a debug build would slow each other down until elections fail.
 static ONE_ENSEMBLE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
-/// The smallest session timeout is 4 s.
+/// The settings of every member. With this tick, the smallest session timeout is 4 s.
 const SETTINGS: &str = "tickTime=2000\n";
 
 pub struct Members {
     ensemble: Ensemble,
-    /// Released after the processes have ended.
+    /// The lock that serializes the tests. It is released after the processes have ended.
     _turn: MutexGuard<'static, ()>,
 }
 

@@ -107,7 +107,7 @@ fn an_ensemble_of_one_grows_and_its_disk_starts_only_as_that_server() {
     wait_until("there is a configuration", || {
         !raw::data_of(client.call(raw::get("/zookeeper/config"))).0.is_empty()
     });
-    // In ZooKeeper, this prints the threads.
+    // In ZooKeeper, SIGQUIT prints a thread dump. It must not stop zkd.
     members[0].signal(Signal::QUIT).unwrap();
     let observer = members.start_fourth(ENABLED, "observer");
     assert_eq!(lines(client.call(reconfig(Some(&observer), None))).len(), 2);
@@ -125,7 +125,7 @@ fn an_ensemble_of_one_grows_and_its_disk_starts_only_as_that_server() {
         assert!(!members[0].wait_end().unwrap().success());
         assert!(members[0].log().contains(refusal), "{}", members[0].last_log_lines());
     }
-    // Another name of the same directory.
+    // Use another path to the same directory.
     let data = members[0].data().display().to_string();
     members[0].edit(|_| format!("{first}dataLogDir={data}/moved/..\n")).unwrap();
     members[0].start().unwrap();
@@ -151,7 +151,7 @@ fn a_refused_reconfig_changes_nothing_and_a_server_that_never_started_can_be_rem
     // again.
     wait_until("every member supports it", || client.call(raw::set("/zookeeper/config", "hello")).is_ok());
     assert_eq!(anyone.call(raw::set("/zookeeper/config", "hello")), Err(ErrorCode::NoAuth));
-    // Longer than the leader needs to react to a change.
+    // Wait longer than the leader needs to react to a change.
     std::thread::sleep(Duration::from_secs(1));
     assert_eq!(raw::data_of(anyone.call(raw::get("/zookeeper/config"))).0, "hello");
     assert_eq!(lines(client.call(reconfig(Some(absent), None)))[..3], before);
@@ -179,7 +179,7 @@ fn a_server_that_lost_its_disk_logs_the_reconfig_steps_to_rejoin() {
         let mut client = client(&members, 1);
         client.call(raw::create("/before", "data", 0)).unwrap();
         let ports = lines(client.call(raw::get("/zookeeper/config"))).remove(lost);
-        // Only its own file has the client's port, and a server cannot be added without it.
+        // Append the client port: only the server's own file has it, and reconfig requires it.
         let line = format!("{ports};{}", members.client(lost));
         members[lost].kill().unwrap();
         members[lost].lose_disk(lost + 1).unwrap();

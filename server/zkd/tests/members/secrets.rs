@@ -58,19 +58,19 @@ fn the_log_contains_no_secret_and_no_line_forged_by_a_client() {
     client.call(create).unwrap();
     client.call(raw::get("/own")).unwrap();
     client.call(Request::GetAcl { path: "/own".to_owned() }).unwrap();
-    // A user who confuses the two fields.
+    // A user may put the password into the wrong field.
     client.call(raw::auth("al:of-a-digest", "")).unwrap_err();
     let (mut user, granted) = Raw::connect(address);
     let token = |text: &'static str| Request::Sasl { token: Some(Bytes::from_static(text.as_bytes())) };
     user.call(token("")).unwrap();
-    // The same mistake in a SASL token.
+    // A SASL token may also contain a password by mistake.
     user.call(token("username=\"al\",password=\"of-a-user\"")).unwrap_err();
 
     forge(address);
     server.kill().unwrap();
     let log = server.log();
     assert!(log.contains("DEBUG") && log.contains("its credentials are refused"), "{log}");
-    // The last one is the digest of the client's password.
+    // The last entry is the digest of the client's password.
     let digests =
         ["dGhlIGRpZ2VzdCBvZiByb290", "O8kVC0cDBq+qDSTsDdlZ3wnpFbY=", "kU6VEsPggwp6BW2kdAno/3fdCAc="];
     let session = format!("{:?}", granted.password);

@@ -15,15 +15,15 @@ use crate::members::Members;
 const RECEIVER: &str = "server/storage/src/snapshot/receiver.rs";
 /// The line that writes a piece of the snapshot.
 const WRITE: &str = "file.write_at(at, bytes)";
-/// The process dies before it writes this piece, of about 70.
+/// The number of the piece before which the process dies. The snapshot has about 70 pieces.
 const PIECE: u64 = 40;
 const PIECE_BYTES: u64 = 256 << 10;
-/// A block is valid as a whole or not at all.
+/// The size of a snapshot block. Only whole blocks are valid.
 const BLOCK_BYTES: u64 = 256 << 10;
 const LARGE_NODES: usize = 20;
 const LARGE_BYTES: usize = 900_000;
-/// Number of entries between snapshots. A fifth stays in the log; the rest is purged only from about a thousand
-/// entries.
+/// Number of entries between snapshots. A fifth stays in the log; the rest is purged only if it has at least about
+/// a thousand entries.
 const SNAPSHOT_ENTRIES: usize = 1_350;
 
 #[test]

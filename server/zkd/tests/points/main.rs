@@ -16,10 +16,10 @@ use zke_kit::server::{self, Server};
 use zke_wire::{OpCode, Response};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The process dies long before this number of writes.
+/// Maximum number of writes. The process dies long before it is reached.
 const WRITES_MAX: i32 = 500;
 
-/// The file, the text of the line, and how often the line runs until the process dies there.
+/// The crash points: the file, the text of the line, and how often the line runs before the process dies there.
 const POINTS: [(&str, &str, u32); 7] = [
     ("server/storage/src/disk.rs", "disk.rename(&unfinished, name)", 1),
     ("server/storage/src/disk.rs", "disk.rename(&unfinished, name)", 2),

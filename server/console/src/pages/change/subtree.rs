@@ -9,7 +9,7 @@ use crate::problem::Problem;
 use crate::text;
 use crate::walk::Walk;
 
-/// One transaction of this size delays other clients for a few milliseconds.
+/// Maximum number of nodes in one deletion. A transaction of this size delays other clients for a few milliseconds.
 const NODES_MAX: usize = 1_000;
 /// The work limit of the walk: enough for `NODES_MAX` nodes with the longest paths.
 const WORK: usize = 50 * NODES_MAX;

@@ -74,7 +74,7 @@ fn the_server_config_of_kazoo_loads_without_warnings() {
     assert_eq!(config.security.secure_clients.expect("a port").to_string(), "*:20004");
     let sasl = config.security.sasl.expect("SASL");
     assert_eq!((sasl.jaas, sasl.section.as_str()), ("/jaas.conf".into(), "Server"));
-    // A custom plugin is written in Java.
+    // A custom provider is a Java class, which zkd cannot load.
     let plugin = format!("{text}authProvider.2=my.Provider\n");
     let warnings = load(&plugin, &jaas, None, None).expect("valid").warnings;
     assert_eq!(
