@@ -99,7 +99,7 @@ fn describe_terminating(pod: &Pod, end: Timestamp, now: Timestamp) -> String {
     let node = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref());
     match node.filter(|_| now.as_second() - end.as_second() >= ENDING_S) {
         Some(node) => format!(
-            "the pod was deleted, and node {node} does not confirm that its process has ended: if that machine will not come back, delete the Node object, so that the pod can start on another node"
+            "the pod was deleted, and node {node} does not confirm that its process has ended. If the node will not come back, first make sure that the machine is switched off. Then run `kubectl taint nodes {node} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`"
         ),
         None => "the pod is being deleted".to_owned(),
     }
@@ -255,6 +255,7 @@ mod tests {
         };
         assert_eq!(said(5), "the pod is being deleted");
         assert!(said(300).contains("node rack-7 does not confirm"), "{}", said(300));
+        assert!(said(300).contains("switched off. Then run `kubectl taint nodes rack-7 "), "{}", said(300));
     }
 
     #[test]
