@@ -196,7 +196,7 @@ impl Actor<'_> {
         api.delete(&self.ensemble.names.budget(), &params)
             .await
             .map(drop)
-            .map_err(Error::kubernetes("removing the budget"))
+            .map_err(Error::kubernetes("deleting the PodDisruptionBudget"))
     }
 
     async fn delete_claim(&self, ordinal: u32, uid: &str) -> Result<(), Error> {
@@ -343,7 +343,7 @@ impl Actor<'_> {
         self.observation.members.get_mut(&ordinal).ok_or_else(|| Error::Silent {
             call,
             pod,
-            source: "it was not in the last observation".into(),
+            source: "the member was missing from the last observation".into(),
         })
     }
 }

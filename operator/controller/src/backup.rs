@@ -55,7 +55,7 @@ pub async fn watch(namespaces: &[Option<&str>], context: &Arc<Context>) {
     let stores = controllers.iter().map(Controller::store).collect();
     let registered = LastBackups::new(stores).and_then(|last| context.metrics.register(last));
     if let Err(error) = &registered {
-        tracing::error!(%error, "the age of the last backup is not measured");
+        tracing::error!(%error, "cannot register the metrics of the last backups; they are not exported");
     }
     let runs = controllers.into_iter().map(|controller| {
         // Failures are logged where they occur.
@@ -96,7 +96,11 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
     };
     match result {
         Err(error) if error.is_transient() => {
-            tracing::info!(backup = run.request.name, error = error.chain(), "checking again");
+            tracing::info!(
+                backup = run.request.name,
+                error = error.chain(),
+                "a temporary error interrupted the reconciliation; retrying"
+            );
             Ok(Action::requeue(AT_ONCE))
         }
         Err(error) => {
@@ -109,7 +113,11 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
 
 fn after_error(object: Arc<Guarded>, error: &Error, context: Arc<Context>) -> Action {
     context.metrics.errors.with_label_values(&[error.reason()]).inc();
-    tracing::warn!(backup = object.name_any(), error = error.chain(), "the reconciliation failed");
+    tracing::warn!(
+        backup = object.name_any(),
+        error = error.chain(),
+        "the reconciliation failed; retrying later"
+    );
     match error {
         Error::Invalid(_) => Action::requeue(malformed::AGAIN),
         _ => Action::requeue(AFTER_ERROR),
@@ -161,8 +169,8 @@ impl Run<'_> {
             job::copy_image_and_placement(&mut job, &pod);
         }
         let jobs: Api<Job> = Api::namespaced(client.clone(), &request.namespace);
-        finalizer::create(&jobs, &job, "making the backup's Job").await?;
-        tracing::info!(backup = request.name, member, "a backup begins");
+        finalizer::create(&jobs, &job, "creating the backup's Job").await?;
+        tracing::info!(backup = request.name, member, "created the Job of a backup");
         Ok(())
     }
 
@@ -207,7 +215,7 @@ impl Run<'_> {
         }
         let next = status::observation_failed(&self.request, error, Timestamp::now());
         if let Err(error) = self.write(&next).await {
-            tracing::debug!(error = error.chain(), "the failure could not be reported");
+            tracing::debug!(error = error.chain(), "cannot write the failure to the status of the ZkBackup");
         }
     }
 

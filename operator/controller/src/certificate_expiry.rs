@@ -11,7 +11,7 @@ use zke_api::ZkEnsemble;
 
 const NAME: &str = "zke_operator_certificate_expiry_timestamp_seconds";
 const HELP: &str =
-    "When the CA of an ensemble expires, the first of its members' certificates, and the one for clients";
+    "Expiry time of an ensemble's CA, of its earliest member certificate, and of its certificate for clients";
 const LABELS: [&str; 3] = ["namespace", "ensemble", "certificate"];
 
 #[derive(Clone)]

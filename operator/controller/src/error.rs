@@ -25,7 +25,7 @@ pub enum Error {
         "{object} exists already and does not belong to ZkEnsemble {ensemble}, which needs that name: nothing was changed. Delete it, or give the ZkEnsemble another name"
     )]
     NameTaken { object: String, ensemble: String },
-    #[error("Secret {secret} has no usable {key}: delete the Secret, and the operator makes another one")]
+    #[error("Secret {secret} has no usable {key}: delete the Secret, and the operator creates a new one")]
     Secret { secret: String, key: &'static str },
     #[error(
         "Secret {secret}, which spec.tls.internal.caSecretRef names, is missing or has no usable {key}: it needs a CA in tls.crt and its key in tls.key. Members keep the certificates that they have"
@@ -46,7 +46,7 @@ pub enum Error {
     /// A value that the API server has accepted, and that cannot work.
     #[error("{0}")]
     Spec(String),
-    #[error("making a certificate")]
+    #[error("creating a certificate")]
     Certificate(#[from] rcgen::Error),
     #[error("using the operator's own certificate")]
     Identity(#[from] TlsError),
@@ -65,7 +65,7 @@ pub enum Error {
         source: Box<dyn std::error::Error + Send + Sync>,
     },
     #[error(
-        "pod {pod} has to restart, and Kubernetes refuses to evict it: {message}. The operator asks again until the budget allows it"
+        "pod {pod} has to restart, and Kubernetes refuses to evict it: {message}. The operator retries until the budget allows it"
     )]
     Budget { pod: String, message: String },
     #[error("the bootstrap data of {ensemble} has just been deleted: checking again")]

@@ -75,9 +75,11 @@ pub fn of_change(before: &ZkEnsembleStatus, after: &ZkEnsembleStatus) -> Vec<Eve
             CaPhase::TrustingBoth => {
                 "the CA of the members' certificates is being replaced: the members begin to trust the new CA"
             }
-            CaPhase::IssuingNew => "every member trusts the new CA: they get certificates signed by it",
+            CaPhase::IssuingNew => {
+                "every member trusts the new CA: the members now get certificates signed by it"
+            }
             CaPhase::ForgettingOld => {
-                "every member uses a certificate of the new CA: they stop trusting the old one"
+                "every member uses a certificate of the new CA: the members now stop trusting the old CA"
             }
             CaPhase::Settled => "no member trusts the old CA any longer",
         };

@@ -123,11 +123,11 @@ impl Candidate {
             }
             Ok(Ok(false)) => false,
             Ok(Err(error)) => {
-                tracing::warn!(error = %error, "the lease could not be renewed");
+                tracing::warn!(error = %error, "cannot acquire or renew the lease; retrying");
                 false
             }
             Err(_) => {
-                tracing::warn!("the lease could not be renewed in time");
+                tracing::warn!("the attempt to acquire or renew the lease timed out; retrying");
                 false
             }
         }

@@ -33,7 +33,7 @@ where
         tracing::warn!(
             object = object.name_any(),
             error = failure.chain(),
-            "the status of an object that cannot be read could not be written"
+            "an object cannot be parsed, and reporting this in its status failed"
         );
     }
 }

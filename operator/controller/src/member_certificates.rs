@@ -49,7 +49,7 @@ pub fn next(
         Some(Renewal::RefuseBelow(issue)) => tracing::info!(
             ensemble,
             issue,
-            "every member uses its new certificate: older ones and earlier CAs are refused"
+            "every member uses its new certificate: older certificates and CAs are now refused"
         ),
         None => {}
     }

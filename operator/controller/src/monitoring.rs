@@ -36,7 +36,7 @@ pub async fn follow(client: &Client, ensemble: &Ensemble, conditions: &mut Vec<C
             return tracing::info!(
                 ensemble = ensemble.names.name,
                 error = error.chain(),
-                "trying again later"
+                "cannot reconcile the PodMonitor; retrying later"
             );
         }
         Err(error) => (error.reason(), shortened(&error.chain())),

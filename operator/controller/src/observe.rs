@@ -91,7 +91,12 @@ impl Observation {
         // run at the same time.
         let (stateful_set, budget, pods, listed) = tokio::try_join!(
             async { sets.get_opt(&set_name).await.map_err(Error::kubernetes("reading the StatefulSet")) },
-            async { budgets.get_opt(&budget_name).await.map_err(Error::kubernetes("reading the budget")) },
+            async {
+                budgets
+                    .get_opt(&budget_name)
+                    .await
+                    .map_err(Error::kubernetes("reading the PodDisruptionBudget"))
+            },
             async { pods.list(&ours).await.map_err(Error::kubernetes("listing the pods")) },
             async { claims.list(&named).await.map_err(Error::kubernetes("listing the claims")) },
         )?;
@@ -272,7 +277,11 @@ async fn ask_members(
                 statuses.insert(ordinal, answer);
             }
             Err(error) => {
-                tracing::debug!(ensemble = ensemble.names.name, error = error.chain(), "a member is silent");
+                tracing::debug!(
+                    ensemble = ensemble.names.name,
+                    error = error.chain(),
+                    "a member did not answer the status call"
+                );
                 let seen = (pod.metadata.resource_version.clone(), pod_state::is_ready(pod));
                 let silence = Backoff::new(silences.get(&ordinal), seen, error.cause(), asked, now);
                 silences.insert(ordinal, silence);

@@ -106,7 +106,7 @@ pub fn after_error(
 ) -> Action {
     context.metrics.errors.with_label_values(&[error.reason()]).inc();
     let name = object.meta().name.clone().unwrap_or_default();
-    tracing::warn!(ensemble = name, error = error.chain(), "the reconciliation failed");
+    tracing::warn!(ensemble = name, error = error.chain(), "the reconciliation failed; retrying later");
     match error {
         Error::Invalid(_) => Action::requeue(malformed::AGAIN),
         _ => Action::requeue(AFTER_ERROR),
@@ -365,9 +365,13 @@ impl Run<'_> {
         });
         let (name, text) = (&self.ensemble.names.name, error.chain());
         if failure.should_report(now) {
-            tracing::warn!(ensemble = name, error = text, "the reconciliation failed");
+            tracing::warn!(ensemble = name, error = text, "the reconciliation failed; retrying later");
         } else {
-            tracing::info!(ensemble = name, error = text, "the reconciliation is tried again");
+            tracing::info!(
+                ensemble = name,
+                error = text,
+                "the reconciliation failed, perhaps only temporarily; retrying"
+            );
         }
         failure
     }
@@ -434,7 +438,7 @@ impl Run<'_> {
         }
         context.memory.of(&self.ensemble.uid, |known| known.failure = None);
         self.count_operation(step);
-        tracing::info!(ensemble = self.ensemble.names.name, step = ?step, "step taken");
+        tracing::info!(ensemble = self.ensemble.names.name, step = ?step, "completed a step of the plan");
         let target = next.operation.as_ref().and_then(|operation| operation.target.as_deref());
         events::publish(&context.recorder, &self.object, vec![events::of_step(step, target)]).await;
         Ok(AFTER_STEP)

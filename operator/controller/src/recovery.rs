@@ -94,6 +94,10 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
 
 fn after_error(object: Arc<Guarded>, error: &Error, context: Arc<Context>) -> Action {
     context.metrics.errors.with_label_values(&[error.reason()]).inc();
-    tracing::warn!(recovery = object.name_any(), error = error.chain(), "the reconciliation failed");
+    tracing::warn!(
+        recovery = object.name_any(),
+        error = error.chain(),
+        "the reconciliation failed; retrying later"
+    );
     Action::requeue(WHILE_OPEN)
 }

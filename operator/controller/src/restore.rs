@@ -325,9 +325,9 @@ async fn find_archive(
             };
             Ok(ArchiveLookup::Data(vec![Data { files, epoch_above }]))
         }
-        (Some(BackupPhase::Failed), _) => {
-            Ok(ArchiveLookup::Never(format!("ZkBackup {name} has failed: name one that has succeeded")))
-        }
+        (Some(BackupPhase::Failed), _) => Ok(ArchiveLookup::Never(format!(
+            "ZkBackup {name} has failed: choose a backup that has succeeded"
+        ))),
         _ => Ok(ArchiveLookup::NotYet(format!("ZkBackup {name} has not succeeded yet"))),
     }
 }

@@ -71,7 +71,7 @@ pub async fn run(args: Args) -> anyhow::Result<()> {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
     }
-    tracing::info!("ending");
+    tracing::info!("received a signal; shutting down");
     candidate.release().await;
     http.abort();
     Ok(())
@@ -96,7 +96,7 @@ async fn lead(
         tokio::time::sleep(args.lease_times().retry_period).await;
     };
     readiness.set(true);
-    tracing::info!(kubernetes = server.git_version, identity = args.identity, "started");
+    tracing::info!(kubernetes = server.git_version, identity = args.identity, "the operator has started");
     let memory = Arc::new(Memory::new(Instant::now()));
     loop {
         let waiting_since = Instant::now();
@@ -105,11 +105,15 @@ async fn lead(
         tracing::info!("holding the lease");
         metrics.leader.set(1);
         tokio::select! {
-            () = watch(args, clients, metrics, &memory, candidate.held()) => anyhow::bail!("the watches ended"),
+            () = watch(args, clients, metrics, &memory, candidate.held()) => {
+                anyhow::bail!("the watches of Kubernetes objects ended unexpectedly")
+            }
             () = candidate.keep() => {}
         }
         metrics.leader.set(0);
-        tracing::warn!("the lease could not be renewed in time: reconciling nothing until it is held again");
+        tracing::warn!(
+            "the lease could not be renewed in time: reconciliation is paused until it is acquired again"
+        );
     }
 }
 
@@ -144,7 +148,7 @@ async fn watch(args: &Args, clients: &Clients, metrics: &Metrics, memory: &Arc<M
     let stores = controllers.iter().map(Controller::store).collect();
     let registered = CertificateExpiry::new(stores).and_then(|expiry| metrics.register(expiry));
     if let Err(error) = &registered {
-        tracing::error!(%error, "the age of certificates is not measured");
+        tracing::error!(%error, "cannot register the metric for certificate expiry; it is not exported");
     }
     // `changed` contains the ensembles whose backups have changed, for each of the namespaces.
     let runs = controllers.into_iter().zip(changed).map(|(controller, changed)| {

@@ -95,7 +95,11 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
     let run = Run { context: &context, schedules: &schedules, backups, schedule };
     match run.once().await {
         Err(error) if error.is_transient() => {
-            tracing::info!(schedule = run.schedule.name_any(), error = error.chain(), "checking again");
+            tracing::info!(
+                schedule = run.schedule.name_any(),
+                error = error.chain(),
+                "a temporary error interrupted the reconciliation; retrying"
+            );
             Ok(Action::requeue(AT_ONCE))
         }
         Err(error) => {
@@ -108,7 +112,10 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
             if is_reported
                 && let Err(error) = run.write(&status::observation_failed(&run.schedule, &error, now)).await
             {
-                tracing::debug!(error = error.chain(), "the failure could not be reported");
+                tracing::debug!(
+                    error = error.chain(),
+                    "cannot write the failure to the status of the ZkBackupSchedule"
+                );
             }
             Err(error)
         }
@@ -121,7 +128,11 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
 
 fn after_error(object: Arc<Guarded>, error: &Error, context: Arc<Context>) -> Action {
     context.metrics.errors.with_label_values(&[error.reason()]).inc();
-    tracing::warn!(schedule = object.name_any(), error = error.chain(), "the reconciliation failed");
+    tracing::warn!(
+        schedule = object.name_any(),
+        error = error.chain(),
+        "the reconciliation failed; retrying later"
+    );
     match error {
         Error::Invalid(_) => Action::requeue(malformed::AGAIN),
         _ => Action::requeue(AFTER_ERROR),
@@ -178,7 +189,7 @@ impl Run<'_> {
         let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
         match self.backups.create(&params, &backup).await {
             Ok(made) => {
-                let note = format!("{name} was made for {slot}");
+                let note = format!("{name} was created for the scheduled time {slot}");
                 self.publish_event(EventType::Normal, "BackupCreated", note).await;
                 Ok(Some(made))
             }
@@ -190,12 +201,12 @@ impl Run<'_> {
                 });
                 if found.is_none() {
                     let note =
-                        format!("there is a ZkBackup {name} already, and this schedule did not make it");
+                        format!("there is a ZkBackup {name} already, and this schedule did not create it");
                     self.publish_event(EventType::Warning, "BackupNameTaken", note).await;
                 }
                 Ok(found)
             }
-            Err(error) => Err(Error::kubernetes("making a backup")(error)),
+            Err(error) => Err(Error::kubernetes("creating a ZkBackup")(error)),
         }
     }
 
@@ -231,7 +242,7 @@ impl Run<'_> {
             match self.backups.delete(&name, &params).await {
                 Err(kube::Error::Api(refusal)) if refusal.is_not_found() => {}
                 deleted => {
-                    deleted.map_err(Error::kubernetes("removing a backup"))?;
+                    deleted.map_err(Error::kubernetes("deleting a ZkBackup"))?;
                     let note = format!("{name} was deleted because of spec.retention");
                     self.publish_event(EventType::Normal, "BackupRemoved", note).await;
                 }

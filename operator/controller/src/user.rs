@@ -169,6 +169,10 @@ fn owns(user: &ZkUser, secret: &ObjectMeta) -> bool {
 
 fn after_error(object: Arc<Guarded>, error: &Error, context: Arc<Context>) -> Action {
     context.metrics.errors.with_label_values(&[error.reason()]).inc();
-    tracing::warn!(user = object.name_any(), error = error.chain(), "the reconciliation failed");
+    tracing::warn!(
+        user = object.name_any(),
+        error = error.chain(),
+        "the reconciliation failed; retrying later"
+    );
     Action::requeue(AFTER_ERROR)
 }

@@ -196,7 +196,7 @@ impl fmt::Display for WaitReason<'_> {
             Self::NotInitialized => formatter.write_str("the ensemble has not served a client yet"),
             Self::NotAvailable => formatter.write_str("the ensemble does not serve: it has no leader or no quorum"),
             Self::Unreachable => formatter.write_str(
-                "the operator cannot reach the ensemble's members, so it does not know from which one to take the backup: see the condition Available of the ZkEnsemble",
+                "the operator cannot reach the ensemble's members, so it cannot choose one to back up: see the condition Available of the ZkEnsemble",
             ),
             Self::NoSource => formatter.write_str("no member of the ensemble is in sync"),
             Self::Turn { ahead } => write!(formatter, "waiting for backup {ahead}, which uses the same claim"),

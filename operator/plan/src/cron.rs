@@ -32,15 +32,17 @@ pub struct Cron {
 /// The text is not a valid schedule.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidCron {
-    #[error("a schedule has five fields (minute hour day month weekday), as in \"0 3 * * *\"; this has {0}")]
+    #[error(
+        "a schedule has five fields (minute hour day month weekday), as in \"0 3 * * *\", but this schedule has {0}"
+    )]
     Fields(usize),
     #[error(
         "{text:?} is not a valid {field}: write {least}-{most}, *, a list 1,2, a range 1-5 or a step */5"
     )]
     Field { field: &'static str, text: String, least: u32, most: u32 },
-    #[error("{0:?} is unknown: there are @hourly, @daily, @weekly, @monthly and @yearly")]
+    #[error("{0:?} is unknown: use @hourly, @daily, @weekly, @monthly or @yearly")]
     Word(String),
-    #[error("no month of this schedule has such a day: it would never be due")]
+    #[error("the schedule would never be due: none of its months has the given day")]
     Never,
 }
 

@@ -208,7 +208,7 @@ impl fmt::Display for Reason {
                 Pods(ordinals)
             ),
             Self::NoMajority => formatter.write_str(
-                "all members are up but elect no leader: either they do not reach each other on port 2888, which a NetworkPolicy can cause, or volumes of other members were lost; then create a ZkRecovery",
+                "all members are up but elect no leader: either they do not reach each other on port 2888, which a NetworkPolicy can cause, or volumes of other members were lost. If volumes were lost, create a ZkRecovery",
             ),
             Self::DiskRetired { ordinal } => write!(
                 formatter,
@@ -265,13 +265,13 @@ impl fmt::Display for Reason {
                 Pods(ordinals)
             ),
             Self::ArchivePending => {
-                formatter.write_str("the data of spec.bootstrap has to be read before the ensemble begins")
+                formatter.write_str("the data of spec.bootstrap has to be checked before the ensemble starts")
             }
             Self::ArchiveRefused => {
                 formatter.write_str("the data of spec.bootstrap cannot be used, so the ensemble has not begun")
             }
             Self::Restoring => {
-                formatter.write_str("waiting for the data of spec.bootstrap to be on the first member's volume")
+                formatter.write_str("waiting for the data of spec.bootstrap to be copied to the first member's volume")
             }
             Self::RestoreFailed => formatter
                 .write_str("the data of spec.bootstrap is valid, but copying it to the first member has failed"),

@@ -87,8 +87,8 @@ impl OrphanReason {
     pub const fn explain(self) -> &'static str {
         match self {
             Self::ClaimGone => "the claim is gone",
-            Self::JobFailed => "the Job that should have removed it failed",
-            Self::TooLong => "it could not be removed within 30 minutes",
+            Self::JobFailed => "the removal Job failed",
+            Self::TooLong => "the removal did not finish within 30 minutes",
         }
     }
 }

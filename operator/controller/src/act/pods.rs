@@ -33,7 +33,7 @@ impl Actor<'_> {
             .delete(&self.ensemble.names.pod(ordinal), &params)
             .await
             .map(drop)
-            .map_err(Error::kubernetes("removing a pod"))
+            .map_err(Error::kubernetes("deleting a pod"))
     }
 
     /// Evicts a pod. The client library's own call does not send the precondition, because it misspells

@@ -128,7 +128,7 @@ pub async fn delete_job(client: &Client, job: &Job, propagation: PropagationPoli
     };
     match jobs.delete(&job.name_any(), &params).await {
         Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
-        deleted => deleted.map(drop).map_err(Error::kubernetes("removing a Job")),
+        deleted => deleted.map(drop).map_err(Error::kubernetes("deleting a Job")),
     }
 }
 

@@ -37,7 +37,7 @@ impl LastBackups {
             stores,
             time: gauge(
                 "zke_operator_backup_last_success_timestamp_seconds",
-                "When the newest good backup that still exists was complete",
+                "Completion time of the newest good backup that still exists",
             )?,
             size: gauge(
                 "zke_operator_backup_last_success_size_bytes",

@@ -101,7 +101,7 @@ fn job_failure(request: &Request, observation: &Observation, failure: Failure) -
     };
     // The Job controller's message about the deadline does not mention what the Job was waiting for.
     failed.filter(|failure| failure.reason != "DeadlineExceeded").unwrap_or_else(|| {
-        let mut message = format!("not done within {} s", request.spec.deadline_seconds);
+        let mut message = format!("the backup was not done within {} s", request.spec.deadline_seconds);
         let conditions = &request.status.conditions;
         if let Some(last) = conditions.iter().find(|condition| condition.type_ == condition::READY) {
             message += &format!("; last status: {}", last.message);

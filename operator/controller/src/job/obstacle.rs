@@ -17,7 +17,7 @@ pub async fn read(client: &Client, job: &Job, pods: &[Pod]) -> Option<String> {
     }
     let pod = pods.iter().find(|pod| lacks_containers(pod))?;
     let why = newest(&about(&events, pod).await, OF_CONTAINERS, None)?;
-    Some(format!("its pod waits: {why}"))
+    Some(format!("its pod cannot start yet: {why}"))
 }
 
 /// Removes the name of the pod from a message. Each attempt has a pod of another name, which would make the same cause

@@ -78,11 +78,14 @@ pub fn artifact(pods: &[Pod], path: &str, ensemble_id: &str) -> Result<Artifact,
         artifact.sha256.len() == 64 && artifact.sha256.bytes().all(|byte| byte.is_ascii_hexdigit());
     if artifact.ensemble_id != ensemble_id {
         let message =
-            format!("a snapshot of ensemble {} instead of {ensemble_id} was made", artifact.ensemble_id);
+            format!("the snapshot is of ensemble {}, not of ensemble {ensemble_id}", artifact.ensemble_id);
         return Err(job_failure("WrongEnsemble", message));
     }
     if artifact.path != path || !is_sha256 {
-        let message = format!("the Job's report names {} with sha256 {}", artifact.path, artifact.sha256);
+        let message = format!(
+            "the Job reported an unexpected path or an invalid checksum: {} with sha256 {}",
+            artifact.path, artifact.sha256
+        );
         return Err(job_failure("ReportUnreadable", message));
     }
     Ok(artifact)
@@ -129,9 +132,10 @@ pub fn blocking_problem(pods: &[Pod], told: Option<&str>) -> Option<String> {
     let waiting = container_state(newest)?.waiting.as_ref()?;
     match waiting.reason.as_deref()? {
         "ContainerCreating" => told.map(str::to_owned),
-        reason => {
-            Some(format!("its pod waits: {reason}: {}", waiting.message.as_deref().unwrap_or_default()))
-        }
+        reason => Some(format!(
+            "its pod cannot start yet: {reason}: {}",
+            waiting.message.as_deref().unwrap_or_default()
+        )),
     }
 }
 
@@ -150,7 +154,7 @@ fn reported_failure(pod: &Pod) -> Option<JobFailure> {
     // The reason from the node (Evicted, Shutdown, …) explains more than the signal that ended the process.
     if let Some(reason) = status.reason.as_deref() {
         let message = status.message.as_deref().unwrap_or("no details are known");
-        return Some(job_failure(valid_reason(reason), format!("pod {name} was ended: {message}")));
+        return Some(job_failure(valid_reason(reason), format!("pod {name} was terminated: {message}")));
     }
     let Some(terminated) = terminated else {
         return Some(job_failure("PodDied", format!("pod {name} failed before it started")));

@@ -41,7 +41,7 @@ impl Metrics {
             gauges.iter().map(|gauge| Opts::new(gauge.name, gauge.help).describe()).collect();
         let registered = descs.and_then(|descs| self.register(StoreCollector { gauges, descs, stores }));
         registered
-            .inspect_err(|error| tracing::error!(%error, kind = %K::kind(&()), "metrics are missing"))
+            .inspect_err(|error| tracing::error!(%error, kind = %K::kind(&()), "cannot export metrics"))
             .ok()
     }
 }

@@ -77,7 +77,7 @@ pub async fn about<K: Resource<DynamicType = ()>>(api: &Api<Event>, object: &K) 
     match api.list(&params).await {
         Ok(events) => events.items,
         Err(error) => {
-            tracing::debug!(object = object.name_any(), %error, "the events about it cannot be read");
+            tracing::debug!(object = object.name_any(), %error, "cannot read the events of an object");
             Vec::new()
         }
     }

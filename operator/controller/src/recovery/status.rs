@@ -61,7 +61,7 @@ pub(super) fn next(recovery: &ZkRecovery, ensemble: Option<&ZkEnsemble>, now: Ti
     status
 }
 
-const FINAL: &str = "This ZkRecovery will never act: delete it";
+const FINAL: &str = "This ZkRecovery will never start: delete it";
 
 /// Copies the candidates until a survivor is chosen, and the result after that.
 fn follow(status: &mut ZkRecoveryStatus, spec: &ZkRecoverySpec, ensemble: &ZkEnsembleStatus) {

@@ -308,7 +308,7 @@ impl Report<'_> {
                         .iter()
                         .find(|ordinal| self.observation.volumes.forbidden.contains(ordinal)) =>
             {
-                let advice = "The operator has no permission to check whether a node is lost. If it is";
+                let advice = "The operator has no permission to check whether a node is lost. If the node is lost, run";
                 Some(format!("{}{advice}: {}", self.unreachable_prefix(), self.replace_command(*ordinal)))
             }
             Reason::VolumesChanging { .. } => {

@@ -50,7 +50,10 @@ fn of_sidecar(pod: &Pod) -> Option<String> {
     let mut all = pod.status.as_ref()?.init_container_statuses.iter().flatten().chain(containers(pod));
     let sidecar = all.find(|container| container.name != CONTAINER && !container.ready)?;
     let why = of_container(sidecar).map(|why| format!(": {why}")).unwrap_or_default();
-    Some(format!("the Service sends no clients to it, because container {} is not ready{why}", sidecar.name))
+    Some(format!(
+        "the Service sends no clients to this pod, because container {} is not ready{why}",
+        sidecar.name
+    ))
 }
 
 /// Whether the pod accepts clients and is not being deleted.
