@@ -29,8 +29,8 @@ use crate::secrets::{self, Data};
 use crate::user;
 use files::{Files, ServerCertificate};
 
-/// Annotation on a pod: the revision that it should read. The kubelet updates mounted Secrets when a pod changes, and
-/// otherwise only once a minute.
+/// Annotation on a pod: the revision of the Secret that the member should read. The kubelet updates mounted Secrets
+/// when a pod changes, and otherwise only once a minute.
 const REVISION_ANNOTATION: &str = "zkensemble.dev/access-revision";
 
 /// Reads all sources, and updates the Secret. `None` if the ensemble has neither users nor TLS for clients, or is
@@ -58,7 +58,7 @@ pub async fn follow(
     outcomes.extend(reader.read_users(&ensemble.auth(), &mut files).await);
     files.note_removed_users(&before.users);
     if files != before || files.users.revision.is_empty() {
-        // Random, because a digest in the status would let its readers guess passwords.
+        // The revision is random, because a digest in the status would let its readers guess passwords.
         files.users.revision = format!("{:016x}", rand::random::<u64>());
     }
     let mut secret = secrets::secret(ensemble, ensemble.names.access_secret(), files.data());
@@ -66,8 +66,8 @@ pub async fn follow(
     secret.metadata.resource_version = found.and_then(|found| found.resource_version());
     apply(client, ensemble, &secret).await?;
     let problems: Vec<_> = outcomes.into_iter().filter_map(Result::err).map(|error| error.chain()).collect();
-    // Members that run without TLS continue without it until there is a certificate. Others must not fall back to plain
-    // text.
+    // Members that run without TLS continue without it until there is a certificate. Members that already serve TLS,
+    // and new members, must not fall back to plain text.
     let runs_without_tls = !observation.pods.is_empty() && !observation.pods.values().any(report::serves_tls);
     if ensemble.client_tls().is_some() && files.server.is_none() && !runs_without_tls {
         return Err(Error::NoCertificate(problems.join("; ")));

@@ -155,8 +155,8 @@ impl Actor<'_> {
             INITIALIZED_ANNOTATION: initialized.to_string(),
         });
         match &self.observation.restoration.source {
-            // New claims inherit the mark of the others. Null removes the mark of an earlier ensemble from a claim that
-            // is reused.
+            // New claims inherit the mark of the other claims. A null value removes the mark of an earlier ensemble
+            // from a claim that is reused.
             None => {
                 let mut ours =
                     self.observation.claims.values().filter(|claim| self.ensemble.has_marked(*claim));

@@ -14,7 +14,8 @@ use zke_admin::v1::{LeaderStatusRequest, LeaderStatusResponse, StatusRequest, St
 use crate::error::Error;
 use crate::names::{ADMIN_PORT, Names};
 
-/// The time limit for status calls. A member answers from memory; a slower one counts as silent for this round.
+/// The time limit for status calls. A member answers from memory; a slower one counts as unreachable in this
+/// reconciliation.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time limit for changes. A change waits for Raft: this is enough for a few elections and a flush of a slow disk.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -35,7 +35,7 @@ pub async fn apply_passive(
     if ensemble.spec.suspend {
         return Ok(());
     }
-    // This comes first, so that the number of templates stays small even if something else fails.
+    // Unused templates are deleted first, so that their number stays small even if a later call fails.
     delete_unused_templates(client, ensemble, template, revisions, observation).await?;
     let live = crate::live::publish(client, ensemble, observation).await;
     let account = service_account::service_account(ensemble);

@@ -16,7 +16,7 @@ pub struct Args {
     #[arg(long = "watch-namespace", env = "WATCH_NAMESPACES", value_delimiter = ',')]
     pub watch_namespaces: Vec<String>,
 
-    /// Serve /metrics, /livez and /readyz here.
+    /// Serve /metrics, /livez and /readyz at this address.
     #[arg(long, default_value = "0.0.0.0:8080")]
     pub http_address: SocketAddr,
 
@@ -34,11 +34,12 @@ pub struct Args {
     #[arg(long, default_value = "zke-operator")]
     pub lease_name: String,
 
-    /// Another replica may take over after this time without a renewal.
+    /// Time without a renewal of the Lease after which another replica may take over.
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(3..=300))]
     pub lease_duration_seconds: u32,
 
-    /// This process stops acting after this time without a successful renewal. Must be shorter than the lease duration.
+    /// Time without a renewal of the Lease after which this process stops reconciling. Must be shorter than the lease
+    /// duration.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(2..=299))]
     pub renew_deadline_seconds: u32,
 

@@ -82,8 +82,8 @@ fn read(
     // Only the first certificate is used: the other CAs of a chain may also sign certificates for unrelated parties.
     let ca = authorities(&pem(certificate)?).into_iter().next().ok_or(certificate)?;
     let ca = Pair { certificate: ca.0, key: pem(key)? };
-    // This is checked each time, because a user may replace only the key. Members would refuse certificates signed with
-    // a wrong key, and could not report that.
+    // The key is checked each time, because a user may replace only the key. Members would refuse certificates signed
+    // with a wrong key, and could not report that.
     if ca.is_usable_ca(names, now) { Ok(ca) } else { Err(key) }
 }
 
@@ -102,7 +102,7 @@ fn is_replaced(
 }
 
 /// Creates a CA, also after its Secret was deleted. Fails if the Secret exists, so that two operators cannot create
-/// two.
+/// different CAs.
 async fn create(client: &Client, ensemble: &Ensemble, now: Timestamp) -> Result<Pair, Error> {
     let (ca, secret) = generate(ensemble, now)?;
     let api: Api<Secret> = Api::namespaced(client.clone(), &ensemble.names.namespace);
@@ -119,7 +119,7 @@ async fn replace(
     now: Timestamp,
 ) -> Result<Pair, Error> {
     let (ca, mut secret) = generate(ensemble, now)?;
-    // If another operator has replaced it in between, this fails.
+    // The write fails if another operator has replaced the CA since it was read.
     secret.metadata.resource_version = found.resource_version();
     apply(client, ensemble, &secret).await?;
     tracing::info!(ensemble = ensemble.names.name, asked_at = ensemble.ca_rotated_at, "replaced the CA");

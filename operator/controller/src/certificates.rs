@@ -27,9 +27,9 @@ pub struct Pair {
 /// The time at which a certificate is replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renew {
-    /// After two thirds of its validity.
+    /// Renew after two thirds of the certificate's validity.
     InTime,
-    /// Only after it has expired, because peers may not trust the new CA yet.
+    /// Renew only after the certificate has expired, because peers may not trust the new CA yet.
     Late,
 }
 
@@ -101,7 +101,7 @@ pub fn ca_with_key(common_name: &str, key: &KeyPair, now: Timestamp) -> Result<P
     Ok(Pair { certificate: params.self_signed(key)?.pem(), key: key.serialize_pem() })
 }
 
-/// Creates a certificate for both sides of mutual TLS. See [`zke_admin::certificate`] for the issue.
+/// Creates a certificate for both sides of mutual TLS. [`zke_admin::certificate`] explains the issue number.
 pub fn new_leaf(
     ca: &Pair,
     uri: &str,
@@ -162,7 +162,7 @@ fn params(common_name: &str, now: Timestamp, days: i64) -> CertificateParams {
     params.distinguished_name.push(DnType::CommonName, common_name.chars().take(64).collect::<String>());
     // The default serial number is derived from the key, which a renewal may keep.
     params.serial_number = Some(rand::random::<u64>().into());
-    // Valid from yesterday, for machines whose clocks are behind ours.
+    // The certificate is valid from yesterday, for machines whose clocks are behind ours.
     let (year, month, day) = date(now, -1);
     params.not_before = date_time_ymd(year, month, day);
     let (year, month, day) = date(now, days);
@@ -247,7 +247,7 @@ mod tests {
         assert!(!new_leaf(&ca, "zkensemble://a/b/c", &[], 0, now).unwrap().is_usable_ca(&names(), now));
     }
 
-    /// Members would refuse each other after all of them got certificates of such a CA.
+    /// Members would refuse each other after all of them got certificates of a CA that may not sign for their names.
     #[test]
     fn a_ca_that_may_not_sign_for_the_names_of_pods_is_not_usable() {
         let now = Timestamp::now();

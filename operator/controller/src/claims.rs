@@ -72,7 +72,7 @@ fn stamp(ensemble: &Ensemble, observation: &Observation, claim: &PersistentVolum
 fn adjustment(storage: &Storage, claim: &PersistentVolumeClaim) -> Option<Value> {
     let size = capacity(claim).filter(|_| !may_be_replaced(storage, claim))?.as_u64();
     let mut spec = Value::Null;
-    // This also lowers a request that the driver could not meet.
+    // The patch also lowers a requested size that the storage driver could not provide.
     if size < storage.size.as_u64() && requested_bytes(claim) != storage.size.as_u64() {
         spec["resources"]["requests"]["storage"] = json!(storage.size);
     }

@@ -96,7 +96,7 @@ impl Ensemble {
         self.spec.auth.is_some() || self.client_tls().is_some()
     }
 
-    /// Whether the ensemble has an ensemble id, so that there may be members.
+    /// Whether the ensemble id has been chosen. Members can exist only after that.
     pub fn has_begun(&self) -> bool {
         self.status.ensemble_id.is_some()
     }

@@ -43,7 +43,7 @@ pub enum Error {
         "StatefulSet {set} did not keep the last good pod template that was put back: something changes it, probably a mutating webhook. Correct that webhook, or change the spec"
     )]
     TemplateOverridden { set: String },
-    /// A value that the API server has accepted, and that cannot work.
+    /// The spec has a value that cannot work, although the API server has accepted it.
     #[error("{0}")]
     Spec(String),
     #[error("creating a certificate")]
@@ -84,12 +84,12 @@ pub enum Kind {
     Temporary,
     /// The spec is refused. The failure lasts until the spec, or the rule that refuses it, changes.
     Refused,
-    /// The cause is not the spec, and does not end by itself.
+    /// The failure needs manual action, but the spec is not its cause.
     NeedsHelp,
 }
 
 impl Error {
-    /// Creates the error, for use with `map_err`. `what` was attempted.
+    /// Creates the error, for use with `map_err`. `what` describes the attempted action.
     pub fn kubernetes(what: impl Into<Cow<'static, str>>) -> impl FnOnce(kube::Error) -> Self {
         let what = what.into();
         move |source| Self::Kubernetes { what, source: Box::new(source) }

@@ -42,7 +42,7 @@ pub fn of_change(before: &ZkEnsembleStatus, after: &ZkEnsembleStatus) -> Vec<Eve
             (old, Some(new))
                 if old.is_none_or(|old| old.status != new.status || old.reason != new.reason) =>
             {
-                // A new condition that does not hold yet is not reported.
+                // A new condition whose status is False is not reported.
                 if old.is_none() && !abnormal && new.status == "False" {
                     continue;
                 }

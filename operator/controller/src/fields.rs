@@ -1,4 +1,5 @@
-//! Tests that every field of a spec has an effect. `fields/table.txt` lists them all, each with its proof.
+//! Tests that every field of a spec has an effect. `fields/table.txt` lists them all, each with the check that shows
+//! its effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -88,7 +89,7 @@ fn every_referenced_test_exists() {
     }
 }
 
-/// Finds the fields that hold a value, below one field.
+/// Collects the leaf fields of the schema below `field`.
 fn leaves(field: String, schema: &Value, found: &mut BTreeSet<String>) {
     match schema["properties"].as_object() {
         Some(fields) => {

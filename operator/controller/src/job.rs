@@ -26,8 +26,8 @@ pub const CONTAINER: &str = "zkd";
 /// The path where the claim with the archives is mounted.
 pub const ARCHIVES_PATH: &str = "/backup";
 pub const REPORT_PATH: &str = "/dev/termination-log";
-/// The number of retries. Two are enough if pods are lost to a drain or a failed node. After three failures, the node
-/// is not the cause.
+/// The number of retries. Two are enough if a drain or a node failure kills a pod. After three failures, the node is
+/// not the cause.
 pub const BACKOFF_LIMIT: i32 = 2;
 /// The labels and annotations that switch the sidecars of Istio and Linkerd off.
 const NO_SIDECAR: [(&str, &str); 2] =

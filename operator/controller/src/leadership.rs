@@ -1,4 +1,4 @@
-//! Notices when an idle ensemble gets another leader, so that its status names the right one.
+//! Detects a leader change in an idle ensemble, so that its status shows the current leader.
 //!
 //! Kubernetes has no event for an election, and an idle ensemble is reconciled only once a minute, because that takes a
 //! dozen calls to Kubernetes. In between, the operator checks that the leader is still the leader. That is one call to

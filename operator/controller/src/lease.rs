@@ -112,7 +112,8 @@ impl Candidate {
     }
 
     async fn try_once(&mut self) -> bool {
-        // Our hold on the lease counts from before the write, so that it ends before another process can take over.
+        // The validity of our lease is measured from before the write, so that it ends before another process can take
+        // over.
         let start = Instant::now();
         let attempt =
             tokio::time::timeout(self.times.retry_period.max(Duration::from_secs(1)), self.attempt());

@@ -1,6 +1,6 @@
 //! The Secret that all pods of an ensemble mount. It has a certificate and a key for each member, the CAs that members
-//! trust, and the lowest issue of certificates that is accepted. Pure, apart from the randomness of the keys.
-//! [`zke_plan::Certificates`] makes the decisions.
+//! trust, and the lowest accepted issue (the number of a set of certificates). Pure, apart from the randomness of the
+//! keys. [`zke_plan::Certificates`] makes the decisions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use crate::error::Error;
 use crate::names::Names;
 use crate::secrets::{Data, bytes, insert, insert_cas, is_missing, text, when_to_renew};
 
-/// The key for the issue of new certificates. Only the operator reads it.
+/// The Secret's key that stores the issue number for new certificates. Only the operator reads it.
 const NEWEST_ISSUE: &str = "newest-issue";
 
 /// Returns the next content of the Secret. `present` are the pods that exist or are wanted. `answers` are the members'
@@ -116,7 +116,7 @@ impl Progress {
 
 /// Reads the state from the Secret.
 pub fn read(data: &Data, names: &Names) -> Certificates {
-    // A Secret of an earlier release has no issues.
+    // A Secret of an earlier release has no issue numbers.
     let number = |key: &str| text(data, key).and_then(|text| text.parse().ok()).unwrap_or(0);
     let issue = |(key, pem): (&String, &k8s_openapi::ByteString)| {
         let ordinal = names.pod_ordinal(key.strip_suffix(".crt")?)?;
@@ -154,7 +154,7 @@ mod tests {
         secret: Data,
     }
 
-    /// The answers of members with these issues and digests.
+    /// The answers of members with these certificate issue numbers and CA digests.
     fn answers(used: &[(u32, u64, &str)]) -> BTreeMap<u32, StatusResponse> {
         let answer = |(ordinal, issue, cas): &(u32, u64, &str)| {
             let (certificate_issue, trusted_cas_sha256) = (*issue, (*cas).to_owned());
@@ -171,14 +171,14 @@ mod tests {
             Ensemble { names, ca, secret: Data::new() }
         }
 
-        /// Makes one round of the operator. Returns whether the Secret changed.
+        /// Runs one reconciliation. Returns whether the Secret changed.
         fn reconcile(&mut self, present: impl IntoIterator<Item = u32>, used: &[(u32, u64)]) -> bool {
             let cas = self.secret.get("ca.crt").map(|pem| digest_of_cas(&pem.0)).unwrap_or_default();
             let used: Vec<_> = used.iter().map(|(ordinal, issue)| (*ordinal, *issue, cas.as_str())).collect();
             self.look_at(present, &used)
         }
 
-        /// Makes one round of the operator, with the digests of the CAs that members trust.
+        /// Runs one reconciliation, with the digests of the CAs that members trust.
         fn look_at(&mut self, present: impl IntoIterator<Item = u32>, used: &[(u32, u64, &str)]) -> bool {
             let (present, now) = (present.into_iter().collect(), Timestamp::now());
             let next = next(&self.secret, &self.ca, &self.names, &present, &answers(used), now).unwrap();
@@ -226,7 +226,7 @@ mod tests {
         assert_eq!(ensemble.certificates(), issued);
 
         // One node has not mounted the new certificates yet, or its member belongs to a release that does not report
-        // the issue.
+        // the issue number.
         assert!(!ensemble.reconcile(0..2, &[(0, 1), (1, 0)]));
         assert!(!ensemble.reconcile(0..2, &[(0, 1)]));
         assert!(ensemble.reconcile(0..2, &[(0, 1), (1, 1)]));

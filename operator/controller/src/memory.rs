@@ -1,5 +1,5 @@
-//! The in-memory state of each ensemble, kept from one round to the next. Correctness does not depend on it: after a
-//! restart, the next round rebuilds it.
+//! The in-memory state of each ensemble, kept between reconciliations. Correctness does not depend on it: after a
+//! restart, the next reconciliation rebuilds it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Mutex, PoisonError};
@@ -13,8 +13,8 @@ use crate::requeue::DecisionAge;
 use crate::second_operator::Writers;
 use crate::status::Failure;
 
-/// The time for which an entry is kept. It exceeds the longest pause between two rounds, so that only entries of
-/// deleted ensembles are dropped.
+/// The time for which an entry is kept. It exceeds the longest pause between two reconciliations, so that only entries
+/// of deleted ensembles are dropped.
 const KEPT: Duration = Duration::from_secs(1_200);
 /// The longest time without the Lease for which the ages of faults are kept. During a longer time, a fault may have
 /// ended and begun again without being observed.
@@ -22,7 +22,7 @@ const INTERRUPTION_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub struct Memory {
-    /// The zero of the clock that measures faults.
+    /// The origin of the clock that measures faults.
     pub started: Instant,
     /// The entry of each ensemble by uid, with the time of the last access.
     ensembles: Mutex<HashMap<String, (Instant, EnsembleMemory)>>,
@@ -32,7 +32,7 @@ pub struct Memory {
 pub struct EnsembleMemory {
     /// Our control epoch for the ensemble, if we have taken control.
     pub control_epoch: Option<u64>,
-    /// The failure of the last round or step.
+    /// The failure of the last reconciliation or step.
     pub failure: Option<Failure>,
     /// A problem that does not stop any step: a pod template that the API server refuses, or an unusable CA.
     pub problem: Option<Failure>,

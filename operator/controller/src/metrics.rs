@@ -124,7 +124,7 @@ pub struct Registered {
 impl Drop for Registered {
     fn drop(&mut self) {
         if let Some(collector) = self.collector.take() {
-            // This only fails for metrics that were never registered.
+            // Unregistering fails only for metrics that were never registered.
             let _ = self.registry.unregister(collector);
         }
     }

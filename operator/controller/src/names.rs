@@ -234,7 +234,7 @@ impl Names {
 
 fn ordinal(suffix: &str) -> Option<u32> {
     let digits = suffix.strip_prefix('-')?;
-    // A name with "07" or "+7" belongs to another pod.
+    // A name with "07" or "+7" is not the name of a member's pod.
     digits.parse::<u32>().ok().filter(|ordinal| ordinal.to_string() == digits)
 }
 

@@ -60,7 +60,7 @@ pub struct Observation {
     pub consent: Option<Consent>,
     /// The pods that may get the wanted template in place. Empty until that template is chosen.
     pub resizes: BTreeMap<u32, Resize>,
-    /// Empty until [`crate::network_policies::ensure`] has listed them.
+    /// The NetworkPolicies of the namespace. Empty until [`crate::network_policies::ensure`] has listed them.
     pub policies: Policies,
     /// Whether a new StatefulSet is due, but the API server refuses it or an object that its pods need.
     pub is_next_set_refused: bool,
@@ -108,7 +108,7 @@ impl Observation {
         let set_uid = stateful_set.as_ref().and_then(|set| set.metadata.uid.as_deref());
         let (claims, taken) = own_claims(&claims, listed.items, ensemble, stateful_set.as_ref()).await?;
         let mut pods = by_ordinal(pods.items, |pod| names.pod_ordinal(pod));
-        // This includes pods without an owner: `kubectl delete statefulset --cascade=orphan` leaves them, and the next
+        // Pods without an owner count as ours: `kubectl delete statefulset --cascade=orphan` leaves them, and the next
         // StatefulSet adopts them.
         pods.retain(|_, pod| ensemble.ownership(&pod.metadata, set_uid) == Ownership::Ours);
         let seed = ensemble.status.operation.as_ref().and_then(|operation| operation.seed_member_id.as_ref());
@@ -149,7 +149,7 @@ impl Observation {
         Ok(observation)
     }
 
-    /// Asks the leader with the highest term for its view. It answers after its own read barrier.
+    /// Asks the leader with the highest term for its view of the membership. It answers after its own read barrier.
     async fn ask_leader(&mut self, ensemble: &Ensemble) {
         let leading = self.answers.iter().filter(|(_, answer)| answer.role() == v1::Role::Leader);
         let Some(ordinal) = leading.max_by_key(|(_, answer)| answer.term).map(|(ordinal, _)| *ordinal) else {
@@ -170,7 +170,7 @@ impl Observation {
 
     pub fn replicas(&self) -> Option<u32> {
         let spec = self.stateful_set.as_ref()?.spec.as_ref()?;
-        // For Kubernetes, a missing value means 1.
+        // For Kubernetes, a missing `replicas` means 1.
         Some(u32::try_from(spec.replicas.unwrap_or(1)).unwrap_or(0))
     }
 

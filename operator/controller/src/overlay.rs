@@ -15,7 +15,7 @@ use crate::build::pod_template::CONTAINER;
 use crate::error::Error;
 use crate::live;
 
-/// Lists, and the field that identifies their items.
+/// The lists that are merged by item, each with the field that identifies an item.
 const LIST_KEYS: [(&str, &str); 7] = [
     ("containers", "name"),
     ("initContainers", "name"),

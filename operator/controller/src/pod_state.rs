@@ -30,7 +30,7 @@ struct PodSnapshot {
     generation: Option<i64>,
     is_ready: bool,
     since: Option<Timestamp>,
-    /// Whether clients are accepted. No pod is ready before that.
+    /// Whether the ensemble has begun to accept clients. No pod is ready before that.
     initialized: bool,
 }
 
@@ -75,7 +75,7 @@ pub fn revision(pod: &Pod) -> Option<Revision> {
     pod.annotations().get(RESIZED_TO_ANNOTATION).or(pod.labels().get(REVISION_LABEL)).cloned().map(Revision)
 }
 
-/// Returns the state of a pod. `settled`: it has been in its present state for long enough.
+/// Returns the state of a pod. `settled` means that the pod has been in its present state for long enough.
 fn state(pod: &Pod, settled: bool) -> PodState {
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
     if pod.metadata.deletion_timestamp.is_some() {

@@ -147,7 +147,8 @@ impl Run<'_> {
             Err(error) if !ensemble.has_begun() => return Err(error),
             guarded => guarded,
         };
-        // This protects data, so it must not depend on the other calls. If the API server refuses it, they continue.
+        // Setting the owners of claims protects data, so it must not depend on the other calls. If the API server
+        // refuses it, the other calls are still made.
         let tied = patch_claim_owners(client, ensemble, &observation).await;
         let passive = apply_passive(client, ensemble, &template, &revisions, &observation).await;
         let renewable = set_renewal::check(client, ensemble, &template, &observation).await;
@@ -265,7 +266,7 @@ impl Run<'_> {
         Ok((WantedTemplate::choose(&asked, rendered, revisions, observation), accepted))
     }
 
-    /// Does the work of a round that takes no step.
+    /// Completes a reconciliation in which no step is taken.
     async fn without_step(&self, observation: &Observation, now: Timestamp) {
         let (context, ensemble) = (self.context, &self.ensemble);
         if !ensemble.is_updating(now) {
@@ -417,7 +418,8 @@ impl Run<'_> {
         }
         self.write(&next).await?;
         if !context.held.is_held() || begun.elapsed() >= OBSERVATION_AGE_MAX {
-            // Writing took too long. The step is latched, and the next round decides whether it is still right.
+            // Writing the status took too long. The step is recorded there, and the next reconciliation decides whether
+            // it is still right.
             return Ok(AFTER_STEP);
         }
         let mut control_epoch = context.memory.of(&self.ensemble.uid, |known| known.control_epoch);

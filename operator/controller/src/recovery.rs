@@ -38,7 +38,7 @@ pub async fn watch(namespaces: &[Option<&str>], context: &Arc<Context>) {
     join_all(runs).await;
 }
 
-/// Returns the consent to recover this ensemble. The oldest ZkRecovery is used. `None` if ZkRecoveries cannot be
+/// Returns the user's consent to recover this ensemble, from the oldest ZkRecovery. `None` if ZkRecoveries cannot be
 /// listed.
 pub async fn consent(client: &Client, ensemble: &Ensemble) -> Option<Consent> {
     let id = ensemble.status.ensemble_id.as_ref()?;

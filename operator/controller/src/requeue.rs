@@ -31,9 +31,9 @@ impl DecisionAge {
     }
 }
 
-/// Returns the pause. `unchanged` is the time for which the decision has been the same. `arriving`: members still wait
-/// for new certificates. `spread` is random, from 0 to 1, so that many ensembles are not all reconciled in the same
-/// second.
+/// Returns the pause. `unchanged` is the time for which the decision has been the same. `arriving` means that members
+/// still wait for new certificates. `spread` is random, from 0 to 1, so that many ensembles are not all reconciled in
+/// the same second.
 pub fn after(
     decision: &Decision,
     status: &ZkEnsembleStatus,
@@ -51,7 +51,7 @@ pub fn after(
         // There is no watch for the claims of ZooKeeper.
         Decision::Wait(Reason::ArchiveRefused) => return sooner(IDLE),
         Decision::Wait(reason) if reason.needs_help() => sooner(STUCK),
-        // If a node is away for a day, a check every two seconds is not necessary.
+        // If a node is down for a day, a check every two seconds is not necessary.
         Decision::Wait(_) | Decision::Act(_) => (unchanged / 10).clamp(IN_OPERATION, IDLE),
         Decision::Done => sooner(IDLE),
     };

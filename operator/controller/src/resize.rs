@@ -28,7 +28,7 @@ const RESIZING_ANNOTATION: &str = "zkensemble.dev/resizing";
 pub const RESIZED_TO_ANNOTATION: &str = "zkensemble.dev/resized-to";
 const RESIZABLE: [&str; 2] = ["cpu", "memory"];
 
-/// The amounts of a container, by `requests` or `limits` and resource.
+/// The resource quantities of a container. The key is `requests` or `limits`, and the name of the resource.
 type Amounts = BTreeMap<(&'static str, String), Quantity>;
 
 /// Finds the pods that can get the wanted template without a restart.
@@ -48,8 +48,8 @@ pub async fn examine(
             Ok(resized) if has_begun(pod) && amounts_of(&resized.spec) == amounts_of(&pod.spec) => {
                 progress(pod)
             }
-            // Causes: pods/resize is unavailable, the QoS class would change, or a quota or a LimitRange forbids the
-            // resize.
+            // Possible causes of this refusal: pods/resize is unavailable, the QoS class would change, or a quota or a
+            // LimitRange forbids the resize.
             Err(kube::Error::Api(status)) if [400, 403, 404, 405, 422].contains(&status.code) => {
                 Resize::Impossible
             }
@@ -106,7 +106,7 @@ fn differs_only_in_amounts(own: &PodTemplateSpec, wanted: &PodTemplateSpec) -> b
     rest(own) == rest(wanted) && amounts_of(&own.spec).keys().all(|key| amounts.contains_key(key))
 }
 
-/// Returns what the kubelet reports about the amounts in the spec of a pod.
+/// Returns what the kubelet reports about the resize to the resources in the pod's spec.
 fn progress(pod: &Pod) -> Resize {
     let mut containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
     let applied = containers

@@ -1,4 +1,4 @@
-//! Begins a new ensemble with the data of an archive or of Apache ZooKeeper. Some Jobs check the data, and another one
+//! Starts a new ensemble with the data of an archive or of Apache ZooKeeper. Some Jobs check the data, and another one
 //! writes it to the first member's disk. The plan decides when each Job is created.
 
 mod import;
@@ -49,7 +49,7 @@ enum Files {
 /// The state of the data and of the Jobs.
 #[derive(Clone, Debug, Default)]
 pub struct Restoration {
-    /// The data that the spec asks for. `None` if it asks for none, or after the ensemble has served clients.
+    /// The initial data that the spec names. `None` if the spec names none, or after the ensemble has served clients.
     pub source: Option<Source>,
     /// The data that must be checked before anything is started, by Job name.
     checks: BTreeMap<String, Data>,

@@ -38,7 +38,7 @@ use crate::watches::{self, changes};
 use crate::{backup, network_policies, recovery, schedule, second_operator, user};
 
 /// The number of objects of one kind that are reconciled at the same time. A reconciliation mostly waits. If a zone is
-/// lost, the first round for 200 ensembles whose members do not answer takes 13 seconds; later they occupy a seventh of
+/// lost, the first round for 200 unreachable ensembles takes 13 seconds; later these ensembles occupy a seventh of
 /// these slots.
 pub const CONCURRENCY: u16 = 32;
 

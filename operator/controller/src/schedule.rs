@@ -43,7 +43,7 @@ use crate::schedule::ownership::{follows_template, is_linked};
 use crate::status::Failure;
 use crate::watches::{self, changes};
 
-/// Annotation on a backup: the slot that it was created for.
+/// Annotation on a backup: the scheduled time that it was created for.
 const SCHEDULED_AT_ANNOTATION: &str = "zkensemble.dev/scheduled-at";
 /// The pause after another client has changed the object first.
 const AT_ONCE: Duration = Duration::from_millis(200);
@@ -150,7 +150,7 @@ impl Run<'_> {
     async fn once(&self) -> Result<Action, Error> {
         let schedule = &self.schedule;
         let now = Timestamp::now();
-        // This comes first, because an invalid schedule can be deleted too.
+        // The backups are observed before the spec is validated, because an invalid schedule can be deleted too.
         let mut observation = Observation::take(&self.context.client, schedule).await?;
         self.patch_owners(&observation).await?;
         let asked = match timetable(&schedule.spec) {
@@ -307,8 +307,8 @@ fn retention(spec: &ZkBackupScheduleSpec) -> Retention {
 }
 
 /// Returns the names of the backups to delete. A regular backup, which has a slot of the timetable and the destination
-/// of the template, is replaced only by other regular backups. The others are from an earlier spec or from a user, and
-/// these two cannot be told apart.
+/// of the template, is replaced only by other regular backups. All other backups come from an earlier spec or from a
+/// user, and their origin cannot be determined.
 fn backups_to_delete(
     schedule: &ZkBackupSchedule,
     timetable: &Timetable,

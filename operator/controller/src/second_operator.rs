@@ -1,4 +1,4 @@
-//! Notices another release of the operator that manages the same ensembles. Each Helm release has its own Lease, so
+//! Detects another release of the operator that manages the same ensembles. Each Helm release has its own Lease, so
 //! nothing prevents the two from undoing each other's work.
 //!
 //! Each release writes statuses under its own field manager, and Kubernetes stores in each object when a manager last
@@ -32,7 +32,7 @@ pub struct Writers {
     begun: Option<Instant>,
     /// The time of the last write of each release.
     known: BTreeMap<String, Timestamp>,
-    /// The release that wrote while we watched, and when we saw it.
+    /// The other release that has written a status while this operator was running, and when that was observed.
     active: Option<(String, Instant)>,
 }
 

@@ -145,7 +145,7 @@ fn caller(
     Ok(data)
 }
 
-/// Returns when certificates are replaced by those of this CA.
+/// Returns how early existing certificates are replaced by certificates of this CA.
 pub fn when_to_renew(members: &Certificates, ca: &Pair) -> Renew {
     if members.is_signing(&ca.authority()) { Renew::InTime } else { Renew::Late }
 }

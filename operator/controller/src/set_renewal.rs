@@ -32,7 +32,7 @@ pub async fn check(
     let api: Api<StatefulSet> = Api::namespaced(client.clone(), &ensemble.names.namespace);
     let dry_run = PostParams { dry_run: true, ..PostParams::default() };
     match api.create(&dry_run, &stateful_set(ensemble, template, replicas, None)).await {
-        // The API server looks for the name after validation and admission.
+        // The API server checks for a name conflict only after validation and admission have passed.
         Err(kube::Error::Api(status))
             if status.is_already_exists() || fits_after_deletion(&status.message) =>
         {

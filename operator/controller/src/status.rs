@@ -31,11 +31,11 @@ use crate::template::WantedTemplate;
 pub enum StepOutcome {
     /// The step is taken as soon as this status is written.
     Taken,
-    /// Something failed, so the step is not taken now and the latch stays as it is.
+    /// Something failed, so the step is not taken now and the recorded operation does not change.
     HeldBack,
 }
 
-/// Returns the next status: the observed state, the latch that `decision` asks for, and the conditions.
+/// Returns the next status: the observed state, the operation that `decision` records, and the conditions.
 pub fn next(
     ensemble: &Ensemble,
     observation: &Observation,

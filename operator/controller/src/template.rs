@@ -1,9 +1,9 @@
 //! Chooses the pod template of the StatefulSet.
 //!
-//! The template is latched. While the spec asks for the same pods, they are created from the template that was rendered
-//! first, even after an upgrade of the operator that would render another one. A new operator release therefore
-//! restarts no member, unless the spec has `updatePolicy.operatorTemplate: Immediate`. If a new template fails, the
-//! last good one is restored.
+//! The template is latched (recorded in the status). While the spec asks for the same pods, they are created from the
+//! template that was rendered first, even after an upgrade of the operator that would render another one. A new
+//! operator release therefore restarts no member, unless the spec has `updatePolicy.operatorTemplate: Immediate`. If a
+//! new template fails, the last good one is restored.
 //!
 //! Every template in use is kept in a ControllerRevision of the ensemble, because those of the StatefulSet are deleted
 //! with it.
@@ -104,8 +104,8 @@ impl WantedTemplate {
             let failed = ensemble.status.rejected.as_ref().map(|rejected| &rejected.template);
             let same =
                 in_use.iter().enumerate().filter(|(_, kept)| digests.contains(&&kept.template.spec_digest));
-            // Two templates match if the newer one was applied through `Immediate`. If the newer one has failed,
-            // `OnUpdate` uses the older one.
+            // Two stored templates can match the same spec if the newer one was applied through `Immediate`. If the
+            // newer one has failed, `OnUpdate` uses the older one.
             same.min_by_key(|(_, kept)| Some(&kept.status.revision) == failed).map(|(position, _)| position)
         };
         let latched = match ensemble.spec.update_policy.operator_template {

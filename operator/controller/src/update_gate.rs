@@ -41,7 +41,7 @@ fn is_open(window: &MaintenanceWindow, now: Timestamp) -> Result<bool, Error> {
 /// ensemble does not delay the others for ever.
 #[derive(Debug)]
 pub struct UpdateSlots {
-    /// 0 for no limit.
+    /// The maximum number of simultaneous updates. 0 means no limit.
     max: usize,
     /// The time at which each ensemble last needed its slot, by uid.
     held: Mutex<HashMap<String, Instant>>,
@@ -52,8 +52,8 @@ impl UpdateSlots {
         Self { max, held: Mutex::default() }
     }
 
-    /// Calls `plan` with whether a slot is free. Holds the slot if the ensemble begins an update, or if `is_updating`:
-    /// an update is in progress and within its deadline.
+    /// Calls `plan`, whose argument says whether a slot is free. Holds the slot if the ensemble begins an update, or if
+    /// `is_updating` is true: an update is in progress and within its deadline.
     pub fn decide(
         &self,
         uid: &str,

@@ -7,8 +7,8 @@ use std::fmt;
 
 use jiff::Timestamp;
 
-/// Extra time after the deadline. Kubernetes ends a Job at its deadline. A Job that is still active after this extra
-/// time is not being ended by any controller.
+/// Extra time after the deadline. Kubernetes ends a Job at its deadline. If a Job is still active after this extra
+/// time, no controller is terminating it.
 const GRACE_S: i64 = 60;
 
 /// The observed state of one backup.
@@ -21,7 +21,7 @@ pub struct Attempt<'a> {
     pub ensemble: EnsembleState<'a>,
     /// Whether the destination is the claim of a member of the ensemble.
     pub to_member_claim: bool,
-    /// The backup that comes first on the same claim, from [`ahead_of`].
+    /// The backup that must end first because it uses the same claim, from [`ahead_of`].
     pub ahead: Option<&'a str>,
 }
 

@@ -102,7 +102,7 @@ fn create_ensemble(observed: &Observed, desired: &Desired, operation: &Operation
         return Decision::Wait(match disk.state {
             DiskState::Retired => Reason::DiskRetired { ordinal: *ordinal },
             DiskState::Corrupt => Reason::unusable(*ordinal, Fault::DiskCorrupt),
-            // This disk has joined a member that was lost.
+            // This disk has joined a first voter that is now lost.
             _ => Reason::SeedLost,
         });
     }

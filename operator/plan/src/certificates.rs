@@ -25,11 +25,11 @@ pub struct Authority(pub String);
 /// The members' certificates in their Secret.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Certificates {
-    /// The issue of each member's certificate, by ordinal.
+    /// The issue number of each member's certificate, by ordinal.
     pub issues: BTreeMap<u32, u64>,
-    /// The issue of new certificates.
+    /// The issue number that new certificates get.
     pub newest: u64,
-    /// The lowest issue that members accept.
+    /// The lowest issue number that members accept in a certificate.
     pub lowest: u64,
     /// The CAs that members trust. The first CA has signed the members' certificates. Empty before the first
     /// certificate.
@@ -48,9 +48,9 @@ pub struct InUse {
 pub enum Renewal {
     /// Make members trust the new CA, too.
     Trust,
-    /// Create certificates of this issue for the present members, and delete all others.
+    /// Create certificates with this issue number for the present members, and delete all others.
     Issue(u64),
-    /// Make members refuse all issues before this one, and all CAs except the one that signs.
+    /// Make members refuse certificates with a lower issue number, and all CAs except the one that signs.
     RefuseBelow(u64),
 }
 
@@ -111,8 +111,8 @@ impl Certificates {
         present: &BTreeSet<u32>,
         used: &BTreeMap<u32, InUse>,
     ) -> Option<Renewal> {
-        // If the Secret was deleted or restored from an older copy, members may refuse issues below their own, and lost
-        // keys may be older.
+        // If the Secret was deleted or restored from an older copy, its issue number may be too low. The next number
+        // must also exceed those that members use.
         let last_used = used.values().map(|used| used.issue).max().unwrap_or(0);
         let issue = Renewal::Issue(self.newest.max(last_used).saturating_add(1));
         if !self.is_signing(signer) {
@@ -208,7 +208,7 @@ mod tests {
         operator: (Authority, Vec<Authority>),
         /// The Secret as each pod has mounted it, and whether the pod answers.
         pods: BTreeMap<u32, (Secret, bool)>,
-        /// The newest issue whose keys a removed pod has read.
+        /// The highest issue number whose keys a removed pod has read.
         lost: Option<u64>,
     }
 
@@ -332,7 +332,7 @@ mod tests {
                 world.happen(event);
                 world.expect_nobody_shut_out();
             }
-            // The three phases, and one more issue if a pod was removed in between.
+            // Enough rounds for the three phases, and for one more set of certificates if a pod was removed in between.
             for _ in 0..5 {
                 for pod in 0..6 {
                     world.happen(&Event::Answers(pod, true));

@@ -65,7 +65,7 @@ fn obstacle(
     let stay = replicas.min(leader.voting_replicas());
     let leaving = observed.leaving(stay);
     if replicas < leader.voting_replicas() && !leaving.is_empty() {
-        // The remaining members may soon have the only copies.
+        // After the scaling, the remaining members may hold the only copies of the data.
         return Some(Reason::ClaimsBeingDeleted { ordinals: leaving });
     }
     let renewed = pending_removal(observed, latched, leader).map(|removal| removal.ordinal);
@@ -105,14 +105,15 @@ pub(crate) fn converge(
     raise_replicas(observed, replicas)
         .or_else(|| remove_lost_learners(observed, leader))
         .or_else(|| correct_address(observed, leader))
-        // This comes before new members join, because pods that are not needed may occupy the nodes of new pods.
+        // Removed members are deleted before new members join, because their pods may occupy the nodes that new pods
+        // need.
         .or_else(|| delete_removed_members(observed, desired, replicas, ensemble_id, leader))
         .or_else(|| add_members(observed, replicas, ensemble_id, leader))
         .or_else(|| change_voters(observed, desired, replicas, leader))
 }
 
-/// Corrects the address of a member that was added with a wrong `clusterDomain`. Several voters that serve can reach
-/// each other, so their addresses stay: a mistake in the spec must not cost the quorum.
+/// Corrects the address of a member that was added with a wrong `clusterDomain`. If several voters serve, they can
+/// reach each other, so their addresses are not changed: a mistake in the spec must not break the quorum.
 pub(crate) fn correct_address(observed: &Observed, leader: &Leader) -> Option<Decision> {
     let [voters] = leader.voter_sets.as_slice() else { return None };
     let may_change = |id| !leader.serving || voters.len() == 1 || !voters.contains(&id);

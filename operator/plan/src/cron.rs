@@ -23,7 +23,7 @@ pub struct Cron {
     days: u64,
     months: u64,
     weekdays: u64,
-    /// Whether the field was written with a `*`.
+    /// Whether the hour field was written with a `*`.
     every_hour: bool,
     every_day: bool,
     every_weekday: bool,

@@ -11,8 +11,8 @@ use crate::{DiskState, NodeState, Observed, ReplacePolicy};
 
 /// The time after which a lost disk is replaced. Until then, a user can undo a wrong mount or taint.
 pub const LOST_AFTER: Duration = Duration::from_secs(120);
-/// The time for which a fault keeps its age while failed calls hide it. The operator observes each fault at least once
-/// a minute.
+/// The time for which a fault's age is remembered while failed calls prevent observing the fault. The operator observes
+/// each fault at least once a minute.
 const UNSEEN_MAX: Duration = Duration::from_secs(90);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,9 +24,9 @@ pub enum Fault {
     NodeGone,
     /// The node is not ready, and the member does not answer the leader.
     NodeAway,
-    /// The node is away and cordoned.
+    /// The node is not ready, and it is cordoned.
     Maintenance,
-    /// The nodes of several members are away.
+    /// The nodes of several members are not ready.
     Outage,
 }
 

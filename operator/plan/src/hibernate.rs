@@ -1,4 +1,4 @@
-//! Removes all pods of an ensemble while the spec asks for it. Its volumes stay, with the ids on them.
+//! Removes all pods of an ensemble while `spec.hibernate` is set. The volumes are kept, with the ids on them.
 //!
 //! Before the pods are removed, an operation is latched that records two facts that only the pods show: their number,
 //! and the template that worked. When the ensemble wakes, all pods get the present template at once. If that template
@@ -31,8 +31,8 @@ pub(crate) fn hibernate(observed: &Observed, latched: Option<&Operation>) -> Dec
     remember(observed, latched).unwrap_or(Decision::Act(Step::SetReplicas { from, to: 0 }))
 }
 
-/// Latches the operation. An ensemble that has not served clients yet keeps the operation that starts it, and continues
-/// with that when it wakes.
+/// Records the Hibernate operation in the status. An ensemble that has not served clients yet keeps the operation that
+/// starts it, and continues with that when it wakes.
 fn remember(observed: &Observed, latched: Option<&Operation>) -> Option<Decision> {
     let has_served = observed.initialized && observed.replicas.is_some();
     let may_replace = latched.is_none_or(|latched| {

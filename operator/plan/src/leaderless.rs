@@ -2,11 +2,11 @@
 
 use crate::{DiskState, EnsembleId, Fault, Observed, Reason};
 
-/// Returns the reason. `replicas` is the number of known members.
+/// Returns the reason why there is no leader. `replicas` is the number of known members.
 pub(crate) fn without_leader(observed: &Observed, replicas: u32) -> Reason {
     // During a replacement there are fewer voters than pods. Only the logs show that.
     let lacks_majority = observed.ensemble_id.and_then(|id| has_majority(observed, id)) == Some(false);
-    // These members were voters. The role of the others is unknown.
+    // Members with an ordinal below this number were voters. The role of the others is unknown.
     let voters = observed.replicas.unwrap_or(replicas);
     let members = observed.disks.range(..voters).filter(|(_, disk)| disk.state == DiskState::Member).count();
     let is_lost =

@@ -1,7 +1,7 @@
 //! The decisions of the operator: the next step for an observed state, or the reason why there is none yet.
 //!
-//! [`plan`] is a pure function without clock, Kubernetes or network. Tests can therefore run it in thousands of failing
-//! worlds per second, and these show that the operator is safe (`tests/simulation`).
+//! [`plan`] is a pure function without clock, Kubernetes or network. Tests can therefore run it in thousands of
+//! simulated failure scenarios per second, which show that the operator is safe (`tests/simulation`).
 //!
 //! Guarantees for any input:
 //! - an ensemble id is given to disks only once (I1), and one operation runs at a time (I2);

@@ -36,8 +36,8 @@ pub struct Observed {
     /// The members that have had no ready pod for longer than the spec allows for a pod's start. The pod may exist, or
     /// the API server may refuse to create it.
     pub late: BTreeSet<u32>,
-    /// The revision of pods that are created now. `None` until the StatefulSet has the wanted template and its
-    /// controller has observed it.
+    /// The revision of pods that the StatefulSet creates now. `None` until the StatefulSet has the wanted template and
+    /// its controller has observed it.
     pub update_revision: Option<Revision>,
     /// The state of the Jobs that check the initial data of a new ensemble before anything else is started. Also
     /// `Absent` if servers have run on that data since the check.
@@ -46,7 +46,7 @@ pub struct Observed {
     pub restore: JobState,
     /// The template of the spec has failed, and the last good one was restored.
     pub put_back: bool,
-    /// The nodes of members that do not answer, unless they are Ready.
+    /// The state of each node that is not Ready and whose member does not answer.
     pub nodes: BTreeMap<u32, NodeState>,
     /// The age of each member's present fault: see [`crate::FaultClocks`].
     pub fault_ages: BTreeMap<u32, Duration>,
@@ -68,7 +68,7 @@ pub enum NodeState {
     NotReady,
     /// The node is not ready, and it is cordoned.
     Cordoned,
-    /// Deleted or out of service, and the volume cannot move to another node.
+    /// The node is deleted or out of service, and the volume cannot move to another node.
     Gone,
 }
 
@@ -104,7 +104,7 @@ pub enum Resize {
     #[default]
     Impossible,
     Possible,
-    /// The node has not applied the new amounts yet.
+    /// The node has not applied the new CPU and memory yet.
     Pending,
     Applied,
 }
@@ -112,7 +112,7 @@ pub enum Resize {
 /// The state of a pod, as the kubelet reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PodState {
-    /// No process runs in it: it is not scheduled, its image cannot be pulled, or its process keeps crashing.
+    /// No process runs in the pod: it is not scheduled, its image cannot be pulled, or its process keeps crashing.
     Down,
     /// The process runs or has just ended. The pod is not ready, or has not been ready for long enough.
     Running,
@@ -138,9 +138,9 @@ pub struct Claim {
     pub uid: String,
     /// The ensemble id that is marked on the claim.
     pub ensemble_id: Option<EnsembleId>,
-    /// Marked as belonging to an ensemble that has accepted clients.
+    /// The claim is marked as belonging to an ensemble that has accepted clients.
     pub initialized: bool,
-    /// Marked as belonging to an ensemble that began with exactly the archive that the spec asks for.
+    /// The claim is marked as belonging to an ensemble that began with exactly the archive that the spec asks for.
     pub restored: bool,
     /// The claim is being deleted: the API server deletes it and its volume as soon as no pod uses it.
     pub leaving: bool,
@@ -154,7 +154,7 @@ pub struct Claim {
     pub replace_asked: bool,
     /// The claim's phase is `Lost`.
     pub lost: bool,
-    /// The operator has no permission to keep its volume when the claim is deleted.
+    /// The operator has no permission to keep the volume when its claim is deleted.
     pub volume_forbidden: bool,
 }
 
@@ -186,7 +186,7 @@ pub struct Leader {
     pub serving: bool,
     /// Voters and learners of the present membership.
     pub members: BTreeMap<MemberId, Member>,
-    /// One set, or two while a joint change is under way.
+    /// The sets of voters: one set, or two while a joint change is under way.
     pub voter_sets: Vec<BTreeSet<MemberId>>,
 }
 
@@ -208,17 +208,17 @@ pub struct Member {
 pub struct Budget {
     /// `None` if there is no budget.
     pub min_available: Option<u32>,
-    /// The budget's controller has observed this value.
+    /// The budget's controller has observed `min_available`.
     pub in_force: bool,
 }
 
 /// The desired state, from the spec.
 #[derive(Clone, Copy, Debug)]
 pub struct Desired {
-    /// 1, 3, 5 or 7.
+    /// The number of members: 1, 3, 5 or 7.
     pub replicas: u32,
     pub suspend: bool,
-    /// No pods, with all volumes kept.
+    /// Whether to remove all pods and keep all volumes.
     pub hibernate: bool,
     pub budget: bool,
     /// A new ensemble begins with the data of an archive or of ZooKeeper.

@@ -1,4 +1,4 @@
-//! The output of the plan. An operation is first latched in the status; then its steps are taken one by one.
+//! The output of the plan. An operation is first latched (recorded in the status); then its steps are taken one by one.
 
 use std::collections::BTreeSet;
 
@@ -22,10 +22,11 @@ pub struct Operation {
     /// The number of members at the end of the operation.
     pub replicas: u32,
     pub ensemble_id: EnsembleId,
-    /// Bootstrap, Recover: the disk that was chosen as the first voter. No other disk begins an ensemble with this id.
+    /// The disk that a bootstrap or a recovery has chosen as the first voter. No other disk begins an ensemble with
+    /// this id.
     pub seed: Option<MemberId>,
-    /// Bootstrap: an id that was abandoned before any client was served. Marks with this id may be replaced.
-    /// Recover: the id of the ensemble that lost its majority.
+    /// The previous ensemble id. In a bootstrap, it was abandoned before any client was served, and marks with it may
+    /// be replaced. In a recovery, it is the id of the ensemble that lost its majority.
     pub abandoned: Option<EnsembleId>,
     /// The previous template, which is restored if the new one fails.
     pub good: Option<Revision>,
@@ -60,7 +61,7 @@ pub enum OperationKind {
     ScaleDown,
     /// Replace pods one by one, with pods from another template.
     Update,
-    /// Remove all pods and keep their volumes. It stays latched until the ensemble wakes.
+    /// Remove all pods and keep their volumes. This operation stays in the status until the ensemble wakes.
     Hibernate,
     /// Start the pods of an ensemble that hibernated.
     Wake,
@@ -85,9 +86,9 @@ pub struct Discard {
 /// One action. Each field is a value to write, or a condition that must still hold when it is written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Latch this operation (and its ensemble id) in place of the present one.
+    /// Record this operation (and its ensemble id) in the status, in place of the present one.
     Begin(Operation),
-    /// Give the StatefulSet this many pods; `None` if it does not exist yet.
+    /// Set the replicas of the StatefulSet to `to`. `from` is `None` if the StatefulSet does not exist yet.
     SetReplicas {
         from: Option<u32>,
         to: u32,
@@ -175,7 +176,7 @@ pub enum Step {
         uid: String,
         revision: Revision,
     },
-    /// Use the rules of the new version. Versions without them cannot run after that.
+    /// Raise the apply level to that of the new version. Versions that do not support this level can no longer run.
     RaiseApplyLevel {
         to: u32,
     },
@@ -194,7 +195,7 @@ pub enum Step {
         failed: Revision,
         good: Revision,
     },
-    /// Remove the latch, and record the number of members and the config index.
+    /// Remove the operation from the status, and record the number of members and the config index.
     Finish {
         replicas: u32,
         config_index: u64,

@@ -55,7 +55,7 @@ fn possible_voters(observed: &Observed, latched: Option<&Operation>) -> u32 {
     })
 }
 
-/// Latches the surviving disk with a new ensemble id, after the lost members are fenced.
+/// Chooses the surviving disk and records it with a new ensemble id, after the lost members are fenced.
 fn choose_survivor(observed: &Observed, desired: &Desired, replicas: u32, old_id: EnsembleId) -> Decision {
     let may_hold_data = |ordinal: &u32| {
         observed.claims.get(ordinal).is_some_and(|claim| claim.ensemble_id.is_some() || !claim.created_empty)
@@ -131,7 +131,8 @@ fn convert(observed: &Observed, begun: &Operation) -> Option<Decision> {
     })
 }
 
-/// Accepts clients without waiting for the other members, whose nodes may be lost. Their ordinals become vacancies.
+/// Accepts clients without waiting for the other members, whose nodes may be lost. Their ordinals have no voter until
+/// they are replaced.
 fn serve(observed: &Observed, begun: &Operation, leader: &Leader) -> Decision {
     let Operation { replicas, ensemble_id, .. } = *begun;
     mark_claims(observed, 0, ensemble_id).unwrap_or_else(|| {

@@ -23,7 +23,7 @@ pub struct DeletingBackup {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClaimState {
     There,
-    /// The claim is deleted or being deleted. The archive is deleted too if the volume is.
+    /// The claim is deleted or being deleted. If its volume is deleted too, the archive is deleted with it.
     Gone,
 }
 

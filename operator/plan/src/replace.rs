@@ -55,7 +55,7 @@ impl Replacement<'_> {
             let is_needed = ordinals.iter().any(|ordinal| self.must_leave(*ordinal));
             return self.complete_joint_change(is_needed);
         };
-        // The leader comes last, so that leadership moves only once.
+        // The leader is replaced last, so that leadership moves only once.
         ordinals.sort_by_key(|ordinal| self.leader.member_at(*ordinal) == Some(self.leader.member_id));
         // Only the first wait is reported. Faults come first, because they cause the other waits.
         let faults = ordinals.iter().filter_map(|ordinal| self.waiting_fault(*ordinal)).map(Decision::Wait);
@@ -72,8 +72,8 @@ impl Replacement<'_> {
         self.vacancies().next().is_some()
     }
 
-    /// The number of members, including vacancies. It is rounded up to an odd number, so that a vacancy at the highest
-    /// ordinal is detected too.
+    /// The number of members, including vacancies (ordinals without a voter). It is rounded up to an odd number, so
+    /// that a vacancy at the highest ordinal is detected too.
     fn replicas(&self) -> u32 {
         self.leader.voting_replicas().max(self.begun().map_or(0, |begun| begun.replicas)) | 1
     }
@@ -185,7 +185,7 @@ impl Replacement<'_> {
         }
         let rest: BTreeSet<_> = voters.iter().copied().filter(|voter| voter != id).collect();
         let is_spare = last.ordinal >= desired.replicas && rest.len() as u32 + 1 >= desired.replicas;
-        // The remaining voters may soon have the only copies.
+        // After the removal, the remaining voters may hold the only copies of the data.
         let are_well = rest.iter().all(|voter| observed.in_sync(leader, *voter))
             && observed.leaving(last.ordinal).iter().all(|ordinal| !leader.votes_at(*ordinal));
         if !is_spare || !are_well || !has_quorum_without(observed, leader, *id) {
@@ -198,7 +198,7 @@ impl Replacement<'_> {
         Some(set_voters(observed, desired, leader, rest, [*id].into()))
     }
 
-    /// Brings new disks into the vacancies.
+    /// Adds new disks as members at the ordinals that have no voter.
     fn fill(&self, voters: &BTreeSet<MemberId>) -> Option<Decision> {
         let Self { observed, desired, leader, ensemble_id, .. } = *self;
         let end = self.vacancies().last()? + 1;
@@ -247,7 +247,7 @@ pub(crate) fn discard(
     Some(Decision::Act(Step::Discard(Discard { ordinal, claim_uid, volume, pod_uid, force })))
 }
 
-/// Returns why this claim cannot be exchanged. Its member then stays in the membership.
+/// Returns why this claim cannot be replaced. Its member then stays in the membership.
 fn obstacle(observed: &Observed, desired: &Desired, ordinal: u32) -> Option<Reason> {
     if observed.class_missing {
         return Some(Reason::StorageClassMissing);

@@ -131,7 +131,7 @@ fn choose(replacement: &Replacement<'_>) -> Decision {
     }
 }
 
-/// Moves the leadership on request. The move ends the term, so a request never acts twice.
+/// Moves the leadership on request. The move ends the term, so a request is never carried out twice.
 fn move_leader(observed: &Observed, desired: &Desired, leader: &Leader) -> Option<Decision> {
     let (ordinal, term) = desired.move_leader.filter(|(_, term)| *term == leader.term)?;
     let to =
@@ -228,7 +228,7 @@ pub(crate) fn set_budget(observed: &Observed, desired: &Desired, leader: &Leader
         .then_some(Decision::Act(Step::SetBudget { min_available }))
 }
 
-/// Returns the result if the spec asks for no change: `Done` if all members are well.
+/// Returns the result if the spec asks for no change: `Done` if all members are healthy.
 fn steady_state(
     observed: &Observed,
     desired: &Desired,
@@ -250,7 +250,7 @@ fn steady_state(
     if !behind.is_empty() {
         return Decision::Wait(Reason::CatchingUp { ordinals: behind });
     }
-    // A user may have created a new claim for a volume that was kept. It needs its marks.
+    // A user may have created a new claim for a volume that was kept. The new claim must be marked too.
     mark_as_used(observed, replicas, ensemble_id)
         .or_else(|| unmet_requirement(observed, desired, leader).map(Decision::Wait))
         .or_else(|| observed.due_apply_level.map(|to| Decision::Act(Step::RaiseApplyLevel { to })))

@@ -1,9 +1,9 @@
 //! Decides when a schedule makes its next backup.
 //!
-//! Several missed slots lead to one backup. While a backup runs, the next slot waits; two backups never run at once. A
-//! slot that cannot start within the starting deadline is missed, and this is reported. Slots during a suspension are
-//! skipped: resuming the schedule starts no backup by itself. If the clock was ahead and is set back, later slots still
-//! take place.
+//! A slot is a scheduled time. Several missed slots lead to one backup. While a backup runs, the next slot waits; two
+//! backups never run at once. A slot that cannot start within the starting deadline is missed, and this is reported.
+//! Slots during a suspension are skipped: resuming the schedule starts no backup by itself. If the clock was ahead and
+//! is set back, later slots still take place.
 
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;

@@ -44,8 +44,8 @@ fn is_stuck(observed: &Observed, latched: Option<&Operation>, ordinal: u32, pod:
         latched.kind == OperationKind::Bootstrap
             && (latched.seed.is_none() || matches!(observed.restore, JobState::Waiting | JobState::Failed))
     }) && disk.is_none_or(|disk| disk.state == DiskState::Blank);
-    // While an archive is restored to the first voter of a new ensemble, its pod may be late. A restore can take
-    // arbitrarily long.
+    // While an archive is restored to the first voter of a new ensemble, its pod may miss its start deadline. A restore
+    // can take arbitrarily long.
     let late = observed.late.contains(&ordinal) && (disk.is_none() || holds_data(observed, ordinal));
     // An update has restarted this member with a template that is outdated by now.
     let removal = latched.and_then(|latched| latched.removal.as_ref());
@@ -87,7 +87,8 @@ pub(crate) fn roll_back(observed: &Observed, latched: Option<&Operation>) -> Opt
     let good = good_revision(observed).or_else(|| latched?.good.clone()).filter(|good| good != target)?;
     let tries = |pod: &Pod| pod.revision.as_ref() == Some(target) && pod.state != PodState::Leaving;
     let answers = |ordinal| observed.disks.contains_key(ordinal);
-    // A process that answers works, even if its disk is empty. A lost disk or node is not the fault of the template.
+    // A process counts as working if it answers, even if its disk is empty. A lost disk or node is not the fault of the
+    // template.
     let lost = |ordinal: &u32| {
         observed.disks.get(ordinal).is_some_and(|disk| disk.state != DiskState::Member)
             || observed.fault(*ordinal).is_some()
@@ -99,7 +100,7 @@ pub(crate) fn roll_back(observed: &Observed, latched: Option<&Operation>) -> Opt
         // No pod can be ready before clients are served.
         Some(leader) if !leader.serving => false,
         Some(_) => {
-            // A pod that is not late works, or still has time to start.
+            // A pod that has not missed its deadline either works or still has time to start.
             let mut others = observed.pods.iter().filter(|(_, pod)| tries(pod));
             tried.next().is_some() && others.all(|(ordinal, _)| observed.late.contains(ordinal))
         }

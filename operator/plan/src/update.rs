@@ -102,7 +102,7 @@ fn due_victims<'a>(
     victims(observed, leader).filter(|victim| victim.hold(observed, desired).is_none())
 }
 
-/// Returns the voters whose pods have an outdated template. A new pod does not help a member whose node is away.
+/// Returns the voters whose pods have an outdated template. A new pod does not help a member whose node is not ready.
 fn victims<'a>(observed: &'a Observed, leader: &'a Leader) -> impl Iterator<Item = Victim<'a>> {
     let pods = observed
         .outdated(u32::MAX)
@@ -137,8 +137,8 @@ fn remove(observed: &Observed, desired: &Desired, leader: &Leader, victim: Victi
     let voters = leader.members.iter().filter(|(id, _)| leader.is_voter(**id) && **id != victim.member_id);
     let mut others_out: Vec<_> =
         voters.filter(|(id, _)| !observed.in_sync(leader, **id)).map(|(_, member)| member.ordinal).collect();
-    // A member that is being replaced also counts as unavailable. If it is late, its pod may need this update to be
-    // scheduled.
+    // A member that is being replaced also counts as unavailable. If it has missed its start deadline, its pod may need
+    // this update to be scheduled.
     let is_vacant = |ordinal: &u32| !leader.votes_at(*ordinal) && !observed.late.contains(ordinal);
     others_out.extend((0..leader.voting_replicas() | 1).filter(is_vacant));
     others_out.sort_unstable();

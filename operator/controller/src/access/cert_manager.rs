@@ -12,7 +12,7 @@ use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::secrets;
 
-/// Set on each Secret that cert-manager writes.
+/// The annotation that cert-manager sets on each Secret that it writes.
 const CERTIFICATE_ANNOTATION: &str = "cert-manager.io/certificate-name";
 
 #[derive(CustomResource, Clone, Debug, Serialize, Deserialize)]
@@ -46,7 +46,7 @@ pub async fn request(
     hosts: &[String],
 ) -> Result<SecretRef, Error> {
     let (names, name) = (&ensemble.names, ensemble.names.issued_tls_secret());
-    // cert-manager would overwrite any Secret.
+    // Check the Secret first, because cert-manager would overwrite an unrelated Secret of this name.
     let found = secrets::read(client, &names.namespace, &name).await?;
     if found.is_some_and(|found| found.annotations().get(CERTIFICATE_ANNOTATION) != Some(&name)) {
         return Err(Error::NameTaken { object: format!("Secret {name}"), ensemble: names.name.clone() });

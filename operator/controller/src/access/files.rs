@@ -8,7 +8,7 @@ use crate::certificates::Pair;
 use crate::secrets::{Data, bytes, pair, text};
 
 pub const USERS: &str = "users.json";
-/// All CAs of client certificates.
+/// The name of the file with all CAs of client certificates.
 pub const CLIENT_CAS: &str = "client-cas.crt";
 const FOREIGN_CAS: &str = "foreign-cas.crt";
 /// The maximum number of recorded former users. A name has at most 253 bytes, so their names take at most a quarter of
@@ -58,7 +58,7 @@ impl Files {
         files.into_iter().filter_map(|(name, text)| Some((name.to_owned(), bytes(text?)))).collect()
     }
 
-    /// Lists the users that existed `before` or earlier, and do not exist now.
+    /// Records the removed users: those that existed in `before` or earlier, and no longer exist.
     pub fn note_removed_users(&mut self, before: &UsersFile) {
         let names = |file: &UsersFile| -> BTreeSet<String> {
             let super_user = file.super_user.as_ref().map(|user| user.name().to_owned());

@@ -1,4 +1,5 @@
-//! The lines of `zoo.cfg` for users and for TLS with clients. Only a change of these restarts members. Pure.
+//! The lines of `zoo.cfg` for users and for TLS with clients. Members restart when these lines change, but not when
+//! users or certificates change. Pure.
 
 use zke_api::TlsMode;
 

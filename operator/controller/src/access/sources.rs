@@ -43,7 +43,7 @@ fn is_digest(text: &str) -> bool {
 
 pub fn passwords(data: &Data) -> Result<BTreeMap<String, String>, String> {
     expect_small(data)?;
-    // Read as a list, such a Secret would have a user "username" with a password that everybody knows.
+    // The key `username` would become a user named "username", with a password that everybody knows.
     if data.contains_key("username") {
         return Err(
             "it has the key username: use the name of each user as a key, with the password as its value"

@@ -33,7 +33,7 @@ pub fn renewed(known: Option<Pair>, names: &Names, now: Timestamp) -> Result<Pai
     ca_with_key(&format!("users of {}/{}", names.namespace, names.name), &key, now)
 }
 
-/// Returns the known certificate of the members if it is still correct, and otherwise a new one.
+/// Returns the existing certificate of the members if it is still correct, and otherwise a new one.
 pub fn for_members(
     ca: &Pair,
     known: Option<&Pair>,
@@ -47,11 +47,11 @@ pub fn for_members(
     Ok(keep_or_replace(known, ca.sign(&params, &KeyPair::generate()?)?, ca, now))
 }
 
-/// Returns the known certificate of a ZkUser if it is still correct, and otherwise a new one.
+/// Returns the existing certificate of a ZkUser if it is still correct, and otherwise a new one.
 pub fn for_user(ca: &Pair, known: Option<&Pair>, user: &str, now: Timestamp) -> Result<Pair, rcgen::Error> {
     let key =
         known.and_then(|known| KeyPair::from_pem(&known.key).ok()).map_or_else(KeyPair::generate, Ok)?;
-    // One purpose only, so that a user cannot act as a member towards other clients.
+    // The certificate allows only client authentication, so that a user cannot act as a member towards other clients.
     Ok(keep_or_replace(known, ca.sign(&leaf_params(user, vec![ClientAuth], now), &key)?, ca, now))
 }
 

@@ -1,4 +1,4 @@
-//! The steps that take a disk away from its member.
+//! The steps that delete a member's claim or reset its disk.
 
 use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::Api;

@@ -86,7 +86,7 @@ fn refusal(status: &Status) -> Option<String> {
     if !budgets.is_empty() {
         return Some(budgets);
     }
-    // Another budget selects the same pods as ours.
+    // This message means that another PodDisruptionBudget selects the same pods as ours.
     let several = status.message.contains("more than one PodDisruptionBudget");
     several.then(|| status.message.trim_end_matches('.').to_owned())
 }

@@ -52,7 +52,7 @@ fn is_part(part: &Value, whole: &Value) -> bool {
     }
 }
 
-/// Whether these are the same amounts. The API server writes `1024Mi` as `1Gi`, and `0.5` as `500m`.
+/// Whether the resource quantities are equal. The API server writes `1024Mi` as `1Gi`, and `0.5` as `500m`.
 fn has_amounts(part: &Value, whole: &Value) -> bool {
     let Value::Object(part) = part else { return part == whole };
     let amount = |value: &Value| Quantity(value.as_str()?.to_owned()).as_billionths();

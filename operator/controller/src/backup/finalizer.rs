@@ -1,4 +1,4 @@
-//! The deletion of a ZkBackup together with its archive, which is the purpose of the finalizer.
+//! The finalizer that deletes the archive when its ZkBackup is deleted.
 
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;

@@ -11,7 +11,7 @@ use prometheus::proto::MetricFamily;
 use prometheus::{IntGaugeVec, Opts};
 use zke_api::{BackupPhase, ZkBackup};
 
-/// The two gauges, over the backups of all watched namespaces.
+/// The gauges for the time and the size of each ensemble's last good backup, in all watched namespaces.
 #[derive(Clone)]
 pub struct LastBackups {
     stores: Vec<Store<DeserializeGuard<ZkBackup>>>,
@@ -135,7 +135,7 @@ status:
         writer.apply_watcher_event(&watcher::Event::Delete(gone));
         assert!(metrics.render().unwrap().contains(&format!("size_bytes{labels} 10")));
 
-        // The same happens when the lease is lost and acquired again.
+        // The metrics are also dropped and registered again when the lease is lost and acquired again.
         drop(registered);
         assert!(!metrics.render().unwrap().contains("backup_last_success"));
         let _again = metrics.register(last).unwrap();

@@ -64,7 +64,7 @@ impl Observation {
         }
     }
 
-    /// Returns the members of its ensemble, for [`Self::attempt`].
+    /// Returns the members of the backup's ensemble, for [`Self::attempt`].
     pub fn sources(&self) -> Vec<Source<'_>> {
         let Some(ensemble) = &self.ensemble else { return Vec::new() };
         let leader = ensemble.status.leader.as_deref();

@@ -44,8 +44,8 @@ impl Request {
         format!("zkb-remove-{}", self.uid)
     }
 
-    /// Returns the name of the archive. All attempts of this backup use the same name. It differs from that of an
-    /// earlier ZkBackup of the same name, because its file may still exist.
+    /// Returns the name of the archive. All attempts of this backup use the same name. An earlier ZkBackup of the same
+    /// name has another archive name, because its file may still exist.
     pub fn archive(&self) -> String {
         let uid = self.uid.get(..8).unwrap_or(&self.uid);
         format!("{}-{uid}", self.name)

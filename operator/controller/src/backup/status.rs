@@ -30,7 +30,7 @@ pub fn next(
         Verdict::Wait(waiting) => {
             report.set_active_phase(BackupPhase::Pending, waiting.name(), waiting.to_string())
         }
-        // This is reported when the Job has been observed.
+        // The start is reported later, when the Job has been observed.
         Verdict::Start(_) => {}
         Verdict::Running => {
             let member = report.status.member.as_deref().unwrap_or("a member");

@@ -89,7 +89,7 @@ fn a_job_has_no_sidecar_if_the_members_have_none() {
     );
 }
 
-/// A pod whose container has terminated like this.
+/// A pod whose container has the state `terminated`.
 fn pod(name: &str, terminated: serde_json::Value) -> Pod {
     let container = json!({
         "name": "zkd", "image": "i", "imageID": "i", "ready": false, "restartCount": 0,

@@ -15,7 +15,8 @@ use crate::names::{
     SECURE_CLIENT_PORT,
 };
 
-/// Annotation on the policy: the other policies that cause it to omit its rules for clients and metrics.
+/// Annotation on the policy: the other policies that select the members. While they exist, this policy has no rules for
+/// clients and metrics.
 pub const OTHERS_ANNOTATION: &str = "zkensemble.dev/other-policies";
 /// Annotation on the policy: the [`OperatorPods::id`] of the operator that it admits.
 pub const OPERATOR_ANNOTATION: &str = "zkensemble.dev/operator";

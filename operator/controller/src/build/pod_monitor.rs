@@ -29,7 +29,7 @@ pub fn pod_monitor(ensemble: &Ensemble) -> PodMonitor {
     metadata.labels.get_or_insert_default().extend(asked.labels.clone());
     let label =
         |name: &str, value: &str| json!({"action": "replace", "targetLabel": name, "replacement": value});
-    // A port of a sidecar may have the same name. It would count as a member that is down.
+    // A port of a sidecar may have the same name. Prometheus would report that sidecar as a member that is down.
     let only_server = json!({"action": "keep", "sourceLabels": ["__meta_kubernetes_pod_container_name"], "regex": CONTAINER});
     let spec = json!({
         "selector": {"matchLabels": ensemble.names.selector()},

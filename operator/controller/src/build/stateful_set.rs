@@ -71,8 +71,8 @@ pub fn stateful_set(
     }
 }
 
-/// Builds the StatefulSet that follows the observed one. It keeps the annotation of `kubectl rollout restart`: from the
-/// live set, or from the pods if the set is created again. Without it, all members would restart.
+/// Builds the StatefulSet to apply next. It keeps the annotation of `kubectl rollout restart`: from the live set, or
+/// from the pods if the set is created again. Without it, all members would restart.
 pub fn next(
     ensemble: &Ensemble,
     template: &WantedTemplate,

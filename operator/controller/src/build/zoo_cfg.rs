@@ -15,7 +15,7 @@ use crate::names::{ADMIN_PORT, CLIENT_PORT, HTTP_PORT, PEER_PORT};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ZooCfg {
     pub text: String,
-    /// 16 hex digits.
+    /// The digest of the configuration, as 16 hex digits.
     pub hash: String,
 }
 
@@ -57,7 +57,7 @@ pub fn settings(ensemble: &Ensemble) -> String {
     set("admin.serverPort", &HTTP_PORT.1);
     match server.console {
         Console::Off => set("zke.console", &"off"),
-        // The default of zkd. A line for it would change the configuration of existing ensembles.
+        // `Read` is the default of zkd. A line for it would change the configuration of existing ensembles.
         Console::Read => {}
         Console::Write => set("zke.console", &"write"),
     }

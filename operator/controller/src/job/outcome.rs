@@ -101,7 +101,7 @@ pub fn position(pods: &[Pod]) -> Option<Position> {
     Some(Position { epoch, zxid, accepted_epoch })
 }
 
-/// Returns why a Job has failed: according to its own report, or else to the way its last pod ended.
+/// Returns why a Job has failed: from its own report, or else from the termination state of its last pod.
 pub fn failure_of(job: &Job, pods: &[Pod]) -> JobFailure {
     let failed = finished(job, "Failed");
     let reason = failed.and_then(|condition| condition.reason.as_deref()).unwrap_or("JobFailed");

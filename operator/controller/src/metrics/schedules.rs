@@ -1,5 +1,5 @@
-//! Exports, for each schedule, the newest slot whose backup should be complete. One alert can then cover hourly and
-//! weekly schedules, and those that have never succeeded.
+//! Exports, for each schedule, the newest slot (scheduled time) whose backup should be complete. One alert can then
+//! cover hourly and weekly schedules, and those that have never succeeded.
 
 use std::time::Duration;
 

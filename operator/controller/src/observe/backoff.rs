@@ -1,5 +1,5 @@
-//! Members that did not answer. The pause before the next call grows with the time of silence. Otherwise the members of
-//! a lost zone would take up the time that healthy ensembles need. Pure.
+//! The backoff for members that did not answer. The pause before the next call grows while a member is unreachable.
+//! Otherwise the members of a lost zone would take up the time that healthy ensembles need. Pure.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ pub struct Backoff {
     /// The pod's resourceVersion. When it changes, the member is asked at once.
     pod: Option<String>,
     since: Instant,
-    /// The number of calls since then.
+    /// The number of failed calls since the member stopped answering.
     attempts: u32,
     next: Instant,
     pub cause: String,

@@ -23,7 +23,7 @@ const SELECTED_NODE_ANNOTATION: &str = "volume.kubernetes.io/selected-node";
 
 #[derive(Debug, Default)]
 pub struct Volumes {
-    /// The nodes of silent members, unless they are Ready.
+    /// The state of each node that is not Ready and whose member does not answer.
     pub nodes: BTreeMap<u32, NodeState>,
     /// The members whose volume the operator may not read.
     pub forbidden: BTreeSet<u32>,

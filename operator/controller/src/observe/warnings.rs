@@ -63,7 +63,8 @@ fn lacks_pods(set: &StatefulSet, pods: &BTreeMap<u32, Pod>) -> bool {
     pods.len() < usize::try_from(wanted).unwrap_or(0)
 }
 
-/// Whether the node still prepares volumes and network for the pod. If that fails, the pod itself does not show why.
+/// Whether the node is still preparing the volumes and the network for the pod. If that fails, the pod itself does not
+/// show why.
 pub fn lacks_containers(pod: &Pod) -> bool {
     let containers = pod.status.as_ref().and_then(|status| status.container_statuses.as_ref());
     let mut waiting = containers.into_iter().flatten().filter_map(|it| it.state.as_ref()?.waiting.as_ref());

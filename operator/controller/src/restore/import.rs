@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn a_source_stateful_set_with_replicas_blocks_the_import() {
         let said = |set| user_of(&CLAIMS, &[set], &[]);
-        // For Kubernetes, a missing number means one.
+        // For Kubernetes, a missing `replicas` means 1.
         for replicas in [Some(3), None] {
             let said = said(set("old-zookeeper", replicas)).unwrap();
             assert!(said.contains("StatefulSet old-zookeeper") && said.contains(CLAIMS[0]), "{said}");

@@ -7,7 +7,7 @@ use zke_api::{Bootstrap, ZkBackup};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Source {
-    /// The text of the spec. It contains no spaces if it names a ZkBackup.
+    /// The identifier of the data, built from the spec. It contains no spaces if it names a ZkBackup.
     named: String,
     /// The uid of the ZkBackup, if the spec names one and it exists. Another ZkBackup of the same name has another
     /// archive.

@@ -12,8 +12,8 @@ use serde_json::json;
 use zke_api::{RetentionPolicy, SCHEDULE_LABEL, SCHEDULE_UID_LABEL, ZkBackup, ZkBackupSchedule};
 use zke_plan::schedule::{backup_name, slot_of};
 
-/// Whether the backup counts as one of this schedule: it is tied to it, and has the name for a slot up to the last one
-/// that the schedule has started.
+/// Whether the backup belongs to this schedule: it is linked to the schedule, and its name contains a scheduled time
+/// that is not after the last one started.
 pub fn is_own(backup: &ZkBackup, schedule: &ZkBackupSchedule) -> bool {
     let name = backup.name_any();
     let last = schedule.status.as_ref().and_then(|status| status.last_schedule_time.as_ref());

@@ -1,4 +1,4 @@
-//! Computes the status of a schedule from an observation and its turn, and the events about it. Pure.
+//! Computes the status of a schedule from an observation and the chosen action, and the events about it. Pure.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::events::event;
 use crate::schedule::observe::Observation;
 
-/// Returns the status after `turn` was carried out. `next` is the next slot.
+/// Returns the status after the action `turn` was carried out. `next` is the next scheduled time.
 pub fn next(
     schedule: &ZkBackupSchedule,
     observation: &Observation,

@@ -56,7 +56,7 @@ impl Report<'_> {
                 let is_at_rest = status.operation.is_none() && !degraded;
                 is_at_rest && self.cut_off.is_empty() && self.ensemble.is_ready()
             }
-            // No more changes will follow, as with a suspended CronJob.
+            // A suspended ensemble is not changed any further, like a suspended CronJob.
             Decision::Wait(Reason::Suspended) => true,
             _ => false,
         };
@@ -73,12 +73,12 @@ impl Report<'_> {
         status.phase = Some(phase.to_owned());
     }
 
-    /// Whether the spec asks to hibernate and the StatefulSet has no pods, except those that are ending.
+    /// Whether the spec asks to hibernate and the StatefulSet has no pods, except terminating ones.
     fn hibernates(&self) -> bool {
         self.ensemble.spec.hibernate && self.observation.replicas().unwrap_or(0) == 0
     }
 
-    /// Whether it hibernates as the spec asks, with no pod left. This is also true while it is suspended.
+    /// Whether the ensemble hibernates and has no pod left. This also holds while the ensemble is suspended.
     fn is_hibernated(&self) -> bool {
         self.hibernates() && self.observation.pods.is_empty()
     }
@@ -97,7 +97,7 @@ impl Report<'_> {
     fn degraded(&self, status: &mut ZkEnsembleStatus, initialized: bool, out: Option<&[&MemberStatus]>) {
         let leaving: Vec<_> = self.leaving_claims().collect();
         if initialized && !leaving.is_empty() {
-            // This is reported at once, also during an operation.
+            // Claims that are being deleted are reported at once, also during an operation.
             let reason = Reason::ClaimsBeingDeleted { ordinals: leaving };
             return self.set(status, condition::DEGRADED, true, reason.name(), &reason.to_string());
         }

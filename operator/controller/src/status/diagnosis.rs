@@ -1,4 +1,4 @@
-//! Finds out why a member does not serve, in the words of the scheduler, the kubelet, the API server or the member
+//! Finds out why a member does not serve, using messages from the scheduler, the kubelet, the API server or the member
 //! itself. Pure.
 
 use std::collections::BTreeMap;
@@ -20,10 +20,10 @@ use crate::pod_state;
 const LENGTH_MAX: usize = 400;
 /// The maximum number of different causes in one condition.
 const CAUSES_MAX: usize = 2;
-/// The time for which a process that has just started may be silent, in seconds.
+/// The time for which a process that has just started may fail to answer, in seconds.
 const STARTING_S: i64 = 30;
-/// The time after which the end of a pod should be confirmed, in seconds. The kubelet of a working node needs less,
-/// even if its clock is a little wrong.
+/// The time within which a node should confirm that a deleted pod has terminated, in seconds. The kubelet of a working
+/// node needs less, even if its clock is a little wrong.
 const ENDING_S: i64 = 60;
 
 /// Returns why a pod is not ready. `None` if the pod's status shows no cause.

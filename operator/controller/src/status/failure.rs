@@ -87,7 +87,7 @@ impl Failure {
         elapsed(self.since, now) >= self.grace_period
     }
 
-    /// Adds the failure to `status`. This is the status from the present observation, or the newest status if nothing
+    /// Adds the failure to `status`, which is the status from the present observation, or the newest status if nothing
     /// could be observed.
     pub fn report(&self, status: &mut ZkEnsembleStatus, now: Timestamp) {
         let is_known = status.observed_generation == Some(self.generation);

@@ -18,11 +18,12 @@ use crate::status::upgrade::finalize;
 use crate::status::{diagnosis, pluralize};
 use crate::template::WantedTemplate;
 
-/// The number of kept volumes, and of recoveries, in a status. Each kept volume costs one call in each reconciliation.
+/// The maximum number of kept volumes, and of recoveries, in a status. Each kept volume costs one call in each
+/// reconciliation.
 const HISTORY_MAX: usize = 32;
 
-/// Returns the latched operation in the form that the plan needs. Also returns `None` if it cannot be parsed. The plan
-/// then examines the volumes again, as after the loss of the status.
+/// Returns the latched operation in the form that the plan needs. `None` if there is none, or if it cannot be parsed.
+/// The plan then examines the volumes again, as after the loss of the status.
 pub fn latched(names: &Names, status: &ZkEnsembleStatus) -> Option<Operation> {
     let operation = status.operation.as_ref()?;
     Some(Operation {

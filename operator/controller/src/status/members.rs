@@ -13,7 +13,8 @@ use crate::ensemble::Ensemble;
 use crate::observe::Observation;
 use crate::status::diagnosis;
 
-/// Writes the numbers and the leader. `cut_off` are members whose pods are Ready but do not answer the operator.
+/// Writes the member counts, the leader and its progress to the status. `cut_off` are members whose pods are Ready but
+/// do not answer the operator.
 pub(super) fn report_members(
     status: &mut ZkEnsembleStatus,
     observation: &Observation,
@@ -49,7 +50,7 @@ pub(super) fn members(ensemble: &Ensemble, observation: &Observation, now: Times
     let mut ordinals: Vec<u32> =
         in_view.filter_map(|member| ensemble.names.pod_ordinal(&member.pod)).collect();
     ordinals.extend(observation.pods.keys());
-    // This includes members whose pod the API server refuses.
+    // Also report members that have no pod, for example because the API server refuses it.
     ordinals.extend(0..observation.replicas().unwrap_or(0));
     ordinals.sort_unstable();
     ordinals.dedup();
@@ -73,8 +74,8 @@ pub(super) fn members(ensemble: &Ensemble, observation: &Observation, now: Times
                 version: answer.map(|answer| answer.version.clone()),
                 config_hash: answer.map(|answer| answer.config_hash.clone()),
                 lag_entries,
-                // Shown only without a majority. The log does not grow then, so this value does not change the status
-                // again and again.
+                // The end of the log is shown only while there is no majority. The log does not grow then, so this
+                // value does not change the status again and again.
                 log: answer.filter(|answer| view.is_none() && !answer.ready).and_then(log_end),
                 message: diagnosis::of_member(observation, ordinal, now),
             }

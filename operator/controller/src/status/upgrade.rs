@@ -50,7 +50,7 @@ pub(super) fn finalize(status: &mut ZkEnsembleStatus, ensemble: &Ensemble) {
     status.oldest_version = Some(ensemble.version.split('.').take(2).collect::<Vec<_>>().join("."));
 }
 
-/// Returns the upgrade in the status, unless it was reverted, replaced or finalized, or no member tries it.
+/// Returns the upgrade in the status, unless it was reverted, replaced or finalized, or the ensemble hibernates.
 fn current<'a>(ensemble: &'a Ensemble, observation: &Observation) -> Option<&'a UpgradeStatus> {
     let upgrade = ensemble.status.upgrade.as_ref()?;
     let mut answers = observation.answers.values().filter(|answer| answer.member_id != 0);

@@ -47,7 +47,7 @@ fn written(ensemble: &Ensemble, set: &StatefulSet) -> Option<String> {
 /// Returns the mark that release 0.1 would write.
 fn rendered(ensemble: &Ensemble) -> String {
     match &ensemble.spec.pod_template {
-        // Release 0.1 had no such field, so none of its templates fits.
+        // Release 0.1 had no `podTemplate`, so none of its templates matches.
         Some(overlay) => digest(overlay),
         None => digest(&pods(ensemble)),
     }

@@ -251,7 +251,7 @@ fn scaling_down_transfers_leadership_first_and_deletes_pods_last() {
     };
     kept_by_pods(3..4).acts(Step::DeleteClaim { ordinal: 4, uid: "uid-4".to_owned() });
     kept_by_pods(3..5).acts(Step::Finish { replicas: 3, config_index: 40 });
-    // Such a claim holds no data of a member, so no manual action is needed if the ensemble grows again.
+    // A claim that is left over holds no data of a member, so no manual action is needed if the ensemble grows again.
     let grows_again = kept_by_pods(3..5).with(|s| {
         (s.desired.replicas, s.observed.stateful_set) = (5, Some(5));
         s.operation = Some(operation(OperationKind::ScaleUp, 5));

@@ -114,7 +114,7 @@ fn a_template_that_the_api_server_refuses_delays_no_replacement() {
     refused
         .with(|s| s.operation = Some(operation(OperationKind::Replace, 5)))
         .acts(Step::SetBudget { min_available: Some(4) });
-    // Everything else waits for the template.
+    // Scaling and raising the apply level wait until the template is applied.
     for (replicas, due_apply_level) in [(5, None), (3, Some(6))] {
         Situation::running(3)
             .with(|s| (s.observed.update_revision, s.observed.due_apply_level) = (None, due_apply_level))

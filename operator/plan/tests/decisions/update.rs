@@ -105,7 +105,7 @@ fn no_member_is_evicted_while_another_is_not_in_sync() {
         s.leader().members.get_mut(&member_id(1)).expect("a member").in_sync = false;
     };
     updating(3, [0, 2]).with(out).waits(Reason::NotInSync { ordinals: vec![1] });
-    // An exception is the member to be replaced: it is down already.
+    // The member to be replaced need not be in sync, because it is down already.
     let unready = |s: &mut Situation| s.observed.pods.get_mut(&1).expect("a pod").state = PodState::Running;
     updating(3, [0, 1]).with(out).with(unready).acts(delete(1));
     // While its pod is ready, the member may serve clients, and only the operator cannot reach it.
@@ -199,7 +199,7 @@ fn a_pod_that_cannot_start_is_renewed_unless_others_run_the_same_template() {
         s.observed.leader = None;
     };
     updating(3, 0..3).with(stuck).acts(Step::RenewPod { ordinal: 0, uid: format!("{OLD}-0") });
-    // The same holds before the ensemble has begun.
+    // A pod that cannot start is also replaced before the ensemble has begun.
     let founding = Situation::bootstrapping(None).with(|s| {
         s.observed.pods = (0..3).map(|ordinal| (ordinal, pod(ordinal, OLD))).collect();
         stuck(s);

@@ -22,7 +22,7 @@ pub(crate) struct StatefulSet {
     pub template: Template,
     /// The StatefulSet's controller has observed the template.
     pub noticed: bool,
-    /// The storage settings of the claims that it creates.
+    /// The storage settings of the claims that the StatefulSet creates.
     pub storage: Storage,
     pub uid: u64,
 }

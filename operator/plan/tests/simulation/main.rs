@@ -342,7 +342,7 @@ fn an_ensemble_with_retired_but_unremoved_members_becomes_ready_again() {
     world.assert_ready();
 }
 
-/// Settles before any pod is late.
+/// Runs until the ensemble has settled, which must happen before any pod misses its start deadline.
 fn settle_in_time(world: &mut World) {
     let done = (0..ROUNDS_TO_RECOVER).any(|_| {
         world.tick();

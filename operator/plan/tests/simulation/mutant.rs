@@ -37,7 +37,7 @@ pub enum Mutant {
     DeletesVolumesWithPods,
     /// Any member that is not ready at once counts as a failure of the template.
     PutsBackTooSoon,
-    /// A pod that the API server refuses to create is never late.
+    /// A pod that the API server refuses to create never misses its start deadline.
     ForgetsMissingPods,
     /// A corrected template waits until the scaling is over.
     ScalesBeforeAllElse,
@@ -57,11 +57,11 @@ pub enum Mutant {
     TakesWhatHasTheName,
     /// Claims are not marked with the id of their ensemble.
     MarksNothing,
-    /// A member is replaced as soon as its node is away.
+    /// A member is replaced as soon as its node is not ready.
     ReplacesAtOnce,
     /// A member on a cordoned node is replaced.
     IgnoresMaintenance,
-    /// No fault ever lasts long enough.
+    /// A member is never replaced, however long its fault lasts.
     NeverReplaces,
     /// A claim is replaced while its disk still votes.
     ReplacesClaimFirst,

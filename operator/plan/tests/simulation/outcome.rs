@@ -9,8 +9,8 @@ use crate::template::Template;
 use crate::users::Archive;
 use crate::world::World;
 
-/// The complete list. In each situation, the condition Ready contains one of these texts, so that the person knows what
-/// to do.
+/// All situations in which a run may end waiting. In each situation, the condition Ready contains one of these texts,
+/// so that the person knows what to do.
 const SITUATIONS: [Situation; 18] = [
     Situation {
         holds: World::asks_for_a_bad_archive,

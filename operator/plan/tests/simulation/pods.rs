@@ -18,12 +18,12 @@ pub struct Pod {
     uid: u64,
     ordinal: u32,
     pub template: Template,
-    /// The tick at which its process started. `None` when it does not run.
+    /// The tick at which the pod's process started. `None` when it does not run.
     started: Option<u64>,
     ran: bool,
     /// The pod is being deleted. It ends when its node confirms the deletion.
     pub is_deleted: bool,
-    /// The number of ticks for which it has been ready.
+    /// The number of ticks for which the pod has been ready.
     ready: u32,
     /// The template of the last resize, and the tick of that resize. Kept until the pod is marked as resized.
     resizing: Option<(Template, u64)>,
@@ -43,7 +43,7 @@ impl Pod {
             _ if !self.template.resizes_to(wanted) => Resize::Impossible,
             None => Resize::Possible,
             Some((_, since)) if ticks < since + 2 => Resize::Pending,
-            // Its node has no room.
+            // The pod's node has no room for the resize.
             Some(_) if self.uid.is_multiple_of(3) => Resize::Impossible,
             Some(_) => Resize::Applied,
         }
@@ -62,7 +62,7 @@ impl Pod {
 }
 
 impl Volume {
-    /// Whether its process runs and works.
+    /// Whether the pod's process runs and works.
     pub fn works(&self) -> bool {
         self.pod.as_ref().is_some_and(|pod| pod.started.is_some() && pod.template.works_at(pod.ordinal))
     }

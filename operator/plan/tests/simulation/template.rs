@@ -23,12 +23,13 @@ impl Template {
         self.0 % 8 < 4
     }
 
-    /// Whether the API server refuses to create pods from it.
+    /// Whether the API server refuses to create pods from this template.
     pub fn is_refused(self) -> bool {
         self.0 % 8 == 4
     }
 
-    /// Whether its process can start. For one kind of template this depends on the node, and therefore on the member.
+    /// Whether the process of a pod with this template can start. For one kind of template this depends on the node,
+    /// and therefore on the member.
     pub fn starts_at(self, ordinal: u32) -> bool {
         match self.0 % 8 {
             4 | 5 => false,
@@ -37,7 +38,7 @@ impl Template {
         }
     }
 
-    /// Whether its process works. For one kind of template it runs without making progress.
+    /// Whether the process of a pod with this template works. For one kind of template it runs without making progress.
     pub fn works_at(self, ordinal: u32) -> bool {
         self.0 % 8 != 7 && self.starts_at(ordinal)
     }
@@ -47,7 +48,7 @@ impl Template {
         self.0 / 2 == other.0 / 2 && self.works()
     }
 
-    /// The newest apply level that its version supports.
+    /// The newest apply level that the template's server version supports.
     pub fn apply_level(self) -> u32 {
         (self.0 % Self::ALONE.0 / 2) as u32
     }

@@ -23,7 +23,7 @@ impl World {
         self.stateful_set = None;
         (self.budget, self.enforced_budget) = (Budget::default(), None);
         self.late.clear();
-        // Its Jobs are deleted with it, because the operator waits until the objects of the deleted ensemble are gone.
+        // No Job of the deleted ensemble remains, because the operator waits until all its objects are gone.
         (self.archive_check, self.restore) = (JobState::Absent, None);
         let version = self.next_version();
         self.status = Status { version, ..Status::default() };

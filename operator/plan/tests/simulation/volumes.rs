@@ -24,7 +24,7 @@ pub(crate) struct Volume {
     pub storage: Storage,
     /// The uid of the StatefulSet that created the claim.
     pub created_by: Option<u64>,
-    /// The archive that its ensemble began with, as marked on the claim.
+    /// The archive that the volume's ensemble began with, as marked on the claim.
     pub restored_from: Option<Archive>,
     pub disk: Disk,
     /// The claim belongs to another ensemble, but has the name that a member's claim would get.

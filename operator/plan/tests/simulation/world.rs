@@ -38,7 +38,7 @@ pub struct World {
     pub(crate) volumes: BTreeMap<u32, Volume>,
     pub(crate) ensembles: BTreeMap<EnsembleId, Ensemble>,
     pub(crate) budget: Budget,
-    /// The value that drains respect: the budget's controller observes a new value a little later.
+    /// The `minAvailable` that drains respect: the budget's controller observes a new value a little later.
     pub(crate) enforced_budget: Option<u32>,
     pub(crate) late: Vec<Request>,
     /// The archive that the spec asks for, if any.
@@ -51,13 +51,13 @@ pub struct World {
     /// Whether the spec has a `clusterDomain` under which no member can be found. Users correct it when the faults
     /// stop.
     pub(crate) wrong_domain: bool,
-    /// Members whose address has this domain.
+    /// Members whose address has the wrong `clusterDomain`.
     pub(crate) misplaced: BTreeSet<MemberId>,
     pub(crate) faults: bool,
     /// Whether volumes are lost in this run. Only some runs lose them, because a loss disables some checks.
     pub(crate) volumes_vanish: bool,
     pub(crate) volume_lost: bool,
-    /// The memory of the operator's process.
+    /// The ages of faults, which the operator keeps only in memory.
     pub(crate) fault_clocks: FaultClocks,
     /// The ensemble whose recovery a person has agreed to.
     pub(crate) consent: Option<EnsembleId>,
@@ -67,8 +67,8 @@ pub struct World {
     pub leader_stops_half_way: bool,
     /// The rule of the plan that is broken in this run.
     pub mutant: Option<Mutant>,
-    /// Changes whenever a pod or process ends for a reason other than the operator. Earlier observations may then be
-    /// outdated.
+    /// A counter that changes whenever a pod or process ends for a reason other than the operator. Earlier observations
+    /// may then be outdated.
     pub(crate) endings: u64,
     /// The healthy member that the operator took down last. Cleared when it is back.
     pub(crate) out_by_us: Option<u32>,

@@ -159,7 +159,7 @@ fn the_status_of_a_hibernated_ensemble_explains_how_to_wake_it() {
          Reconciling=True Hibernating: Hibernate of 3 members: waiting for the pods to end\n"
     );
     seen.pods.clear();
-    // The operation stays latched, and is not late.
+    // The operation stays in the status, and is not reported as overdue.
     let later = Timestamp::from_second(now().as_second() + 86_400).unwrap();
     for (suspend, reason) in [(false, Reason::Hibernated), (true, Reason::Suspended)] {
         ensemble.spec.suspend = suspend;
