@@ -16,7 +16,7 @@ use zke_kit::program::Program;
 use crate::cluster::Cluster;
 use crate::kubectl::wait_for;
 
-/// The API server's own limit for a request.
+/// Time limit for a request, equal to that of the API server.
 const LIMIT: Duration = Duration::from_secs(60);
 const SOCKET: &str = "socket";
 

@@ -47,8 +47,7 @@ pub fn create(node: NodeNumber) -> Result<()> {
 /// parent enables.
 fn delegate(parent: &Path) {
     for controller in CONTROLLERS {
-        // This fails for controllers that the kernel lacks, or that a hybrid setup keeps in v1.
-        // Both are fine.
+        // The write fails for controllers that the kernel lacks, or that a hybrid setup keeps in v1. Both are fine.
         let _ = fs::write(parent.join("cgroup.subtree_control"), format!("+{controller}"));
     }
 }

@@ -186,7 +186,7 @@ impl Cluster {
         Ok(format!("/proc/{}/root{}", self.wait_for_first_process()?, node.namespace()))
     }
 
-    /// The command line of a node's containerd.
+    /// A `ctr` command that connects to a node's containerd.
     pub fn ctr(&self, node: NodeNumber) -> Result<Program> {
         let socket = containerd_socket(node);
         Ok(self.enter(node)?.args(["ctr", "--address", &socket, "--namespace", "k8s.io"]))
@@ -283,7 +283,7 @@ impl Cluster {
 
     /// Removes the remains of a cluster that is not running, except for its logs.
     fn sweep(&self) -> Result<()> {
-        // These names are unique on the machine, and another checkout's cluster may be using them.
+        // The names of the link and the cgroups are machine-wide, so another checkout's cluster may be using them.
         if self.other_checkouts_process()?.is_none() {
             host_link::remove()?;
             let look = || cgroup::remove().map(Some);

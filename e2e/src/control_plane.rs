@@ -84,7 +84,7 @@ pub(crate) fn api_server() -> Component {
             "--authorization-mode=Node,RBAC".to_owned(),
             "--enable-admission-plugins=NodeRestriction".to_owned(),
             "--allow-privileged=true".to_owned(),
-            // Priority and fairness costs CPU time for each request, and there is only one tenant.
+            // API Priority and Fairness costs CPU time for each request, and there is only one tenant.
             "--enable-priority-and-fairness=false".to_owned(),
         ],
     )

@@ -174,7 +174,7 @@ impl<'a> Ensemble<'a> {
         self.start_writer_at(&self.service_address()?, path)
     }
 
-    /// Like [`start_writer`](Self::start_writer), with so many writes that a short event overlaps some of them.
+    /// Like [`start_writer`](Self::start_writer), but writes so often that even a short outage delays some writes.
     pub fn start_fast_writer(&self, path: &str) -> Result<Writer<'_>> {
         self.start_writer_with(&self.service_address()?, path, &json!({"pause_s": 0.01}))
     }

@@ -36,7 +36,7 @@ pub(crate) fn ensure(pid: u32) -> Result<()> {
 
 /// Removes the link and its routes.
 pub(crate) fn remove() -> Result<()> {
-    // The kernel may remove it at the same moment, together with the cluster's namespace.
+    // The kernel may remove the link at the same moment, together with the cluster's namespace.
     if exists() && ip(&format!("link delete {HOST_END}")).is_err() && exists() {
         bail!("the link {HOST_END} cannot be removed; try `ip link delete {HOST_END}`");
     }

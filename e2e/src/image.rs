@@ -29,7 +29,7 @@ const INDEX_TYPE: &str = "application/vnd.oci.image.index.v1+json";
 #[derive(Debug)]
 pub struct Image {
     name: String,
-    /// `None` means the architecture of this machine.
+    /// The architecture of the programs. `None` means that of this machine.
     architecture: Option<&'static str>,
     labels: BTreeMap<String, String>,
     entrypoint: Vec<String>,

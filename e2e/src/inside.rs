@@ -31,14 +31,14 @@ const START_LIMIT: Duration = Duration::from_secs(90);
 /// Properties of the machine that were determined outside the cluster. They are stored in `target/local/machine.json`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Machine {
-    /// Missing if an earlier version of this crate started the cluster.
+    /// The folder with the components of Kubernetes. Empty if an earlier version of this crate started the cluster.
     #[serde(default)]
     pub kubernetes: PathBuf,
     pub go: PathBuf,
     pub etcd: PathBuf,
     pub containerd: PathBuf,
-    /// `overlayfs`, or `native` if the checkout's file system cannot be the upper layer of an
-    /// overlay.
+    /// The snapshotter of containerd: `overlayfs`, or `native` if the checkout's file system cannot be the upper layer
+    /// of an overlay.
     pub snapshotter: String,
 }
 

@@ -8,8 +8,8 @@ use anyhow::{Context, Result, bail};
 use serde_json::Value;
 use zke_kit::program::Program;
 
-/// The shortest pause between two calls. The pause grows during a wait, because each start of kubectl takes processor
-/// time from the cluster. The longest pause is shorter than the restart of a member.
+/// The shortest pause between two polls. The pause grows during a wait, because each start of kubectl takes CPU time
+/// from the cluster. It always stays shorter than the restart of a member.
 const POLL_MIN: Duration = Duration::from_millis(300);
 const POLL_MAX: Duration = Duration::from_millis(1_500);
 

@@ -185,7 +185,7 @@ fn kube_proxy_config(node: NodeNumber) -> Value {
         "bindAddress": node.address(),
         "clusterCIDR": PODS,
         "oomScoreAdj": 0,
-        // Do not change these limits, because they apply to the whole machine.
+        // Do not change the conntrack limits, because they apply to the whole machine.
         "conntrack": {"maxPerCore": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s"},
         "iptables": {"minSyncPeriod": "1s", "syncPeriod": "30s"},
         "healthzBindAddress": "127.0.0.1:10256",

@@ -7,7 +7,7 @@ use zke_kit::packages::install_programs;
 use zke_kit::program::{Program, find};
 use zke_kit::progress::Progress;
 
-/// Programs and files, with their packages.
+/// The required programs and files, with their Debian packages.
 const NEEDS: [(&str, &str); 15] = [
     ("etcd", "etcd-server"),
     ("containerd", "containerd"),

@@ -179,7 +179,7 @@ impl Scenario {
 
 impl Drop for Scenario {
     fn drop(&mut self) {
-        // The label prevents the removal of a namespace that existed before.
+        // Only a namespace with the tests' label is removed, so one that existed before is kept.
         self.remove_namespace(false);
     }
 }

@@ -32,7 +32,7 @@ const TICK: Duration = Duration::from_millis(200);
 pub struct Component {
     /// The name of the component and of its log.
     pub name: String,
-    /// The node in whose network it runs. `None` for the control plane.
+    /// The node in whose network the component runs. `None` for the control plane.
     pub node: Option<NodeNumber>,
     pub program: PathBuf,
     pub args: Vec<String>,

@@ -123,7 +123,7 @@ fn a_backup_under_load_is_the_tree_at_its_zxid_and_restores_it() -> Result<()> {
     let said = format!("{:#}", other.expect_err("another source must be refused"));
     ensure!(said.contains("the ensemble has begun"), "{said}");
 
-    // A claim that is marked later, as after a replacement, names the same source.
+    // The operator marks a claim without annotations, such as a replacement, with the same restore source.
     scenario.run("annotate pvc data-copy-2 zkensemble.dev/restored-from- zkensemble.dev/initialized-")?;
     scenario
         .run("wait pvc/data-copy-2 --for=jsonpath={.metadata.annotations.zkensemble\\.dev/restored-from}")?;
@@ -222,7 +222,7 @@ fn a_schedule_makes_backups_and_keeps_the_last_two() -> Result<()> {
                 seen.insert(text("creationTimestamp").zip(text("name")).context("no name")?);
             }
         }
-        // One backup at once, and three on schedule.
+        // Expect one immediate backup and three scheduled ones.
         Ok((seen.len() >= 4).then_some(()))
     })?;
     scenario.run("patch zkbs minutely --type=merge --patch {\"spec\":{\"suspend\":true}}")?;

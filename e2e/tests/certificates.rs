@@ -69,7 +69,7 @@ fn a_ca_is_replaced_under_load_without_a_lost_session_or_a_restart() -> Result<(
     writer.report("the CA is replaced twice", Duration::ZERO).map(drop)
 }
 
-/// Creates the Certificate with `isCA: true` of the documentation.
+/// Creates the documentation's Certificate that has `isCA: true`.
 fn request_ca(scenario: &Scenario) -> Result<()> {
     let page = document::read(scenario, "docs/operations.md")?;
     let manifests = blocks(section(&page, "### Use your own CA").context("find the section")?, "yaml");

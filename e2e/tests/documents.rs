@@ -10,7 +10,7 @@ use zke_e2e::scenario::Scenario;
 fn every_command_of_the_operations_page_works() -> Result<()> {
     let scenario = Scenario::open("operations-page")?;
     let server = |tag: &str| format!("ghcr.io/zkensemble/zkd:{tag}");
-    // The next version in the page is the same image with another tag.
+    // The page upgrades to a next version, which here is the same image with another tag.
     scenario.cluster.tag(&server(env!("CARGO_PKG_VERSION")), &server("0.2.0"))?;
     document::run(&scenario, "docs/operations.md")
 }

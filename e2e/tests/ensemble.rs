@@ -157,8 +157,8 @@ fn deleted_certificates_are_replaced_without_a_restart() -> Result<()> {
     let journal = writer.finish()?;
     let before = uids(&ensemble.pods()?);
     scenario.run("delete secret zk-ca zk-peer-tls")?;
-    // The operator does not watch Secrets. It reports another spec as Ready only if the members accept its new
-    // certificate.
+    // The operator does not watch Secrets, so change the spec. The new generation becomes Ready only if the members
+    // accept the operator's new certificate.
     ensemble.patch(&json!({"spec": {"progressDeadlineSeconds": 601}}))?;
     ensemble.wait_until_ready()?;
     println!("{}", ensemble.verify("/load", &journal)?.trim());

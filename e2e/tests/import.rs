@@ -23,7 +23,7 @@ const CHART_USER: u32 = 1_001;
 /// Settings for small log files, and for sessions that do not expire during a slow run.
 const SETTINGS: &str = "tickTime=2000\ninitLimit=10\nsyncLimit=5\npreAllocSize=64\nmaxSessionTimeout=300000";
 
-/// Prints a folder as an archive of a `dataDir` with the name `data`.
+/// A script that prints a folder as an archive of a `dataDir` with the name `data`.
 const PACK: &str = "
 import base64, io, sys, tarfile
 packed = io.BytesIO()
@@ -31,7 +31,8 @@ with tarfile.open(fileobj=packed, mode='w:gz') as files:
     files.add(sys.argv[1], 'data')
 print(base64.b64encode(packed.getvalue()).decode())";
 
-/// Copies the files of the server with this pod's number to its volume. Only the chart's user and group may read them.
+/// A script that copies the files of the server with this pod's number to its volume. Only the chart's user and group
+/// may read them.
 const UNPACK: &str = "
 import os, socket, tarfile
 ordinal = socket.gethostname().rsplit('-', 1)[1]
@@ -42,7 +43,7 @@ for folder, _, names in os.walk('/bitnami/zookeeper/data'):
     for name in names:
         os.chmod(os.path.join(folder, name), 0o640)";
 
-/// Prints everything that an import could change.
+/// A script that prints everything that an import could change.
 const LIST: &str = "
 import os
 for folder, _, names in sorted(os.walk('/bitnami/zookeeper')):
@@ -50,7 +51,7 @@ for folder, _, names in sorted(os.walk('/bitnami/zookeeper')):
         stat = os.lstat(path)
         print(path, stat.st_uid, stat.st_gid, oct(stat.st_mode), stat.st_size, stat.st_mtime_ns)";
 
-/// Truncates each snapshot to half of its size, and deletes the logs.
+/// A script that truncates each snapshot to half of its size, and deletes the logs.
 const DAMAGE: &str = "
 import glob, os, tarfile
 with tarfile.open('/packed/1') as files:
@@ -60,7 +61,7 @@ for log in glob.glob('/bitnami/zookeeper/data/version-2/log.*'):
 for snapshot in glob.glob('/bitnami/zookeeper/data/version-2/snapshot.*'):
     os.truncate(snapshot, os.path.getsize(snapshot) // 2)";
 
-/// Keeps all data of a server, and adds an unreadable last log.
+/// A script that keeps all data of a server, and adds an unreadable last log.
 const SPOIL: &str = "
 import glob, tarfile
 with tarfile.open('/packed/1') as files:
@@ -149,7 +150,7 @@ fn install_chart(scenario: &Scenario, packed: &[String]) -> Result<()> {
     })
 }
 
-/// A manifest for the claim of a single server.
+/// The manifest of an ensemble that imports the claim of a single server.
 fn importing(claim: &Value) -> Value {
     let mut ensemble = manifest(claim["claimName"].as_str().unwrap_or_default(), 1);
     ensemble["spec"]["bootstrap"] = json!({"import": {"servers": 1, "persistentVolumeClaims": [claim]}});
@@ -183,7 +184,7 @@ fn follow(scenario: &Scenario, heading: &str, manifest: &str) -> Result<()> {
     document::run_commands(scenario, &commands)
 }
 
-/// Accepts the loss of the last log, as an administrator would who has no other server. The message names the zxid.
+/// Accepts the loss of the last log, as an administrator with no other server would. The message names the zxid.
 fn accept_loss(scenario: &Scenario, claim: &str) -> Result<()> {
     let ensemble = Ensemble::existing(scenario, claim);
     let message = ensemble.wait_for_reason("Stalled", "ArchiveRefused")?;
@@ -242,7 +243,7 @@ fn apache_zookeeper_claims_are_imported_into_an_ensemble() -> Result<()> {
     let after = list()?;
     ensure!(before == after, "the import has changed its source:\n{before}\n{after}");
 
-    // The field is still in the manifest, for example in Git. It must not have an effect again.
+    // The import stays in the manifest, for example in Git, and must not run a second time.
     let identity = ensemble.object()?["status"]["ensembleID"].clone();
     let identity = identity.as_str().context("a Ready ensemble has an id")?;
     scenario.run("delete zke shop")?;

@@ -82,7 +82,7 @@ fn answer_while_others_hang(scenario: &Scenario) -> Result<Duration> {
     ensure!(members.len() == RUNNING - 1, "found {} members", members.len());
     let signal = |signal| {
         for pid in &members {
-            // This fails if a member has ended. Then it does not respond either.
+            // The signal fails if a member has exited. Such a member does not respond either.
             let _ = kill_process(*pid, signal);
         }
     };

@@ -16,8 +16,8 @@ const CLIENT: &[u16] = &[2181, 2281];
 const METRICS: &[u16] = &[7000, 8080];
 const PUBLIC: &[u16] = &[2181, 2281, 7000, 8080];
 
-/// Prints the ports of each host that the firewall lets through, even if nothing listens on them. The firewall refuses
-/// with an ICMP message or stays silent. A pod refuses with a TCP reset.
+/// A script that prints the ports of each host that the firewall lets through, even if nothing listens on them. The
+/// firewall refuses with an ICMP message or stays silent. A pod refuses with a TCP reset.
 const SCAN: &str = "
 import errno, socket, sys
 def icmp_counters():

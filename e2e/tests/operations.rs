@@ -50,7 +50,7 @@ fn a_rolling_update_renews_every_member_and_loses_nothing() -> Result<()> {
     let image = ("another image", json!({"spec": {"version": "0.1.1-next", "server": {"tickTime": "1s"}}}));
     let resources = json!({"requests": null, "limits": {"cpu": "600m", "memory": "256Mi"}});
     let mut changes = vec![image, ("another QoS class", json!({"spec": {"resources": resources}}))];
-    // In every run, the tests of the command line and of `maxConcurrentUpdates` restart members for these reasons.
+    // These cases are optional, because the tests of the command line and of `maxConcurrentUpdates` cover them.
     if is_full() {
         let restart =
             json!({"metadata": {"annotations": {"zkensemble.dev/restartedAt": "2026-01-01T00:00:00Z"}}});
@@ -96,7 +96,7 @@ fn a_bad_image_affects_one_member_and_is_corrected_by_a_new_spec() -> Result<()>
     broken_version(&scenario, "0.1.8-broken")?;
     next_version(&scenario, "0.1.2-next")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
-    // Short enough for a test, and long enough for a working member to become ready.
+    // The deadline is short enough for a test, and long enough for a working member to become ready.
     ensemble.patch(&json!({"spec": {"progressDeadlineSeconds": 40}}))?;
     ensemble.wait_until_ready()?;
     let mut writer = ensemble.start_writer("/load")?;
@@ -120,7 +120,7 @@ fn a_bad_image_affects_one_member_and_is_corrected_by_a_new_spec() -> Result<()>
         ensure!(condition(&object, "Available") == Some("True"), "{bad}: {:#}", object["status"]);
         let described = scenario.run("describe zke zk")?;
         ensure!(described.contains("CanaryFailed"), "{described}");
-        // The condition stays false until the spec changes.
+        // Ready stays False until the spec changes.
         ensure!(condition(&object, "Ready") == Some("False"));
         let heal = if bad == "0.1.9-missing" { json!("0.1.2-next") } else { Value::Null };
         ensemble.patch(&json!({"spec": {"version": heal}}))?;
@@ -267,7 +267,7 @@ fn an_ensemble_hibernates_and_wakes_with_its_volumes_and_sessions() -> Result<()
     let object = ensemble.object()?;
     ensure!(ensemble.pods()?.is_empty(), "pods run while the ensemble is reported as hibernated");
     ensure!(condition(&object, "Available") == Some("False"), "{:#}", object["status"]);
-    // Longer than the timeout of the writer's session.
+    // Wait for longer than the timeout of the writer's session.
     sleep(Duration::from_secs(20));
     // A refused Service must not keep the members in hibernation.
     scenario.run("create quota no-load-balancers --hard=services.loadbalancers=0")?;
@@ -306,7 +306,7 @@ fn kill_the_operator(scenario: &Scenario, times: u32) -> Result<()> {
     for _ in 0..times {
         scenario.kubectl.run(&format!("delete {OPERATOR_PODS} --grace-period=0 --force"))?;
         scenario.kubectl.run(&format!("rollout status {OPERATOR} --timeout=120s"))?;
-        // Enough time for the new operator to take over, but not to finish the operation.
+        // Wait long enough for the new operator to take over, but not to finish the operation.
         sleep(Duration::from_secs(2));
     }
     Ok(())

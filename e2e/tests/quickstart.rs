@@ -94,7 +94,7 @@ fn picture(quickstart: &Scenario) -> Result<Vec<(String, String)>> {
         let kinds = "pods,statefulsets,deployments,services,configmaps,secrets,pvc,zke";
         objects.extend(quickstart.kubectl.items(&format!("get {kinds} --namespace {namespace}"))?);
     }
-    // Earlier tests may have left pods that are still ending.
+    // Earlier tests may have left pods that are still terminating.
     objects.retain(|object| object["metadata"]["deletionTimestamp"].is_null());
     let mut picture = uids(&objects);
     let generations = objects.iter().map(|object| {
@@ -205,12 +205,12 @@ fn the_operator_continues_after_the_api_server_was_silent() -> Result<()> {
     ensure!(before.len() == 1, "{} operators are running", before.len());
     let api_server = api_server()?;
     kill_process(api_server, Signal::STOP)?;
-    // Longer than the time after which the operator gives up its Lease if it cannot renew it.
+    // Wait for longer than the operator keeps a Lease that it cannot renew.
     thread::sleep(Duration::from_secs(8));
     kill_process(api_server, Signal::CONT)?;
     wait_for_operator(&quickstart, 601)?;
     wait_for_operator(&quickstart, 600)?;
-    // A restart would be a problem: the kubelet waits longer before each further restart.
+    // The operator must not restart, because the kubelet waits longer before each further restart.
     ensure!(restarts()? == before, "the operator's container was restarted");
     Ok(())
 }

@@ -5,7 +5,8 @@
 
 use anyhow::{Context, Result};
 
-/// The chart needs its own copies: Flux ignores symbolic links, and Helm packs only files inside the chart.
+/// The folders that get the CRDs. The chart needs its own copies: Flux ignores symbolic links, and Helm packs only
+/// files inside the chart.
 const FOLDERS: [&str; 2] = ["crds", "charts/zke-operator/files"];
 
 fn main() -> Result<()> {

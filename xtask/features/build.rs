@@ -1,4 +1,4 @@
-//! Cargo ignores build-dependencies without a build script.
+//! An empty build script. Without one, Cargo ignores build-dependencies.
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");

@@ -45,7 +45,7 @@ const LOAD_LIMIT: Duration = Duration::from_secs(240);
 /// Time limit for creating the large tree.
 const FILL_LIMIT: Duration = Duration::from_secs(900);
 
-/// Each write is flushed before it is acknowledged, which is the default of both servers.
+/// Settings with which each write is flushed before it is acknowledged, which is the default of both servers.
 const SETTINGS: Settings = Settings { zoo_cfg: "tickTime=2000\nforceSync=yes\n", properties: &[] };
 
 #[derive(Args, Debug, Default)]
@@ -76,7 +76,7 @@ pub struct Options {
     /// Run only this server, without a comparison.
     #[arg(long, value_enum)]
     only: Option<Product>,
-    /// Number of turns of each server.
+    /// Number of rounds. Each server runs once per round.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: Option<u32>,
     /// Seconds of measurement for each workload.

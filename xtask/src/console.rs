@@ -12,7 +12,7 @@ use zke_kit::progress::Progress;
 
 use crate::bench;
 
-/// A cold build on two slow cores, the installation of Chromium, and some minutes for the task.
+/// Time limit for a cold build on two slow cores, the installation of Chromium, and some minutes for the task.
 const LIMIT: Duration = Duration::from_secs(2_400);
 /// The arguments of Cargo that select the workspace of the tests in Chromium.
 pub const BROWSER: [&str; 2] = ["--manifest-path", "testing/browser/Cargo.toml"];

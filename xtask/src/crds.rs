@@ -8,7 +8,7 @@ use zke_kit::build;
 use zke_kit::checkout::Checkout;
 use zke_kit::program::Program;
 
-/// The types of the Kubernetes client take minutes to compile the first time.
+/// Time limit for the build. The types of the Kubernetes client take minutes to compile the first time.
 const LIMIT: Duration = Duration::from_secs(1800);
 
 pub fn write(checkout: &Checkout) -> Result<()> {

@@ -14,7 +14,7 @@ use crate::folder::Folder;
 use crate::servers::{self, Product, Programs, Settings};
 use crate::zookeeper;
 
-/// A million operations take an hour.
+/// Time limit for a comparison. A million operations take an hour.
 const RUN_LIMIT: Duration = Duration::from_secs(6 * 3_600);
 
 /// Settings for features that the programs use: quotas, the super user (`super:secret`), and TTL nodes. Short session
@@ -37,8 +37,8 @@ const ENSEMBLE_SETTINGS: Settings = Settings {
     ..SETTINGS
 };
 
-/// The short comparison runs beside other tests, where an election can take seconds. It waits for no
-/// expiry, so sessions can be long enough for members to keep their clients for 20 s without a leader.
+/// The settings for the short comparison. It runs beside other tests, where an election can take seconds. It waits for
+/// no expiry, so sessions are long enough to survive 20 s without a leader.
 const QUICK_ENSEMBLE_SETTINGS: Settings = Settings {
     zoo_cfg: "tickTime=5000\nminSessionTimeout=60000\nforceSync=no\nenforceQuota=true\nextendedTypesEnabled=true\n",
     ..SETTINGS
@@ -55,7 +55,7 @@ pub struct Options {
     /// Seed of the first program. Each number gives another program.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Run only these steps of that one program, as a reported difference lists them.
+    /// Run only these steps of the program that --seed selects, as a reported difference lists them.
     #[arg(long, value_name = "N,N,…")]
     steps: Option<String>,
     /// Stop after this number of differences.
@@ -63,9 +63,9 @@ pub struct Options {
     differences: usize,
 }
 
-/// Takes much less than a minute.
+/// The number of operations in the short comparison of single servers, which takes much less than a minute.
 const QUICK_OPERATIONS: usize = 4_000;
-/// Few enough operations to end before the first program that waits for an expiry.
+/// The number of operations in the short comparison of ensembles. It ends before the first program with an expiry.
 const QUICK_ENSEMBLE_OPERATIONS: usize = 600;
 
 /// Runs the short comparisons of `cargo xtask test`: single servers, then ensembles of three.

@@ -34,13 +34,13 @@ mod report;
 pub mod writers;
 
 const MEMBERS: u8 = 3;
-/// Each write is flushed before it is acknowledged, which is the default of both servers.
+/// Settings with which each write is flushed before it is acknowledged, which is the default of both servers.
 const SETTINGS: Settings = Settings { zoo_cfg: "tickTime=2000\nforceSync=yes\n", properties: &[] };
-/// Enough for reliable medians.
+/// The default number of runs, which is enough for reliable medians.
 const USUAL_RUNS: u32 = 20;
 const TEST_RUNS: u32 = 5;
 const BUSY_S: u64 = 20;
-/// The JVM compiles code when it first runs. A shorter warm-up would be unfair to ZooKeeper.
+/// The warm-up for ZooKeeper, whose JVM compiles code when it first runs. A shorter one would be unfair.
 const WARM_UP_ZOOKEEPER: Duration = Duration::from_secs(5);
 const WARM_UP_ZKD: Duration = Duration::from_millis(500);
 /// The time for a resumed member to close the connections that it may not serve any more, or to
@@ -207,7 +207,7 @@ fn warm_up(product: Product) -> Duration {
     }
 }
 
-/// One run. All three members must serve before and after it, and must be in sync when the writers
+/// Runs one scenario once. All three members must serve before and after it, and must be in sync when the writers
 /// start.
 fn one(
     servers: &mut Ensemble,

@@ -10,9 +10,10 @@ use zke_kit::{build, packages};
 
 use crate::zookeeper;
 
-/// A cold build on two slow cores, and a minute for the test.
+/// Time limit for a cold build on two slow cores, and a minute for the test.
 const LIMIT: Duration = Duration::from_secs(1_900);
-/// The whole workspace is named, or Cargo would choose other features and compile all libraries again.
+/// Cargo's arguments for the test. Without `--workspace`, Cargo would choose other features and compile all libraries
+/// again.
 const TEST: &[&str] = &[
     "test",
     "--locked",
@@ -27,7 +28,7 @@ const TEST: &[&str] = &[
 
 #[derive(Args, Debug)]
 pub struct Options {
-    /// The version that the data comes from, 3.4.14 or later.
+    /// The ZooKeeper version that writes the data, 3.4.14 or later.
     #[arg(long, default_value = zookeeper::VERSION)]
     from: String,
 }

@@ -27,7 +27,7 @@ const CHARTS: [&str; 2] = ["charts/zke-operator", "charts/zke"];
 
 #[derive(Args, Debug)]
 pub struct Options {
-    /// Only for this architecture, instead of both.
+    /// Build only for this architecture, instead of both.
     #[arg(long, value_enum)]
     architecture: Option<Architecture>,
     /// How much the programs are optimised.
@@ -36,7 +36,7 @@ pub struct Options {
     /// Compile nothing: take the static programs from the folders amd64 and arm64 below this one.
     #[arg(long, value_name = "FOLDER", conflicts_with = "profile")]
     programs: Option<PathBuf>,
-    /// The files are written to zkensemble-VERSION below this folder, which is replaced. Default: target.
+    /// Write the files to the subfolder zkensemble-VERSION of this folder, and replace that subfolder. Default: target.
     #[arg(long, value_name = "FOLDER")]
     output: Option<PathBuf>,
 }

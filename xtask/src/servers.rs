@@ -58,7 +58,7 @@ pub fn start(
     Ok(ensemble)
 }
 
-/// The command line of a server, without the file.
+/// The command line of a server, without the configuration file.
 pub fn command(product: Product, programs: &Programs, settings: &Settings) -> Result<Vec<String>> {
     let owned = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
     let properties = owned(settings.properties);

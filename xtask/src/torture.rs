@@ -9,7 +9,7 @@ use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 use zke_kit::{build, packages};
 
-/// Enough for two nights.
+/// Time limit for a campaign, which is enough for two nights.
 const RUN_LIMIT: Duration = Duration::from_secs(48 * 3_600);
 /// The required programs, with their Debian packages.
 pub const NEEDS: [(&str, &str); 8] = [
@@ -31,16 +31,16 @@ pub struct Options {
     /// Number of runs of each row.
     #[arg(long, default_value_t = 1)]
     runs: u64,
-    /// Start runs for this long instead, as 90s, 30m or 2h.
+    /// Keep starting runs for this long, such as 90s, 30m or 2h, instead of a number of runs.
     #[arg(long = "for", value_name = "TIME", conflicts_with = "runs")]
     time: Option<String>,
-    /// Run each row as often as the test plan states: most of a day.
+    /// Run each row as often as the test plan requires, which takes most of a day.
     #[arg(long, conflicts_with_all = ["runs", "time"])]
     stated: bool,
     /// Seed for the first run of each row; later runs use the following seeds.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Make all members this mutant of docs/simulation.md; each row must find it within its runs.
+    /// Enable this mutant of docs/simulation.md on all members; each row must find it within its runs.
     #[arg(long)]
     mutant: Option<String>,
 }

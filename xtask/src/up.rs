@@ -1,5 +1,5 @@
-//! `cargo xtask up`: starts everything from an empty machine to a working ensemble. Steps that are
-//! already done are skipped.
+//! `cargo xtask up`: installs and starts everything that a working ensemble needs. Steps that are already done are
+//! skipped.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -23,13 +23,13 @@ use quickstart::Access;
 mod existing;
 mod quickstart;
 
-/// Short, so that after a test has killed the operator, the next one takes over soon.
+/// A short Lease, so that the next operator takes over soon after a test has killed one.
 const LEASE: &str = "lease.durationSeconds=8,lease.renewDeadlineSeconds=6,lease.retryPeriodSeconds=1";
-/// This build of the operator is not optimised. With the chart's CPU request, it gets so little CPU time on a busy
-/// machine that it loses its Lease.
+/// A higher CPU request for the operator, whose build is not optimised here. With the chart's request, it gets so
+/// little CPU time on a busy machine that it loses its Lease.
 const CPU_REQUEST: &str = "resources.requests.cpu=500m";
 
-/// Each compiler needs up to 3 GB.
+/// The memory that is needed to compile Rust and Go at the same time. Each compiler needs up to 3 GB.
 const BOTH_COMPILERS_MIB: u64 = 7 * 1024;
 
 #[derive(Args, Debug, Default)]

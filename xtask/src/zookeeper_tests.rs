@@ -21,14 +21,14 @@ use crate::test::parallel;
 use crate::zookeeper;
 
 const PROJECT: &str = "testing/zookeeper-tests";
-/// The longest class needs five minutes on a busy machine.
+/// Time limit for a class of tests. The longest one needs five minutes on a busy machine.
 const CLASS_LIMIT: Duration = Duration::from_secs(480);
-/// Most tests wait for servers and sessions.
+/// The number of classes that run in parallel. Most tests wait for servers and sessions.
 const AT_A_TIME: usize = 2;
 /// The super user of ZooKeeper's tests, with the password `test`. ZooKeeper's build sets it for all of them.
 const SUPER_USER: &str =
     "-Dzookeeper.DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=";
-/// The Java classes replace this word by the properties that a test has set.
+/// Settings with a placeholder, which the Java classes replace by the properties that a test has set.
 const PROPERTIES: Settings = Settings { zoo_cfg: "", properties: &["{properties}"] };
 
 #[derive(Args, Debug)]
@@ -36,7 +36,7 @@ pub struct Options {
     /// Use this zkd instead of building one.
     #[arg(long, value_name = "FILE")]
     zkd: Option<PathBuf>,
-    /// The server. A test that also fails with ZooKeeper's own process shows no difference.
+    /// The server to test. If a test also fails with ZooKeeper, it does not show a difference between the servers.
     #[arg(long, default_value = "zkd")]
     server: Product,
     /// Run only these classes, for example test.WatcherTest

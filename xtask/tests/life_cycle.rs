@@ -45,8 +45,7 @@ fn kill(mut child: Child) -> Result<()> {
 fn an_interrupted_up_leaves_nothing_after_down() -> Result<()> {
     succeed(&["down"])?;
     nothing_is_left()?;
-    // Kill times before, during and after every phase: namespaces, certificates, network, containerd, API server,
-    // nodes.
+    // Kill `up` before, during and after every phase: namespaces, certificates, network, containerd, API server, nodes.
     for moment_ms in [30, 150, 400, 900, 2000, 4000, 7000] {
         let up = xtask(&["cluster", "up"]).stderr(Stdio::null()).spawn().context("start xtask")?;
         thread::sleep(Duration::from_millis(moment_ms));

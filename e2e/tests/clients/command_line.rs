@@ -47,7 +47,7 @@ fn zkcli_prints_the_same_as_with_apache_zookeeper() -> Result<()> {
     let places = |hosts| Places { hosts, others: Vec::new() };
     let (wanted, found) = (places(zookeeper.address.to_string()), places(ensemble.hosts()));
     let said = same_at(&java, SCRIPT, &wanted, &found)?;
-    // Otherwise, two sessions that failed in the same way would count as equal.
+    // Require enough output. Otherwise two sessions that failed in the same way would count as equal.
     ensure!(said.answers.len() > 200 && said.events.len() > 8, "the output is too short");
     Ok(())
 }
@@ -83,7 +83,7 @@ fn same_at(java: &Java, script: &str, zookeeper: &Places, zkd: &Places) -> Resul
     Ok(wanted)
 }
 
-/// The replacements for the names in braces in a script, for one of the servers.
+/// The values of a script's `{placeholders}` for one of the servers.
 struct Places {
     hosts: String,
     others: Vec<(String, String)>,
@@ -127,7 +127,7 @@ impl Said {
         let commands = script.lines().filter(|line| !line.starts_with('#'));
         let typed: String = commands.map(|line| places.filled_in(line) + "\n").collect();
         let text = Program::new("sh")
-            // Error messages must be in order with the replies.
+            // Merge standard error into standard output, so that error messages and replies keep their order.
             .args(["-c", "exec \"$@\" 2>&1", "sh"])
             .args(java.command("org.apache.zookeeper.ZooKeeperMain"))
             .args(["-waitforconnection", "-server", &places.hosts])

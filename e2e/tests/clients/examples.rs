@@ -223,7 +223,8 @@ impl<'a> Stage<'a> {
         self.all_see("java python rust", &["java", "python", "rust"])
     }
 
-    /// Suspends the Rust instances in the same way. They took over in the previous step.
+    /// Suspends the Rust instances until their sessions have expired. They took over from the other suspended
+    /// instances.
     fn the_others_stand_still(&mut self) -> Result<()> {
         self.members.pause("rust")?;
         let first = self.leading(&self.leader)?;

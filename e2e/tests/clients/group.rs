@@ -90,7 +90,7 @@ impl Group {
         Mark(self.transcript.lock().len())
     }
 
-    /// Waits until `found` accepts the lines since a mark.
+    /// Waits until `found` accepts the lines after `since`.
     pub fn wait<T>(&self, since: Mark, what: &str, found: impl Fn(&[String]) -> Option<T>) -> Result<T> {
         let end = Instant::now() + PATIENCE;
         let mut lines = self.transcript.lock();

@@ -45,7 +45,7 @@ fn curators_recipes_work_while_members_restart() -> Result<()> {
         }
     };
     if !status.success() {
-        // The failed recipe comes last, because only the end of a long output may be kept.
+        // Print the failed recipe last, because only the end of a long output may be kept.
         println!("{}", ensemble.last_log_lines());
         let failed = |lines: &[String]| lines.iter().find(|line| line.starts_with("FAILED ")).cloned();
         let failed = recipes.wait(Mark::default(), &format!("a recipe caused {status}"), failed)?;

@@ -29,14 +29,14 @@ fn the_operator_respects_watch_namespaces_and_max_concurrent_updates() -> Result
     let outcome = limited();
     scenario.upgrade_operator(&["watchNamespaces=[]", "maxConcurrentUpdates=0"])?;
     outcome?;
-    // The operator also has its rights for all namespaces again.
+    // The ensemble that was ignored becomes Ready, because the operator has its rights for all namespaces again.
     ignored.wait_until_ready()
 }
 
 fn update_in_turn(scenario: &Scenario, first: &Ensemble<'_>, second: &Ensemble<'_>) -> Result<()> {
     second.wait_until_ready()?;
     let before = uids(&second.pods()?);
-    // This makes the first update wait after it has updated one member.
+    // A long `minReadySeconds` makes the first update wait after it has updated one member.
     first.patch(&json!({"spec": {"updatePolicy": {"minReadySeconds": 300}}}))?;
     scenario.run(&format!("annotate zke {NAME} zkensemble.dev/restartedAt=now"))?;
     first.wait_for_status("an update", |status| status["operation"]["type"] == "Update")?;
@@ -71,6 +71,6 @@ fn replace_without_rights_on_volumes(scenario: &Scenario, ensemble: &Ensemble<'_
         scenario.run(&format!("patch pv {} --patch={retain}", members[1].volume))?;
         ensemble.patch(&json!({"spec": {"storage": {"retention": {"whenScaled": "Delete"}}}}))
     })?;
-    // This fails unless the volume was kept.
+    // Deleting the volume succeeds only if the replacement has kept it.
     scenario.run(&format!("delete pv {}", before[1].volume)).map(drop)
 }

@@ -16,7 +16,7 @@ pub struct Member {
     pub pod_uid: String,
     pub address: String,
     pub node: NodeNumber,
-    /// The name of its PersistentVolume.
+    /// The name of the member's PersistentVolume.
     pub volume: String,
 }
 

@@ -18,10 +18,10 @@ use crate::is_full;
 /// The commit of the previous server, and its apply level. After the first release, this is that release.
 const PREVIOUS: (&str, u32) = ("95eb9b7dbb76656bc9ed7654b615b955cf182a77", 4);
 
-/// The level to which the present program is limited. Only the build for tests can be limited.
+/// The apply level to which the current server is limited. Only the build for tests can be limited.
 const LIMITED_LEVEL: u32 = 2;
 
-/// The build takes five minutes on two cores.
+/// Time limit for the build, which takes five minutes on two cores.
 const BUILD_LIMIT: Duration = Duration::from_secs(1_800);
 
 /// Imports the image as this version, and returns its highest apply level.

@@ -100,7 +100,7 @@ fn replace_while_a_config_map_is_refused(scenario: &Scenario, ensemble: &Ensembl
     scenario.run("create quota no-more-config-maps --hard=configmaps=0")?;
     scenario.run("wait quota/no-more-config-maps --for=jsonpath={.status.hard}")?;
     tick_time(Some("1s"))?;
-    // This needs a new StatefulSet, whose pods would need the refused ConfigMap.
+    // Naming the class needs a new StatefulSet, whose pods would need the refused ConfigMap.
     name_the_default_class(scenario, ensemble)?;
     println!("{}", ensemble.wait_for_reason("Stalled", "KubernetesRefused")?);
     let replace = |members: &[Member]| {
@@ -119,7 +119,7 @@ fn a_member_whose_node_is_lost_gets_a_volume_on_another_node() -> Result<()> {
         let scenario = Scenario::open(&format!("lost-node-{ordinal}"))?;
         let mut manifest = manifest(NAME, 3);
         manifest["spec"]["storage"]["storageClassName"] = json!("zke-node-bound");
-        // One member on each node, until a node is lost.
+        // Place one member on each node, as long as no node is lost.
         manifest["spec"]["scheduling"]["topologySpreadConstraints"] = json!([{
             "maxSkew": 1, "topologyKey": "kubernetes.io/hostname",
             "whenUnsatisfiable": "DoNotSchedule", "nodeTaintsPolicy": "Honor",

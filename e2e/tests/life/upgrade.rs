@@ -1,4 +1,4 @@
-//! Updates that need no restart, that wait for a person, and that are reverted.
+//! Tests updates that need no restart, that wait for a person, and that are reverted.
 
 use std::time::Instant;
 

@@ -1,4 +1,4 @@
-//! Volumes grow, get other attributes, and move to another storage class.
+//! Tests volumes that grow, get other attributes, and move to another storage class.
 
 use std::fs::{self, File};
 use std::time::{Duration, Instant};
@@ -35,7 +35,7 @@ pub fn name_the_default_class(scenario: &Scenario, ensemble: &Ensemble<'_>) -> R
 fn start_resizer(scenario: &Scenario) -> Result<Running> {
     let mut resizer = attached();
     resizer.arg(go::resizer(&scenario.checkout, &Progress::default())?);
-    // The whole path may be too long for a socket.
+    // The absolute path of the socket may exceed the limit for socket paths.
     resizer
         .current_dir(scenario.cluster.state().join(driver_folder(NODES[0])))
         .arg("--csi-address=/proc/self/cwd/csi.sock");
@@ -100,7 +100,7 @@ fn change_class(replicas: u32) -> Result<()> {
     ensemble.wait_until_ready()?;
     let before = Member::all(&scenario)?;
     keep_a_stateful_set_that_cannot_be_created_again(&scenario, &ensemble)?;
-    // The default class cannot grow.
+    // Volumes of the default class cannot be expanded.
     ensemble.patch(&json!({"spec": {"storage": {"size": "2Gi"}}}))?;
     println!("{}", ensemble.wait_for_reason("Stalled", "KubernetesRefused")?);
     ensemble.patch(&json!({"spec": {"storage": {"size": "1Gi", "storageClassName": "fsat"}}}))?;

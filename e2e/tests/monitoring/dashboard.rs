@@ -17,7 +17,7 @@ const COLOURS: [&str; 4] = ["#0072b2", "#d55e00", "#009e73", "#cc79a7"];
 
 struct Line {
     legend: String,
-    /// The time from 0 to 1, and the value.
+    /// The points of the line: the time, scaled from 0 to 1, and the value.
     points: Vec<(f64, f64)>,
 }
 

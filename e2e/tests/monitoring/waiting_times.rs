@@ -8,7 +8,7 @@ use zke_kit::checkout::Checkout;
 use zke_kit::program::Program;
 
 const CASES: &str = include_str!("waiting_times.txt");
-/// Longer than the longest waiting time.
+/// The duration of each test series. It exceeds the longest `for` of any rule.
 const MINUTES: u32 = 61;
 const ENSEMBLE: &str = r#"namespace="retail",ensemble="shop""#;
 

@@ -35,7 +35,7 @@ secure = ssl.create_default_context(cadata=os.environ['CA']).wrap_socket(plain, 
 secure.sendall(b'ruok')
 assert secure.recv(4) == b'imok'";
 
-/// Each entry has an argument of `--set`, a path in the spec, and the expected value there.
+/// Test cases: an argument of `--set`, a path in the spec, and the expected value there.
 const TRANSLATIONS: [(&str, &str, &str); 20] = [
     ("replicaCount=2", "/replicas", "3"),
     ("replicaCount=0", "/hibernate", "true"),

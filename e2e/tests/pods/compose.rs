@@ -16,7 +16,7 @@ use zke_kit::program::Program;
 
 use crate::{ask, wait_for_answer};
 
-/// Creates a sequential node and prints its name.
+/// A script that creates a sequential node and prints its name.
 const CREATE: &str = "
 import sys
 from kazoo.client import KazooClient
@@ -24,7 +24,7 @@ client = KazooClient(sys.argv[1], timeout=30)
 client.start(60)
 print(client.create('/compose/', sequence=True, makepath=True))";
 
-/// Connects to the port for servers from a public address, which is reserved for documentation.
+/// A script that connects to the port for servers from a public address, which is reserved for documentation.
 const STRANGER: &str = "ip address add 192.0.2.1 dev lo
 \"$0\" -c \"import socket; socket.create_connection(('$1', 2888), 30, ('192.0.2.1', 0)).recv(1)\"
 ip address delete 192.0.2.1/32 dev lo";

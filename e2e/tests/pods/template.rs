@@ -12,10 +12,10 @@ use crate::wait_for_answer;
 
 const USER: u32 = 1_000_680_000;
 
-/// Prints the owners of the files in a volume.
+/// A script that prints the owners of the files in a volume.
 const OWNERS: &str = "import pathlib; print({file.stat().st_uid for file in pathlib.Path('/volume').rglob('*') if file.is_file()})";
 
-/// Checks that a second connection is closed if the limit is one connection.
+/// A script that checks that a second connection is closed if the limit is one connection.
 const SECOND_CONNECTION: &str = "
 import socket, sys
 from kazoo.client import KazooClient

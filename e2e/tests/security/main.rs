@@ -130,7 +130,7 @@ fn certificates_and_passwords_change_without_a_restart() -> Result<()> {
     change_secrets(&ensemble, || set_password("second"))?;
     plain.auth("digest", "ann:first").is("refused")?;
 
-    // Despite two mistakes, the rest of the change is applied.
+    // The change contains two mistakes. The operator must still apply the rest of it.
     set_password("")?;
     ensemble.patch(&json!({"spec": {"tls": {"client": {
         "certManager": null, "extraHostNames": null, "secretRef": {"name": "typo"}, "clientCASecretRef": {"name": "authority"},

@@ -9,11 +9,10 @@ use clap::{Parser, ValueEnum};
 #[derive(Parser, Debug)]
 #[command(name = "zke-load", about = "Puts load on ZooKeeper or zkd and measures it")]
 pub struct Arguments {
-    /// A member to connect to; give one for each. Connections are distributed over them in this
-    /// order.
+    /// Address of a member; repeat for each member. Connections are distributed over them in this order.
     #[arg(long = "server", required = true, value_name = "ADDRESS")]
     pub servers: Vec<SocketAddr>,
-    /// A process of the ensemble, whose CPU time and memory are measured; give one for each.
+    /// Id of a server process whose CPU time and memory are measured; repeat for each process.
     #[arg(long = "pid")]
     pub pids: Vec<u32>,
     #[arg(long, value_enum)]
@@ -23,12 +22,12 @@ pub struct Arguments {
     pub bytes: u32,
     #[arg(long, default_value = "16")]
     pub connections: NonZeroUsize,
-    /// Pending requests per connection: each reply triggers the next request. For open, the number
-    /// of sessions that are opened at the same time.
+    /// Pending requests per connection: each reply triggers the next request. For `open`, the number of sessions that
+    /// are opened at the same time.
     #[arg(long, default_value = "16")]
     pub window: NonZeroUsize,
-    /// Number of nodes for set and get; missing ones are created before the measurement. For fill
-    /// and overwrite, the number of nodes in the large tree.
+    /// Number of nodes for `set` and `get`; missing ones are created before the measurement. For `fill` and
+    /// `overwrite`, the number of nodes in the large tree.
     #[arg(long, default_value = "10000")]
     pub keys: NonZeroUsize,
     /// Time under load before the measurement starts.
@@ -55,7 +54,7 @@ pub enum Op {
     Open,
     /// Create a large tree, and print only the memory of the servers after that.
     Fill,
-    /// setData on random nodes of that tree, up to 10,000 per second, until this process is killed.
+    /// setData on random nodes of the tree that `fill` created, up to 10,000 per second, until this process is killed.
     Overwrite,
 }
 

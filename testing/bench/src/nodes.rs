@@ -27,7 +27,7 @@ const OVERWRITES_PER_MS: usize = 10;
 /// order that defeats caches.
 const OVERWRITE_STRIDE: usize = 2_654_435_761;
 
-/// The op `fill`. Returns the memory of the servers at the end.
+/// Runs the operation `fill`. Returns the memory of the servers at the end.
 pub async fn fill(arguments: &Arguments) -> Result<Memory> {
     let mut connection = open_one(arguments.servers[0], WINDOW).await?;
     let data = Bytes::from(vec![b'x'; arguments.bytes as usize]);
@@ -38,7 +38,7 @@ pub async fn fill(arguments: &Arguments) -> Result<Memory> {
     Memory::now(&arguments.pids)
 }
 
-/// The op `overwrite`. Returns only after an error.
+/// Runs the operation `overwrite`. Returns only after an error.
 pub async fn overwrite(arguments: &Arguments) -> Result<Infallible> {
     let mut connection = open_one(arguments.servers[0], OVERWRITES_PER_MS).await?;
     let data = Bytes::from(vec![b'y'; arguments.bytes as usize]);

@@ -9,7 +9,7 @@ use crate::processes::{Memory, Usage};
 
 /// The highest recorded latency. Longer ones count as this value, but cannot occur because the run ends earlier.
 const LATENCY_MAX_US: u64 = 600_000_000;
-/// A precision of 0.1 %, which is better than the difference between two runs.
+/// The precision of latencies: 0.1 %, which is less than the difference between two runs.
 const SIGNIFICANT_DIGITS: u8 = 3;
 
 /// Counters during a run.

@@ -26,7 +26,7 @@ const AT_A_TIME: usize = 16;
 /// Time for the servers to finish their work in the background before their memory is measured.
 pub const SETTLE: Duration = Duration::from_secs(2);
 
-/// The op `open`: all sessions are opened once, and are idle after that.
+/// Runs the operation `open`: all sessions are opened once, and are idle after that.
 pub async fn run(arguments: &Arguments) -> Result<Outcome> {
     let mut tally = Tally::new();
     let (count, at_a_time) = (arguments.connections.get(), arguments.window.get());

@@ -21,7 +21,7 @@ pub struct Workload {
     folder: String,
     gets: Vec<Request>,
     sets: Vec<Request>,
-    /// The data of each node after its key.
+    /// The bytes that follow the key in the data of each node.
     filler: Bytes,
 }
 
@@ -32,7 +32,7 @@ pub enum Pending {
         key: usize,
     },
     Set,
-    /// The number of the new node on its connection.
+    /// A create. `number` counts the new nodes of one connection.
     Create {
         number: u64,
     },

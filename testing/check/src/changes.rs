@@ -17,7 +17,7 @@ pub(crate) struct Changes {
     open: HashSet<String>,
     /// Prefixes of names that a sequential create of unknown outcome may have created.
     open_prefixes: HashSet<String>,
-    /// The parents of all these nodes.
+    /// The parents of the nodes in `open` and `open_prefixes`.
     open_parents: HashSet<String>,
     /// Acknowledged writes in the order of their replies. Each entry has the time of the reply, the largest zxid until
     /// then, and the operation with that zxid.
@@ -57,7 +57,7 @@ pub(crate) enum ChangeKind {
 /// The known facts about the end of a session.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct End {
-    /// The zxid at which its client closed it, and the operation.
+    /// The zxid at which the client closed the session, and the operation that closed it.
     pub closed: Option<(i64, usize)>,
     /// The time by which the client had closed the session or had been informed of its end.
     pub told_us: Option<u64>,
@@ -116,7 +116,7 @@ impl Changes {
         &self.all[first..self.after(zxid)]
     }
 
-    /// The index of the first change above `zxid`.
+    /// The index of the first change with a zxid above `zxid`.
     pub fn after(&self, zxid: i64) -> usize {
         self.all.partition_point(|change| change.zxid <= zxid)
     }
@@ -134,7 +134,7 @@ impl Changes {
                 .is_some_and(|(cut, _)| self.open_prefixes.contains(&path[..cut]))
     }
 
-    /// Whether the server may have deleted the node that existed at `zxid` by itself.
+    /// Whether the server may have automatically deleted the node that existed at `zxid`.
     pub fn may_be_auto_deleted(&self, path: &str, zxid: i64) -> bool {
         let mut changes = self.of_path(path).rev().filter(|change| change.zxid <= zxid);
         let made = changes.find_map(|change| match change.what {

@@ -19,9 +19,9 @@ pub enum Event {
     Invoke {
         at_us: u64,
         process: String,
-        /// Unique within the process.
+        /// The id of the operation, unique within the process.
         id: u64,
-        /// 0 if the client has no session yet.
+        /// The session id, or 0 if the client has no session yet.
         #[serde(default)]
         session: i64,
         op: Op,
@@ -34,7 +34,7 @@ pub enum Event {
         /// The zxid in the reply's header. Without it, the checks are much weaker.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         zxid: Option<i64>,
-        // Exactly one of these three fields. A flattened enum would accept misspelt fields.
+        // Exactly one of the next three fields is set. A flattened enum would accept misspelt fields.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         ok: Option<Answer>,
         #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -34,7 +34,7 @@ pub(crate) struct Process {
 
 #[derive(Debug)]
 pub(crate) enum Item {
-    /// Index of the operation.
+    /// An operation was invoked. Contains its index.
     Invoked(usize),
     Returned(usize),
     Watch(Watch),
@@ -65,7 +65,7 @@ pub(crate) struct Operation {
     pub session: i64,
     pub op: Op,
     pub invoked_us: u64,
-    /// `None` if there was no reply.
+    /// The time of the reply. `None` if there was no reply.
     pub returned_us: Option<u64>,
     pub zxid: Option<i64>,
     pub outcome: Outcome,

@@ -106,8 +106,7 @@ fn order(history: &History) -> Vec<Fault> {
     faults
 }
 
-/// Checks the steps of nodes without uncertain operations: each fact is either true or false.
-/// Reports each node at most once.
+/// Checks the steps of nodes that have no uncertain operations, without a search. Reports each node at most once.
 fn walk(history: &History, steps: &[Pinned], mut state: State<'_>) -> Vec<Fault> {
     let mut faults = Vec::new();
     let mut wrong: HashSet<Node> = HashSet::new();

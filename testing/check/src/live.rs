@@ -8,7 +8,7 @@ use crate::history::{History, seconds};
 /// The longest times without an acknowledged write, between the first and the last one.
 #[derive(Debug, Clone, Default)]
 pub struct Gaps {
-    /// `None` if fewer than two writes were acknowledged.
+    /// The longest gap of the whole history. `None` if fewer than two writes were acknowledged.
     pub overall: Option<Gap>,
     /// For each fault, the longest gap that it may have caused: one that ends after the fault
     /// began, and begins before it ended or before the next fault began.

@@ -17,12 +17,11 @@ struct Arguments {
     #[arg(required = true)]
     files: Vec<PathBuf>,
 
-    /// Refuse a longer time than this without an acknowledged write.
+    /// Refuse the history if no write is acknowledged for longer than this.
     #[arg(long, value_name = "MS")]
     max_gap_ms: Option<u64>,
 
-    /// Limit for the search for the position of operations of unknown outcome, in steps per group
-    /// of nodes.
+    /// Maximum number of search steps per group of nodes, for ordering operations of unknown outcome.
     #[arg(long, default_value_t = Options::default().search_steps)]
     search_steps: u64,
 }

@@ -128,7 +128,7 @@ fn other_writes(
     fields.into_iter().find_map(|(field, shown)| {
         let write = *writes.get(&shown)?;
         let fits = match &history.operations[write] {
-            // Other checks cover the nodes of a session.
+            // Other checks cover the ephemeral nodes that a close deletes.
             Operation { op: Op::Close {}, .. } => field == "pzxid",
             operation => operation.answered().into_iter().any(|(op, answer)| match op {
                 Op::Create { path: asked, .. } => {

@@ -47,7 +47,7 @@ fn each_history_has_its_verdict() {
     }
 }
 
-/// A check that refuses no history on its own would be redundant.
+/// Each check must refuse a history that no other check refuses. Otherwise it would be redundant.
 #[test]
 fn each_oracle_refuses_a_history_that_no_other_one_refuses() {
     let mut alone = BTreeSet::new();
@@ -66,8 +66,8 @@ fn returned(id: u64, zxid: i64, result: &str) -> String {
     format!(r#"{{"event":"return","at_us":{id},"process":"c{id}","id":{id},"zxid":{zxid},{result}}}"#)
 }
 
-/// A node, twelve writes to it with unknown outcome, and a read of data that none of them wrote.
-/// The checker would have to try every order.
+/// A history with one node, twelve writes of unknown outcome, and a read of data that none of them wrote. The checker
+/// would have to try every order.
 fn hard_to_refuse() -> String {
     let mut lines = vec![
         invoke(1, r#"{"create":{"path":"/job","data":"begun"}}"#),

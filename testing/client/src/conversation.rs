@@ -129,7 +129,7 @@ impl Conversation {
             Request::Auth { .. } => xid::AUTH,
             Request::SetWatches { .. } | Request::SetWatches2 { .. } => xid::SET_WATCHES,
             _ => {
-                // Numbers below 1 have special meanings.
+                // Xids below 1 have special meanings.
                 self.last_xid = self.last_xid.checked_add(1).unwrap_or(1);
                 self.last_xid
             }

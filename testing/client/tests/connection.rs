@@ -140,7 +140,7 @@ async fn more_requests_than_a_socket_holds_do_not_block_the_replies() {
     connection
         .send(&Request::SetData { path: "/a".to_owned(), data: Some(data.clone()), version: -1 })
         .unwrap();
-    // A client that does not read while it writes would wait forever.
+    // If the client did not read while it writes, this call would block forever.
     let received = timeout(Duration::from_secs(10), connection.next()).await.unwrap();
     let Message::Reply(reply) = received.unwrap() else { panic!("an event") };
     assert!(matches!(reply.result, Ok(Response::Data { data: Some(got), .. }) if got == data));

@@ -271,11 +271,11 @@ impl Generator<'_> {
 
     fn create(&mut self, op: OpCode) -> Request {
         let flags: &[i32] = match op {
-            // Not 1 and 3: ZooKeeper treats such a container as ephemeral for later operations of
-            // the same multi.
+            // Omit flags 1 and 3: ZooKeeper treats such a container as ephemeral for later operations of the same
+            // multi.
             OpCode::CreateContainer => &[4, 4, 4, 4, 0, 2, 2, 5, 9],
             OpCode::CreateTtl => &[5, 5, 5, 6, 6, 0, 1, 4, 7],
-            // Not 4: it creates a container here, but a persistent node in ZooKeeper.
+            // Omit flag 4: it creates a container in zkd, but a persistent node in ZooKeeper.
             _ => &[0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 1, 1, 1, 2, 2, 2, 3, 3, 5, 6, 7, -1],
         };
         let flags = *flags.choose(&mut self.random).unwrap_or(&0);
@@ -313,8 +313,7 @@ impl Generator<'_> {
             OpCode::Check,
             OpCode::Check,
         ];
-        // Only one operation in the subtree of a quota: in ZooKeeper, the operations of a multi do
-        // not see each other's usage.
+        // Use only one operation under a quota: in ZooKeeper, the operations of a multi do not see each other's usage.
         let most = if self.theme == Theme::Quota { 1 } else { 5 };
         let len = self.random.random_range(0..=most);
         let foreign = self.random.random_ratio(1, 40);

@@ -31,10 +31,10 @@ const PROGRAMS_PER_LINE: usize = 300;
 
 #[derive(Parser, Debug)]
 struct Arguments {
-    /// The addresses of all members, the leader first.
+    /// The addresses of all ZooKeeper members, the leader first.
     #[arg(long, required = true, value_delimiter = ',')]
     zookeeper: Vec<SocketAddr>,
-    /// The same number of addresses.
+    /// The addresses of all zkd members, as many as for ZooKeeper.
     #[arg(long, required = true, value_delimiter = ',')]
     zkd: Vec<SocketAddr>,
     /// Run programs until clients have sent this many operations.
@@ -43,7 +43,7 @@ struct Arguments {
     /// Seed of the first program; the others use the following seeds.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Run only these steps of that one program.
+    /// Run only these steps of the program that --seed selects.
     #[arg(long, value_delimiter = ',')]
     steps: Option<Vec<usize>>,
     /// Stop after this many differences.

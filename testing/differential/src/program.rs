@@ -26,7 +26,7 @@ pub struct Program {
 pub struct Step {
     /// The client that executes the step, counted from 0.
     pub client: usize,
-    /// Sent together with the previous step of the same client, without waiting for its reply.
+    /// Whether the step is sent together with the client's previous step, without waiting for its reply.
     pub joined: bool,
     pub action: Action,
 }
@@ -110,7 +110,7 @@ impl Action {
         matches!(self, Self::Ask(_)) && !self.may_hang_up()
     }
 
-    /// Whether this may delete ephemeral nodes, all at one zxid and in any order.
+    /// Whether this action may delete ephemeral nodes, all at one zxid and in any order.
     pub fn ends_a_session(&self) -> bool {
         matches!(self, Self::Expire | Self::Ask(Request::Close))
     }

@@ -17,7 +17,7 @@ use crate::members::Members;
 use crate::program::{Action, Credentials, Program, Step};
 use crate::show::{Message, Names, Unanswered};
 
-/// Recorded if a session was reconnected and its previous connection was not closed.
+/// The observation for a session that was reconnected while its previous connection stayed open.
 pub const LEFT_OPEN: &str = "the previous connection stays open";
 
 /// A session timeout below the servers' minimum, so that they grant that minimum.
@@ -32,6 +32,8 @@ pub struct Observation {
     pub text: String,
 }
 
+/// Runs a program and returns what its clients saw.
+///
 /// # Errors
 /// If a member cannot be used at all. Wrong replies are recorded instead.
 pub fn run(members: &mut Members, program: &Program) -> Result<Vec<Observation>> {

@@ -36,7 +36,7 @@ pub(crate) fn random_op(random: &mut StdRng, tag: &str) -> Op {
     }
 }
 
-/// A random request of a client that only reads. Such a client never waits for a write, so a disconnected member
+/// A random request of a client that only reads. Such a client never waits for a write, so a member without a quorum
 /// answers it until the member's lease ends.
 pub(crate) fn random_read(random: &mut StdRng, syncs: bool) -> Op {
     let path = any_path(random);
@@ -161,7 +161,7 @@ fn of_multi(results: Vec<MultiResult>) -> Result<Vec<Answer>, Refusal> {
                 (answer.path, answer.stat) = (Some(path), Some(fields(&stat)));
             }
             MultiResult::SetData { stat } => answer.stat = Some(fields(&stat)),
-            // Rolled back. A later result has the error of the operation that failed.
+            // The operation was rolled back. A later result has the error of the operation that failed.
             _ => {}
         }
         answers.push(answer);

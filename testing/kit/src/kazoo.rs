@@ -75,9 +75,9 @@ impl Suite {
             .env("PYTHONDONTWRITEBYTECODE", "1")
             .env("ZOOKEEPER_PORT_OFFSET", ports.first.to_string())
             .env("ZOOKEEPER_VERSION", ZOOKEEPER_VERSION)
-            // Any value works, because `zkd` ignores it.
+            // Any class path works, because `zkd` ignores it.
             .env("ZOOKEEPER_CLASSPATH", "zkd")
-            // With this variable, the tests would use ZOOKEEPER_VERSION and never query the server's version.
+            // If `CI` is set, the tests use ZOOKEEPER_VERSION and never query the server's version.
             .without_env("CI")
             .within(RUN_LIMIT);
         Ok(program)

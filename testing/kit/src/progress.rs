@@ -98,7 +98,7 @@ impl Step {
         self.show("…");
     }
 
-    /// Like [`Step::detail`], for values that change often. All values are shown only on a terminal.
+    /// Like [`Step::detail`], for values that change often. Only a terminal shows every value.
     pub fn flicker(&self, detail: &str) {
         if self.terminal {
             self.detail(detail);

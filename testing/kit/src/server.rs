@@ -31,7 +31,7 @@ const END_INTERVAL: Duration = Duration::from_millis(2);
 const REPLY_LIMIT: Duration = Duration::from_secs(2);
 /// The number of lines of a log that an error shows.
 const LAST_LINES: usize = 25;
-/// The number of lines of a log that a panic shows. It is higher, because no error describes what the server did.
+/// The number of log lines that a panic shows. It is more than for an error, because a panic has no other context.
 const LAST_LINES_IN_PANIC: usize = 300;
 
 /// A server of zkd or of Apache ZooKeeper.

@@ -104,8 +104,8 @@ impl Client {
         Some((near, conversation))
     }
 
-    /// Returns a session timeout, which is the minimum in half of the cases. If the ensemble wrongly expires such a
-    /// short session, the client is still using it.
+    /// Returns a session timeout, which is the minimum in half of the cases. With a short timeout, a wrong expiry
+    /// happens while the client still uses the session.
     fn some_timeout_ms(&mut self) -> i32 {
         if self.choices.random.random_bool(0.5) {
             return TIMEOUTS_MS.start;

@@ -1,5 +1,5 @@
-//! Tests three limits of the client front that random clients hardly ever reach: a lease that has ended, too many
-//! requests, and a client that has seen a later state.
+//! Tests three cases of the client front that random clients hardly ever cause: an expired lease, too many requests,
+//! and a client that has seen a later state.
 
 use std::time::Duration;
 

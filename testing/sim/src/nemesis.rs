@@ -100,7 +100,7 @@ impl Nemesis {
             }
             let name = self.break_network();
             self.fault(&name, Phase::Begin);
-            // Sometimes longer than session timeouts.
+            // Some faults last longer than the session timeouts.
             let ms = if self.random.random_bool(0.3) { 3_000..7_000 } else { 50..2_500 };
             self.sleep_ms(ms).await;
             self.world.network().heal();
@@ -227,7 +227,7 @@ impl Nemesis {
             4 => {
                 let name = begin(self, format!("member {member} stops"));
                 if self.random.random_bool(0.7) {
-                    // Clients see the result.
+                    // Ignore a failed handover: the checker judges its effect on clients.
                     let _ = self.world.member(member).hand_over().await;
                 }
                 self.world.end(member, End::Stop).await;

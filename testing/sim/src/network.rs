@@ -33,7 +33,7 @@ pub const FIRST_CLIENT: usize = 100;
 #[derive(Debug, Clone)]
 pub struct Weather {
     pub latency_us: Range<u64>,
-    /// The stream breaks at one in this many frames. 0 means never.
+    /// The average number of frames after which a stream breaks. 0 means never.
     pub breaks_one_in: u32,
 }
 

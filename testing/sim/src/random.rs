@@ -112,7 +112,7 @@ impl Shape {
             5..8 => Some(Network::Lastingly),
             _ => None,
         };
-        // Long network faults need enough time without other faults.
+        // Make other faults rarer in runs with long network faults, which need enough undisturbed time.
         let besides = if network == Some(Network::Lastingly) { 0.3 } else { 1.0 };
         Shape {
             members: if random.random_bool(0.75) { 3 } else { 5 },
@@ -125,8 +125,7 @@ impl Shape {
                 slow_disks: random.random_bool(0.5 * besides),
             },
             length: Duration::from_secs(random.random_range(4..9)),
-            // Either a few entries per segment, so that the log often starts a new one, or some
-            // hundreds.
+            // Segments hold either a few entries, so that the log often starts a new one, or some hundreds.
             segment_bytes: if random.random_bool(0.6) { 4 << 10 } else { world::SEGMENT_BYTES },
         }
     }

@@ -26,6 +26,8 @@ pub fn write(world: &World) {
     }
 }
 
+/// Checks that the foreign disk could not write.
+///
 /// # Panics
 /// If a member accepted the write.
 pub fn judge(world: &World) {

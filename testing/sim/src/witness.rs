@@ -11,7 +11,7 @@ use zke_wire::SessionId;
 
 use crate::chronicle::Chronicle;
 
-/// Longer commands are not written into the chronicle, because formatting them would take most of the time of a run.
+/// The size of the longest command that is recorded. Formatting longer ones would take most of the time of a run.
 const SHOWN_BYTES_MAX: usize = 4 << 10;
 
 /// Records the commands that a member applies, and passes them on to the member's clients.

@@ -51,7 +51,7 @@ struct Inner {
     outages: Mutex<Vec<Outage>>,
     /// The number of machines that the ensemble started with.
     founders: AtomicUsize,
-    /// Held by the task that ends processes and starts them again.
+    /// The lock that a task holds while it ends processes and starts them again.
     process_control: tokio::sync::Mutex<()>,
 }
 
@@ -61,7 +61,7 @@ struct Machine {
     /// The flushes of the machine's log. Their speed stays the same when the disk is replaced.
     flushes: Flushes,
     process: Option<Process>,
-    /// The machine's member has permanently left the ensemble.
+    /// Whether the machine's member has permanently left the ensemble.
     retired: bool,
     /// The highest apply level of the installed version.
     newest_apply_level: u32,
@@ -94,7 +94,7 @@ pub enum End {
 pub struct Outage {
     pub machine: usize,
     pub point: Point,
-    /// The number of changes at that point that succeed first, counted since the disk was new.
+    /// The number of disk changes at `point` that succeed before the power fails, counted since the disk was new.
     pub hits: u64,
     pub fault: Fault,
 }
@@ -153,7 +153,6 @@ pub fn machine_of(name: &str) -> Option<usize> {
     name.strip_prefix("server.")?.parse().ok()
 }
 
-/// Queries.
 impl World {
     pub fn seed(&self) -> u64 {
         self.inner.seed

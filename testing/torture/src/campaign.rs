@@ -38,7 +38,7 @@ pub enum Until {
     Runs(u64),
     /// As many runs of each row as the test plan requires.
     Stated,
-    /// No run starts after this time.
+    /// New runs start until this time has elapsed.
     Elapsed(Duration),
 }
 

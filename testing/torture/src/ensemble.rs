@@ -15,7 +15,7 @@ use crate::network::{Network, Side};
 use crate::rows::Row;
 use crate::wall_clock::WallClock;
 
-/// The apply levels of the older and the newer version. A fault build can behave as either.
+/// The apply levels of the older and the newer version. A build with the feature `fault` can behave as either.
 pub const APPLY_LEVELS: [u32; 2] = [1, 2];
 
 /// The super user, who may change the membership. It is configured as in ZooKeeper.

@@ -18,16 +18,16 @@ struct Arguments {
     /// Number of runs of each row
     #[arg(long, default_value_t = 1)]
     runs: u64,
-    /// Start runs for this long instead, as 90s, 30m or 2h
+    /// Keep starting runs for this long, such as 90s, 30m or 2h, instead of a number of runs
     #[arg(long = "for", value_name = "TIME", value_parser = duration, conflicts_with = "runs")]
     for_: Option<Duration>,
-    /// Run each row as often as the test plan states: most of a day
+    /// Run each row as often as the test plan requires, which takes most of a day
     #[arg(long, conflicts_with_all = ["runs", "for_"])]
     stated: bool,
     /// Seed for the first run of each row; later runs use the following seeds
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Make all members this mutant; each row must find it within its runs
+    /// Enable this mutant on all members; each row must find it within its runs
     #[arg(long)]
     mutant: Option<String>,
     /// Path of the zkd program

@@ -41,7 +41,7 @@ impl Network {
         Ok(Network { members })
     }
 
-    /// The beginning of a command line that runs in the namespace of a member.
+    /// The prefix of a command line that runs a program in a member's network namespace.
     pub fn inside(&self, member: usize) -> [String; 3] {
         ["nsenter".to_owned(), format!("--net=/run/netns/{}", namespace(member)), "--".to_owned()]
     }

@@ -63,7 +63,7 @@ fn play(row: &Row, mut scene: Scene) -> (Vec<String>, Vec<Event>, u64) {
     let slowest_ms = u64::try_from(scene.slowest().as_millis()).unwrap_or(u64::MAX);
     let ended = match played {
         Ok(()) => judge::read_back(scene),
-        // The history so far is still checked.
+        // The history up to the error is still checked.
         Err(error) => Err(error),
     };
     let findings = ended.unwrap_or_else(|error| vec![format!("{error:#}")]);

@@ -18,8 +18,8 @@ use zke_kit::server::Server;
 use super::plan::Plan;
 use crate::gaps::writers::Writers;
 
-/// With a fifth of the usual `snapCount`, one snapshot of a large tree follows the other. This is the worst case for a
-/// new member, because the log is purged after each of them.
+/// A fifth of the usual `snapCount`, so that snapshots of a large tree follow each other without a pause. This is the
+/// worst case for a new member, because the log is purged after each of them.
 const ZOO_CFG: &str = "snapCount=20000\n";
 /// Time limit for each event: several times what a tree of 5 GiB takes on two cores.
 const EVENT_LIMIT: Duration = Duration::from_secs(600);

@@ -33,7 +33,7 @@ const MORE_SHAPES: [(Op, u32, u32); 6] = [
 ];
 /// The size of the data in each node.
 const BYTES: u32 = 100;
-/// A smaller ensemble loses its quorum when a member is killed.
+/// The smallest ensemble that keeps its quorum when a member is killed.
 const MEMBERS_FOR_LEADER_KILL: u8 = 3;
 
 pub struct Plan {
@@ -41,7 +41,7 @@ pub struct Plan {
     members: Vec<u8>,
     parts: Vec<Part>,
     rounds: u32,
-    /// The large tree has fewer rounds, because filling it takes minutes.
+    /// The number of rounds for the large tree. It is smaller, because filling the tree takes minutes.
     large_tree_rounds: u32,
     pub shapes: Vec<Shape>,
     nodes: u32,
@@ -63,7 +63,7 @@ pub enum Part {
     LargeTree,
     /// The longest pause of writers after the leader was killed.
     LeaderKill,
-    /// A snapshot, a restart and a new member with many nodes, while clients write. Runs only if it is named, once,
+    /// A snapshot, a restart and a new member with many nodes, while clients write. Runs only if it is selected, once,
     /// and only with zkd.
     LargeState,
 }

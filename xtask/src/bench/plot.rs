@@ -12,10 +12,10 @@ const PANEL_WIDTH: usize = LABEL_WIDTH + BAR_WIDTH + VALUE_WIDTH;
 const BAR_HEIGHT: usize = 11;
 const ROW_HEIGHT: usize = 2 * BAR_HEIGHT + 10;
 const HEAD_HEIGHT: usize = 64;
-/// Distinguishable for colour-blind readers, and in print.
+/// The colours of the two servers. They are distinguishable for colour-blind readers, and in print.
 const COLOURS: [&str; 2] = ["#b8bec8", "#1f6feb"];
 
-/// Pairs under one heading.
+/// The pairs of bars under one heading.
 pub struct Panel {
     pub heading: String,
     pub rows: Vec<Row>,

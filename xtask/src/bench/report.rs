@@ -51,7 +51,7 @@ pub struct Record {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Figure {
-    /// After the warm-up.
+    /// The memory after the warm-up.
     MemoryMib,
     KibPerSession,
     LargeTreeMib,

@@ -13,15 +13,15 @@ use super::report::Measurement;
 use super::shape::{Load, Op, Shape};
 use crate::servers::Product;
 
-/// All kinds of requests, in large numbers.
+/// The workloads of the warm-up, which send all kinds of requests in large numbers.
 const MIX: [Op; 3] = [Op::Set, Op::Get, Op::Mixed];
 const MIX_LOAD: Load = Load { connections: 16, window: 16 };
 const MIX_TIME: Duration = Duration::from_millis(700);
 /// The load that needs the longest warm-up: it sends the fewest requests.
 const LONE_WRITE: Shape = Shape { op: Op::Set, bytes: 100, load: Load { connections: 1, window: 1 } };
 const LONE_TIME: Duration = Duration::from_millis(1_000);
-/// The number of measurements that must agree, and how much they may differ from the lowest one.
-/// That is the difference between two runs on a quiet machine.
+/// The number of measurements that must agree with the lowest one, within the usual difference between two runs on a
+/// quiet machine.
 const AGREEING: usize = 3;
 const TOLERANCE: f64 = 0.15;
 

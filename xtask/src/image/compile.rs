@@ -19,11 +19,11 @@ const DOWNLOAD_LIMIT: Duration = Duration::from_secs(600);
 /// A profile of `Cargo.toml`.
 #[derive(ValueEnum, Debug, Clone, Copy)]
 pub enum Profile {
-    /// Not optimised: only to try the command.
+    /// Not optimised; only for trying out the command.
     Dev,
-    /// For the quick start and the tests on a cluster: compiles in half of the time.
+    /// Compiles in half of the time; for the quick start and the tests on a cluster.
     Quick,
-    /// For images that users install.
+    /// Optimised; for images that users install.
     Release,
 }
 
@@ -57,7 +57,7 @@ impl Architecture {
         }
     }
 
-    /// The name in OCI and Kubernetes.
+    /// The name of the architecture in OCI and Kubernetes.
     pub fn name(self) -> &'static str {
         match self {
             Self::Amd64 => "amd64",
@@ -65,7 +65,7 @@ impl Architecture {
         }
     }
 
-    /// The name in Rust.
+    /// The Rust target of the architecture.
     pub fn target(self) -> &'static str {
         match self {
             Self::Amd64 => "x86_64-unknown-linux-gnu",
@@ -136,7 +136,7 @@ pub fn output(checkout: &Checkout, architecture: Architecture, profile: Profile)
     target_folder(checkout).join(architecture.target()).join(folder)
 }
 
-/// A separate folder, because the different compiler flags would invalidate normal builds.
+/// The target folder for static programs. It is separate, because their compiler flags would invalidate normal builds.
 fn target_folder(checkout: &Checkout) -> PathBuf {
     checkout.cargo_target().join("static")
 }

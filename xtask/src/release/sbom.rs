@@ -13,7 +13,7 @@ use zke_kit::checkout::Checkout;
 
 use super::{Architecture, PROGRAMS, VERSION};
 
-/// Cargo may have to download the crates, or wait for another Cargo that does.
+/// Time limit for `cargo tree`, which may have to download the crates, or wait for another Cargo that does.
 const LIMIT: Duration = Duration::from_secs(900);
 
 /// The crates of all programs, by `NAME@VERSION`.

@@ -14,8 +14,8 @@ use zke_kit::{packages, python};
 use super::ignored;
 use crate::{console, differences, gaps, kazoo, local, migration, torture, up};
 
-/// The longest stage took 40 minutes on two slow cores. This is still below the limit of continuous integration for a
-/// whole run.
+/// Time limit for a stage. The longest one took 40 minutes on two slow cores. The limit is below that of a whole CI
+/// run.
 pub const LIMIT: Duration = Duration::from_secs(60 * 60);
 
 /// The checks of `deny.toml`. Advisories are not included, because a new one must not fail an
@@ -50,7 +50,7 @@ const ALONE: [&str; 4] = [
 /// Tests that change nodes, the operator or the ensemble of the quick start.
 const CLUSTER: [&str; 2] = ["local_cluster", "quickstart"];
 
-/// These tests mostly wait for pods and time limits.
+/// The number of ensemble tests that run in parallel. They mostly wait for pods and timeouts.
 const ENSEMBLES_AT_A_TIME: usize = 6;
 
 const SIMULATION: &str = "zke-sim";

@@ -13,7 +13,7 @@ use zke_kit::progress::{Progress, Step};
 pub const OPERATOR_NAMESPACE: &str = "zke-system";
 pub const RELEASE: &str = "zke-operator";
 
-/// An ensemble with three empty disks needs some seconds, but much longer on a busy machine.
+/// Time limit until the ensemble is Ready. It needs some seconds, but much longer on a busy machine.
 const READY_LIMIT: Duration = Duration::from_secs(300);
 
 /// A cluster, with the programs that its administrator uses.

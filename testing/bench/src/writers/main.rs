@@ -25,13 +25,13 @@ use tokio::time::{sleep, timeout};
 use crate::witness::{Seen, Witness};
 use crate::writer::{Tally, Writer};
 
-/// Two writers per member, because the result of a single writer could be chance.
+/// The number of writers per member. The result of a single writer could be chance.
 const WRITERS_PER_MEMBER: usize = 2;
-/// All writers must write for this long without a long pause.
+/// The time for which all writers must write without a long pause before the ensemble counts as steady.
 const CALM: Duration = Duration::from_millis(500);
-/// The longest pause that counts as calm. It is longer than the usual pauses of a JVM on a busy machine.
+/// The longest pause in a steady ensemble. It is longer than the usual pauses of a JVM on a busy machine.
 const CALM_GAP: Duration = Duration::from_millis(250);
-/// The minimum time after a fault, because a process takes a moment to shut down.
+/// The shortest wait after a fault, because a process takes a moment to shut down.
 const CALM_EARLIEST: Duration = Duration::from_secs(1);
 /// Time limit until all writers write, at the start and after the fault. ZooKeeper waits ten seconds for a leader that
 /// hangs, and a single server with gigabytes of nodes may need minutes to start.
@@ -45,7 +45,7 @@ const ORDERS: usize = 1;
 #[derive(Parser, Debug)]
 #[command(name = "zke-writers", about = "Writes to each member of an ensemble and measures the longest gap")]
 struct Arguments {
-    /// A member; give one for each.
+    /// Address of a member; repeat for each member.
     #[arg(long = "server", required = true, value_name = "ADDRESS")]
     servers: Vec<SocketAddr>,
     /// The member that the fault affects, counted from 0.
@@ -56,8 +56,8 @@ struct Arguments {
 #[derive(Serialize)]
 struct Outcome {
     writers: Vec<writer::Outcome>,
-    /// The result of a reader that stayed connected to the affected member and sent its request
-    /// before that member continued.
+    /// The result of a reader that stayed connected to the suspended member, and sent its request before that member
+    /// was resumed.
     witness: Seen,
 }
 

@@ -1,7 +1,7 @@
 //! A reader that stays connected to a suspended member. Its request is pending when the member resumes.
 //!
-//! It reads the node of a writer whose latest write was acknowledged by other members before that.
-//! An older value in the reply is stale. A closed connection is correct too.
+//! It reads a node that a writer changed through other members during the suspension. An older value in the reply is
+//! stale. A closed connection is a correct result too.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -19,12 +19,11 @@ use zke_wire::{Acl, ConnectResponse, ErrorCode, Request, Response, Zxid};
 
 use crate::gap::Gap;
 
-/// The smallest timeout that both servers grant with a tick of two seconds, so that effects of
-/// timeouts appear soon.
+/// The smallest session timeout that both servers grant with a tick of two seconds, so that timeouts occur soon.
 pub const SESSION_TIMEOUT_MS: i32 = 4_000;
-/// Two thirds of the session timeout, as in ZooKeeper's client.
+/// Time limit for a reply: two thirds of the session timeout, as in ZooKeeper's client.
 const ANSWER_LIMIT: Duration = Duration::from_millis(2_667);
-/// The session timeout divided by the number of members, as in ZooKeeper's client.
+/// Time limit for connecting: the session timeout divided by the number of members, as in ZooKeeper's client.
 const OPEN_LIMIT: Duration = Duration::from_millis(1_333);
 /// The pause between writes. The goal is to measure outages, not queues on a machine that is fully
 /// loaded.
@@ -32,9 +31,9 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(1);
 /// The pause after a member refused the connection. Without it, the writer would use all CPU time
 /// while there is no leader.
 const NEXT_MEMBER: Duration = Duration::from_millis(2);
-/// One read and one write.
+/// Maximum number of pending requests: one read and one write.
 const WINDOW: usize = 2;
-/// setData for any version of the node.
+/// The version with which setData accepts any version of the node.
 const ANY_VERSION: i32 = -1;
 
 /// The results of one writer, shared with the task that waits for it.
@@ -48,7 +47,7 @@ pub struct Tally {
     outcome: Outcome,
 }
 
-/// The results after the mark.
+/// The results of one writer since the measurement started.
 #[derive(Debug, Default, Clone, Serialize)]
 pub struct Outcome {
     /// The member to which the writer was connected at the start.
@@ -128,7 +127,7 @@ impl Writer {
             let lost = match self.open().await {
                 Ok(mut connection) => match self.write(&mut connection).await {
                     Ok(()) => {
-                        // If this fails, the servers expire the session.
+                        // If the close fails, the servers expire the session.
                         let _ = timeout(ANSWER_LIMIT, connection.close()).await;
                         return;
                     }
@@ -170,7 +169,7 @@ impl Writer {
         if !self.has_node {
             self.prepare(connection).await?;
         }
-        // Send both at once, so that the read does not delay the first write.
+        // Send the read and the first write together, so that the read does not delay the write.
         connection.send(&Request::GetData { path: self.node.clone(), watch: false })?;
         let mut next = self.tally.borrow().acknowledged + 1;
         connection.send(&self.set(next))?;
@@ -283,7 +282,7 @@ fn number_of(held: &Response) -> u64 {
     }
 }
 
-/// Returns 0 for a node that was never set.
+/// Parses the number in a node's data. Returns 0 for a node that was never set.
 pub fn number_in(data: Option<&[u8]>) -> u64 {
     data.and_then(|data| std::str::from_utf8(data).ok()).and_then(|text| text.parse().ok()).unwrap_or(0)
 }

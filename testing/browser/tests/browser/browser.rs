@@ -32,7 +32,7 @@ const FLAGS: [&str; 12] = [
     "--remote-debugging-pipe",
     "--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE localhost",
 ];
-/// Runs all rules of axe-core in the light theme, and the rule about contrast in the dark one.
+/// A script that runs all rules of axe-core in the light theme, and the rule about contrast in the dark one.
 const AUDIT: &str = "
     const check = async (theme, options) => {
         document.documentElement.dataset.theme = theme;
@@ -61,7 +61,7 @@ impl Browser {
             Running(program.env("TMPDIR", folder.path()).spawn(&folder.path().join("log")).unwrap());
         wait("chromedriver", || TcpStream::connect(("127.0.0.1", port)).is_ok());
         let mut chromium = DesiredCapabilities::chrome();
-        // Chromium has no sandbox for root.
+        // Chromium cannot use its sandbox when it runs as root.
         for flag in FLAGS.into_iter().chain(rustix::process::geteuid().is_root().then_some("--no-sandbox")) {
             chromium.add_arg(flag).unwrap();
         }

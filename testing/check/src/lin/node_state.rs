@@ -148,7 +148,7 @@ impl Scalars {
             ("pzxid", &mut self.pzxid, stat.pzxid),
         ];
         for (field, place, seen) in places {
-            // The zxid at which a mortal child was deleted is unknown.
+            // The zxid at which the server deleted a container or TTL child is unknown.
             if field == "pzxid" && self.loose {
                 continue;
             }

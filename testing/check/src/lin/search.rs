@@ -1,9 +1,9 @@
-//! Finds an order for one group of nodes whose changes are not all known. The search is that of
-//! Wing and Gong, with Lowe's cache of visited states.
+//! Finds an order for one group of nodes whose changes are not all known. The search is that of Wing and Gong, with
+//! Lowe's cache of visited states.
 //!
-//! Steps at known positions (pinned) keep their order, so only the floating steps must be placed. A
-//! floating step is tried only before a step with which it does not commute, because other
-//! positions are equivalent to a later one.
+//! Steps at known positions (pinned) keep their order, so only steps at unknown positions (floating) must be placed. A
+//! floating step is tried only before a step with which it does not commute, because other positions are equivalent to
+//! a later one.
 
 use std::collections::HashSet;
 
@@ -14,7 +14,7 @@ use super::steps::{Floating, Pinned, Step};
 /// The result for one group.
 pub(super) enum SearchResult {
     Order,
-    /// No order exists. Contains the impossible fact of the attempt that passed the most pinned steps.
+    /// No order exists. Contains the fact that failed in the attempt that got furthest.
     Nothing {
         by: usize,
         mismatch: Mismatch,
@@ -35,7 +35,7 @@ pub(super) struct Group<'a> {
 struct Choice {
     position: usize,
     mark: usize,
-    /// The floating step that was placed to get here.
+    /// The floating step whose placement led to this choice.
     placed: Option<usize>,
     /// Alternatives that were not tried yet. The last one is tried first.
     left: Vec<Option<usize>>,
@@ -89,7 +89,7 @@ impl Search<'_, '_, '_> {
         let mut choices: Vec<Choice> = Vec::new();
         let mut position = 0;
         loop {
-            // Continue while there are no alternatives.
+            // Advance until a position has alternatives.
             loop {
                 let candidates = self.candidates(position);
                 if position == self.group.pinned.len() && self.is_done() {
@@ -114,7 +114,7 @@ impl Search<'_, '_, '_> {
                 choices.push(Choice { position, mark, placed: None, left });
                 break;
             }
-            // Take the next alternative of the last choice that has one.
+            // Backtrack to the latest choice that has an untried alternative.
             loop {
                 if self.steps_left == 0 {
                     return SearchResult::TooHard;
@@ -258,7 +258,7 @@ struct Touch {
     node: Node,
     reads: u8,
     writes: u8,
-    /// Changes that commute with others of the same kind.
+    /// The parts that the step changes in a way that commutes with other changes of the same kind.
     counts: u8,
 }
 

@@ -16,7 +16,7 @@ use crate::history::{History, Item, Operation};
 pub(super) struct Step {
     pub by: usize,
     pub facts: Vec<Fact>,
-    /// The facts were true, but the operation was rolled back, because its multi failed.
+    /// Whether the operation was rolled back because its multi failed. Its facts were true before that.
     pub is_undone: bool,
 }
 
@@ -51,13 +51,13 @@ impl Pinned {
 #[derive(Debug)]
 pub(super) struct Floating {
     pub step: Step,
-    /// The operation was applied. If false, it may never have been.
+    /// Whether the operation was certainly applied.
     pub is_certain: bool,
     /// The earliest time at which the step can have happened.
     pub from_us: u64,
     /// The latest time at which the step can have happened.
     pub until_us: u64,
-    /// The step comes after this zxid.
+    /// The zxid after which the step must be placed.
     pub above: i64,
 }
 

@@ -57,7 +57,7 @@ struct Client {
     /// The watches that the client expects to have.
     wanted: BTreeSet<(WatchKind, String)>,
     heard_us: u64,
-    /// An event that the client's member delays.
+    /// A watch event that the client's member has not sent yet.
     held: Option<Event>,
     /// The minimum zxid that the client may see after its `sync`.
     floor: i64,

@@ -50,7 +50,7 @@ pub type Tree = BTreeMap<String, Node>;
 pub type Events = Vec<(EventKind, String)>;
 
 pub struct Server {
-    /// Indexed by zxid, starting with `FIRST`.
+    /// The tree and the events after each zxid, starting with `FIRST`.
     pub states: Vec<(Tree, Events)>,
 }
 

@@ -67,7 +67,7 @@ impl Generator<'_> {
     pub fn acl(&mut self) -> Vec<Acl> {
         let plain = if self.theme == Theme::Access { 3 } else { 9 };
         if self.theme.sends_set_watches() {
-            // Empty lists are refused.
+            // Include a few empty lists, which servers refuse.
             return Some(Acl::open()).into_iter().filter(|_| self.random.random_ratio(29, 30)).collect();
         }
         if self.random.random_ratio(plain, 10) {

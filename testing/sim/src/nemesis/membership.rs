@@ -14,7 +14,7 @@ use zke_tree::{LogIndex, MemberId};
 
 use crate::world::{End, Member, World, machine_of};
 
-/// The ensemble is not grown beyond this size.
+/// The maximum number of voters.
 const VOTERS_MAX: usize = 5;
 /// The number of bytes at the start of a file that usually contain data.
 const USED_PREFIX_BYTES: usize = 2 << 10;
@@ -122,8 +122,8 @@ impl Operator {
             if !world.is_well(machine) {
                 return None;
             }
-            // Do not cut the power here: if the log has lost the mark after its last flush, it
-            // cannot distinguish damage to that flush from an incomplete flush.
+            // Do not cut the power here: without the mark after its last flush, the log cannot distinguish a damaged
+            // flush from an incomplete one.
             world.end(machine, if self.random.random_bool(0.5) { End::Kill } else { End::Stop }).await;
             let file = world.files(machine).choose(&mut self.random)?.clone();
             name = format!("a bit of {file} flips at member {machine}");

@@ -38,7 +38,7 @@ impl World {
         self.flushes(member).set_time_ms(takes_ms);
     }
 
-    /// The points of all changes of a machine's disk.
+    /// The source locations of all changes of a machine's disk.
     pub fn points(&self, member: usize) -> Vec<Point> {
         self.disk(member).points()
     }

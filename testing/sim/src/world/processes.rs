@@ -66,7 +66,8 @@ impl World {
         change(&mut self.inner.front_options.lock());
     }
 
-    /// Makes a founder's disk join the first ensemble if the disk is blank, as the daemon does at each start.
+    /// Makes the disk of an initial member join the first ensemble if the disk is blank, as the daemon does at each
+    /// start.
     pub fn found(&self, member: usize) {
         let (ensemble, disk) = (self.member(member), self.disk(member));
         let founders = 0..self.inner.founders.load(Relaxed);
@@ -167,8 +168,8 @@ impl World {
         }
     }
 
-    /// The future is boxed, because each crate that awaits an `async fn` compiles it again, and this one contains a
-    /// whole member.
+    /// Starts a process once. The future is boxed, because each crate that awaits an `async fn` compiles it again, and
+    /// this one contains a whole member.
     #[inline(never)]
     fn try_boot(&self, member: usize) -> BoxFuture<'_, Result<(), StartError>> {
         Box::pin(self.start_process(member))

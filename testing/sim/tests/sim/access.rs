@@ -61,7 +61,7 @@ async fn read_without_a_quorum(world: World) {
     let mut writer = connect(&world, other, new_session(TIMEOUT_MS)).await;
     let later = write(&mut writer, set(NODE, "new")).await;
 
-    // The second client would read older data than it has seen.
+    // A read-only member refuses a client without read-only mode, and one that has seen newer data.
     for asked in [new_session(TIMEOUT_MS), ConnectRequest { last_zxid_seen: later, ..fresh.clone() }] {
         let accepted = Connection::open(&world, 0, member, asked.clone()).await.is_some();
         assert!(!accepted, "a read-only member accepts {asked:?}");

@@ -8,7 +8,7 @@ use zke_sim::{World, world};
 
 const DEADLINE: Duration = Duration::from_secs(10);
 const SEEDS: std::ops::Range<u64> = 0..3;
-/// More entries than there are between two comparisons.
+/// The number of writes: more than the entries between two comparisons of digests.
 const WRITES: usize = 300;
 
 /// Changes the state of a member as a flipped bit in memory would.

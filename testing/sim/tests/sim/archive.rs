@@ -67,7 +67,7 @@ async fn taken(world: &World) -> (ArchiveHeader, Vec<u8>) {
         world.propose_and_wait(write % 3, create(format!("/write-{write}"))).await;
     }
     world.propose_and_wait(0, create_ephemeral("/ephemeral")).await;
-    // Another member acknowledges this write, but the archive must contain it.
+    // The archive must contain this write, although another member acknowledges it.
     world.propose_and_wait(leader, create("/last")).await;
     let capture = world.member((leader + 1) % 3).capture().await.expect("an ensemble that serves");
     archive_of(capture)
@@ -92,7 +92,7 @@ fn an_archive_from_a_follower_is_restored_as_a_new_ensemble() {
         let (header, archive) = taken(&world).await;
         let member = world.start_blank().await;
         restore(&world, member, archive.clone()).await.expect("the disk is blank");
-        // Until the process restarts, the restore only changes the state in the identity.
+        // Until the process restarts, the restore changes only the `DiskState` in the disk's identity.
         assert_eq!(world.member(member).status().identity.state, DiskState::Restoring);
         restore(&world, member, archive.clone()).await.expect("repeating it is harmless");
         world.restart(member).await;

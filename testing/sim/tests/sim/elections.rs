@@ -41,7 +41,7 @@ use zke_tree::{Command, Term, WriteOp};
 use zke_wire::{Acl, SessionId};
 
 const SEED: u64 = 4;
-/// More seeds. A script must have the same output with each of them.
+/// Additional seeds. A script must have the same output with each of them.
 const OTHER_SEEDS: Range<u64> = 5..9;
 /// Time limit for a wait: longer than a serving lease followed by an election.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -44,7 +44,7 @@ fn growth_is_refused_while_all_volumes_are_full_and_deletes_still_succeed() {
             assert!(grows(&world, "/before").await);
             fill(&world, &all, true).await;
             assert!(!grows(&world, "/while").await, "seed {seed}");
-            // Enough for more than two segments: the log uses its reserve, and purges.
+            // Write more than two segments, so that the log uses its reserved space and is purged.
             let nowhere = format!("/{}", "x".repeat(1_000));
             for round in 0..150 {
                 world.propose_and_wait(round % MEMBERS, delete(&nowhere)).await;

@@ -12,7 +12,7 @@ const LOG_BYTES: u64 = 256 << 10;
 const WRITES: usize = 250;
 const NODE_BYTES: usize = 8 << 10;
 /// The limit for the used space. It covers a log of `LOG_BYTES`, half of that after the snapshot, the growth between
-/// several checks, and the log's spare and reserve.
+/// several checks, and the log's spare segment and reserved space.
 const USED_MAX: u64 = 3 * LOG_BYTES;
 
 #[test]

@@ -23,7 +23,7 @@ use zke_tree::fault::MUTANTS;
 struct Find {
     mutant: &'static str,
     oracle: &'static str,
-    /// `None` if random runs find it rarely or never.
+    /// The first seed to try. `None` if random runs find the mutant rarely or never.
     seed: Option<u64>,
     /// The check that finds the mutant in a script, and the script's name.
     script: Option<(&'static str, &'static str)>,
@@ -96,7 +96,7 @@ const ORACLES: [&str; 12] =
 const CPU_S_MAX: u32 = 240;
 /// The signal that ends a process at its limit of CPU time.
 const SIGKILL: i32 = 9;
-/// The test machine has two cores.
+/// The number of parallel runs. The test machine has two cores.
 const THREADS: usize = 2;
 
 /// Maximum number of seeds for one mutant. A change in timing changes the events of every seed. If one seed in five
@@ -208,7 +208,7 @@ fn one_seed() {
     random::run(seed).findings.iter().for_each(|finding| println!("{finding}"));
 }
 
-/// Covers all mutants, or only the one in `ZKE_MUTANT_ONLY`.
+/// Lists the seeds that find each mutant, or only the mutant in `ZKE_MUTANT_ONLY`.
 #[test]
 #[ignore = "long; ZKE_SIM_SEEDS chooses how many"]
 fn which_seeds_find_which_mutant() {

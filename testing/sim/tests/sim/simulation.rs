@@ -122,7 +122,7 @@ fn a_missing_member_is_contacted_only_a_few_times_per_second() {
             world.sleep(Duration::from_millis(2)).await;
         }
         let a_second = (world.network().refused() - before) / 4;
-        // Ten attempts for replication, and a heartbeat every 50 ms.
+        // Expect about ten replication attempts per second, and a heartbeat every 50 ms.
         assert!((5..=40).contains(&a_second), "{a_second} times a second");
         world.boot(away).await;
         world.wait_serving(away, Duration::from_millis(500)).await;

@@ -12,12 +12,12 @@ use zke_sim::{World, world};
 
 const DEADLINE: Duration = Duration::from_secs(10);
 const SLOW_MS: Range<u64> = 100..5_000;
-/// How long a flush of the leader hangs. In the first case the leader hands over and its disk may
-/// recover in time; in the second it does not.
+/// How long a flush of the leader hangs. The shorter hang may end before the leader's process exits; the longer one
+/// does not.
 const HANGS_MS: [u64; 2] = [2_500, 30_000];
 /// The time after which a leader's process exits if its disk hangs.
 const GIVES_UP_MS: u64 = 3_000;
-/// The limit for a write that is on two fast disks, whatever the third disk does.
+/// Time limit for a write while two disks are fast, however slow the third one is.
 const WRITE_MAX: Duration = Duration::from_millis(500);
 
 /// Writes on a member, and returns the duration.
@@ -70,8 +70,7 @@ fn a_slow_flush_of_all_followers_replaces_no_leader() {
     }
 }
 
-/// The others can commit without the leader's disk, so only the monitoring of its flushes ends the
-/// term.
+/// The followers can commit without the leader's disk, so only the leader's monitoring of its flushes ends its term.
 #[test]
 fn a_leader_whose_flush_hangs_hands_over() {
     for (seed, hang_ms) in (0..6).zip(HANGS_MS.into_iter().cycle()) {

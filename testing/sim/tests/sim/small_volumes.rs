@@ -12,9 +12,9 @@ use zke_tree::{Command, WriteOp};
 const DEADLINE: Duration = Duration::from_secs(20);
 /// The time until a change is detected. A member checks its volume twice a second.
 const NOTICED: Duration = Duration::from_millis(1_100);
-/// The size of half a batch of writes.
+/// The segment size, which is half the size of a batch of writes.
 const SEGMENT_BYTES: u64 = 256 << 10;
-/// The ratio to the segment size is the same as on real volumes from 64 MiB to 2 GiB.
+/// The volume size. Its ratio to the segment size is the same as on real volumes from 64 MiB to 2 GiB.
 const VOLUME_BYTES: u64 = 32 * SEGMENT_BYTES;
 const NODE: &str = "/node";
 /// The number of concurrent writes on one member.

@@ -11,13 +11,12 @@ use zke_sim::{World, world};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 const SEEDS: std::ops::Range<u64> = 1..4;
-/// The stream breaks at one in this many frames. A snapshot of 12 MiB has 48 parts, and each gets a
-/// reply.
+/// The average number of frames after which a stream breaks. A snapshot of 12 MiB has 48 parts, and each gets a reply.
 const BREAKS_ONE_IN: u32 = 40;
 const NODES: usize = 48;
 const NODE_BYTES: usize = 256 << 10;
-/// More entries than are needed to trigger a snapshot. The log before the snapshot is purged in steps of about a
-/// thousand entries.
+/// The number of small nodes: more than are needed to trigger a snapshot. The log before the snapshot is purged in
+/// steps of about a thousand entries.
 const SMALL_NODES: usize = 1_400;
 const SNAPSHOT_ENTRIES: u64 = 1_300;
 const SNAPSHOT_BYTES: u64 = (NODES * NODE_BYTES) as u64;
@@ -47,7 +46,7 @@ async fn left_behind(world: &World) -> usize {
 #[test]
 fn a_snapshot_over_streams_that_break_is_sent_little_more_than_once() {
     for seed in SEEDS {
-        // One snapshot, after the large nodes and before the last of the small ones.
+        // Take exactly one snapshot, after the large nodes and before the last of the small ones.
         let options = Options { snapshot_entries: SNAPSHOT_ENTRIES, keep_entries: 4, ..Options::default() };
         let lines = world::run_with(seed, options, move |world| async move {
             let behind = left_behind(&world).await;

@@ -126,7 +126,7 @@ fn a_client_is_killed() {
 fn a_client_does_not_read() {
     on_each_member(|world, victim| async move {
         world.propose_and_wait(victim.member, create_with("/long", vec![0; 10_000])).await;
-        // One by one, because the buffers of the simulated network count messages.
+        // Send the requests one by one, because the buffers of the simulated network count messages.
         for xid in 1..400 {
             let mut bytes = Default::default();
             Request::GetData { path: "/long".to_owned(), watch: false }.encode(xid, &mut bytes);
@@ -171,7 +171,8 @@ fn the_disks_of_the_followers_hang() {
         // Hand over first, because a leader whose disk hangs would exit.
         world.member(victim.member).hand_over().await.expect("the others are in sync");
         world.sleep(SECOND).await;
-        // Both disks must hang. With only one, the other members commit, and the client's member still answers.
+        // The disks of both followers must hang. With only one, the other members commit, and the client's member still
+        // answers.
         for follower in (0..3).filter(|member| Some(*member) != world.leader()) {
             world.set_flush_time_ms(follower, Some(7_000..7_001));
         }
@@ -204,7 +205,7 @@ fn a_member_is_killed() {
     });
 }
 
-/// The session of a command has no connection, like one whose client gave up before it was created.
+/// A session that a command created has no connection, as if its client had disconnected before the reply.
 #[test]
 fn without_measurements_the_reason_is_unknown() {
     on_each_member(|world, victim| async move {

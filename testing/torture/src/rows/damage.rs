@@ -20,7 +20,7 @@ const WATCHED: Duration = Duration::from_secs(2);
 /// Time limit for a new member to get its vote. It votes after it was in sync for five seconds.
 const VOTE_LIMIT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// After this offset, the first segment of a log may contain only preallocated zeros.
+/// The offset after which the first segment of a log may contain only preallocated zeros.
 const WRITTEN_BYTES: u64 = 20_000;
 
 /// T8: flips a bit. If the bit was in an unused part of the file, the member may serve, and the

@@ -15,7 +15,7 @@ use crate::scene::Scene;
 /// Time limit for strace to attach to all threads.
 const ATTACH_LIMIT: Duration = Duration::from_secs(20);
 
-/// T6: a single failure is as bad as a permanent one, because the kernel does not write the data at
+/// T6: makes flushes fail. A single failure is as bad as a permanent one, because the kernel does not write the data at
 /// a second attempt.
 pub fn fails(scene: &mut Scene) -> Result<()> {
     for _ in 0..3 {

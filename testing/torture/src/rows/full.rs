@@ -12,8 +12,8 @@ use zke_wire::ErrorCode;
 
 use crate::scene::Scene;
 
-/// Space for a log of a few segments of 64 MiB, its spare, its reserve, and the file that fills the
-/// volume.
+/// The volume size: enough for a few log segments of 64 MiB, the spare segment, the reserved space, and the file that
+/// fills the volume.
 pub const VOLUME_MIB: u32 = 512;
 /// Time limit for noticing a change. A member checks its volume twice a second and reports to the
 /// leader at once.
@@ -24,7 +24,7 @@ const NODE: &str = "/zookeeper/full";
 /// The number of deletes of a missing node. Each uses space in the log.
 const DELETES: usize = 200;
 
-/// Typical sizes for a small ensemble. The first test of every run uses the smallest one.
+/// Typical volume sizes for a small ensemble. The seed selects one; seed 1 selects the smallest.
 pub const SMALL_VOLUMES_MIB: &[u32] = &[1_024, 64, 128, 256, 400];
 /// The data written in one run, as a multiple of the volume's size.
 const OVERWRITES: usize = 3;

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::scene::Scene;
 
-/// The size of a jump.
+/// The size of a clock jump, in seconds.
 const HOUR_S: i64 = 3_600;
 /// Tolerance for the time between reading two clocks.
 const SLACK_MS: i64 = 60_000;
@@ -61,7 +61,7 @@ pub fn clocks_jump(scene: &mut Scene) -> Result<()> {
     let ahead = format!("the wall clock of the leader (member {leader}) is an hour ahead");
     scene.inject(&ahead, |scene| scene.ensemble.set_clock(leader, HOUR_S))?;
     let (told_ms, really_ms) = (server_time_ms(scene)?, real_time_ms()?);
-    // This also checks that the process uses the changed clock.
+    // The comparison also shows that the process uses the changed clock.
     ensure!(
         scene.ensemble.leader()? != leader || told_ms > really_ms + HOUR_S * 1_000 - SLACK_MS,
         "a change has the time {told_ms} ms, which should be an hour after {really_ms} ms"

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 
 use crate::scene::Scene;
 
-/// A snapshot every 300 entries. 60 entries are kept before it, but the log is purged in steps of
+/// The setting for a snapshot every 300 entries. 60 entries are kept before it, but the log is purged in steps of
 /// 1,024.
 pub const OFTEN: &str = "snapCount=300\n";
 /// More entries than the log keeps: 300 since the last snapshot, 60 before it, and up to 1,024 that wait to be purged.

@@ -217,7 +217,7 @@ fn no_term_has_two_leaders_when_all_lost_their_power() {
 /// All members have started new segments of the log when they lose power.
 #[test]
 fn segments_of_the_log_survive_a_power_loss() {
-    /// About thirty of these fill a segment.
+    /// The size of each write. About thirty writes fill a segment.
     const BYTES: usize = 2_000;
     const WRITES: usize = 80;
     for seed in 0..3 {
@@ -241,16 +241,15 @@ fn segments_of_the_log_survive_a_power_loss() {
     }
 }
 
-/// A client with many identities uses `auth` many times: a short request, but a long list on every
-/// member. This write comes from a member that does not check lists before it proposes them, so
-/// apply must do it.
+/// A client with many identities uses `auth` many times, so a short request expands to a long list on every member. The
+/// proposing member does not check the list here, so apply must enforce the limit.
 #[test]
 fn the_acl_size_limit_is_enforced_on_every_member() {
     const PATH: &str = "/long-list";
-    /// From this apply level on, long lists are refused.
+    /// The first apply level that refuses long access control lists.
     const LIMITED: u32 = 2;
     let identities: Vec<Id> = (0..60).map(|user| Id::new("digest", format!("user-{user}:digest"))).collect();
-    // The entries differ only in bits without a meaning.
+    // The entries differ only in unused permission bits.
     let acl =
         (0..50).map(|number| Acl { perms: number << 5 | perms::ALL, id: Id::new("auth", "") }).collect();
     let write = WriteOp::Create { path: PATH.to_owned(), data: None, acl, flags: 0, with_stat: false };

@@ -36,7 +36,7 @@ const THREADS: usize = 2;
 const FAULTS: [Fault; 4] =
     [Fault::PowerLossAfter, Fault::PowerLoss, Fault::TornWrite { sectors: 1 }, Fault::PowerLossBefore];
 
-/// To run more seeds: `ZKE_POINT_SEEDS=20`.
+/// Set `ZKE_POINT_SEEDS=20` to run more seeds.
 #[test]
 fn an_ensemble_survives_the_crash_of_a_member_at_every_point_that_it_reaches() {
     let seeds = std::env::var("ZKE_POINT_SEEDS").map_or(1, |text| text.parse().expect("a number"));
@@ -57,8 +57,8 @@ fn an_ensemble_survives_the_crash_of_a_member_at_every_point_that_it_reaches() {
     }
 }
 
-/// The first hit of each point on any machine, and one from the middle of the run on the machine
-/// that hits it most.
+/// Selects the power losses: the first change at each point on any machine, and one from the middle of the run on the
+/// machine that reaches the point most often.
 fn outages(seed: u64, changes: &[Vec<Point>]) -> Vec<Outage> {
     let mut hits = BTreeMap::<Point, Vec<u64>>::new();
     for (machine, changes) in changes.iter().enumerate() {

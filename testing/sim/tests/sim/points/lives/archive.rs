@@ -11,7 +11,7 @@ use crate::points::cut::{Failed, Life};
 
 const NAME: &str = "daily";
 const SMALL_BYTES: usize = 300_000;
-/// More than is written between two syncs.
+/// The size of a large archive: more than is written between two syncs.
 const LARGE_BYTES: usize = 17 << 20;
 
 /// Writes a whole archive. The result is whether the archive was reported as complete.

@@ -120,8 +120,8 @@ pub fn without_space() -> Life<()> {
     }
 }
 
-/// A volume becomes full: the reserve becomes segments of the log, one file is released, and the reserve is created
-/// again.
+/// A volume becomes full: the reserved space is used for segments of the log, one file is released, and the space is
+/// reserved again.
 pub fn on_its_reserve() -> Life<u64> {
     const PER_SEGMENT: u64 = 3;
     fn fill(disk: &SimDisk, flushed: &mut u64) -> Result<(), Failed> {

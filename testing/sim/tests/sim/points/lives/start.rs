@@ -1,5 +1,5 @@
-//! Scenarios for the start of a process, in the order of `Ensemble::start`. The id is generated once, each incarnation
-//! is used once, and the next start finishes the work of an interrupted start.
+//! Scenarios for the start of a process, in the order of `MemberHandle::start`. The id is generated once, each
+//! incarnation is used once, and the next start finishes the work of an interrupted start.
 
 use std::io::Write;
 
