@@ -191,9 +191,9 @@ pub struct Gauge(AtomicU64);
 
 impl Gauge {
     /// Adds one until the returned value is dropped.
-    pub fn hold(&self) -> DeferredReply<'_> {
+    pub fn hold(&self) -> GaugeGuard<'_> {
         self.add(1);
-        DeferredReply(self)
+        GaugeGuard(self)
     }
 
     pub fn add(&self, n: u64) {
@@ -211,9 +211,9 @@ impl Gauge {
 
 /// Adds one to a [`Gauge`] until it is dropped.
 #[derive(Debug)]
-pub struct DeferredReply<'a>(&'a Gauge);
+pub struct GaugeGuard<'a>(&'a Gauge);
 
-impl Drop for DeferredReply<'_> {
+impl Drop for GaugeGuard<'_> {
     fn drop(&mut self) {
         self.0.sub(1);
     }
