@@ -60,8 +60,9 @@ impl Member {
         answer("Status", &self.pod, STATUS_TIMEOUT, call).await
     }
 
-    pub async fn leader_status(&mut self) -> Result<LeaderStatusResponse, Error> {
-        let call = self.client.leader_status(LeaderStatusRequest {});
+    /// Returns the leader's view, which includes the retired ids among `member_ids`.
+    pub async fn leader_status(&mut self, member_ids: Vec<u64>) -> Result<LeaderStatusResponse, Error> {
+        let call = self.client.leader_status(LeaderStatusRequest { member_ids });
         answer("LeaderStatus", &self.pod, STATUS_TIMEOUT, call).await
     }
 

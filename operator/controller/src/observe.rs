@@ -156,7 +156,8 @@ impl Observation {
             return;
         };
         let Some(member) = self.members.get_mut(&ordinal) else { return };
-        match member.leader_status().await {
+        let member_ids = self.answers.values().map(|answer| answer.member_id).collect();
+        match member.leader_status(member_ids).await {
             Ok(answer) => self.leader = Some((ordinal, answer)),
             Err(error) => {
                 tracing::debug!(

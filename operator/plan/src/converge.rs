@@ -118,7 +118,7 @@ pub(crate) fn correct_address(observed: &Observed, leader: &Leader) -> Option<De
     let [voters] = leader.voter_sets.as_slice() else { return None };
     let may_change = |id| !leader.serving || voters.len() == 1 || !voters.contains(&id);
     // The leader refuses a member that it has retired but not yet removed.
-    let is_there = |id, disk: &Disk| disk.member_id == id && disk.state != DiskState::Retired;
+    let is_there = |id, disk: &Disk| disk.member_id == id && !leader.has_retired(disk);
     let mut moved = leader.members.iter().filter(|(id, member)| member.moved && may_change(**id));
     let (member_id, member) = moved
         .find(|(id, member)| observed.disks.get(&member.ordinal).is_some_and(|disk| is_there(**id, disk)))?;
@@ -131,9 +131,8 @@ pub(crate) fn correct_address(observed: &Observed, leader: &Leader) -> Option<De
 pub(crate) fn remove_lost_learners(observed: &Observed, leader: &Leader) -> Option<Decision> {
     let [voters] = leader.voter_sets.as_slice() else { return None };
     let is_gone = |id, disk: &Disk| match disk.state {
-        DiskState::Retired => disk.member_id == id,
         DiskState::Blank => disk.member_id != id,
-        _ => false,
+        _ => disk.member_id == id && leader.has_retired(disk),
     };
     let members = leader.members.iter().filter(|(id, _)| !voters.contains(id));
     let retire: BTreeSet<_> = members
@@ -175,6 +174,10 @@ pub(crate) fn admit(
         // the old id. Without a leader, this disk may be the last copy.
         DiskState::Blank | DiskState::Retired => mark_claims(observed, replicas, ensemble_id)
             .unwrap_or(Decision::Act(Step::Join { ordinal, member_id, ensemble_id })),
+        // `Join` would change nothing, because the disk has no record of its retirement.
+        DiskState::Joining if leader.has_retired(disk) => {
+            Decision::Act(Step::SetAside { ordinal, member_id })
+        }
         DiskState::Joining => {
             Decision::Act(Step::AddLearner { ordinal, member_id, config_index: leader.config_index })
         }

@@ -188,6 +188,8 @@ pub struct Leader {
     pub members: BTreeMap<MemberId, Member>,
     /// The sets of voters: one set, or two while a joint change is under way.
     pub voter_sets: Vec<BTreeSet<MemberId>>,
+    /// The retired ids among the disks that answered. Empty if the leader's release does not report them.
+    pub retired: BTreeSet<MemberId>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -330,6 +332,11 @@ impl Leader {
     /// Whether the membership contains this id, in any role and for any pod.
     pub(crate) fn names(&self, id: MemberId) -> bool {
         self.members.contains_key(&id) || self.is_voter(id)
+    }
+
+    /// Whether the id of this disk is retired. A disk that never received a membership does not report that itself.
+    pub(crate) fn has_retired(&self, disk: &Disk) -> bool {
+        disk.state == DiskState::Retired || self.retired.contains(&disk.member_id)
     }
 
     pub fn is_voter(&self, id: MemberId) -> bool {

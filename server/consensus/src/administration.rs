@@ -152,6 +152,11 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         self.parts.leadership.hand_over(None).await
     }
 
+    /// Whether this id is retired, according to the entries that this member has applied.
+    pub fn has_retired(&self, member: MemberId) -> bool {
+        self.parts.core.replica.summary().is_retired(member)
+    }
+
     /// The progress of each member. Only the leader answers, after a read barrier has confirmed that it still
     /// leads.
     pub async fn progress(&self) -> Result<BTreeMap<MemberId, Progress>, AdminError> {

@@ -260,7 +260,8 @@ impl Admin for Service {
         request: Request<api::LeaderStatusRequest>,
     ) -> Result<Response<api::LeaderStatusResponse>, Status> {
         let front = self.front(&request, Method::LeaderStatus)?;
-        let progress = front.daemon.clients.member.progress().await.map_err(refused)?;
+        let member = &front.daemon.clients.member;
+        let progress = member.progress().await.map_err(refused)?;
         let progress = progress.into_iter().map(|(id, progress)| api::Progress {
             member_id: id.0,
             matched_index: progress.matched_index.0,
@@ -268,7 +269,13 @@ impl Admin for Service {
             silent: progress.is_silent,
         });
         let progress = progress.collect();
-        Ok(Response::new(api::LeaderStatusResponse { status: Some(self.status(front)), progress }))
+        let asked = request.get_ref().member_ids.iter().copied();
+        let retired_member_ids = asked.filter(|id| member.has_retired(MemberId(*id))).collect();
+        Ok(Response::new(api::LeaderStatusResponse {
+            status: Some(self.status(front)),
+            progress,
+            retired_member_ids,
+        }))
     }
 
     async fn bootstrap(

@@ -193,6 +193,7 @@ fn observed_leader(ensemble: &Ensemble, answer: &LeaderStatusResponse) -> Option
         serving: status.serving,
         members,
         voter_sets: voter_sets(status),
+        retired: answer.retired_member_ids.iter().copied().map(MemberId).collect(),
     })
 }
 

@@ -96,6 +96,7 @@ fn observation(up: &[u32]) -> Observation {
         progress: (1..=3)
             .map(|id| Progress { member_id: id, matched_index: 98, in_sync: true, silent: false })
             .collect(),
+        retired_member_ids: Vec::new(),
     });
     Observation {
         stateful_set: Some(StatefulSet::default()),

@@ -168,6 +168,13 @@ fn a_retired_disk_is_reused_only_after_the_leader_confirms_that_it_is_not_a_memb
         s.observed.disks.insert(3, retired);
     });
     half_gone.acts(Step::ChangeVoters { config_index: 40, voters: ids(0..3), retire: ids([3]) });
+    // The leader never reached it, so only the leader has a record of the retirement.
+    Situation::growing()
+        .with(|s| {
+            s.observed.disks.insert(3, disk(3, DiskState::Joining));
+            s.leader().retired = ids([3]);
+        })
+        .acts(Step::ChangeVoters { config_index: 40, voters: ids(0..3), retire: ids([3]) });
     // The volume is now used by another pod.
     half_gone
         .with(|s| {

@@ -30,6 +30,7 @@ impl Situation {
             serving: true,
             members: (0..members).map(|ordinal| (member_id(ordinal), in_sync(ordinal))).collect(),
             voter_sets: vec![ids.clone()],
+            retired: BTreeSet::new(),
         };
         let observed = Observed {
             ensemble_id: Some(OURS),

@@ -128,8 +128,13 @@ impl World {
             .get_mut(&ordinal)
             .filter(|volume| volume.works() && volume.disk.member_id == member_id);
         let Some(volume) = volume else { return };
-        let is_ours = volume.disk.ensemble_id.is_some() && volume.disk.ensemble_id == self.status.ensemble_id;
-        assert!(!is_ours && !volume.is_foreign, "I7: data that is in use is set aside");
+        let ours = volume.disk.ensemble_id.filter(|id| Some(*id) == self.status.ensemble_id);
+        let is_in_use = ours.is_some_and(|id| {
+            self.ensembles
+                .get(&id)
+                .is_none_or(|ours| !ours.retired.contains(&member_id) || ours.is_voter(member_id))
+        });
+        assert!(!is_in_use && !volume.is_foreign, "I7: data that is in use is set aside");
         volume.renewing = true;
     }
 

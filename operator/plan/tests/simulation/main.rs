@@ -260,6 +260,26 @@ fn volumes_retired_by_scaling_down_are_used_again() {
 }
 
 #[test]
+fn disks_that_were_retired_before_they_received_a_membership_are_used_again() {
+    let mut world = World::new(3);
+    world.stop_faults();
+    world.desired.when_scaled = ClaimRetention::Retain;
+    settle(&mut world);
+    (world.wrong_domain, world.desired.replicas) = (true, 5);
+    let are_added = (0..ROUNDS_TO_RECOVER).any(|_| {
+        world.tick();
+        reconcile(&mut world);
+        world.live().is_some_and(|(_, ensemble)| ensemble.members.len() == 5)
+    });
+    assert!(are_added, "{world:#?}");
+    world.desired.replicas = 3;
+    settle(&mut world);
+    (world.wrong_domain, world.desired.replicas) = (false, 5);
+    settle(&mut world);
+    world.assert_ready();
+}
+
+#[test]
 fn a_storage_class_that_is_corrected_replaces_the_claims() {
     let mut world = World::new(0);
     world.stop_faults();

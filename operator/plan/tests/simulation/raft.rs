@@ -61,15 +61,16 @@ impl World {
                     continue;
                 }
                 if ensemble.retired.contains(member) && !ensemble.is_voter(*member) {
-                    // The disk may be notified of its retirement a little later.
-                    if !self.faults || self.random.one_in(2) {
+                    // The disk may be notified of its retirement a little later. Without a membership, it contacts
+                    // no other member and is never notified.
+                    if (!self.faults || self.random.one_in(2)) && volume.disk.state == DiskState::Member {
                         volume.disk.state = DiskState::Retired;
                     }
                 } else if ensemble.members.contains_key(member) {
-                    volume.disk.state = DiskState::Member;
                     // The leader reaches all other members by their address.
                     let found = ensemble.leader == Some(*member) || !self.misplaced.contains(member);
                     if found && (!self.faults || self.random.one_in(3)) {
+                        volume.disk.state = DiskState::Member;
                         ensemble.synced.insert(*member);
                         ensemble.matched.insert(*member, ensemble.commit_index);
                     }
@@ -105,6 +106,7 @@ impl World {
             serving: ensemble.serving,
             members: members.collect(),
             voter_sets: ensemble.voter_sets.clone(),
+            retired: ensemble.retired.clone(),
         })
     }
 

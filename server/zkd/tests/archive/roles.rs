@@ -171,7 +171,7 @@ async fn open(
 async fn call(client: &mut AdminClient<tonic::transport::Channel>, method: Method) -> Result<(), Status> {
     match method {
         Method::Status => client.status(api::StatusRequest {}).await.map(drop),
-        Method::LeaderStatus => client.leader_status(api::LeaderStatusRequest {}).await.map(drop),
+        Method::LeaderStatus => client.leader_status(api::LeaderStatusRequest::default()).await.map(drop),
         Method::Bootstrap => client.bootstrap(BootstrapRequest::default()).await.map(drop),
         Method::Join => client.join(api::JoinRequest::default()).await.map(drop),
         Method::TakeControl => client.take_control(api::TakeControlRequest::default()).await.map(drop),
