@@ -72,6 +72,15 @@ impl Replacement<'_> {
         self.vacancies().next().is_some()
     }
 
+    /// Whether a member is missing, or is lost and has to be replaced now.
+    pub(crate) fn is_urgent(&self) -> bool {
+        self.has_vacancy() || (0..self.replicas()).any(|ordinal| self.is_lost(ordinal))
+    }
+
+    fn is_lost(&self, ordinal: u32) -> bool {
+        !self.observed.works(self.leader, ordinal) && self.is_requested_or_due(ordinal)
+    }
+
     /// The number of members, including vacancies (ordinals without a voter). It is rounded up to an odd number, so
     /// that a vacancy at the highest ordinal is detected too.
     fn replicas(&self) -> u32 {
@@ -126,7 +135,7 @@ impl Replacement<'_> {
             return Some(Decision::Wait(reason));
         }
         if voters.contains(&id) {
-            let is_urgent = !observed.works(leader, ordinal) && self.is_requested_or_due(ordinal);
+            let is_urgent = self.is_lost(ordinal);
             if voters.len() == 1 || !is_urgent && self.has_vacancy() {
                 return None;
             }

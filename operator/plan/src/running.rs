@@ -3,6 +3,8 @@
 //! The operation is chosen again in every round, from the spec and the observed state. Several operations may be
 //! needed, and each has a next step or a reason to wait. The latched operation continues while it has a step. Otherwise
 //! the first one with a step begins. An operation that waits therefore never blocks the change that would end its wait.
+//!
+//! An urgent replacement that has a step precedes all others, because their steps may fail indefinitely.
 
 use crate::converge::{finish, mark_as_used, scale};
 use crate::decide::{kept_replicas, raise_replicas};
@@ -107,7 +109,10 @@ fn choose(replacement: &Replacement<'_>) -> Decision {
     let passing =
         candidates.first().is_some_and(|candidate| is_short_wait(observed, leader, &candidate.next));
     candidates.extend(others);
-    let acting = candidates.iter().position(Candidate::has_step).filter(|_| !passing);
+    let is_urgent =
+        |candidate: &Candidate| candidate.kind == OperationKind::Replace && replacement.is_urgent();
+    let urgent = candidates.iter().position(|candidate| candidate.has_step() && is_urgent(candidate));
+    let acting = urgent.or_else(|| candidates.iter().position(Candidate::has_step)).filter(|_| !passing);
     if acting.is_none()
         && !changes_voters
         && is_whole

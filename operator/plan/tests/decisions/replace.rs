@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use zke_plan::{
-    ClaimRetention, Discard, Fault, FaultClocks, Hold, LOST_AFTER, NodeState, OperationKind, PodState,
-    Reason, ReplacePolicy, Step,
+    Budget, ClaimRetention, Discard, Fault, FaultClocks, Hold, LOST_AFTER, NodeState, Operation,
+    OperationKind, Pod, PodState, Reason, ReplacePolicy, Resize, Step,
 };
 
-use crate::situation::{Situation, ids, member_id, operation};
+use crate::situation::{OLD, Situation, ids, member_id, operation, pod, revision};
 
 const HALF_AN_HOUR: Duration = Duration::from_secs(1_800);
 
@@ -121,6 +121,32 @@ fn a_template_that_the_api_server_refuses_delays_no_replacement() {
             .with(|s| s.desired.replicas = replicas)
             .waits(Reason::TemplatePending);
     }
+}
+
+/// The plan cannot see that a step fails. It sees the same state in every round.
+#[test]
+fn a_step_that_always_fails_does_not_delay_the_replacement_of_a_lost_member() {
+    let replace = || Step::Begin(operation(OperationKind::Replace, 5));
+    let grow = |s: &mut Situation| {
+        (s.desired.replicas, s.operation) = (7, Some(operation(OperationKind::ScaleUp, 7)));
+    };
+    let lost = || away(&[1], NodeState::Gone, LOST_AFTER);
+    lost().with(grow).acts(replace());
+    // The scaling does not take the latch back.
+    let begun = lost().with(grow).with(|s| s.operation = Some(operation(OperationKind::Replace, 5)));
+    begun.acts(Step::SetBudget { min_available: Some(4) });
+    begun
+        .with(|s| s.observed.budget = Budget { min_available: Some(4), in_force: false })
+        .waits(Reason::BudgetPending);
+    // A healthy member is replaced after the scaling.
+    asked(5, 1).with(grow).acts(Step::SetReplicas { from: Some(5), to: 7 });
+
+    lost()
+        .with(|s| {
+            s.operation = Some(operation(OperationKind::Update, 5));
+            s.observed.pods.insert(2, Pod { resize: Resize::Possible, ..pod(2, OLD) });
+        })
+        .acts(Step::Begin(Operation { good: Some(revision(OLD)), ..operation(OperationKind::Replace, 5) }));
 }
 
 #[test]
