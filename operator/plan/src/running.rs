@@ -56,21 +56,28 @@ pub(crate) fn run(
     let Some(leader) = leader else {
         return Decision::Wait(without_leader(observed, replicas));
     };
+    let replacement = Replacement { observed, desired, latched, leader, ensemble_id };
+    let verification = verify_template(observed, latched, leader);
     // The API server may refuse the template indefinitely. Replacements continue with the StatefulSet's current
-    // template.
-    let may_replace = latched.is_none_or(|latched| latched.kind == OperationKind::Replace)
-        && observed.outdated_set.is_none();
-    if observed.update_revision.is_none() && !may_replace {
-        return Decision::Wait(Reason::TemplatePending);
+    // template. Other operations can neither continue nor finish.
+    if observed.update_revision.is_none() {
+        let pending = Decision::Wait(Reason::TemplatePending);
+        if observed.outdated_set.is_some() || verification.is_some() {
+            return pending;
+        }
+        if latched.is_some_and(|latched| latched.kind != OperationKind::Replace) {
+            let candidate = replacement.candidate().filter(Candidate::has_step);
+            return candidate
+                .map_or(pending, |candidate| take(candidate, observed, latched, leader, ensemble_id));
+        }
     }
-    if let Some(wait) = verify_template(observed, latched, leader) {
+    if let Some(wait) = verification {
         return wait;
     }
 
     if let Some(uid) = &observed.outdated_set {
         return Decision::Act(Step::RecreateStatefulSet { uid: uid.clone() });
     }
-    let replacement = Replacement { observed, desired, latched, leader, ensemble_id };
     match (choose(&replacement), replacement.next()) {
         (step @ (Decision::Act(_) | Decision::Wait(Reason::BudgetPending)), _) => step,
         (

@@ -158,6 +158,29 @@ fn only_repairs_continue_while_other_objects_are_refused() {
     assert!(!Step::SetReplicas { from: None, to: 3 }.is_repair(Some(&replace)));
 }
 
+#[test]
+fn a_template_that_is_refused_during_another_operation_delays_no_replacement() {
+    for kind in [OperationKind::Update, OperationKind::ScaleUp, OperationKind::ScaleDown, OperationKind::Wake]
+    {
+        let latch = |kind| Operation { good: Some(revision(OLD)), ..operation(kind, 5) };
+        let refuse =
+            |s: &mut Situation| (s.observed.update_revision, s.operation) = (None, Some(latch(kind)));
+        let lost = away(&[1], NodeState::Gone, LOST_AFTER).with(refuse);
+        lost.acts(Step::Begin(latch(OperationKind::Replace)));
+        // The StatefulSet would create an outdated claim.
+        lost.with(|s| s.observed.outdated_set = Some("set".to_owned())).waits(Reason::TemplatePending);
+        Situation::running(5).with(refuse).waits(Reason::TemplatePending);
+    }
+    // No pod has become ready since the ensemble woke, so the previous template may still be needed.
+    away(&[1], NodeState::Gone, LOST_AFTER)
+        .with(|s| {
+            s.observed.update_revision = None;
+            s.observed.pods.values_mut().for_each(|pod| pod.state = PodState::Running);
+            s.operation = Some(Operation { good: Some(revision(OLD)), ..operation(OperationKind::Wake, 5) });
+        })
+        .waits(Reason::TemplatePending);
+}
+
 /// An ensemble that is scaled from five members to three while the new pod of member 1 cannot be scheduled. `voters`
 /// are the remaining voters.
 fn crowded(voters: &[u32]) -> Situation {
