@@ -43,6 +43,10 @@ pub(crate) fn scale(
         _ if replicas > voting => OperationKind::ScaleUp,
         _ => OperationKind::ScaleDown,
     };
+    // After voters are removed, the remaining members may hold the only copies of the data.
+    if let Some(reason) = observed.claims_being_deleted(replicas).filter(|_| replicas < voting) {
+        return Some(Candidate { kind, replicas, next: Decision::Wait(reason) });
+    }
     if latched_scaling.is_none() {
         if leader.settled() == Some(replicas) {
             return None;
@@ -63,11 +67,6 @@ fn obstacle(
     replicas: u32,
 ) -> Option<Reason> {
     let stay = replicas.min(leader.voting_replicas());
-    let leaving = observed.leaving(stay);
-    if replicas < leader.voting_replicas() && !leaving.is_empty() {
-        // After the scaling, the remaining members may hold the only copies of the data.
-        return Some(Reason::ClaimsBeingDeleted { ordinals: leaving });
-    }
     let renewed = pending_removal(observed, latched, leader).map(|removal| removal.ordinal);
     let ordinals: Vec<_> = (0..stay)
         .filter(|ordinal| Some(*ordinal) == renewed || !observed.is_healthy(leader, *ordinal))

@@ -276,6 +276,18 @@ fn a_scale_up_that_is_reverted_halfway_becomes_a_scale_down() {
 }
 
 #[test]
+fn a_latched_scaling_does_not_shrink_the_ensemble_to_a_claim_that_is_being_deleted() {
+    for latched in [operation(OperationKind::ScaleUp, 5), operation(OperationKind::ScaleDown, 1)] {
+        Situation::growing()
+            .with(|s| {
+                (s.desired.replicas, s.operation) = (1, Some(latched));
+                s.observed.claims.get_mut(&0).expect("a claim").leaving = true;
+            })
+            .waits(Reason::ClaimsBeingDeleted { ordinals: vec![0] });
+    }
+}
+
+#[test]
 fn a_manually_scaled_stateful_set_is_corrected_without_removing_members() {
     Situation::running(3)
         .with(|s| s.observed.stateful_set = Some(1))
