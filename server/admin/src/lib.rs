@@ -12,6 +12,7 @@ pub mod http;
 pub mod incoming;
 pub mod insight;
 mod log_limiter;
+pub mod render_queue;
 pub mod roles;
 pub mod tls;
 pub mod users;

@@ -4,7 +4,7 @@
 
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use axum::extract::rejection::ExtensionRejection;
 use axum::extract::{ConnectInfo, FromRequestParts};
@@ -12,9 +12,6 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, Uri};
 use parking_lot::RwLock;
 use serde::de::DeserializeOwned;
-use tokio::sync::oneshot;
-use tokio::task::spawn_blocking;
-use tokio::time::timeout;
 use zke_consensus::{NotServing, Serving};
 use zke_front::identity::Identities;
 use zke_front::login::{Login, Scheme};
@@ -23,13 +20,6 @@ use zke_wire::Id;
 
 use crate::problem::Problem;
 use crate::{Console, Mode, gate};
-
-/// The pause after a page, as a multiple of its render time. A flood of requests gets at most a quarter of one core.
-const PAUSE_FACTOR: u32 = 3;
-/// The longest pause after a page. On a busy machine, one slow page must not delay the next one for seconds.
-const PAUSE_MAX: Duration = Duration::from_millis(300);
-/// The longest time that a request waits for its turn.
-const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The identities with which nodes are read if `skipACL` is set. Sessions still need the real super user.
 static SKIP_ACL: LazyLock<[Id; 1]> = LazyLock::new(|| [Id::new("super", "")]);
@@ -138,17 +128,8 @@ impl RequestContext {
         &self,
         work: impl FnOnce(&RequestContext) -> Result<T, Problem> + Send + 'static,
     ) -> Result<T, Problem> {
-        let turn = timeout(QUEUE_TIMEOUT, Arc::clone(&self.console.turn).acquire_owned()).await;
-        let turn = turn.map_err(|_| Problem::Busy)?;
-        let (context, (answer, answered)) = (self.clone(), oneshot::channel());
-        // The thread holds the permit, so that a caller cannot start a second thread by disconnecting.
-        spawn_blocking(move || {
-            let begun = Instant::now();
-            let _ = answer.send(work(&context));
-            std::thread::sleep(PAUSE_MAX.min(begun.elapsed() * PAUSE_FACTOR));
-            drop(turn);
-        });
-        answered.await.map_err(|_| Problem::Busy)?
+        let context = self.clone();
+        self.console.render_queue.run(move || work(&context)).await.map_err(|_| Problem::Busy)?
     }
 }
 

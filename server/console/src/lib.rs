@@ -33,8 +33,8 @@ use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
 use axum::routing::any;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 use tokio::time::sleep;
+use zke_admin::render_queue::RenderQueue;
 use zke_front::clients::Clients;
 
 use history::{History, Sample};
@@ -69,14 +69,19 @@ pub struct Console {
     settings: Settings,
     logins: Mutex<Logins>,
     history: Mutex<History>,
-    /// A semaphore with one permit, so that pages are rendered one at a time.
-    turn: Arc<Semaphore>,
+    render_queue: RenderQueue,
 }
 
 impl Console {
     pub fn new(clients: Arc<Clients>, settings: Settings) -> Arc<Self> {
-        let turn = Arc::new(Semaphore::new(1));
-        Arc::new(Self { clients, settings, logins: Mutex::default(), history: Mutex::default(), turn })
+        let render_queue = RenderQueue::default();
+        Arc::new(Self {
+            clients,
+            settings,
+            logins: Mutex::default(),
+            history: Mutex::default(),
+            render_queue,
+        })
     }
 
     /// Returns the routes at `/console`. They need the caller's address as axum's `ConnectInfo<SocketAddr>`.
