@@ -7,6 +7,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
+use zke_admin::render_queue::RenderQueue;
 
 use crate::metrics::Metrics;
 
@@ -21,9 +22,6 @@ impl Readiness {
 }
 
 pub fn router(metrics: Metrics, readiness: Readiness) -> Router {
-    let metrics_page = async |State(metrics): State<Metrics>| {
-        metrics.render().map_err(|error| (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
-    };
     let readyz = async move || match readiness.0.load(Ordering::Relaxed) {
         true => (StatusCode::OK, "ok\n"),
         false => (StatusCode::SERVICE_UNAVAILABLE, "the API server has not answered yet\n"),
@@ -32,5 +30,13 @@ pub fn router(metrics: Metrics, readiness: Readiness) -> Router {
         .route("/metrics", get(metrics_page))
         .route("/livez", get(async || "ok\n"))
         .route("/readyz", get(readyz))
-        .with_state(metrics)
+        .with_state((metrics, RenderQueue::default()))
+}
+
+async fn metrics_page(State((metrics, queue)): State<(Metrics, RenderQueue)>) -> (StatusCode, String) {
+    match queue.run(move || metrics.render()).await {
+        Ok(Ok(text)) => (StatusCode::OK, text),
+        Ok(Err(error)) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
+        Err(busy) => (StatusCode::SERVICE_UNAVAILABLE, busy.to_string()),
+    }
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
+use zke_admin::render_queue::RenderQueue;
 use zke_consensus::MemberHandle;
 use zke_front::clients::Clients;
 use zke_front::hub::Hub;
@@ -37,6 +38,7 @@ pub struct Daemon {
     pub slots: Arc<ConnectionSlots>,
     /// Limits requests for long lists.
     pub list_limiter: ListLimiter,
+    render_queue: RenderQueue,
     pub findings: CachedStats,
     pub(crate) insight: Insight,
     /// Notified when an administrator asks for a restart.
@@ -68,6 +70,7 @@ impl Daemon {
             access: Arc::new(access),
             slots,
             list_limiter: ListLimiter::default(),
+            render_queue: RenderQueue::default(),
             findings: CachedStats::default(),
             insight: Insight::default(),
             restart: Notify::new(),
@@ -101,6 +104,15 @@ impl Daemon {
             };
             followed.reload(|| read, apply);
         }
+    }
+
+    /// Runs expensive `work` for an anonymous caller in the [`RenderQueue`]. The error is the text for the caller.
+    pub(crate) async fn render<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Daemon) -> T + Send + 'static,
+    ) -> Result<T, String> {
+        let daemon = Arc::clone(self);
+        self.render_queue.run(move || work(&daemon)).await.map_err(|busy| busy.to_string())
     }
 
     /// Whether this four-letter word is answered now.

@@ -13,6 +13,7 @@ mod sessions;
 mod summary;
 mod watches;
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use zke_admin::insight::InsightQuery;
@@ -39,7 +40,12 @@ pub const TRACE_MASK_LEN: usize = 8;
 
 /// Returns the answer to `word`, after which the connection is closed; `None` if the word is unknown.
 /// `argument` is the text after the word. `asker` is listed among the clients, as in ZooKeeper.
-pub async fn answer(word: [u8; 4], argument: &[u8], daemon: &Daemon, asker: &ClientOrigin) -> Option<String> {
+pub async fn answer(
+    word: [u8; 4],
+    argument: &[u8],
+    daemon: &Arc<Daemon>,
+    asker: &ClientOrigin,
+) -> Option<String> {
     let clients = &*daemon.clients;
     if let Some(question) = InsightQuery::of_word(&word) {
         return Some(insight::answer(daemon, question, Caller::Anonymous).await);
@@ -77,7 +83,10 @@ pub async fn answer(word: [u8; 4], argument: &[u8], daemon: &Daemon, asker: &Cli
             let view = view::server(daemon).await;
             run_limited(word, daemon, || summary::stat(&view, &all_clients())).await
         }
-        "mntr" => monitor::mntr(&view::server(daemon).await, &clients.stats),
+        "mntr" => {
+            let view = view::server(daemon).await;
+            run_queued(word, daemon, move |daemon| monitor::mntr(&view, &daemon.clients.stats)).await
+        }
         "conf" => {
             let configuration = clients.member.state().read().configuration();
             configuration::conf(&daemon.current_config(), &view::server(daemon).await, configuration.as_ref())
@@ -91,10 +100,13 @@ pub async fn answer(word: [u8; 4], argument: &[u8], daemon: &Daemon, asker: &Cli
         "wchs" => run_limited(word, daemon, || watches::wchs(lists::watch_summary(clients))).await,
         "wchc" => run_limited(word, daemon, || watches::wchc(&lists::watches_by_session(clients))).await,
         "wchp" => run_limited(word, daemon, || watches::wchp(&lists::watches_by_path(clients))).await,
-        "hash" => hash(clients),
+        "hash" => run_queued(word, daemon, |daemon| hash(&daemon.clients)).await,
         "crst" => {
-            reset_connections(clients);
-            "Connection stats reset.\n".to_owned()
+            run_queued(word, daemon, |daemon| {
+                reset_connections(&daemon.clients);
+                "Connection stats reset.\n".to_owned()
+            })
+            .await
         }
         "srst" => {
             clients.stats.reset();
@@ -125,6 +137,14 @@ async fn run_limited(word: &str, daemon: &Daemon, make: impl FnOnce() -> String)
             "{word} is not executed because too many requests for long lists are in progress: try again.\n"
         )
     })
+}
+
+async fn run_queued(
+    word: &str,
+    daemon: &Arc<Daemon>,
+    make: impl FnOnce(&Daemon) -> String + Send + 'static,
+) -> String {
+    daemon.render(make).await.unwrap_or_else(|busy| format!("{word} is not executed because {busy}.\n"))
 }
 
 fn isro(clients: &Clients) -> &'static str {

@@ -114,9 +114,10 @@ pub fn unready(clients: &Clients) -> Option<String> {
 
 async fn metrics_text(State(daemon): State<Arc<Daemon>>) -> Answer {
     let view = view::server(&daemon).await;
-    match crate::metrics::text(&daemon, &view, by_namespace(&daemon)) {
-        Ok(text) => (StatusCode::OK, text),
-        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")),
+    match daemon.render(move |daemon| crate::metrics::text(daemon, &view, by_namespace(daemon))).await {
+        Ok(Ok(text)) => (StatusCode::OK, text),
+        Ok(Err(error)) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")),
+        Err(busy) => (StatusCode::SERVICE_UNAVAILABLE, format!("{busy}\n")),
     }
 }
 

@@ -138,7 +138,7 @@ fn needs_serving(name: &str) -> bool {
 }
 
 async fn answer(
-    daemon: &Daemon,
+    daemon: &Arc<Daemon>,
     name: &str,
     query: &HashMap<String, String>,
 ) -> Result<Map<String, Value>, String> {
@@ -154,7 +154,7 @@ async fn answer(
         "dump" => {
             list_limiter.take(|| answers::dump(&lists::sessions(clients))).await.ok_or_else(too_many)?
         }
-        "environment" => answers::environment(),
+        "environment" => daemon.render(|_| answers::environment()).await?,
         "get_trace_mask" => answers::trace_mask(daemon.trace_mask.load(Relaxed)),
         "set_trace_mask" => {
             let mask = query.get("traceMask").and_then(|mask| mask.parse().ok());
@@ -162,15 +162,21 @@ async fn answer(
             daemon.trace_mask.store(mask, Relaxed);
             answers::trace_mask(mask)
         }
-        "hash" => answers::digests(&clients.hub.digests.lock()),
+        "hash" => daemon.render(|daemon| answers::digests(&daemon.clients.hub.digests.lock())).await?,
         "initial_configuration" => answers::initial_configuration(&daemon.config),
         "is_read_only" => answers::is_read_only(&view::server(daemon).await),
-        "last_snapshot" => answers::last_snapshot(&daemon.config.data_dir)
+        "last_snapshot" => daemon
+            .render(|daemon| answers::last_snapshot(&daemon.config.data_dir))
+            .await?
             .ok_or("there is no snapshot yet: all data is in the log")?,
         "leader" => answers::leader(&clients.member.status()).ok_or("server is not initialized")?,
         "monitor" => {
-            let by_namespace = super::by_namespace(daemon);
-            answers::monitor(&view::server(daemon).await, &clients.stats, by_namespace)
+            let view = view::server(daemon).await;
+            daemon
+                .render(move |daemon| {
+                    answers::monitor(&view, &daemon.clients.stats, super::by_namespace(daemon))
+                })
+                .await?
         }
         "observers" => answers::observers(&view::server(daemon).await, &clients.member.status()),
         "server_stats" => answers::server_stats(&view::server(daemon).await, &clients.stats),
@@ -180,7 +186,7 @@ async fn answer(
             answer.extend(answers::brief_connections(&listed));
             answer
         }
-        "system_properties" => answers::system_properties(),
+        "system_properties" => daemon.render(|_| answers::system_properties()).await?,
         "voting_view" => {
             let configuration = clients.member.state().read().configuration();
             answers::voting_view(&daemon.config, &clients.member.status(), configuration.as_ref())
@@ -199,7 +205,7 @@ async fn answer(
         }
         "zabstate" => answers::zabstate(&daemon.current_config(), &clients.member.status()),
         "connection_stat_reset" => {
-            four_letter::reset_connections(clients);
+            daemon.render(|daemon| four_letter::reset_connections(&daemon.clients)).await?;
             Map::new()
         }
         "stat_reset" => {

@@ -1,7 +1,12 @@
 //! Probes, metrics and admin commands over HTTP.
 
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use tokio::net::TcpListener;
+use tokio::runtime::Builder;
 use zkd::http;
 use zke_client::raw::{self, Raw};
 
@@ -88,4 +93,30 @@ fn a_server_that_stops_is_alive_and_not_ready() {
     server.stop();
     assert_eq!(get(address, "/livez").0, 200);
     assert_eq!(get(address, "/readyz"), (503, "this process is stopping\n".to_owned()));
+}
+
+#[test]
+fn a_flood_of_requests_for_metrics_does_not_delay_probes() {
+    let server = Server::start_with(&[("4lw.commands.whitelist", "mntr")]);
+    for number in 0..1_000 {
+        server.clients.stats.writes_by_namespace.count(&format!("/n{number}"), |writes| writes.record(1));
+    }
+    for path in ["/metrics", "/commands/monitor"] {
+        // One thread serves HTTP, as in a real process.
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let socket = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
+        let address = socket.local_addr().unwrap();
+        let router = http::admin(Arc::clone(&server.daemon));
+        runtime.spawn(zke_admin::http::serve(socket, router, std::future::pending()));
+        let requests = format!("HEAD {path} HTTP/1.1\r\nHost: zkd\r\n\r\n").repeat(64);
+        let mut flood: Vec<_> = (0..100).map(|_| TcpStream::connect(address).unwrap()).collect();
+        flood[0].write_all(requests.as_bytes()).unwrap();
+        flood[0].read_exact(&mut [0; 1]).unwrap();
+        for stream in &mut flood[1..] {
+            stream.write_all(requests.as_bytes()).unwrap();
+        }
+        let begun = Instant::now();
+        assert_eq!(get(address, "/livez").0, 200);
+        assert!(begun.elapsed() < Duration::from_secs(2), "{path}: the probe took {:?}", begun.elapsed());
+    }
 }
