@@ -6,6 +6,8 @@
 //! only the permissions that it needs, so a stolen backup certificate cannot write.
 //! `docs/security.md` shows the table.
 
+use crate::v1::admin_server::SERVICE_NAME;
+
 /// The role of a caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -98,6 +100,11 @@ impl Method {
         Method::Inspect,
         Method::Restart,
     ];
+
+    /// Returns the method that a gRPC request with this path calls. The variants have the names of `admin.proto`.
+    pub fn of_path(path: &str) -> Option<Method> {
+        Method::ALL.into_iter().find(|method| path == format!("/{SERVICE_NAME}/{method:?}"))
+    }
 }
 
 impl Role {

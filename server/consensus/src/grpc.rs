@@ -21,6 +21,8 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::server::Connected as _;
 use tonic::transport::{Channel, Server};
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -356,7 +358,7 @@ pub async fn serve(
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(8 << 20)
         .max_concurrent_streams(STREAMS_MAX)
-        .add_service(service);
+        .add_service(InterceptedService::new(service, direct.clone()));
     match security {
         Security::Plain => {
             let incoming = plain_incoming(listener, Some(direct.serve_direct()));
@@ -469,6 +471,15 @@ impl Service {
             ended = direct.carry(far) => ended,
             () = self.refused(caller) => Ok(()),
         }
+    }
+}
+
+/// Refuses callers that are not members before their message is read, because tonic buffers a whole message before it
+/// calls a handler.
+impl Interceptor for Service {
+    fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
+        self.certified_name(&request.extensions().get::<PeerInfo>().cloned().unwrap_or_default())?;
+        Ok(request)
     }
 }
 

@@ -11,8 +11,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context;
+use axum::extract::{self, State};
+use axum::middleware::{Next, from_fn_with_state};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::{ReceiverStream, UnixListenerStream};
+use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status, Streaming};
 use zke_admin::incoming::tls_incoming;
@@ -25,6 +28,7 @@ use zke_consensus::{AdminError, MemberHandle, MemberStatus, PeerNode, Role, Serv
 use zke_storage::DiskState;
 use zke_tree::{EnsembleId, LogIndex, MemberId, Term};
 
+pub(crate) use archives::CHUNK_BYTES;
 pub(crate) use front::Front;
 pub(crate) use reset::Reset;
 
@@ -33,7 +37,9 @@ use crate::listener;
 use crate::start::{self, Membership};
 
 /// Maximum number of simultaneous calls on one connection. The operator makes one call at a time.
-const STREAMS_MAX: u32 = 16;
+const STREAMS_MAX: u32 = 4;
+/// Maximum size of a message from the network. The longest is a chunk of a restore, with a few bytes of encoding.
+const MESSAGE_BYTES_MAX: usize = CHUNK_BYTES + 64;
 
 /// The disk that the API manages.
 #[derive(Clone)]
@@ -73,13 +79,45 @@ pub(crate) async fn serve(
         data_dir,
         resets,
     });
+    let routes = Routes::new(service.max_decoding_message_size(MESSAGE_BYTES_MAX)).into_axum_router();
+    let routes = Routes::from(routes.layer(from_fn_with_state(credentials.clone(), guard)));
     let listen = Listen { host: None, port: managed.admin_port };
     let socket = listener::bind(&listen)
         .await
         .with_context(|| format!("cannot listen for the operator on {listen}"))?;
     let incoming = tls_incoming(socket, move || credentials.server(), None);
-    let server = Server::builder().max_concurrent_streams(STREAMS_MAX).add_service(service);
+    let server = Server::builder().max_concurrent_streams(STREAMS_MAX).add_routes(routes);
     server.serve_with_incoming(ReceiverStream::new(incoming)).await.context("cannot serve the admin API")
+}
+
+/// Refuses a call before its message is read, because tonic buffers a whole message before it calls a handler.
+async fn guard(
+    State(credentials): State<Arc<Credentials>>,
+    request: extract::Request,
+    next: Next,
+) -> axum::response::Response {
+    let allowed = match Method::of_path(request.uri().path()) {
+        Some(method) => authorize(&credentials, request.extensions().get::<PeerInfo>(), method),
+        None => Err(Status::unimplemented("unknown method: update zkd")),
+    };
+    match allowed {
+        Ok(()) => next.run(request).await,
+        Err(refusal) => refusal.into_http(),
+    }
+}
+
+fn authorize(credentials: &Credentials, info: Option<&PeerInfo>, method: Method) -> Result<(), Status> {
+    let uri = info.and_then(|info| info.uri.as_deref());
+    let caller = uri.unwrap_or("a caller without an identity");
+    if info.is_some_and(|info| credentials.distrusts(info)) {
+        let message = format!("the CA that signed the certificate of {caller} was replaced");
+        return Err(Status::unauthenticated(message));
+    }
+    if credentials.identities.role(uri).may_call(method) {
+        return Ok(());
+    }
+    let asked = credentials.identities.uri("");
+    Err(Status::permission_denied(format!("{caller} may not call {method:?} in ensemble {asked}")))
 }
 
 struct Service {
@@ -92,20 +130,10 @@ struct Service {
 }
 
 impl Service {
+    /// Repeats the check of [`guard`], because a caller can delay its message until its CA is no longer trusted.
     fn allow<T>(&self, request: &Request<T>, method: Method) -> Result<(), Status> {
         let Some(credentials) = &self.credentials else { return Ok(()) };
-        let info = request.extensions().get::<PeerInfo>();
-        let uri = info.and_then(|info| info.uri.as_deref());
-        let caller = uri.unwrap_or("a caller without an identity");
-        if info.is_some_and(|info| credentials.distrusts(info)) {
-            let message = format!("the CA that signed the certificate of {caller} was replaced");
-            return Err(Status::unauthenticated(message));
-        }
-        if credentials.identities.role(uri).may_call(method) {
-            return Ok(());
-        }
-        let asked = credentials.identities.uri("");
-        Err(Status::permission_denied(format!("{caller} may not call {method:?} in ensemble {asked}")))
+        authorize(credentials, request.extensions().get::<PeerInfo>(), method)
     }
 
     /// Returns the member, if the caller is allowed to use `method`.

@@ -18,9 +18,8 @@ use zke_tree::{EnsembleId, MemberId};
 
 use super::member::{MemberTarget, runtime, status, within};
 use super::report::{Failure, Outcome, Reason};
+use crate::admin::CHUNK_BYTES;
 
-/// The size of one gRPC message; far below the default limit.
-const CHUNK_BYTES: usize = 256 << 10;
 /// Queued messages between the writer of the archive and the connection.
 const CHUNKS_WAITING_MAX: usize = 4;
 /// Time limit for the member to read the whole archive, build the state, and write it to its disk.

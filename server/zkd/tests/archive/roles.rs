@@ -7,7 +7,9 @@ use std::{fs, io};
 
 use tempfile::TempDir;
 use tokio::time::timeout;
-use tonic::{Code, Status};
+use tonic::client::Grpc;
+use tonic::{Code, Request, Status};
+use tonic_prost::ProstCodec;
 use zke_admin::certificate::{LOWEST_ISSUE_FILE, digest_of_cas, issue_name};
 use zke_admin::roles::{Identities, Method, Role, StreamKind};
 use zke_admin::tls::{ClientIdentity, connect};
@@ -106,6 +108,37 @@ fn each_role_has_exactly_the_permissions_in_the_table() {
             timeout(Duration::from_secs(60), async { while link.incoming.recv().await.is_some() {} });
         assert_eq!(link_ends.await, Ok(()), "a member would wait for its leader on this link");
     });
+}
+
+#[test]
+fn forbidden_calls_and_long_messages_are_refused_before_they_are_read() {
+    let _turn = turn();
+    let temp = TempDir::new().unwrap();
+    let certificates = Certificates::new(temp.path());
+    let FirstMember { _server, admin, member, mut operator, .. } = begin(temp.path(), &certificates);
+    let [ca, certificate, key] = certificates.pems(&["zkensemble://apps/prod/backup"]);
+    let identity = ClientIdentity::load(&ca, &certificate, &key).unwrap();
+
+    for (address, path, code) in [
+        (&member.address, "/zkensemble.peer.v1.Peer/AcceptsFrames", Code::PermissionDenied),
+        (&admin, "/zkensemble.admin.v1.Admin/Bootstrap", Code::PermissionDenied),
+        (&admin, "/zkensemble.admin.v1.Admin/OfALaterRelease", Code::Unimplemented),
+    ] {
+        operator.runtime.block_on(async {
+            let mut client = Grpc::new(connect(address, MEMBER, &identity).await.unwrap());
+            client.ready().await.unwrap();
+            // The message never arrives.
+            let request = Request::new(tokio_stream::pending::<api::StatusRequest>());
+            let codec = ProstCodec::<api::StatusRequest, api::StatusResponse>::default();
+            let answer = client.client_streaming(request, path.parse().unwrap(), codec);
+            let refused = timeout(Duration::from_secs(10), answer).await.expect(path).unwrap_err();
+            assert_eq!(refused.code(), code, "{path}: {refused}");
+        });
+    }
+
+    let long = api::TakeControlRequest { holder: "x".repeat(300 << 10) };
+    let refused = operator.runtime.block_on(operator.member.take_control(long)).unwrap_err();
+    assert_eq!(refused.code(), Code::OutOfRange, "{refused}");
 }
 
 /// The operator replaces the CA: the member trusts both CAs, gets a new certificate, and stops trusting the old CA.
