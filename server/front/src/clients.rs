@@ -24,6 +24,7 @@ use crate::endings::{Cause, Sample};
 use crate::hub::Hub;
 use crate::options::Options;
 use crate::refusal_log::RefusalLog;
+use crate::shares::Shares;
 use crate::stats::Stats;
 use crate::throttle::Bucket;
 
@@ -32,7 +33,7 @@ const READ_ONLY_DELAY_MIN: Duration = Duration::from_secs(2);
 
 /// The longest time that a client may leave its answers unread while others need the memory. The socket reports
 /// progress after each 80 KiB or so that the client has read (see the daemon's listener), so a client that reads 30 KiB
-/// per second is never closed.
+/// per second is not closed for this reason.
 const UNREAD_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time between two checks for pending verdicts and for a shortage of memory.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -61,6 +62,7 @@ pub struct Clients<R: AsyncRuntime = TokioRuntime> {
     /// Holds clients that connect while this member does not serve.
     pub admission_queue: AdmissionQueue,
     pub(crate) random: Random,
+    pub(crate) shares: Mutex<Shares>,
     auth_config: Arc<SharedCredentials>,
     /// Limits the rate of new connections, if that is configured.
     throttle: Option<Mutex<Bucket>>,
@@ -92,6 +94,7 @@ impl<R: AsyncRuntime> Clients<R> {
             busy_paths: BusyPaths::default(),
             admission_queue: AdmissionQueue::default(),
             random,
+            shares: Mutex::default(),
             auth_config,
             throttle,
             began,
@@ -122,6 +125,9 @@ impl<R: AsyncRuntime> Clients<R> {
             if self.stats.answers_waiting.get() > 0 || self.stats.unwritten_bytes.get() >= UNREAD_MAX_BYTES {
                 interval = UNREAD_CLOSE_INTERVAL;
                 self.close_unread();
+                self.enforce_shares(now);
+            } else {
+                self.shares.lock().clear();
             }
         }
     }
@@ -165,10 +171,27 @@ impl<R: AsyncRuntime> Clients<R> {
                 peer = %connection.peer(),
                 "closing a connection: its client does not read, and the memory limit for unsent replies is reached"
             );
-            self.stats.unread_closed.add(1);
-            connection.record_cause(Cause::Unread);
-            connection.end(CloseStage::Cut);
+            self.cut_unread(connection);
         }
+    }
+
+    /// Frees memory for the long answers of other addresses if one address holds too much, even if its clients read.
+    fn enforce_shares(&self, now: Duration) {
+        let connections = self.hub.connections();
+        let usage: Vec<_> = connections.iter().map(|connection| connection.usage()).collect();
+        let Some(index) = self.shares.lock().update(&usage, now) else { return };
+        let connection = &connections[index];
+        tracing::warn!(
+            peer = %connection.peer(),
+            "closing a connection: the clients of its address read slowly, and others need the memory for replies"
+        );
+        self.cut_unread(connection);
+    }
+
+    fn cut_unread(&self, connection: &Connection) {
+        self.stats.unread_closed.add(1);
+        connection.record_cause(Cause::Unread);
+        connection.end(CloseStage::Cut);
     }
 
     async fn follow_serving(&self) {

@@ -116,6 +116,8 @@ struct Inner {
     /// Whether the writer was woken, or is about to be, and has not taken the outbox since.
     woken: bool,
     reader_waits: bool,
+    /// Whether the last attempt to answer an expensive read failed for lack of memory.
+    waits_for_room: bool,
     activity: Activity,
     trace: Trace,
 }
@@ -213,6 +215,7 @@ impl Connection {
                 writing_since: None,
                 woken: false,
                 reader_waits: false,
+                waits_for_room: false,
                 activity: Activity::begin(),
                 trace: Trace::default(),
             }),

@@ -37,6 +37,7 @@ pub mod replies;
 pub mod requests;
 pub mod sasl;
 pub mod secret;
+pub mod shares;
 pub mod socket;
 pub mod stats;
 pub mod throttle;

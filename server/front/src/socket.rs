@@ -520,7 +520,8 @@ async fn answer_expensive<R: AsyncRuntime>(clients: &Clients<R>, connection: &Co
             if !clients.may_read(connection) {
                 return;
             }
-            connection.answer_expensive(&state, &clients.hub.watches)
+            let share = clients.shares.lock().of(connection.peer().ip());
+            connection.answer_expensive(&state, &clients.hub.watches, share)
         };
         connection.output_follows();
         match answered {

@@ -11,6 +11,7 @@ use super::signals::Signal;
 use super::{Connection, OUTBOX_PAUSE_BYTES, Watches};
 use crate::reads::ReadOutcome;
 use crate::requests::Read;
+use crate::shares::{Share, Usage};
 
 /// Limit on the unwritten bytes of all clients at which the longest answers (of a multiRead, or of a huge list) are
 /// delayed. One such answer fits below this limit.
@@ -57,12 +58,15 @@ impl Connection {
     ///
     /// # Errors
     /// [`NoRoom`]; nothing was done.
-    pub fn answer_expensive(&self, state: &State, watches: &Watches) -> Result<(), NoRoom> {
+    pub fn answer_expensive(&self, state: &State, watches: &Watches, share: Share) -> Result<(), NoRoom> {
         let mut inner = self.inner.lock();
         let Some(mut asked) = inner.fifo.next_expensive() else { return Ok(()) };
         let arrival = asked.arrival;
         inner.release_outstanding(arrival, &self.stats);
-        let max_bytes = room(self.stats.unwritten_bytes.get());
+        let max_bytes = match share {
+            Share::Open => room(self.stats.unwritten_bytes.get()),
+            Share::Restricted => SHORT_ANSWER_BYTES as usize,
+        };
         let answered = self.answer(&mut inner, &mut asked, state, watches, max_bytes);
         if let ReadOutcome::Whole(_) = answered {
             self.answer_ready(&mut inner, state, watches);
@@ -71,7 +75,17 @@ impl Connection {
             inner.waits(arrival, &self.stats);
         }
         inner.wake(&self.signals);
-        if answered == ReadOutcome::TooLong { Err(NoRoom) } else { Ok(()) }
+        inner.waits_for_room = answered == ReadOutcome::TooLong;
+        if inner.waits_for_room { Err(NoRoom) } else { Ok(()) }
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        let inner = self.inner.lock();
+        Usage {
+            address: self.peer.ip(),
+            unwritten_bytes: inner.unwritten_bytes,
+            waits_for_room: inner.waits_for_room,
+        }
     }
 }
 

@@ -1,7 +1,12 @@
 //! Small numbers of requests that would cost a server much memory or time.
 
+use std::io::Read as _;
+use std::net::{SocketAddr, TcpStream};
 use std::sync::PoisonError;
+use std::thread::{self, sleep};
+use std::time::{Duration, Instant};
 
+use socket2::{Domain, Socket, Type};
 use tempfile::TempDir;
 use zke_client::raw::{self, Raw};
 use zke_kit::server::Server;
@@ -71,4 +76,45 @@ fn a_few_children_with_very_long_names_are_not_copied() {
         client.call(raw::create(&format!("/{number}{}", "x".repeat(1_000_000)), "", 0)).unwrap();
     }
     assert_eq!(client.call(raw::children("/")).err(), Some(ErrorCode::MarshallingError));
+}
+
+#[test]
+fn slow_readers_of_one_address_do_not_block_the_long_answers_of_another() {
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let dir = TempDir::new().unwrap();
+    let server = start(&dir, "maxClientCnxns=0\n");
+    let session = ConnectRequest { timeout_ms: 40_000, ..raw::new_session() };
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    socket.bind(&SocketAddr::from(([127, 0, 0, 2], 0)).into()).unwrap();
+    socket.connect(&server.address.into()).unwrap();
+    socket.set_read_timeout(Some(Duration::from_secs(15))).unwrap();
+    let mut other = Raw::over(TcpStream::from(socket));
+    other.ask_session(&session);
+    other.call(raw::create("/big", &"x".repeat(1_000_000), 0)).unwrap();
+    let mut slow: Vec<_> = (0..55).map(|_| raw::dial(server.address)).collect();
+    for stream in &slow {
+        Raw::over(stream.try_clone().unwrap()).ask_session(&session);
+    }
+    let requests: Vec<_> = (0..20).map(|xid| (xid, raw::get("/big"))).collect();
+    for stream in &slow {
+        Raw::over(stream.try_clone().unwrap()).send_all(&requests);
+        stream.set_nonblocking(true).unwrap();
+    }
+    let waiting = thread::spawn(move || {
+        // The slow readers fill the memory first.
+        sleep(Duration::from_millis(500));
+        let begun = Instant::now();
+        other.call(raw::get("/big")).unwrap();
+        begun.elapsed()
+    });
+    // At 80 KiB per second, each connection makes progress, and no answer is complete within six seconds.
+    while !waiting.is_finished() {
+        for stream in &mut slow {
+            // Some connections have no answer yet, and some are closed.
+            stream.read_exact(&mut [0; 8 << 10]).ok();
+        }
+        sleep(Duration::from_millis(100));
+    }
+    let waited = waiting.join().unwrap();
+    assert!(waited < Duration::from_secs(5), "{waited:?}");
 }
