@@ -499,7 +499,11 @@ impl Connection {
             self.answer(&mut inner, &mut asked, state, watches, usize::MAX);
             return;
         }
-        let cost = reads::cost(&asked.read, state);
+        let cost = if inner.fifo.has_writes() {
+            reads::cost_after_write(&asked.read, state)
+        } else {
+            reads::cost(&asked.read, state)
+        };
         inner.fifo.push_read(asked, cost);
         inner.waits(arrival, &self.stats);
         if is_first {

@@ -38,6 +38,9 @@ const COST_MIN: usize = 256;
 const COST_OF_CHILD: usize = 128;
 /// The cost of looking up or building one path, in a request with many paths.
 const COST_OF_PATH: usize = 1 << 10;
+/// The minimum cost of a list of children or an ACL that is read after a pending write. At most 16 such lists are then
+/// encoded under the write lock, which takes about as long as the write that can make them long.
+const COST_OF_GROWING_LIST: usize = CHEAP_COST_MAX / 16;
 
 /// An upper bound on the length of the stat and the headers of one answer. A buffer that is even one byte too short
 /// would double in size.
@@ -108,6 +111,17 @@ pub fn cost(read: &Read, state: &State) -> usize {
         }),
     };
     more.saturating_add(COST_MIN)
+}
+
+/// Like [`cost`], for a read after a pending write. Any client may make a list long before the read is answered, and
+/// the read cannot be postponed once a later write is proposed. Data may grow too, but is much faster to copy.
+pub fn cost_after_write(read: &Read, state: &State) -> usize {
+    let lists = match read {
+        Read::GetChildren { .. } | Read::GetAcl { .. } => 1,
+        Read::MultiRead { ops } => ops.iter().filter(|op| matches!(op, ReadOp::GetChildren { .. })).count(),
+        _ => 0,
+    };
+    cost(read, state).max(lists.saturating_mul(COST_OF_GROWING_LIST))
 }
 
 fn cost_of_children(path: &str, state: &State) -> usize {
@@ -359,6 +373,17 @@ mod tests {
     #[test]
     fn get_ephemerals_is_expensive_even_before_the_session_has_nodes() {
         assert!(cost(&Read::GetEphemerals { prefix: None }, &State::new()) > CHEAP_COST_MAX);
+    }
+
+    #[test]
+    fn only_a_few_lists_are_cheap_after_a_write_even_if_they_are_empty() {
+        let cheap_reads = |read: Read| CHEAP_COST_MAX / cost_after_write(&read, &State::new());
+        let path = || "/p".to_owned();
+        assert_eq!(cheap_reads(Read::GetChildren { path: path(), watch: false, with_stat: false }), 16);
+        assert_eq!(cheap_reads(Read::GetAcl { path: path() }), 16);
+        let ops = (0..8).map(|_| ReadOp::GetChildren { path: path() }).collect();
+        assert_eq!(cheap_reads(Read::MultiRead { ops }), 2);
+        assert_eq!(cheap_reads(Read::GetData { path: path(), watch: false }), 1_024);
     }
 
     #[test]

@@ -102,3 +102,20 @@ fn very_many_children_are_listed_as_they_were_when_the_watch_was_set() {
     assert_eq!(header.xid, 4);
     assert_eq!(Ok(response), other.call(raw::children("/wide")));
 }
+
+/// The lists have 60 MB. If they were all encoded with the first write, they would exceed the limit of the outbox.
+#[test]
+fn lists_that_grow_between_two_writes_are_all_answered() {
+    let server = Server::start();
+    let (mut client, _) = Raw::connect(server.address);
+    client.call(raw::create("/p", "", 0)).unwrap();
+    let create = |number| raw::create(&format!("/p/{number}{}", "x".repeat(2_000)), "", 0);
+    let mut requests = vec![(0, multi((0..100).map(create).collect()))];
+    requests.extend((1..300).map(|xid| (xid, raw::children("/p"))));
+    requests.push((300, raw::set("/p", "")));
+    client.send_all(&requests);
+    for (xid, request) in &requests {
+        let (header, _) = client.reply(request.op());
+        assert_eq!((header.xid, header.err), (*xid, None));
+    }
+}
