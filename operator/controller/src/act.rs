@@ -104,7 +104,7 @@ impl Actor<'_> {
     /// Writes the number of replicas. The precondition is the version that was observed, because the plan's decision is
     /// valid only for that one.
     async fn set_replicas(&self, replicas: u32) -> Result<(), Error> {
-        for claim in self.observation.taken.range(..replicas).map(|(_, claim)| claim) {
+        for claim in self.observation.taken_by_new_pods(replicas) {
             self.ensemble.must_own("PersistentVolumeClaim", claim, None)?;
         }
         let live = self.observation.stateful_set.as_ref();

@@ -25,6 +25,10 @@ pub enum Error {
         "{object} exists already and does not belong to ZkEnsemble {ensemble}, which needs that name: nothing was changed. Delete it, or give the ZkEnsemble another name"
     )]
     NameTaken { object: String, ensemble: String },
+    #[error(
+        "PersistentVolumeClaim {claim} is in use by a member, but does not belong to the ensemble, so the operator cannot change or replace it. Remove its ownerReferences, and add the labels zkensemble.dev/name={ensemble} and app.kubernetes.io/managed-by=zke-operator"
+    )]
+    ForeignClaim { claim: String, ensemble: String },
     #[error("Secret {secret} has no usable {key}: delete the Secret, and the operator creates a new one")]
     Secret { secret: String, key: &'static str },
     #[error(
@@ -103,7 +107,7 @@ impl Error {
             Self::Invalid(_) => "Invalid",
             Self::Spec(_) => "SpecUnusable",
             Self::Predecessor { .. } => "WaitingForDeletion",
-            Self::NameTaken { .. } | Self::SecretTaken { .. } => "NameTaken",
+            Self::NameTaken { .. } | Self::ForeignClaim { .. } | Self::SecretTaken { .. } => "NameTaken",
             Self::Source { .. } => "AccessSourceUnusable",
             Self::NoCertificate(_) => "WaitingForCertificate",
             Self::Secret { .. } => "SecretUnusable",
@@ -132,6 +136,7 @@ impl Error {
             Self::Secret { .. }
             | Self::CaSecret { .. }
             | Self::Source { .. }
+            | Self::ForeignClaim { .. }
             | Self::SecretTaken { .. }
             | Self::TemplateOverridden { .. }
             | Self::Certificate(_)

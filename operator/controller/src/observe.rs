@@ -36,6 +36,9 @@ use crate::ownership::Ownership;
 use crate::restore::Restoration;
 use crate::{pod_state, recovery};
 
+/// The largest value of `spec.replicas`.
+const MEMBERS_MAX: u32 = 7;
+
 /// The result of one observation. [`Observation::observed`] turns it into the plan's input.
 #[cfg_attr(test, derive(Default))]
 pub struct Observation {
@@ -43,7 +46,7 @@ pub struct Observation {
     pub budget: Option<PodDisruptionBudget>,
     pub pods: BTreeMap<u32, Pod>,
     pub claims: BTreeMap<u32, PersistentVolumeClaim>,
-    /// Claims that do not belong to us but have the names that the next members need. A StatefulSet would use them.
+    /// Claims that do not belong to us but have the names of present or next members' claims. A StatefulSet uses them.
     pub taken: BTreeMap<u32, ObjectMeta>,
     pub members: BTreeMap<u32, Member>,
     pub answers: BTreeMap<u32, StatusResponse>,
@@ -62,7 +65,8 @@ pub struct Observation {
     pub resizes: BTreeMap<u32, Resize>,
     /// The NetworkPolicies of the namespace. Empty until [`crate::network_policies::ensure`] has listed them.
     pub policies: Policies,
-    /// Whether a new StatefulSet is due, but the API server refuses it or an object that its pods need.
+    /// Whether a new StatefulSet is due, but the API server refuses it or an object that its pods need, or a claim is
+    /// `taken`.
     pub is_next_set_refused: bool,
 }
 
@@ -179,6 +183,18 @@ impl Observation {
     pub fn claims_in_use(&self) -> impl Iterator<Item = &PersistentVolumeClaim> {
         self.claims.range(..self.replicas().unwrap_or(0)).map(|(_, claim)| claim)
     }
+
+    /// Returns the foreign claims that the StatefulSet would begin to use with this number of replicas.
+    pub fn taken_by_new_pods(&self, replicas: u32) -> impl Iterator<Item = &ObjectMeta> {
+        (self.replicas().unwrap_or(0)..replicas).filter_map(|ordinal| self.taken.get(&ordinal))
+    }
+
+    /// Returns the error for the first foreign claim that the StatefulSet already uses.
+    pub fn foreign_claim_error(&self, ensemble: &Ensemble) -> Option<Error> {
+        let (ordinal, _) = self.taken.range(..self.replicas()?).next()?;
+        let names = &ensemble.names;
+        Some(Error::ForeignClaim { claim: names.claim(*ordinal), ensemble: names.name.clone() })
+    }
 }
 
 /// Returns the object if it belongs to the ensemble.
@@ -206,8 +222,8 @@ fn own_budget(
     if needed { found } else { Ok(found.unwrap_or_default()) }
 }
 
-/// Returns the claims of this ensemble among those `listed`, and foreign claims that have the names of the next
-/// members' claims.
+/// Returns the claims of this ensemble among those `listed`, and foreign claims that have the names of the present
+/// or next members' claims.
 async fn own_claims(
     api: &Api<PersistentVolumeClaim>,
     listed: Vec<PersistentVolumeClaim>,
@@ -224,11 +240,8 @@ async fn own_claims(
         return Err(Error::Predecessor { object: format!("{KIND} {}", claim.name_any()) });
     }
 
-    let pods = set.and_then(|set| set.spec.as_ref()).map_or(0, |spec| spec.replicas.unwrap_or(1));
-    let latched = ensemble.status.operation.as_ref().map_or(0, |operation| operation.replicas);
-    let next = u32::try_from(pods).unwrap_or(0)..ensemble.spec.replicas.max(latched);
     let mut taken = BTreeMap::new();
-    for ordinal in next.filter(|ordinal| !claims.contains_key(ordinal)) {
+    for ordinal in ordinals_without_claim(ensemble, set, &claims) {
         let found = api.get_metadata_opt(&names.claim(ordinal)).await;
         let Some(found) = found.map_err(Error::kubernetes("reading a claim"))? else { continue };
         match ensemble.must_own(KIND, &found.metadata, set_uid) {
@@ -238,6 +251,19 @@ async fn own_claims(
         }
     }
     Ok((claims, taken))
+}
+
+/// Returns the present and next members that have none of our `claims`. Each costs one call; a healthy ensemble has none.
+fn ordinals_without_claim(
+    ensemble: &Ensemble,
+    set: Option<&StatefulSet>,
+    claims: &BTreeMap<u32, PersistentVolumeClaim>,
+) -> Vec<u32> {
+    let pods = set.and_then(|set| set.spec.as_ref()).map_or(0, |spec| spec.replicas.unwrap_or(1));
+    let latched = ensemble.status.operation.as_ref().map_or(0, |operation| operation.replicas);
+    // A user can scale the StatefulSet to any number, so its pods count only up to the largest ensemble.
+    let members = u32::try_from(pods).unwrap_or(0).min(MEMBERS_MAX).max(ensemble.spec.replicas).max(latched);
+    (0..members).filter(|ordinal| !claims.contains_key(ordinal)).collect()
 }
 
 /// Asks all members at the same time, except those that recently did not answer.
@@ -294,4 +320,46 @@ async fn ask_members(
 
 fn by_ordinal<K: Resource>(objects: Vec<K>, ordinal: impl Fn(&str) -> Option<u32>) -> BTreeMap<u32, K> {
     objects.into_iter().filter_map(|object| Some((ordinal(&object.name_any())?, object))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ensemble() -> Ensemble {
+        let manifest = "{apiVersion: zkensemble.dev/v1alpha1, kind: ZkEnsemble, \
+                        metadata: {name: shop, namespace: retail, uid: u}, spec: {replicas: 3, storage: {size: 5Gi}}}";
+        Ensemble::resolve(serde_saphyr::from_str(manifest).unwrap())
+    }
+
+    fn set_of_three() -> StatefulSet {
+        serde_saphyr::from_str("{spec: {replicas: 3, selector: {}, template: {}}}").unwrap()
+    }
+
+    #[test]
+    fn a_claim_is_read_by_name_only_if_a_member_has_none_of_ours() {
+        let (ensemble, set) = (ensemble(), set_of_three());
+        let mut claims: BTreeMap<u32, _> =
+            (0..3).map(|ordinal| (ordinal, PersistentVolumeClaim::default())).collect();
+        assert!(ordinals_without_claim(&ensemble, Some(&set), &claims).is_empty());
+        claims.remove(&1);
+        assert_eq!(ordinals_without_claim(&ensemble, Some(&set), &claims), [1]);
+    }
+
+    #[test]
+    fn a_foreign_claim_in_use_is_reported_and_does_not_block_scaling() {
+        let taken = |ordinal: u32| Observation {
+            stateful_set: Some(set_of_three()),
+            taken: [(ordinal, ObjectMeta::default())].into(),
+            ..Observation::default()
+        };
+        let (in_use, next) = (taken(1), taken(3));
+        let message = in_use.foreign_claim_error(&ensemble()).unwrap().to_string();
+        assert!(message.starts_with("PersistentVolumeClaim data-shop-1 is in use"), "{message}");
+        assert!(next.foreign_claim_error(&ensemble()).is_none());
+        for (replicas, blocking) in [(0, 0), (3, 0), (5, 1)] {
+            assert_eq!(in_use.taken_by_new_pods(replicas).count(), 0);
+            assert_eq!(next.taken_by_new_pods(replicas).count(), blocking);
+        }
+    }
 }

@@ -153,7 +153,7 @@ impl Run<'_> {
         let passive = apply_passive(client, ensemble, &template, &revisions, &observation).await;
         let renewable = set_renewal::check(client, ensemble, &template, &observation).await;
         observation.is_next_set_refused = set_renewal::is_due(ensemble, &observation)
-            && (access.is_err() || passive.is_err() || renewable.is_err());
+            && (access.is_err() || passive.is_err() || renewable.is_err() || !observation.taken.is_empty());
         let decision = self.decide(&observation, &template, begun, now);
 
         let adjusted = claims::adjust(client, ensemble, &observation).await;
@@ -204,7 +204,8 @@ impl Run<'_> {
             .and(adjusted)
             .and(windows)
             .err()
-            .or_else(|| keys.blocking_error());
+            .or_else(|| keys.blocking_error())
+            .or_else(|| observation.foreign_claim_error(ensemble));
         let failures: Vec<_> = self.record_problem(problem, now).into_iter().chain(failure.clone()).collect();
         let due = failure.is_none_or(|failure| failure.wait(now).is_zero());
         let recent = begun.elapsed() < OBSERVATION_AGE_MAX;

@@ -26,6 +26,8 @@ pub struct Observed {
     pub outdated_set: Option<String>,
     /// Every claim whose name belongs to the StatefulSet, also one that is left over.
     pub claims: BTreeMap<u32, Claim>,
+    /// The members whose claim exists, but is missing from `claims` because it has another owner or lacks our labels.
+    pub foreign_claims: BTreeSet<u32>,
     /// The disks whose process answered.
     pub disks: BTreeMap<u32, Disk>,
     /// The leader's view, after its read barrier.

@@ -58,7 +58,11 @@ fn possible_voters(observed: &Observed, latched: Option<&Operation>) -> u32 {
 /// Chooses the surviving disk and records it with a new ensemble id, after the lost members are fenced.
 fn choose_survivor(observed: &Observed, desired: &Desired, replicas: u32, old_id: EnsembleId) -> Decision {
     let may_hold_data = |ordinal: &u32| {
-        observed.claims.get(ordinal).is_some_and(|claim| claim.ensemble_id.is_some() || !claim.created_empty)
+        observed.foreign_claims.contains(ordinal)
+            || observed
+                .claims
+                .get(ordinal)
+                .is_some_and(|claim| claim.ensemble_id.is_some() || !claim.created_empty)
     };
     let silent: Vec<_> = observed.silent(replicas).into_iter().filter(may_hold_data).collect();
     let unknown: Vec<_> =

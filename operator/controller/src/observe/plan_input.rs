@@ -62,6 +62,7 @@ impl Observation {
                 .iter()
                 .map(|(ordinal, claim)| (*ordinal, self.observed_claim(ensemble, *ordinal, claim)))
                 .collect(),
+            foreign_claims: self.taken.keys().copied().collect(),
             disks: self
                 .answers
                 .iter()

@@ -60,6 +60,16 @@ fn a_silent_member_is_fenced_only_after_it_is_declared_lost_and_keeps_its_volume
 }
 
 #[test]
+fn a_recovery_waits_for_a_silent_member_with_a_foreign_claim() {
+    let silent = lost().with(|s| {
+        s.observed.disks.remove(&2);
+        s.observed.claims.remove(&2);
+        s.observed.foreign_claims.insert(2);
+    });
+    silent.waits(Reason::MembersNotFenced { ordinals: vec![2] });
+}
+
+#[test]
 fn a_majority_with_its_data_is_not_recovered() {
     let intact = lost().with(|s| {
         s.observed.disks.insert(2, disk(2, DiskState::Member));

@@ -41,6 +41,7 @@ impl Situation {
             stateful_set: Some(members),
             outdated_set: None,
             claims: (0..members).map(|ordinal| (ordinal, claim(ordinal, Some(OURS), true))).collect(),
+            foreign_claims: BTreeSet::new(),
             disks: (0..members).map(|ordinal| (ordinal, disk(ordinal, DiskState::Member))).collect(),
             leader: Some(leader),
             budget: Budget { min_available: zke_plan::min_available([&ids]), in_force: true },

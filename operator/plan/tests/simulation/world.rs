@@ -264,6 +264,7 @@ impl World {
                 .filter(|set| set.storage != self.storage)
                 .map(|set| set.uid.to_string()),
             claims: self.seen_claims(),
+            foreign_claims: BTreeSet::new(),
             disks,
             leader,
             budget: self.budget,
