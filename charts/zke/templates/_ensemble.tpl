@@ -77,8 +77,19 @@ persistence.enabled is false, but members need volumes: claims are created, and 
   {{- end }}
 {{- end }}
 {{- $served := lookup "v1" "Service" $namespace $fullname | dig "spec" "selector" "zkensemble.dev/name" "" }}
-{{- if and $served (ne $served (include "zke.ensemble" .root)) (not .own.bootstrap) }}
-  {{- fail (print "the ZkEnsemble " $served " would be replaced by an empty one. Set ensemble.name to " $served) }}
+{{- if and $served (ne $served (include "zke.ensemble" .root)) }}
+  {{- if not .own.bootstrap }}
+    {{- fail (print "the ZkEnsemble " $served " would be replaced by an empty one. Set ensemble.name to " $served) }}
+  {{- end }}
+  {{- /* `bootstrap` stays in the values after it was used. Only a new `restore` shows that the user wants other data. */}}
+  {{- $live := lookup "zkensemble.dev/v1alpha1" "ZkEnsemble" $namespace $served }}
+  {{- $restore := .own.bootstrap.restore }}
+  {{- $isNewRestore := and $restore (ne (toJson $restore) (dig "spec" "bootstrap" "restore" dict $live | toJson)) }}
+  {{- range dig "status" "conditions" list $live }}
+    {{- if and (eq .type "Initialized") (eq .status "True") (not $isNewRestore) }}
+      {{- fail (print "the ZkEnsemble " $served " would be replaced by one with the older data of ensemble.spec.bootstrap. Set ensemble.name to " $served ", or delete that ZkEnsemble first") }}
+    {{- end }}
+  {{- end }}
 {{- end }}
 {{- end }}
 

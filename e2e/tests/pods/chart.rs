@@ -128,6 +128,16 @@ fn applications_of_bitnamis_chart_connect_unchanged() -> Result<()> {
     let ensembles =
         releases.map(|(release, _)| Ensemble::existing(&scenario, &format!("{release}-zookeeper")));
     ensembles.iter().try_for_each(Ensemble::wait_until_ready)?;
+    let rename = |bootstrap: &str| {
+        let values = format!("--reuse-values --set ensemble.name=other,ensemble.spec.bootstrap.{bootstrap}");
+        typed(
+            &scenario,
+            &format!("helm upgrade --namespace bitnami --dry-run=server {values} kafka charts/zke"),
+        )
+    };
+    let said = format!("{:?}", rename("import.servers=1"));
+    ensure!(said.contains("kafka-zookeeper would be replaced"), "{said}");
+    rename("restore.backupRef.name=first")?;
     wait_for_answer(&ensembles[0].member_addresses()?, "conf", "maxClientCnxns=0")?;
     let mut application = python_pod_spec(&["-c", APPLICATION]);
     application["containers"][0]["env"] = json!([
