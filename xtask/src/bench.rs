@@ -96,7 +96,7 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
     };
     let binaries = match &options.binaries {
         Some(folder) => folder.clone(),
-        None => build(checkout, plan.profile, progress)?,
+        None => build(checkout, progress)?,
     };
     let programs = Programs { zkd: binaries.join("zkd"), zookeeper };
     let base = checkout.cargo_target().join("bench");
@@ -226,14 +226,14 @@ fn run_generator<T: DeserializeOwned>(
 }
 
 /// Builds the server and the load generators. Returns the folder with the programs.
-pub fn build(checkout: &Checkout, profile: &str, progress: &Progress) -> Result<PathBuf> {
-    progress.step(&format!("build zkd and the load generator ({profile})"), |step| {
+pub fn build(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
+    progress.step("build zkd and the load generator (release)", |step| {
         build::cargo(checkout)
-            .args(["build", "--locked", "--profile", profile, "--package", "zkd", "--package", "zke-bench"])
+            .args(["build", "--locked", "--release", "--package", "zkd", "--package", "zke-bench"])
             .within(BUILD_LIMIT)
             .logged(&checkout.path("target/build-logs/bench.log"), step)
     })?;
-    Ok(checkout.cargo_target().join(profile))
+    Ok(checkout.cargo_target().join("release"))
 }
 
 fn install_missing(plan: &Plan, progress: &Progress) -> Result<()> {

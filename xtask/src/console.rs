@@ -44,7 +44,7 @@ pub fn run(checkout: &Checkout, task: Task, progress: &Progress) -> Result<()> {
         Task::Bench { zkd } => {
             let zkd = match zkd {
                 Some(zkd) => fs::canonicalize(&zkd).with_context(|| format!("find {}", zkd.display()))?,
-                None => bench::build(checkout, "release", progress)?.join("zkd"),
+                None => bench::build(checkout, progress)?.join("zkd"),
             };
             test().args(["--workspace", "--test", "console", "benchmark::"]).env(build::ZKD_VARIABLE, zkd)
         }

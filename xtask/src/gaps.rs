@@ -113,7 +113,7 @@ impl Scenario {
 pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Result<()> {
     let binaries = match &options.binaries {
         Some(folder) => folder.clone(),
-        None => bench::build(checkout, "release", progress)?,
+        None => bench::build(checkout, progress)?,
     };
     measure(checkout, options, binaries.join("zkd"), &binaries, progress)
 }

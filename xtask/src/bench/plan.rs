@@ -51,7 +51,6 @@ pub struct Plan {
     /// Time under load before each measurement.
     pub ramp: Duration,
     pub measure: Duration,
-    pub profile: &'static str,
 }
 
 /// One of the things that are measured, each in a new ensemble.
@@ -82,7 +81,6 @@ pub struct Description {
     rounds: u32,
     measured_ms: u64,
     ramp_ms: u64,
-    profile: &'static str,
     pub large_tree_nodes: u32,
     pub large_tree_node_bytes: u32,
 }
@@ -112,7 +110,6 @@ pub fn of(options: &Options) -> Plan {
             .seconds
             .map_or(Duration::from_millis(usual_ms), |seconds| Duration::from_secs(seconds.into())),
         // Optimisation across crates takes minutes to compile.
-        profile: if quick { "release" } else { "dist" },
     }
 }
 
@@ -155,7 +152,6 @@ impl Plan {
             rounds: self.rounds,
             measured_ms: ms(self.measure),
             ramp_ms: ms(self.ramp),
-            profile: self.profile,
             large_tree_nodes: self.nodes,
             large_tree_node_bytes: self.node_bytes,
         }
