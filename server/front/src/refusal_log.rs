@@ -111,7 +111,7 @@ impl RefusalLog {
         let outcome = match reason {
             Reason::NonFatalSasl(_) => "a client stays connected, unauthenticated",
             Reason::IgnoredPassword => "ignored a client's password after a reconnect",
-            _ => "turned a client away",
+            _ => "refused a client",
         };
         match due {
             Some(more) => tracing::warn!(address, more_since_the_last_line = more, "{outcome}: {reason}"),

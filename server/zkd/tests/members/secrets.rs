@@ -69,7 +69,7 @@ fn the_log_contains_no_secret_and_no_line_forged_by_a_client() {
     forge(address);
     server.kill().unwrap();
     let log = server.log();
-    assert!(log.contains("DEBUG") && log.contains("its credentials are refused"), "{log}");
+    assert!(log.contains("DEBUG") && log.contains("the credentials are refused"), "{log}");
     // The last entry is the digest of the client's password.
     let digests =
         ["dGhlIGRpZ2VzdCBvZiByb290", "O8kVC0cDBq+qDSTsDdlZ3wnpFbY=", "kU6VEsPggwp6BW2kdAno/3fdCAc="];
