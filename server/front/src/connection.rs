@@ -118,6 +118,8 @@ struct Inner {
     reader_waits: bool,
     /// Whether the last attempt to answer an expensive read failed for lack of memory.
     waits_for_room: bool,
+    /// The uptime since which the client has had unwritten bytes without interruption.
+    unwritten_since: Option<Duration>,
     activity: Activity,
     trace: Trace,
 }
@@ -216,6 +218,7 @@ impl Connection {
                 woken: false,
                 reader_waits: false,
                 waits_for_room: false,
+                unwritten_since: None,
                 activity: Activity::begin(),
                 trace: Trace::default(),
             }),

@@ -1,7 +1,8 @@
 //! Divides the memory for long answers between client addresses when it is short.
 //!
 //! While an address within its share waits for memory, addresses above their share get no long answers. So freed memory
-//! is not taken by them again, not even by a new connection. If that does not help, their connections are closed.
+//! is not taken by them again, not even by a new connection. If that does not help, their slow connections are
+//! closed.
 //!
 //! Never restricts an address with one connection, or clients that wait only for others of their own address.
 
@@ -22,6 +23,8 @@ const RESTRICTED_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Usage {
     pub address: IpAddr,
     pub unwritten_bytes: usize,
+    /// The time since which the connection has had unwritten bytes without interruption.
+    pub unwritten_since: Option<Duration>,
     pub waits_for_room: bool,
 }
 
@@ -40,8 +43,7 @@ pub struct Shares(BTreeMap<IpAddr, Duration>);
 #[derive(Default)]
 struct Total {
     bytes: usize,
-    /// The unwritten bytes and the index of the largest connection.
-    largest: (usize, usize),
+    largest_bytes: usize,
     waits_for_room: bool,
 }
 
@@ -51,23 +53,27 @@ impl Shares {
     }
 
     /// Decides which addresses are restricted until the next call. Returns the index of a connection that must be
-    /// closed: the largest one of the address that holds the most, among those whose time is over.
+    /// closed: the largest slow one of the addresses whose time is over.
     pub fn update(&mut self, connections: &[Usage], now: Duration) -> Option<usize> {
         let mut totals: BTreeMap<IpAddr, Total> = BTreeMap::new();
-        for (index, usage) in connections.iter().enumerate() {
+        for usage in connections {
             let total = totals.entry(usage.address).or_default();
             total.bytes += usage.unwritten_bytes;
-            total.largest = total.largest.max((usage.unwritten_bytes, index));
+            total.largest_bytes = total.largest_bytes.max(usage.unwritten_bytes);
             total.waits_for_room |= usage.waits_for_room;
         }
         let is_needed = totals.values().any(|total| total.waits_for_room && !total.exceeds_share());
         totals.retain(|_, total| is_needed && total.exceeds_share());
         self.0.retain(|address, _| totals.contains_key(address));
-        totals.retain(|address, _| {
-            let since = *self.0.entry(*address).or_insert(now);
-            now.saturating_sub(since) >= RESTRICTED_TIMEOUT
+        for address in totals.into_keys() {
+            self.0.entry(address).or_insert(now);
+        }
+        let is_over = |since: &Duration| now.saturating_sub(*since) >= RESTRICTED_TIMEOUT;
+        let slow = connections.iter().enumerate().filter(|(_, usage)| {
+            self.0.get(&usage.address).is_some_and(is_over)
+                && usage.unwritten_since.as_ref().is_some_and(is_over)
         });
-        totals.values().max_by_key(|total| total.bytes).map(|total| total.largest.1)
+        slow.max_by_key(|(_, usage)| usage.unwritten_bytes).map(|(index, _)| index)
     }
 
     /// Ends all restrictions.
@@ -78,7 +84,7 @@ impl Shares {
 
 impl Total {
     fn exceeds_share(&self) -> bool {
-        self.bytes - self.largest.0 > SHARE_BYTES
+        self.bytes - self.largest_bytes > SHARE_BYTES
     }
 }
 
@@ -87,7 +93,12 @@ mod tests {
     use super::*;
 
     fn holds(host: u8, mib: usize) -> Usage {
-        Usage { address: [10, 0, 0, host].into(), unwritten_bytes: mib << 20, waits_for_room: false }
+        Usage {
+            address: [10, 0, 0, host].into(),
+            unwritten_bytes: mib << 20,
+            unwritten_since: Some(Duration::ZERO),
+            waits_for_room: false,
+        }
     }
 
     fn waits(host: u8) -> Usage {
@@ -103,6 +114,15 @@ mod tests {
         assert_eq!(shares.update(&all, RESTRICTED_TIMEOUT), Some(1));
         assert_eq!(shares.update(&all[..4], RESTRICTED_TIMEOUT), None);
         assert_eq!(shares.of(all[0].address), Share::Open);
+    }
+
+    #[test]
+    fn connections_that_have_read_all_their_answers_recently_are_not_closed() {
+        let mut shares = Shares::default();
+        let fast = Usage { unwritten_since: Some(RESTRICTED_TIMEOUT), ..holds(1, 8) };
+        assert_eq!(shares.update(&[fast, fast, waits(2)], Duration::ZERO), None);
+        assert_eq!(shares.update(&[fast, fast, waits(2)], RESTRICTED_TIMEOUT), None);
+        assert_eq!(shares.update(&[fast, fast, holds(1, 1), waits(2)], RESTRICTED_TIMEOUT), Some(2));
     }
 
     #[test]

@@ -32,10 +32,13 @@ pub struct NoRoom;
 
 impl Connection {
     /// Whether a read is answered on arrival, regardless of its cost, if no earlier request is pending. This is true
-    /// for reads of one node, as long as there is memory for a node of the maximum size.
+    /// for reads of one node, as long as there is memory for a node of the maximum size and no other answer waits.
     pub(super) fn is_cheap_here(&self, read: &Read) -> bool {
         match read {
-            Read::GetData { .. } => self.stats.unwritten_bytes.get() < LONG_ANSWERS_MAX_BYTES,
+            Read::GetData { .. } => {
+                self.stats.unwritten_bytes.get() < LONG_ANSWERS_MAX_BYTES
+                    && self.stats.answers_waiting.get() == 0
+            }
             Read::Ping | Read::Exists { .. } => true,
             _ => false,
         }
@@ -84,6 +87,7 @@ impl Connection {
         Usage {
             address: self.peer.ip(),
             unwritten_bytes: inner.unwritten_bytes,
+            unwritten_since: inner.unwritten_since,
             waits_for_room: inner.waits_for_room,
         }
     }

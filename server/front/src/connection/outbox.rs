@@ -168,9 +168,10 @@ impl Connection {
         if !out.is_empty() {
             inner.trace.last_out = now();
             inner.writing_since = Some(inner.trace.last_out);
+            inner.unwritten_since.get_or_insert(inner.trace.last_out);
             return Outbox::Write;
         }
-        inner.writing_since = None;
+        (inner.writing_since, inner.unwritten_since) = (None, None);
         if !inner.outbox.is_empty() {
             return Outbox::Yield;
         }
