@@ -15,7 +15,7 @@ use crate::shares::{Share, Usage};
 
 /// Limit on the unwritten bytes of all clients at which the longest answers (of a multiRead, or of a huge list) are
 /// delayed. One such answer fits below this limit.
-const LONG_ANSWERS_MAX_BYTES: u64 = 24 << 20;
+pub(super) const LONG_ANSWERS_MAX_BYTES: u64 = 24 << 20;
 /// Limit on the unwritten bytes at which the data of one large node is delayed, too. It is higher than
 /// `LONG_ANSWERS_MAX_BYTES`, so that a few clients that request the longest answers and do not read them delay nobody
 /// else.

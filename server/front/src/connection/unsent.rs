@@ -8,6 +8,7 @@ use zke_wire::Id;
 
 use super::children_text::ChildrenText;
 use super::event_text::EventText;
+use super::expensive::LONG_ANSWERS_MAX_BYTES;
 
 /// The number of bytes of a long text that are encoded at a time. This is enough to keep a socket busy, and is quick to
 /// encode while the connection's lock is held.
@@ -43,13 +44,14 @@ impl Unsent {
     }
 
     /// Length of the messages for this client alone. [`SharedEvents`](super::SharedEvents) are counted separately.
+    /// A list counts at most as much as blocks other long answers. Otherwise one list could block all large nodes too.
     pub fn own_bytes(&self) -> usize {
-        self.ready_bytes() + self.answer_bytes
+        self.ready_bytes() + self.answer_bytes.min(LONG_ANSWERS_MAX_BYTES as usize)
     }
 
     /// Approximate length of everything that is to be sent.
     pub fn len(&self) -> usize {
-        self.own_bytes() + self.event_bytes
+        self.ready_bytes() + self.answer_bytes + self.event_bytes
     }
 
     pub fn is_empty(&self) -> bool {

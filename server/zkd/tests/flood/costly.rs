@@ -79,6 +79,31 @@ fn a_few_children_with_very_long_names_are_not_copied() {
 }
 
 #[test]
+fn one_slow_reader_of_a_huge_list_does_not_block_the_reads_of_large_nodes() {
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let dir = TempDir::new().unwrap();
+    let server = start(&dir, "");
+    let mut other = connect(&server);
+    other.call(raw::create("/big", &"x".repeat(1_000_000), 0)).unwrap();
+    let child = |number| raw::create(&format!("/{number}{}", "x".repeat(5_500)), "", 0);
+    for first in (0..10_000).step_by(100) {
+        other.call(Request::Multi { ops: (first..first + 100).map(child).collect() }).unwrap();
+    }
+    let mut slow = raw::dial(server.address);
+    let mut requests = Raw::over(slow.try_clone().unwrap());
+    requests.ask_session(&ConnectRequest { timeout_ms: 40_000, ..raw::new_session() });
+    requests.send_all(&[(1, raw::children("/"))]);
+    slow.read_exact(&mut [0; 8 << 10]).unwrap();
+    let waiting = thread::spawn(move || other.call(raw::get("/big")));
+    // At 80 KiB per second, the connection makes progress, and the list takes ten minutes.
+    while !waiting.is_finished() {
+        slow.read_exact(&mut [0; 8 << 10]).unwrap();
+        sleep(Duration::from_millis(100));
+    }
+    waiting.join().unwrap().unwrap();
+}
+
+#[test]
 fn slow_readers_of_one_address_do_not_block_the_long_answers_of_another() {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let dir = TempDir::new().unwrap();
