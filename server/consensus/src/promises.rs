@@ -33,14 +33,14 @@ impl Promises {
         let found = match file::load(disk) {
             // The record is not needed after the disk has joined an ensemble.
             Err(error) if identity.ensemble.is_some() => {
-                tracing::warn!(%error, "ignoring the unreadable first-start record");
+                tracing::warn!(%error, "ignoring the unreadable file `founding`, which records the creation of a new ensemble");
                 None
             }
             found => found?,
         };
         let record = found.map(|content| Record::decode(content.into())).transpose();
         let record = record.unwrap_or_else(|error| {
-            tracing::warn!(%error, "ignoring the unreadable first-start record");
+            tracing::warn!(%error, "ignoring the unreadable file `founding`, which records the creation of a new ensemble");
             None
         });
         let record = record.map_or_else(|| Record::new(identity.member), |record| record.of(identity.member));

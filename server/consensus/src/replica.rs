@@ -140,7 +140,7 @@ impl Replica {
         self.applied.lock().clone()
     }
 
-    /// The current age of the ensemble. `None` before apply level 2.
+    /// The current [`Age`] of the ensemble: the clock for TTL nodes. `None` before apply level 2, which starts this clock.
     pub fn age(&self) -> Option<Age> {
         self.age.now()
     }

@@ -39,7 +39,7 @@ pub fn save(disk: &impl Disk, content: &[u8]) -> Result<(), StorageError> {
     file.extend_from_slice(&crc.to_le_bytes());
     if file.len() > BYTES_MAX {
         let (bytes, limit) = (file.len() as u64, BYTES_MAX as u64);
-        return Err(StorageError::TooLarge { what: "the first-start record", bytes, limit });
+        return Err(StorageError::TooLarge { what: "the file `founding`", bytes, limit });
     }
     replace_file(disk, FILE, &file)
 }

@@ -84,9 +84,8 @@ impl<D: Disk> SnapshotStore<D> {
         Ok(())
     }
 
-    /// Ensures that there is space for a snapshot of `bytes`, and for the log. Removes all
-    /// snapshots except the newest one, unless a quarter of the volume stays free. If there is
-    /// still not enough space, fails like a write to a full volume.
+    /// Makes room for a snapshot of `bytes`. If less than a quarter of the volume would remain for the log, removes all
+    /// snapshots except the newest. If the snapshot still does not fit, fails like a write to a full volume.
     pub fn make_room(&self, bytes: u64) -> Result<(), StorageError> {
         let failed = |error| StorageError::io("make room for a snapshot in", "the data directory", error);
         let available = || self.disk.available_bytes().map_err(failed);

@@ -96,7 +96,7 @@ fn is_cut(bytes: &[u8]) -> bool {
     }
 }
 
-/// Whether these bytes contain a complete record. ZooKeeper fills the end of a log with zeros.
+/// Whether a complete record may start anywhere in these bytes. Ignores trailing zeros, which are ZooKeeper's padding.
 fn holds_record(bytes: &[u8]) -> bool {
     /// The maximum number of possible records to check. Each needs a checksum calculation. The remains of an incomplete
     /// record contain very few.

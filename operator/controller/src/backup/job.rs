@@ -45,7 +45,8 @@ pub fn backup(request: &Request, ensemble: &Ensemble, member: &str, now: Timesta
         annotations.insert(ENSEMBLE_ID_ANNOTATION.to_owned(), id.clone());
     }
     let mut pod = job::pod(Some(ensemble), ensemble.image(), command.collect(), archives(request));
-    // A retry must report the archive of an earlier attempt. Older servers do that anyway, and would refuse a flag.
+    // A retry must report the archive of an earlier attempt. This is a variable instead of `--reuse`, because older
+    // servers always reuse the archive and do not know that flag.
     let reuse =
         EnvVar { name: "ZKD_BACKUP_REUSE".to_owned(), value: Some("true".to_owned()), value_from: None };
     pod.containers[0].env = Some(vec![reuse]);

@@ -78,7 +78,7 @@ impl Connection {
         let ProposedWrite { arrival, closes } = match inner.fifo.complete_write() {
             Ok(write) => write,
             Err(error) => {
-                tracing::error!(peer = %self.peer, %error, "closing a connection");
+                tracing::error!(peer = %self.peer, %error, "closing a connection: a result does not match its pending requests");
                 inner.end(CloseStage::Cut, &self.signals, &self.stats);
                 return true;
             }

@@ -15,8 +15,8 @@ use crate::{Disk, DiskFile, StorageError};
 /// ignored.
 pub(super) const SPARE: &str = "log.spare";
 
-/// The number of bytes between two syncs. It is small, because an fdatasync of the log may have to wait for such a
-/// sync.
+/// A new segment is synced each time this many zeros were written to it. The value is small, because an fdatasync of the
+/// current segment may have to wait for that sync.
 const SYNC_EVERY_BYTES: u64 = 4 << 20;
 
 pub(super) struct Spare<D: Disk> {

@@ -38,7 +38,7 @@ pub(super) type Snapshot = ReceiverStream<Result<api::SnapshotChunk, Status>>;
 pub(super) async fn snapshot(member: &MemberHandle, data_dir: &Path) -> Result<Snapshot, Status> {
     make_room(member, data_dir).await?;
     let capture = member.capture().await.map_err(refused)?;
-    tracing::info!(index = %capture.index, zxid = %capture.zxid, bytes = capture.content_bytes, "sending the state");
+    tracing::info!(index = %capture.index, zxid = %capture.zxid, bytes = capture.content_bytes, "sending the state for a backup");
     let (chunks, stream) = mpsc::channel(CHUNKS_WAITING_MAX);
     let runtime = Handle::current();
     tokio::task::spawn_blocking(move || {
