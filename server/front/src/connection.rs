@@ -178,7 +178,7 @@ struct DeferredReply {
 pub enum Blocked {
     /// The ensemble's backlog is full: wait for room, then try again.
     Busy,
-    /// The connection accepts no more requests.
+    /// The connection is closing and refuses further requests.
     Over,
 }
 

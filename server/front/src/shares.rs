@@ -53,7 +53,7 @@ impl Shares {
     }
 
     /// Decides which addresses are restricted until the next call. Returns the index of a connection that must be
-    /// closed: the largest slow one of the addresses whose time is over.
+    /// closed: the largest slow connection among the addresses restricted for `RESTRICTED_TIMEOUT` or longer.
     pub fn update(&mut self, connections: &[Usage], now: Duration) -> Option<usize> {
         let mut totals: BTreeMap<IpAddr, Total> = BTreeMap::new();
         for usage in connections {

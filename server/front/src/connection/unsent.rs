@@ -44,7 +44,7 @@ impl Unsent {
     }
 
     /// Length of the messages for this client alone. [`SharedEvents`](super::SharedEvents) are counted separately.
-    /// A list counts at most as much as blocks other long answers. Otherwise one list could block all large nodes too.
+    /// Lists count up to `LONG_ANSWERS_MAX_BYTES`, so that one huge list does not delay the reads of large nodes.
     pub fn own_bytes(&self) -> usize {
         self.ready_bytes() + self.answer_bytes.min(LONG_ANSWERS_MAX_BYTES as usize)
     }
