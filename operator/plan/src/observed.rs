@@ -316,7 +316,7 @@ impl Observed {
     }
 
     /// Whether this member keeps up *and* its process answers from its own disk. The leader's value alone is not
-    /// enough: while nothing is written, the leader reports even a stopped member as in sync.
+    /// enough: while nothing is written, the leader needs five seconds to notice a stopped member.
     pub(crate) fn in_sync(&self, leader: &Leader, id: MemberId) -> bool {
         leader.members.get(&id).is_some_and(|member| {
             let disk = self.disks.get(&member.ordinal);

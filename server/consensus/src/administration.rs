@@ -5,11 +5,8 @@
 //! joint configuration that remains after a crash is finished before any other change.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use openraft::AsyncRuntime;
-use openraft::async_runtime::Instant;
-use openraft::async_runtime::watch::WatchReceiver;
 use zke_storage::DiskState;
 use zke_tree::{Command, EnsembleId, LogIndex, MemberId, Reply, Term};
 
@@ -17,15 +14,16 @@ use crate::admin_error::{AdminError, failed, precondition};
 use crate::handle::MemberHandle;
 use crate::member::AdoptError;
 use crate::membership::{CHANGE_DEADLINE, unexpected};
+use crate::sync_tracker::SILENCE;
 use crate::types::PeerNode;
-
-/// The time without an answer after which a member counts as silent: about thirty heartbeats.
-const SILENCE: Duration = Duration::from_secs(5);
 
 /// The progress of one member, as recorded by the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     pub matched_index: LogIndex,
+    /// Whether the member is not silent, and has what was committed a moment ago.
+    pub keeps_up: bool,
+    /// Whether `keeps_up` has been true for five seconds.
     pub in_sync: bool,
     /// Whether the member has not answered this leader for five seconds, or has never answered.
     pub is_silent: bool,
@@ -169,16 +167,13 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         parts.core.replica.wait_applied(index).await;
         let matched = parts.core.matched();
         let sync = parts.leadership.sync().ok_or_else(|| parts.core.not_leader())?;
-        let answered = parts.core.raft.metrics().borrow_watched().heartbeat.clone().unwrap_or_default();
-        let is_heard = |id| answered.get(&id).copied().flatten().is_some_and(|at| at.elapsed() < SILENCE);
-        Ok(matched
-            .into_iter()
-            .map(|(id, matched)| {
-                let is_silent = id != parts.core.member.id().0 && !is_heard(id);
-                let progress =
-                    Progress { matched_index: LogIndex(matched), in_sync: sync.in_sync(id), is_silent };
-                (MemberId(id), progress)
-            })
-            .collect())
+        let heard = parts.core.heard_within(SILENCE);
+        let progress = |id, matched| Progress {
+            matched_index: LogIndex(matched),
+            keeps_up: sync.keeps_up(id),
+            in_sync: sync.in_sync(id),
+            is_silent: !heard.contains(&id),
+        };
+        Ok(matched.into_iter().map(|(id, matched)| (MemberId(id), progress(id, matched))).collect())
     }
 }

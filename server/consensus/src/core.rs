@@ -2,11 +2,12 @@
 //!
 //! The core depends on none of the parts. Each part keeps its own state private, and `handle.rs` puts them together.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use openraft::async_runtime::Instant;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{AsyncRuntime, LinearizerOption, Raft, ReadPolicy};
 use tokio::sync::Notify;
@@ -82,6 +83,13 @@ impl<R: AsyncRuntime> Core<R> {
             replication.into_iter().map(|(member, log_id)| (member, index(log_id))).collect();
         matched.insert(self.member.id().0, metrics.last_log_index.unwrap_or(0));
         matched
+    }
+
+    /// This member, and the members that have answered its leadership within `time`.
+    pub(crate) fn heard_within(&self, time: Duration) -> BTreeSet<u64> {
+        let answered = self.raft.metrics().borrow_watched().heartbeat.clone().unwrap_or_default();
+        let others = answered.into_iter().filter(|(_, at)| at.is_some_and(|at| at.elapsed() < time));
+        others.map(|(id, _)| id).chain([self.member.id().0]).collect()
     }
 
     pub(crate) fn leads(&self, term: u64) -> bool {

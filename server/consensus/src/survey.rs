@@ -8,7 +8,6 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::join_all;
 use openraft::AsyncRuntime;
-use openraft::async_runtime::Instant;
 use openraft::async_runtime::watch::WatchReceiver;
 use zke_tree::{MemberId, Term};
 use zke_wire::Zxid;
@@ -75,12 +74,11 @@ impl<R: AsyncRuntime> Acceptor<R> {
     pub(crate) fn report(&self) -> MemberReport {
         let metrics = self.core.raft.metrics().borrow_watched().clone();
         let committed = metrics.local_committed.map_or(0, |log_id| log_id.index);
-        let answered = metrics.heartbeat.unwrap_or_default();
+        let heard = self.core.heard_within(HEARD_WITHIN);
         let sync = self.leadership.sync().unwrap_or_default();
         let replication = self.core.matched().into_iter().map(|(id, matched)| {
             let lag_entries = if sync.keeps_up(id) { 0 } else { committed.saturating_sub(matched) };
-            let is_heard = answered.get(&id).copied().flatten().is_some_and(|at| at.elapsed() < HEARD_WITHIN);
-            (MemberId(id), Replication { lag_entries, is_heard })
+            (MemberId(id), Replication { lag_entries, is_heard: heard.contains(&id) })
         });
         MemberReport {
             term: Term(metrics.current_term),

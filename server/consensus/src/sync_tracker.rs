@@ -1,14 +1,18 @@
 //! Decides which members are in sync, as the operator defines it: for 5 s, they had everything that the leader had
 //! committed 640 ms earlier.
 //!
-//! A member that has caught up only once is not in sync, and neither is one that lags under load. This module is pure.
+//! A member that has caught up only once is not in sync, and neither is one that lags under load or is silent.
+//! This module is pure.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::checks::CHECK_INTERVAL_MS;
 
 /// The time between two samples, in milliseconds.
 pub const SAMPLE_INTERVAL_MS: u64 = 2 * CHECK_INTERVAL_MS;
+/// The time without an answer after which a member counts as silent: about thirty heartbeats.
+pub const SILENCE: Duration = Duration::from_secs(5);
 /// The number of samples in a row at which a member must have kept up: 5 s.
 const SAMPLES_IN_SYNC: u32 = 8;
 
@@ -19,7 +23,7 @@ pub struct SyncTracker {
 }
 
 impl SyncTracker {
-    /// Records one sample. The leader calls this every [`SAMPLE_INTERVAL_MS`].
+    /// Records one sample of the members that are not silent. The leader calls this every [`SAMPLE_INTERVAL_MS`].
     pub fn sample(&mut self, commit_index: u64, matched: &BTreeMap<u64, u64>) {
         let Some(before) = self.commit_index_before.replace(commit_index) else { return };
         let kept_up = matched.iter().map(|(member, matched)| {

@@ -101,7 +101,7 @@ pub enum Mode {
 /// Figures that only a leader has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaderView {
-    /// All other members, with or without a vote.
+    /// Other members that answer, with or without a vote.
     pub learners: u64,
     /// Other voters that are up to date.
     pub synced_followers: u64,
@@ -219,17 +219,13 @@ async fn leader(daemon: &Daemon, status: &MemberStatus) -> LeaderView {
         _ => Default::default(),
     };
     let own = status.identity.member;
-    let in_sync = |votes: bool| {
-        let synced = progress.iter().filter(|(id, progress)| {
-            let is_voter = status.voter_sets.iter().flatten().any(|voter| voter == *id);
-            **id != own && progress.in_sync && is_voter == votes
-        });
-        synced.count() as u64
-    };
+    let others = || progress.iter().filter(|(id, _)| **id != own);
+    let is_voter = |id| status.voter_sets.iter().flatten().any(|voter| voter == id);
+    let synced = || others().filter(|(_, progress)| progress.keeps_up);
     LeaderView {
-        learners: status.members.keys().filter(|id| **id != own).count() as u64,
-        synced_followers: in_sync(true),
-        synced_observers: in_sync(false),
+        learners: others().filter(|(_, progress)| !progress.is_silent).count() as u64,
+        synced_followers: synced().filter(|(id, _)| is_voter(*id)).count() as u64,
+        synced_observers: synced().filter(|(id, _)| !is_voter(*id)).count() as u64,
         uptime_ms: millis(daemon.leading_for(status.term, Instant::now())),
     }
 }

@@ -225,3 +225,25 @@ fn an_unreachable_member_and_its_return_are_each_logged_once() {
     let back = said.iter().filter(|line| line.contains("reached a member again") && line.contains(&name));
     assert_eq!(back.count(), 1, "{said:#?}");
 }
+
+/// While nothing is written, a dead follower has every entry. The operator and `reconfig` rely on the same count.
+#[test]
+fn a_dead_follower_of_an_idle_ensemble_is_not_in_sync() {
+    let mut members = Members::start();
+    let leader = members.leader().unwrap();
+    let wait_for_followers = |members: &Members, count: u32| {
+        let begun = Instant::now();
+        let lines = [format!("zk_learners\t{count}\n"), format!("zk_synced_followers\t{count}\n")];
+        loop {
+            let figures = members[leader].say("mntr");
+            if lines.iter().all(|line| figures.contains(line)) {
+                return;
+            }
+            assert!(begun.elapsed() < Duration::from_secs(20), "{figures}");
+            std::thread::sleep(Duration::from_millis(200));
+        }
+    };
+    wait_for_followers(&members, 2);
+    members[(leader + 1) % 3].kill().unwrap();
+    wait_for_followers(&members, 1);
+}
