@@ -88,6 +88,7 @@ pub struct Limits {
     pub max_client_connections: u32,
 
     /// Maximum size of a request and of the data of a znode (jute.maxbuffer). Defaults to 1 MiB, as in ZooKeeper.
+    /// A value above 16Mi has the effect of 16Mi.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "max_request_bytes_schema")]
     pub max_request_bytes: Option<Quantity>,

@@ -55,8 +55,9 @@ const ISSUE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// each other member.
 const STREAMS_MAX: u32 = 64;
 /// Maximum size of a frame. A replication request has at most 1 MiB unless it contains a single larger entry,
-/// and an entry contains at most one command above 512 KiB, which is limited by jute.maxbuffer.
-pub(crate) const FRAME_BYTES_MAX: usize = 64 << 20;
+/// and an entry contains at most one command above 512 KiB, which is one request. Every request must fit: a member
+/// sends its writes again until they are applied.
+pub(crate) const FRAME_BYTES_MAX: usize = 4 * zke_wire::FrameDecoder::REQUEST_LEN_MAX;
 /// Maximum number of accepted connections without HTTP/2 that wait for a task. They normally get one at once.
 const FRAMES_READY_MAX: usize = 16;
 

@@ -103,7 +103,7 @@ pub const KEYS: &[(&str, Effect)] = &[
     ("metricsProvider.exportJvmInfo", NotNeeded("there is no JVM")),
     ("metricsProvider.", NotServed("this part of the metrics provider is not supported")),
     // Limits.
-    ("jute.maxbuffer", Honoured),
+    ("jute.maxbuffer", Differs("requests of more than 16 MiB are always refused")),
     (
         "globalOutstandingLimit",
         Differs("if it is not set, only the requests of each connection are limited, to 1,000"),

@@ -30,7 +30,9 @@ pub enum FrameError {
     #[error("cannot read a message: its length {length} is negative")]
     Negative { length: i32 },
     #[error(
-        "cannot read a message of {length} bytes: the limit is {max_len}, raise jute.maxbuffer on both sides"
+        "cannot read a message of {length} bytes: the limit is {max_len}, raise jute.maxbuffer on both sides; \
+         a server accepts at most {} MiB",
+        FrameDecoder::REQUEST_LEN_MAX >> 20
     )]
     TooLong { length: i32, max_len: usize },
 }
@@ -38,6 +40,9 @@ pub enum FrameError {
 impl FrameDecoder {
     /// The default of ZooKeeper's `jute.maxbuffer`, in bytes.
     pub const DEFAULT_MAX_LEN: usize = 0xf_ffff;
+    /// The largest `jute.maxbuffer` of a server, in bytes. A write is one log entry, and the members must send and flush
+    /// it before their leases end.
+    pub const REQUEST_LEN_MAX: usize = 16 << 20;
 
     /// Accepts messages of up to `max_len` bytes, not counting the 4 bytes of the length.
     pub fn new(max_len: usize) -> Self {

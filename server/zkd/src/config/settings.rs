@@ -108,6 +108,7 @@ const OTHER_VARIABLES: [&str; 4] = ["LOG", "PORT", "PORT_", "SERVICE_"];
 pub(super) struct Settings {
     left: Vec<Setting>,
     shown_file: Option<String>,
+    warnings: Vec<String>,
 }
 
 impl Settings {
@@ -119,7 +120,7 @@ impl Settings {
             value: value.trim().to_owned(),
             origin: Origin::Property { name: name.clone() },
         };
-        Self { left: properties.iter().map(setting).collect(), shown_file: None }
+        Self { left: properties.iter().map(setting).collect(), shown_file: None, warnings: Vec::new() }
     }
 
     /// Adds the settings of a file.
@@ -242,7 +243,12 @@ impl Settings {
         self.take(key).as_ref().map(read).transpose()
     }
 
-    /// Returns a warning for each setting that was not taken.
+    /// Records that a setting was taken, but is not used as it is written.
+    pub fn warn(&mut self, Setting { key, value, origin }: &Setting, difference: &str) {
+        self.warnings.push(format!("{origin}: {key}={value}: {difference}"));
+    }
+
+    /// Returns the recorded warnings, and one for each setting that was not taken.
     pub fn into_warnings(self) -> Vec<String> {
         let warning = |Setting { key, origin, value }: Setting| match keys::effect(&key) {
             Some(Effect::Honoured | Effect::Differs(_)) if value.is_empty() => {
@@ -254,7 +260,7 @@ impl Settings {
             Some(Effect::Honoured | Effect::Differs(_)) => format!("{origin}: {key} has no effect here"),
             None => format!("{origin}: {key} has no effect here: it is not a key of ZooKeeper 3.9 or of zkd"),
         };
-        self.left.into_iter().map(warning).collect()
+        self.warnings.into_iter().chain(self.left.into_iter().map(warning)).collect()
     }
 
     fn take_all(&mut self, wanted: impl Fn(&str) -> bool) -> Vec<Setting> {

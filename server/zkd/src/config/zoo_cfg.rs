@@ -253,9 +253,7 @@ fn take_client_options(
         ttl_nodes: settings.take_as("extendedTypesEnabled", Setting::bool)?.unwrap_or(true),
         ephemeral_nodes: take_ephemeral_nodes(settings, ensemble)?,
         read_only_mode: settings.take_as("readonlymode.enabled", Setting::bool)?.unwrap_or(false),
-        max_message_len: settings
-            .take_as("jute.maxbuffer", read_max_buffer)?
-            .unwrap_or(FrameDecoder::DEFAULT_MAX_LEN),
+        max_message_len: take_max_buffer(settings)?,
         required_schemes: security.required_schemes.clone(),
         sasl: security.sasl_options.clone(),
     })
@@ -351,6 +349,16 @@ fn read_kib(setting: &Setting) -> Result<u64, ConfigError> {
     let kib: Option<i64> = setting.value.parse().ok();
     let kib = kib.ok_or_else(|| setting.refused("write a number of KiB, or 0 for no limit"))?;
     Ok(u64::try_from(kib).ok().filter(|kib| *kib > 0).map_or(u64::MAX, |kib| kib.saturating_mul(1 << 10)))
+}
+
+/// Limits a larger value instead of refusing it: many files have 100 MB or more only as a precaution.
+fn take_max_buffer(settings: &mut Settings) -> Result<usize, ConfigError> {
+    let Some(setting) = settings.take("jute.maxbuffer") else { return Ok(FrameDecoder::DEFAULT_MAX_LEN) };
+    let (len, limit) = (read_max_buffer(&setting)?, FrameDecoder::REQUEST_LEN_MAX);
+    if len > limit {
+        settings.warn(&setting, &format!("requests of more than {} MiB are still refused", limit >> 20));
+    }
+    Ok(len.min(limit))
 }
 
 /// Reads a number of bytes, in decimal, or in hex as in ZooKeeper's documentation.

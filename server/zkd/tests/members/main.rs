@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 
 use zke_client::raw::{self, Raw, same_session};
 use zke_kit::ports::free_ports;
-use zke_wire::{ConnectRequest, ErrorCode, OpCode, Request, Response};
+use zke_wire::{ConnectRequest, ErrorCode, FrameDecoder, OpCode, Request, Response};
 
 use fetch::get;
 use members::Members;
@@ -246,4 +246,17 @@ fn a_dead_follower_of_an_idle_ensemble_is_not_in_sync() {
     wait_for_followers(&members, 2);
     members[(leader + 1) % 3].kill().unwrap();
     wait_for_followers(&members, 1);
+}
+
+#[test]
+fn the_longest_request_is_replicated_and_a_longer_one_stops_no_member() {
+    // Long sessions mean long leases, which a build without optimisation needs for this size.
+    let members = Members::start_configured("jute.maxbuffer=104857600\nminSessionTimeout=30000\n");
+    let follower = (members.leader().unwrap() + 1) % 3;
+    assert!(members[follower].log().contains("requests of more than 16 MiB are still refused"));
+    let (mut refused, _) = Raw::connect(members.client(follower));
+    refused.write(&(70_u32 << 20).to_be_bytes());
+    assert!(refused.hung_up());
+    let (mut client, _) = Raw::connect(members.client(follower));
+    client.call(raw::create("/long", &"x".repeat(FrameDecoder::REQUEST_LEN_MAX - 100), 0)).unwrap();
 }
