@@ -4,7 +4,8 @@
 //! unsupported setting is refused, with its line number. An unknown key causes only a warning, because ZooKeeper's
 //! files contain many.
 //!
-//! Reads the named files and `myid` once. Opens no port, resolves no name and creates no file.
+//! Reads the named files, ZooKeeper's start scripts and `myid` once. Opens no port, resolves no name and creates no
+//! file.
 
 mod arguments;
 mod check;
@@ -14,6 +15,7 @@ mod official_image;
 mod properties;
 mod security;
 mod settings;
+mod start_scripts;
 mod zoo_cfg;
 
 #[cfg(test)]
@@ -172,6 +174,9 @@ pub enum ConfigError {
     Refused { origin: Origin, problem: String },
     #[error("{}: {key} is missing: {advice}", file.display())]
     Missing { file: PathBuf, key: &'static str, advice: &'static str },
+    /// Options in `java.env` or `zookeeper-env.sh` that are not set in another way.
+    #[error("{} sets {keys}, but zkd cannot run this script: set the same in {place}, or remove it from the script", script.display())]
+    StartScript { script: PathBuf, keys: String, place: &'static str },
 }
 
 impl Config {
@@ -189,6 +194,7 @@ impl Config {
                 let second_file = settings.peek("dynamicConfigFile").map(PathBuf::from);
                 read_dynamic_file(&mut settings)?;
                 settings.add_environment(environment);
+                start_scripts::refuse_lost_options(&settings, file, "the configuration file")?;
                 let config = zoo_cfg::config(&mut settings, file, arguments.pod_name.as_deref(), read_myid)?;
                 let live_file = second_file.filter(|_| matches!(config.ensemble, Ensemble::Managed(_)));
                 Config { live_file, ..config }

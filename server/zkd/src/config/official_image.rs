@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use super::settings::{Origin, Settings};
-use super::{Config, ConfigError, read_dynamic_file, read_myid, read_text, zoo_cfg};
+use super::{Config, ConfigError, read_dynamic_file, read_myid, read_text, start_scripts, zoo_cfg};
 
 /// Each variable with its key, and with the image's default if it differs from that of zkd.
 const KEYS: [(&str, &str, Option<&str>); 11] = [
@@ -62,6 +62,7 @@ impl Variables {
         }
         read_dynamic_file(settings)?;
         settings.add_environment(self.0.clone().into_iter());
+        start_scripts::refuse_lost_options(settings, &file, "the variable SERVER_JVMFLAGS")?;
         // Do not trust private networks by default if the user has enabled authentication between servers.
         if !settings.peek("quorum.auth.enableSasl").is_some_and(|asked| asked.eq_ignore_ascii_case("true")) {
             settings.add_line("ZOO_SERVERS", "zke.trustPrivateNetworks=true");
@@ -200,6 +201,18 @@ mod tests {
             assert!(refusal.contains("write server.1=HOST"), "{refusal}");
         }
         load(&["ZOO_SERVERS=server.1=a:2888:3888;0.0.0.0:2181"], &[]).unwrap();
+    }
+
+    #[test]
+    fn an_option_of_a_start_script_is_not_lost() {
+        let script = "JVMFLAGS='-Dzookeeper.jmx.log4j.disable=true -Dzookeeper.forceSync=no -Dzookeeper.log.dir=/l \
+                      -Djute.maxbuffer=4096 -Dzookeeper.enforceQuota=true'";
+        for name in ["java.env", "zookeeper-env.sh"] {
+            let refusal = load(&[], &[(name, script)]).unwrap_err();
+            assert!(refusal.contains(&format!("{name} sets jute.maxbuffer, enforceQuota, but")), "{refusal}");
+            load(&["SERVER_JVMFLAGS=-Djute.maxbuffer=4096", "ZKD_ENFORCE_QUOTA=true"], &[(name, script)])
+                .unwrap();
+        }
     }
 
     #[test]

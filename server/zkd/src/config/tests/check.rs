@@ -28,6 +28,21 @@ fn a_check_shows_a_line_that_zookeeper_has_ignored() {
 }
 
 #[test]
+fn a_check_and_a_start_both_refuse_an_option_that_only_a_script_sets() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let file = dir.path().join("zoo.cfg");
+    fs::write(dir.path().join("java.env"), "JVMFLAGS=-Djute.maxbuffer=4096\n").expect("a file");
+    let arguments =
+        Arguments { config: Some(file.clone()), data_dir: None, properties: vec![], pod_name: None };
+    for (line, starts) in [("", false), ("jute.maxbuffer=4096", true)] {
+        fs::write(&file, format!("dataDir=/data\nclientPort=2181\n{line}")).expect("a file");
+        let report = check(&file).expect("a file that can be read");
+        assert_eq!((report.starts, Config::load(&arguments).is_ok()), (starts, starts), "{report}");
+        assert_eq!(report.to_string().contains("java.env sets jute.maxbuffer"), !starts, "{report}");
+    }
+}
+
+#[test]
 fn only_secrets_are_hidden() {
     for (key, secret) in [
         ("DigestAuthenticationProvider.superDigest", true),
