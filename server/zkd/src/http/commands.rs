@@ -128,8 +128,6 @@ fn needs_serving(name: &str) -> bool {
             | "environment"
             | "get_trace_mask"
             | "initial_configuration"
-            | "leader"
-            | "ruok"
             | "set_trace_mask"
             | "system_properties"
             | "voting_view"
@@ -212,7 +210,7 @@ async fn answer(
             clients.stats.reset();
             Map::new()
         }
-        // Observers have no counters of their own. For ruok, any answer is enough.
+        // Observers have no counters of their own. For ruok, the absence of an error is the answer.
         _ => Map::new(),
     })
 }

@@ -59,6 +59,18 @@ fn probes_metrics_and_commands_report_a_serving_server() {
 }
 
 #[test]
+fn ruok_and_leader_report_an_error_while_a_member_does_not_serve() {
+    let server = Server::start();
+    let address = server.serve_http(http::admin(Arc::clone(&server.daemon)));
+    assert!(get(address, "/commands/ruok").1.contains("\"error\": null"));
+    server.clients.hub.serve(false);
+    for path in ["/commands/ruok", "/commands/leader"] {
+        let (_, answer) = get(address, path);
+        assert!(answer.contains("not currently serving requests"), "{answer}");
+    }
+}
+
+#[test]
 fn options_requests_and_the_command_index_are_answered() {
     let server = Server::start();
     let address = server.serve_http(http::admin(Arc::clone(&server.daemon)));
