@@ -106,15 +106,17 @@ impl Variables {
         }
     }
 
-    /// Refuses the format of Bitnami's image, with which each server would start alone and have its own data.
+    /// Refuses the format of Bitnami's and Confluent's images, with which each server would start alone and have its
+    /// own data.
     fn refuse_list_of_hosts(&self) -> Result<(), ConfigError> {
-        let lists = self.words("ZOO_SERVERS").filter(|word| !word.contains('='));
+        let name = if self.get("ZOO_SERVERS").is_some() { "ZOO_SERVERS" } else { "ZOOKEEPER_SERVERS" };
+        let lists = self.words(name).filter(|word| !word.contains('='));
         if lists.flat_map(|list| list.split([',', ';'])).filter(|host| host.contains(':')).count() < 2 {
             return Ok(());
         }
         let problem = "cannot read this list of servers: write server.1=HOST:2888:3888;2181 server.2=… with spaces \
-                       between them, and the number of this server into ZOO_MY_ID";
-        let origin = Origin::Variable { name: "ZOO_SERVERS".to_owned() };
+                       between them into ZOO_SERVERS, and the number of this server into ZOO_MY_ID";
+        let origin = Origin::Variable { name: name.to_owned() };
         Err(ConfigError::Refused { origin, problem: problem.to_owned() })
     }
 
@@ -197,8 +199,11 @@ mod tests {
     #[test]
     fn a_list_of_hosts_does_not_start_separate_servers() {
         for list in ["a:2888:3888,b:2888:3888", "a:2888:3888::1 b:2888:3888::2", "a:2888:3888;b:2888:3888"] {
-            let refusal = load(&[&format!("ZOO_SERVERS={list}")], &[]).unwrap_err();
-            assert!(refusal.contains("write server.1=HOST"), "{refusal}");
+            for name in ["ZOO_SERVERS", "ZOOKEEPER_SERVERS"] {
+                let refusal = load(&[&format!("{name}={list}")], &[]).unwrap_err();
+                assert!(refusal.starts_with(name) && refusal.contains("write server.1=HOST"), "{refusal}");
+            }
+            load(&[SERVERS, &format!("ZOOKEEPER_SERVERS={list}")], &[]).unwrap();
         }
         load(&["ZOO_SERVERS=server.1=a:2888:3888;0.0.0.0:2181"], &[]).unwrap();
     }
