@@ -29,12 +29,17 @@ pub enum JaasError {
     Kerberos { line: usize },
     #[error("line {line}: this login module is not supported: use DigestLoginModule")]
     UnknownModule { line: usize },
+    #[error(
+        "line {line}: a password contains ${{...}}, and zkd does not expand properties: write the password itself"
+    )]
+    Placeholder { line: usize },
 }
 
 /// Returns the users of `section`, or `None` if the file has no such section. ZooKeeper then does not offer SASL.
 ///
 /// # Errors
-/// [`JaasError`] if the syntax is wrong, or if the section configures anything other than passwords.
+/// [`JaasError`] if the syntax is wrong, if the section configures anything other than passwords, or if a password
+/// contains a placeholder.
 pub fn users(text: &str, section: &str) -> Result<Option<Users>, JaasError> {
     let mut tokens = Tokens { chars: text.chars().peekable(), line: 1 };
     let mut found = None;
@@ -52,7 +57,8 @@ pub fn users(text: &str, section: &str) -> Result<Option<Users>, JaasError> {
 struct Module {
     line: usize,
     class: String,
-    options: Vec<(String, String)>,
+    /// The line, the name and the value of each option.
+    options: Vec<(usize, String, String)>,
 }
 
 fn add_users(mut users: Users, module: Module) -> Result<Users, JaasError> {
@@ -62,10 +68,13 @@ fn add_users(mut users: Users, module: Module) -> Result<Users, JaasError> {
         Some(KERBEROS) => return Err(JaasError::Kerberos { line }),
         _ => return Err(JaasError::UnknownModule { line }),
     }
-    for (name, value) in module.options {
-        if let Some(user) = name.strip_prefix("user_") {
-            users.insert(user.to_owned(), Secret::new(value));
+    for (line, name, value) in module.options {
+        let Some(user) = name.strip_prefix("user_") else { continue };
+        // Java replaces `${name}` with a system property. The placeholder is not secret, so it must not be the password.
+        if value.split_once("${").is_some_and(|(_, rest)| rest.contains('}')) {
+            return Err(JaasError::Placeholder { line });
         }
+        users.insert(user.to_owned(), Secret::new(value));
     }
     Ok(users)
 }
@@ -104,7 +113,7 @@ fn module(tokens: &mut Tokens<'_>, class: String) -> Result<Module, JaasError> {
                 let Some(Token::Text(value)) = tokens.next()? else {
                     return tokens.expected("an option's value, in quotes");
                 };
-                options.push((name, value));
+                options.push((tokens.line, name, value));
             }
             _ => return tokens.expected("an option, or a semicolon after a login module"),
         }
@@ -221,6 +230,17 @@ mod tests {
                     user_super=\"super_secret\" /* and\n more */ user_al=\"a \\\"b\\\\;{\" user_word=plain;\n};";
         let expected = ["al:a \"b\\;{", "super:super_secret", "word:plain"];
         assert_eq!(names(text), Some(expected.map(str::to_owned).to_vec()));
+    }
+
+    #[test]
+    fn a_placeholder_is_never_a_password() {
+        let file =
+            |password: &str| ["Server { DigestLoginModule required\nuser_a=\"", password, "\"; };"].concat();
+        for password in ["${admin.password}", "a${b.c}d"] {
+            assert_eq!(users(&file(password), "Server").err(), Some(JaasError::Placeholder { line: 2 }));
+        }
+        assert_eq!(names(&file("}$a${")), Some(vec!["a:}$a${".to_owned()]));
+        assert_eq!(names(&file("${b.c}").replace("Server", "Other")), None);
     }
 
     #[test]
