@@ -28,7 +28,7 @@ use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 use zke_consensus::grpc::StoreTls;
 
 use super::verifier::{check_validity, is_signer};
-use super::{Contents, TlsError, provider};
+use super::{Contents, TlsError, provider, subject};
 use crate::config::{HostNames, QuorumTls};
 use crate::followed_files::FollowedFiles;
 
@@ -173,7 +173,7 @@ impl ServerCertVerifier for MemberVerifier {
 /// Returns whether a certificate is for this host. As in ZooKeeper, the common name counts if there are no alternative
 /// names, which keytool writes only on request.
 fn is_named(certificate: &X509Certificate<'_>, host: &str) -> bool {
-    let alternatives = certificate.subject_alternative_name().ok().flatten();
+    let Ok(alternatives) = certificate.subject_alternative_name() else { return false };
     let names = alternatives.map(|names| names.value.general_names.as_slice()).unwrap_or_default();
     let mut named = names
         .iter()
@@ -186,7 +186,7 @@ fn is_named(certificate: &X509Certificate<'_>, host: &str) -> bool {
     if named.peek().is_some() {
         return named.any(|matches| matches);
     }
-    let common = certificate.subject().iter_common_name().next();
+    let common = subject::complete(certificate.subject()).and_then(|name| name.iter_common_name().next());
     common.and_then(|name| name.as_str().ok()).is_some_and(|name| is_host(name, host))
 }
 

@@ -7,15 +7,41 @@ use std::fmt::Write as _;
 
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer as _, X509Certificate, X509Name};
 
-/// Returns the subject of a certificate in DER; `None` if the bytes are not a certificate.
+use super::der::Der;
+
+/// Returns the subject of a certificate in DER; `None` if the bytes are not a certificate, or if a part of the subject
+/// cannot be read.
 pub fn of(certificate: &[u8]) -> Option<String> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     text(certificate.subject())
 }
 
+/// Returns the name if all its bytes were parsed. x509-parser stops without an error at the first element that it
+/// cannot read, and the elements before it may be the name of somebody else.
+pub(super) fn complete<'n, 'a>(name: &'n X509Name<'a>) -> Option<&'n X509Name<'a>> {
+    // The raw bytes end where the parser stopped, so the sequence is cut short if a part is missing.
+    let mut parts = Der(Der(name.as_raw()).take(0x30)?);
+    for part in name.iter_rdn() {
+        let mut attributes = Der(parts.take(0x31)?);
+        for _ in part.iter() {
+            let mut fields = Der(attributes.take(0x30)?);
+            fields.take(0x06)?;
+            let tag = *fields.0.first()?;
+            fields.take(tag)?;
+            if !fields.0.is_empty() {
+                return None;
+            }
+        }
+        if !attributes.0.is_empty() {
+            return None;
+        }
+    }
+    parts.0.is_empty().then_some(name)
+}
+
 fn text(name: &X509Name<'_>) -> Option<String> {
     let mut parts = Vec::new();
-    for part in name.iter_rdn() {
+    for part in complete(name)?.iter_rdn() {
         let attributes: Option<Vec<String>> = part.iter().map(attribute).collect();
         parts.push(attributes?.join("+"));
     }
@@ -107,6 +133,25 @@ mod tests {
             let expected = expected.replace("<LF>", "\n");
             assert_eq!(text(&name).as_deref(), Some(expected.as_str()), "{hex}");
         }
+    }
+
+    #[test]
+    fn a_subject_that_is_not_parsed_completely_is_no_identity() {
+        let element =
+            |tag: u8, content: &[u8]| [&[tag, u8::try_from(content.len()).unwrap()][..], content].concat();
+        // `CN=a`, with more bytes at the end of the attribute, of its set, and of the name.
+        let subject = |[in_attribute, in_set, in_name]: [&[u8]; 3]| {
+            let attribute = element(0x30, &[&[6, 3, 0x55, 4, 3, 12, 1, b'a'][..], in_attribute].concat());
+            let set = element(0x31, &[attribute.as_slice(), in_set].concat());
+            let bytes = element(0x30, &[set.as_slice(), in_name].concat());
+            let (_, name) = X509Name::from_der(&bytes).ok()?;
+            text(&name)
+        };
+        let (nothing, empty_set): (&[u8], &[u8]) = (&[], &[0x31, 0]);
+        assert_eq!(subject([nothing; 3]).as_deref(), Some("CN=a"));
+        assert_eq!(subject([empty_set, nothing, nothing]), None);
+        assert_eq!(subject([nothing, empty_set, nothing]), None);
+        assert_eq!(subject([nothing, nothing, empty_set]), None);
     }
 
     #[test]
