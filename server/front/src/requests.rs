@@ -250,7 +250,11 @@ fn sort(request: Request) -> Action {
             None => Read::Refused(ErrorCode::MarshallingError),
         },
         Request::Reconfig { joining, leaving, new_members, config_id } => {
-            return Action::Write(WriteOp::Reconfig(Reconfig { joining, leaving, new_members, config_id }));
+            let change = Reconfig { joining, leaving, new_members, config_id };
+            if !change.is_oversized() {
+                return Action::Write(WriteOp::Reconfig(change));
+            }
+            Read::Refused(ErrorCode::BadArguments)
         }
     })
 }
@@ -367,6 +371,23 @@ mod tests {
             assert!(matches!(written(ttl(flags)), Some(WriteOp::Create { with_stat: false, .. })), "{flags}");
         }
         assert!(matches!(written(ttl(6)), Some(WriteOp::CreateTtl { flags: 6, ttl_ms: 1, .. })));
+    }
+
+    #[test]
+    fn a_reconfig_with_an_oversized_list_is_not_proposed() {
+        let sorted = |list: String| {
+            [0, 1, 2].map(|at| {
+                let [joining, leaving, new_members] =
+                    [0, 1, 2].map(|field| (field == at).then(|| list.clone()));
+                sort(Request::Reconfig { joining, leaving, new_members, config_id: -1 })
+            })
+        };
+        for action in sorted("server.1=a:1:2;3,\n".repeat(255) + "version=1") {
+            assert!(matches!(action, Action::Write(_)));
+        }
+        for action in ["1,", "1\n"].into_iter().flat_map(|item| sorted(item.repeat(1000))) {
+            assert!(matches!(action, Action::Read(Read::Refused(ErrorCode::BadArguments))));
+        }
     }
 
     #[test]

@@ -37,7 +37,22 @@ pub struct Reconfig {
     pub config_id: i64,
 }
 
+impl Reconfig {
+    /// Returns whether a list has more items than any configuration needs. Such a request must not be proposed: all
+    /// members would parse it before they check the permission, and other writes would wait.
+    pub fn is_oversized(&self) -> bool {
+        /// A comma and a line break after each server and after the version.
+        const SEPARATORS_MAX: usize = 2 * (Configuration::SERVERS_MAX + 1);
+        let separators = |list: &str| list.bytes().filter(|byte| matches!(byte, b',' | b'\n')).count();
+        let lists = [&self.joining, &self.leaving, &self.new_members];
+        lists.into_iter().flatten().any(|list| separators(list) > SEPARATORS_MAX)
+    }
+}
+
 impl Configuration {
+    /// As many servers as ZooKeeper has ids for. The limit is needed because every later change reads all servers.
+    pub(crate) const SERVERS_MAX: usize = 255;
+
     /// Creates the configuration from the server lines of a file.
     ///
     /// # Errors

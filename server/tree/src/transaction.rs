@@ -227,11 +227,10 @@ impl Transaction<'_> {
         Ok(self.write_configuration(place, &configuration))
     }
 
-    /// Refuses a configuration with more servers than ZooKeeper has ids for. The limit is needed because every later
-    /// change reads all servers.
+    /// Refuses a configuration with too many servers.
     fn bounded(&self, configuration: Configuration) -> Result<Configuration, ErrorCode> {
-        const SERVERS_MAX: usize = 255;
-        let fits = self.apply_level < BOUNDED_APPLY_LEVEL || configuration.servers().count() <= SERVERS_MAX;
+        let fits = self.apply_level < BOUNDED_APPLY_LEVEL
+            || configuration.servers().count() <= Configuration::SERVERS_MAX;
         if fits { Ok(configuration) } else { Err(ErrorCode::BadArguments) }
     }
 
