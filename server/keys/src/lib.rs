@@ -211,7 +211,10 @@ pub const KEYS: &[(&str, Effect)] = &[
     ("ssl.quorum.trustStore.password", Honoured),
     ("ssl.quorum.trustStore.passwordPath", Honoured),
     ("ssl.quorum.trustStore.type", Honoured),
-    ("ssl.quorum.hostnameVerification", Honoured),
+    (
+        "ssl.quorum.hostnameVerification",
+        Differs("only the connecting server checks the name; every trusted certificate may connect"),
+    ),
     ("ssl.quorum.clientAuth", NotNeeded("both sides always need a certificate")),
     ("ssl.quorum.protocol", NotNeeded(MEMBERS_TLS)),
     ("ssl.quorum.enabledProtocols", NotNeeded(MEMBERS_TLS)),

@@ -393,9 +393,8 @@ fn take_required_schemes(
     {
         return if has_sasl { Ok(vec!["sasl".to_owned()]) } else { Err(setting.refused(no_users)) };
     }
-    let Some(enabled) = enabled.filter(|setting| setting.value.eq_ignore_ascii_case("true")) else {
-        return Ok(Vec::new());
-    };
+    let is_enabled = enabled.as_ref().map_or(Ok(false), Setting::bool)?;
+    let Some(enabled) = enabled.filter(|_| is_enabled) else { return Ok(Vec::new()) };
     let Some(schemes) = schemes.filter(|setting| !list(&setting.value).is_empty()) else {
         return Err(enabled.refused("also set enforce.auth.schemes, for example to sasl, digest or x509"));
     };

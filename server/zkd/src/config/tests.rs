@@ -172,7 +172,6 @@ fn keys_listed_as_honoured_are_accepted_without_a_warning() {
         | "allowSaslFailedClients"
         | "quorumListenOnAllIPs"
         | "localSessionsUpgradingEnabled"
-        | "ssl.quorum.hostnameVerification"
         | "DigestAuthenticationProvider.enabled" => "false",
         "DigestAuthenticationProvider.digestAlg" => "SHA-512",
         "ssl.keyStore.type"
@@ -258,6 +257,8 @@ fn invalid_values_are_refused_with_advice_on_how_to_fix_them() {
             "write SHA1, SHA-256, SHA-512, SHA3-256 or SHA3-512, the same on all members",
         ),
         ("secureClientPortAddress=::1", "secureClientPort is not set: add it, or remove this line"),
+        ("enforce.auth.enabled=on", "write true or false"),
+        ("enforce.auth.enabled=yes", "also set enforce.auth.schemes, for example to sasl, digest or x509"),
         ("enforce.auth.enabled=true", "also set enforce.auth.schemes, for example to sasl, digest or x509"),
         (
             "sessionRequireClientSASLAuth=true",

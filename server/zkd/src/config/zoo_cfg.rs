@@ -101,6 +101,16 @@ fn described_ensemble(
     let Some(last) = lines.last().filter(|_| !is_standalone) else {
         return Ok((Ensemble::Standalone, servers.pop().and_then(|server| server.clients)));
     };
+    // A file from ZooKeeper may contain `sslQuorum=false` and rely on SASL, so that line does not show trust in the network.
+    if tls.is_none()
+        && let Some(sasl) = settings.get("quorum.auth.serverRequireSasl")
+        && sasl.bool()?
+    {
+        return Err(sasl.refused(
+            "zkd does not support SASL between servers: write sslQuorum=true and name certificates, or remove this \
+             line if you trust the network between them",
+        ));
+    }
     if tls.is_none() && !is_plain {
         if trusts_private {
             listening.callers = Callers::Private;

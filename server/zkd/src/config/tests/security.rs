@@ -26,6 +26,13 @@ fn the_ensemble_scheme_is_enabled_by_its_auth_provider_class() {
 }
 
 #[test]
+fn servers_that_require_sasl_of_each_other_do_not_start_without_tls() {
+    let servers = "server.1=10.0.0.1:1:2\nserver.2=10.0.0.2:1:2\n";
+    let error = refusal(&format!("quorum.auth.serverRequireSasl=true\nsslQuorum=false\n{servers}"));
+    assert!(error.contains("zkd does not support SASL between servers"), "{error}");
+}
+
+#[test]
 fn tls_is_set_up_by_zookeeper_s_keys() {
     let tls = |lines: &str| {
         let text = format!("dataDir=DATA\nsecureClientPort=2281\nssl.keyStore.location=/k.pem\n{lines}");
