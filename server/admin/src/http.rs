@@ -5,11 +5,15 @@
 //! evicts the oldest connection of the network that has the most. So idle connections need no timeout, and a flood
 //! evicts its own connections, not the probe whose failure would restart the pod.
 
+mod unsent;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::ConnectInfo;
+use axum::middleware::map_response;
+use axum::response::Response;
 use axum::serve::Listener;
 use axum::{Extension, Router};
 use hyper::server::conn::http1;
@@ -18,10 +22,11 @@ use hyper_util::server::graceful::GracefulShutdown;
 use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 use tower::Layer as _;
 
 use crate::handshakes::Handshakes;
+use unsent::Unsent;
 
 /// Probes, Prometheus and people need only a few connections. Most file descriptors must remain free for other uses.
 const CONNECTIONS_MAX: usize = 128;
@@ -44,10 +49,19 @@ pub async fn serve(socket: TcpListener, router: Router, stop: impl Future<Output
 async fn accept(mut socket: TcpListener, router: Router, connections: &GracefulShutdown) {
     // Callers never authenticate, so each connection counts as an unfinished handshake.
     let open = Arc::new(Mutex::new(Handshakes::new(CONNECTIONS_MAX)));
+    let responses = Arc::new(Mutex::new(Unsent::new()));
     loop {
         // `accept` retries after operating system errors.
         let (stream, peer): (_, SocketAddr) = Listener::accept(&mut socket).await;
-        let service = TowerToHyperService::new(Extension(ConnectInfo(peer)).layer(router.clone()));
+        let close = Arc::new(Notify::new());
+        let count = {
+            let (responses, close) = (Arc::clone(&responses), Arc::clone(&close));
+            move |response: Response| {
+                unsent::count(Arc::clone(&responses), peer.ip(), Arc::clone(&close), response)
+            }
+        };
+        let counted = map_response::<_, ()>(count).layer(router.clone());
+        let service = TowerToHyperService::new(Extension(ConnectInfo(peer)).layer(counted));
         let connection = http1::Builder::new()
             .max_buf_size(HEADER_BYTES_MAX)
             .serve_connection(TokioIo::new(stream), service);
@@ -58,9 +72,11 @@ async fn accept(mut socket: TcpListener, router: Router, connections: &GracefulS
         let open = Arc::clone(&open);
         tokio::spawn(async move {
             tokio::select! {
-                _ = connection => drop(open.lock().end(place)),
+                _ = connection => {}
                 _ = evicted => {}
+                () = close.notified() => {}
             }
+            open.lock().end(place);
         });
     }
 }
@@ -79,6 +95,7 @@ mod tests {
         let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = socket.local_addr().unwrap();
         let router = Router::new().route("/", get(|| async { "here" }));
+        let router = router.route("/large", get(|| async { vec![0_u8; unsent::TOTAL_MAX_BYTES / 2] }));
         tokio::spawn(serve(socket, router, std::future::pending()));
         address
     }
@@ -107,6 +124,28 @@ mod tests {
         assert_eq!(send(&mut flood[0], b"").await, "");
         assert!(send(&mut flood[1], REQUEST).await.ends_with("here"));
         assert!(send(&mut probe, REQUEST).await.ends_with("here"));
+    }
+
+    #[tokio::test]
+    async fn a_large_response_evicts_the_oldest_unread_one_at_the_limit() {
+        let address = start().await;
+        let mut callers = Vec::new();
+        for _ in 0..3 {
+            let socket = TcpSocket::new_v4().unwrap();
+            // The kernel must not buffer the whole response.
+            socket.set_recv_buffer_size(256 << 10).unwrap();
+            let mut stream = socket.connect(address).await.unwrap();
+            stream.write_all(b"GET /large HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").await.unwrap();
+            stream.read_u8().await.unwrap();
+            callers.push(stream);
+        }
+        let mut is_complete = Vec::new();
+        for mut stream in callers {
+            let mut response = Vec::new();
+            let _ = stream.read_to_end(&mut response).await;
+            is_complete.push(response.len() > unsent::TOTAL_MAX_BYTES / 2);
+        }
+        assert_eq!(is_complete, [false, true, true]);
     }
 
     #[tokio::test]
