@@ -2,16 +2,21 @@
 //!
 //! Pages get the state only from here, after the checks that a client would have to pass.
 
+use std::future::poll_fn;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::{Arc, LazyLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use axum::body::{Body, HttpBody as _};
 use axum::extract::rejection::ExtensionRejection;
 use axum::extract::{ConnectInfo, FromRequestParts};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Uri};
 use parking_lot::RwLock;
 use serde::de::DeserializeOwned;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::timeout;
 use zke_consensus::{NotServing, Serving};
 use zke_front::identity::Identities;
 use zke_front::login::{Login, Scheme};
@@ -19,7 +24,13 @@ use zke_tree::State;
 use zke_wire::Id;
 
 use crate::problem::Problem;
-use crate::{Console, Mode, gate};
+use crate::{Console, Mode, gate, text};
+
+/// Maximum size of a form that is read without waiting. The limit on connections bounds the memory of such forms. It is
+/// enough for a login, which contains the address of the next page.
+pub const SMALL_FORM_BYTES: usize = 64 << 10;
+/// Time limit for receiving a form, including the wait for other large forms: enough for 6 MB at 1 Mbit/s.
+const FORM_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The identities with which nodes are read if `skipACL` is set. Sessions still need the real super user.
 static SKIP_ACL: LazyLock<[Id; 1]> = LazyLock::new(|| [Id::new("super", "")]);
@@ -35,6 +46,8 @@ pub struct RequestContext {
     pub token: Option<u128>,
     pub login: Option<Login>,
     identities: Arc<Identities>,
+    /// The permit for a large form. Clones share it, because their work continues if the browser disconnects.
+    _permit: Option<Arc<OwnedSemaphorePermit>>,
 }
 
 /// The state, and the identities with which it must be read.
@@ -59,13 +72,40 @@ impl FromRequestParts<Arc<Console>> for RequestContext {
         let (identities, login) = proved.unzip();
         let identities = Arc::new(identities.unwrap_or_else(|| Identities::of(peer.ip())));
         let (console, uri) = (Arc::clone(console), parts.uri.clone());
-        Ok(Self { console, peer, uri, cookie_name, token, login, identities })
+        Ok(Self { console, peer, uri, cookie_name, token, login, identities, _permit: None })
     }
 }
 
 impl RequestContext {
     pub fn query<T: DeserializeOwned>(&self) -> Result<T, Problem> {
         decode(self.uri.query().unwrap_or_default().as_bytes())
+    }
+
+    /// Receives a form of at most `max_bytes`. A large form first waits for a permit.
+    pub async fn read_form(&mut self, mut body: Body, max_bytes: usize) -> Result<Vec<u8>, Problem> {
+        let announced = body.size_hint().upper().unwrap_or(u64::MAX);
+        let read = async move {
+            if announced.min(max_bytes as u64) > SMALL_FORM_BYTES as u64 {
+                let permit = Arc::clone(&self.console.large_forms).acquire_owned().await;
+                self._permit = permit.ok().map(Arc::new);
+            }
+            // Copy each part at once: a list of very short parts would take many times the size of the form.
+            let mut form = Vec::new();
+            while let Some(frame) = poll_fn(|task| Pin::new(&mut body).poll_frame(task)).await {
+                let Ok(frame) = frame else {
+                    return Err(Problem::Invalid("The form is incomplete. Send it again.".to_owned()));
+                };
+                form.extend_from_slice(&frame.into_data().unwrap_or_default());
+                if form.len() > max_bytes {
+                    let limit = text::size(max_bytes);
+                    return Err(Problem::Invalid(format!(
+                        "The form is longer than {limit}. Send less text."
+                    )));
+                }
+            }
+            Ok(form)
+        };
+        timeout(FORM_TIMEOUT, read).await.unwrap_or(Err(Problem::Busy))
     }
 
     pub fn is_super(&self) -> bool {

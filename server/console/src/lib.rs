@@ -28,11 +28,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::DefaultBodyLimit;
 use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
 use axum::routing::any;
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use zke_admin::render_queue::RenderQueue;
 use zke_front::clients::Clients;
@@ -40,8 +40,8 @@ use zke_front::clients::Clients;
 use history::{History, Sample};
 use logins::Logins;
 
-/// Maximum size of a login form, which contains the address of the next page.
-const LOGIN_MAX_BYTES: usize = 64 << 10;
+/// The number of large forms that are processed at a time. Each takes some megabytes, and people rarely send one.
+const LARGE_FORMS_MAX: usize = 2;
 const OFF: &str = "The console is switched off. To use it, set zke.console=read in zoo.cfg, or server.console: Read in \
                    the ZkEnsemble.\n";
 
@@ -70,6 +70,7 @@ pub struct Console {
     logins: Mutex<Logins>,
     history: Mutex<History>,
     render_queue: RenderQueue,
+    large_forms: Arc<Semaphore>,
 }
 
 impl Console {
@@ -81,6 +82,7 @@ impl Console {
             logins: Mutex::default(),
             history: Mutex::default(),
             render_queue,
+            large_forms: Arc::new(Semaphore::new(LARGE_FORMS_MAX)),
         })
     }
 
@@ -89,13 +91,7 @@ impl Console {
         if self.settings.mode == Mode::Off {
             return Router::new().nest_service("/console", any((StatusCode::NOT_FOUND, OFF)));
         }
-        let form_bytes_max = match self.settings.mode {
-            // In a form, a line break takes six bytes. No other byte of data takes more.
-            Mode::Write => self.clients.options.max_message_len.saturating_mul(6).max(LOGIN_MAX_BYTES),
-            Mode::Read | Mode::Off => LOGIN_MAX_BYTES,
-        };
         pages::routes()
-            .route_layer(DefaultBodyLimit::max(form_bytes_max))
             .route_layer(from_fn_with_state(self.settings.address, gate::guard))
             .with_state(Arc::clone(self))
     }

@@ -8,14 +8,14 @@ mod subtree;
 
 use std::sync::Arc;
 
+use axum::body::Body;
 use axum::response::{IntoResponse, Redirect, Response};
-use bytes::Bytes;
 use maud::{Markup, html};
 use serde::Deserialize;
 use zke_wire::{CreateMode, ErrorCode, Request, path};
 
 use super::{Route, page};
-use crate::context::{RequestContext, decode};
+use crate::context::{RequestContext, SMALL_FORM_BYTES, decode};
 use crate::data::{self, Format};
 use crate::layout::respond;
 use crate::problem::Problem;
@@ -52,8 +52,9 @@ struct Fields {
 impl Change {
     pub fn route(self) -> Route {
         page(move |context| form::render(context, self, &self.current(context)?, None)).post(
-            move |context: RequestContext, body: Bytes| async move {
-                self.submit(&context, body).await.unwrap_or_else(|problem| respond(&context, Err(problem)))
+            move |mut context: RequestContext, body: Body| async move {
+                let response = self.submit(&mut context, body).await;
+                response.unwrap_or_else(|problem| respond(&context, Err(problem)))
             },
         )
     }
@@ -111,10 +112,15 @@ impl Change {
         Ok(fields)
     }
 
-    async fn submit(self, context: &RequestContext, body: Bytes) -> Result<Response, Problem> {
-        if !context.may_write() {
-            return Err(Problem::ReadOnly);
+    async fn submit(self, context: &mut RequestContext, body: Body) -> Result<Response, Problem> {
+        match context.writer() {
+            // During an election, the form is shown again, so that the user's input is not lost.
+            Ok(_) | Err(Problem::NotServing(_)) => {}
+            Err(problem) => return Err(problem),
         }
+        // In a form, a line break takes six bytes. No other byte of data takes more.
+        let max_bytes = context.console.clients.options.max_message_len.saturating_mul(6);
+        let body = context.read_form(body, max_bytes.max(SMALL_FORM_BYTES)).await?;
         let fields: Arc<Fields> = context.run_queued(move |_| decode(&body).map(Arc::new)).await?;
         match self.apply(context, Arc::clone(&fields)).await {
             Ok(next) => {

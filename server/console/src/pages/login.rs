@@ -2,16 +2,16 @@
 
 use std::time::Instant;
 
+use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
-use bytes::Bytes;
 use maud::html;
 use serde::Deserialize;
 use zke_front::auth_config::Switch;
 use zke_front::login::{Login, Scheme};
 use zke_front::secret::Secret;
 
-use crate::context::{RequestContext, decode};
+use crate::context::{RequestContext, SMALL_FORM_BYTES, decode};
 use crate::layout::{Page, respond};
 use crate::problem::Problem;
 
@@ -33,9 +33,10 @@ pub fn show(context: &RequestContext) -> Result<Page, Problem> {
     form(context, &context.query()?, None)
 }
 
-pub async fn log_in(context: RequestContext, body: Bytes) -> Response {
+pub async fn log_in(mut context: RequestContext, body: Body) -> Response {
+    let body = context.read_form(body, SMALL_FORM_BYTES).await;
     let response = context.run_queued(move |context| {
-        let fields: Fields = decode(&body)?;
+        let fields: Fields = decode(&body?)?;
         Ok(match check(context, &fields) {
             Ok(login) => begin(context, login, &fields.next),
             Err(problem) => respond(context, form(context, &fields, Some(&problem))),

@@ -1,5 +1,9 @@
 //! Tests of who may access the console, and which data it shows.
 
+use std::io::Read as _;
+use std::time::Duration;
+
+use socket2::Socket;
 use zke_client::raw::{create, get};
 use zke_kit::ports::free_ports;
 use zke_wire::ErrorCode;
@@ -93,6 +97,30 @@ fn the_console_enforces_the_required_scheme_and_a_password_change_ends_the_login
     kafka.get("/console/tree/acl?path=/a").is(200).has("sasl:kafka:r\n");
     scene.set_sasl_password("second");
     wait("the end of the login", || kafka.get("/console/tree").body.contains("Login needed"));
+}
+
+#[test]
+fn large_forms_are_read_only_after_the_login_and_two_at_a_time() {
+    let scene = Scene::start(1, "zke.console=write\nenforce.auth.enabled=true\nenforce.auth.schemes=sasl");
+    let (web, page) = (scene.web(0), "/console/tree/edit");
+    let expect = |mut socket: Socket, status: &[u8; 12]| {
+        let mut received = [0; 12];
+        socket.read_exact(&mut received).unwrap();
+        assert_eq!(&received, status);
+        socket
+    };
+    expect(web.announce(page), b"HTTP/1.1 403");
+    let kafka = web.logged_in("sasl", "kafka", "first");
+    let first = expect(kafka.announce(page), b"HTTP/1.1 100");
+    let _second = expect(kafka.announce(page), b"HTTP/1.1 100");
+    let mut third = kafka.announce(page);
+    kafka.post("/console/tree/create", "path=/&name=a&acl=auth::r").is(303);
+    let timeout = third.read_timeout().unwrap();
+    third.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
+    third.read_exact(&mut [0]).unwrap_err();
+    third.set_read_timeout(timeout).unwrap();
+    drop(first);
+    expect(third, b"HTTP/1.1 100");
 }
 
 #[test]

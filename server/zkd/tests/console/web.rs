@@ -45,16 +45,25 @@ impl Web {
         self.ask("POST", target, form)
     }
 
-    fn ask(&self, method: &str, target: &str, body: &str) -> Answer {
+    /// Begins to post a form of a megabyte. The server answers with status 100 when it starts to read the form.
+    pub fn announce(&self, target: &str) -> Socket {
+        self.send("POST", target, "Expect: 100-continue\r\nContent-Length: 1000000\r\n\r\n")
+    }
+
+    /// Sends a request. `rest` has the last headers and the body.
+    fn send(&self, method: &str, target: &str, rest: &str) -> Socket {
         let Web { port, source, host, headers } = self;
         let mut socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         socket.bind(&SocketAddr::from((*source, 0)).into()).unwrap();
         socket.connect(&SocketAddr::from((Ipv4Addr::LOCALHOST, *port)).into()).unwrap();
         socket.set_read_timeout(Some(SERVE_LIMIT)).unwrap();
         let head = format!("{method} {target} HTTP/1.1\r\nHost: {host}\r\n{headers}Connection: close");
+        socket.write_all(format!("{head}\r\n{rest}").as_bytes()).unwrap();
         socket
-            .write_all(format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).as_bytes())
-            .unwrap();
+    }
+
+    fn ask(&self, method: &str, target: &str, body: &str) -> Answer {
+        let mut socket = self.send(method, target, &format!("Content-Length: {}\r\n\r\n{body}", body.len()));
         let mut answer = String::new();
         socket.read_to_string(&mut answer).unwrap();
         let (head, body) = answer.split_once("\r\n\r\n").unwrap();
