@@ -20,8 +20,9 @@ use tokio::time::timeout;
 use zke_consensus::{NotServing, Serving};
 use zke_front::identity::Identities;
 use zke_front::login::{Login, Scheme};
-use zke_tree::State;
-use zke_wire::Id;
+use zke_front::reads::COPIED_NAMES_MAX_BYTES;
+use zke_tree::{Children, State};
+use zke_wire::{ErrorCode, Id};
 
 use crate::problem::Problem;
 use crate::{Console, Mode, gate, text};
@@ -55,6 +56,20 @@ pub struct RequestContext {
 pub struct Reader<'a> {
     pub state: &'a RwLock<State>,
     pub identities: &'a [Id],
+}
+
+impl Reader<'_> {
+    /// Returns the names of a node's children. As for a client, the error is `MarshallingError` if they are too long to
+    /// be copied under the lock.
+    pub fn children(self, path: &str) -> Result<Children, ErrorCode> {
+        let state = self.state.read();
+        if state.copied_names_bytes(path) > COPIED_NAMES_MAX_BYTES {
+            // A missing permission is reported first.
+            state.child_names(path, self.identities)?;
+            return Err(ErrorCode::MarshallingError);
+        }
+        Ok(state.children(path, self.identities)?.0)
+    }
 }
 
 impl FromRequestParts<Arc<Console>> for RequestContext {

@@ -127,6 +127,9 @@ fn refusal(code: ErrorCode) -> (&'static str, &'static str) {
         ErrorCode::InvalidAcl => {
             ("Invalid ACL", "It needs at least one entry. Check each scheme and id; auth needs a login.")
         }
+        ErrorCode::MarshallingError => {
+            ("Too long to show", "Clients cannot read this list either. Shorten it.")
+        }
         ErrorCode::QuotaExceeded => ("Quota exceeded", "Delete nodes, or raise the quota."),
         _ => ("Refused", "The ensemble answered with an error."),
     }

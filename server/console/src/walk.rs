@@ -6,7 +6,7 @@
 
 use std::vec;
 
-use zke_wire::Stat;
+use zke_wire::{ErrorCode, Stat};
 
 use crate::context::Reader;
 use crate::paging;
@@ -24,7 +24,7 @@ pub struct Walk<'a> {
     pending: Vec<(String, String)>,
     position: String,
     work_left: usize,
-    /// Whether a node was skipped because its path is too long.
+    /// Whether a node was skipped because its path, or the list of names that contains it, is too long.
     pub has_skipped: bool,
 }
 
@@ -68,9 +68,9 @@ impl<'a> Walk<'a> {
 
     /// Adds the children whose names come after `after`, and returns the work that this took.
     fn enter(&mut self, parent: &str, after: &str) -> usize {
-        let Ok((children, _)) = self.reader.state.read().children(parent, self.reader.identities) else {
-            return 0;
-        };
+        let children = self.reader.children(parent);
+        self.has_skipped |= matches!(children, Err(ErrorCode::MarshallingError));
+        let Ok(children) = children else { return 0 };
         let mut names = children.names();
         let bytes: usize = names.iter().map(|name| name.len()).sum();
         let work = (names.len() / NAMES_PER_UNIT).max(bytes / BYTES_PER_UNIT);

@@ -18,7 +18,7 @@ use crate::stats::{Amounts, Namespaces};
 const MULTI_READ_MAX_BYTES: usize = 16 << 20;
 /// Maximum length of the names in the answer to a getChildren, for a node with fewer than 10,000 children. Beyond it,
 /// the answer is MarshallingError. The names of wider nodes are not copied.
-const COPIED_NAMES_MAX_BYTES: usize = 16 << 20;
+pub const COPIED_NAMES_MAX_BYTES: usize = 16 << 20;
 /// The number of watches that are set in one step, which takes less than a millisecond. Writes may be applied between
 /// two steps. Nothing is missed, because each path is compared with the state at the moment when its watch is armed.
 const WATCHES_AT_A_TIME: usize = 500;

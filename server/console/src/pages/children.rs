@@ -13,7 +13,7 @@ use crate::text::{self, url};
 const FILTER_FROM: usize = 10;
 
 pub fn list(reader: Reader<'_>, parent: &str, filter: &str, page: usize) -> Result<Markup, Problem> {
-    let (children, _) = reader.state.read().children(parent, reader.identities)?;
+    let children = reader.children(parent)?;
     let mut names = children.names();
     if !filter.is_empty() {
         names.retain(|name| name.contains(filter));
@@ -25,7 +25,7 @@ pub fn list(reader: Reader<'_>, parent: &str, filter: &str, page: usize) -> Resu
 /// for a node that has children.
 pub fn siblings(reader: Reader<'_>, node: &str, stat: &Stat) -> Option<Markup> {
     let (parent, own) = (path::parent(node).filter(|_| stat.num_children == 0)?, path::name(node));
-    let (children, _) = reader.state.read().children(parent, reader.identities).ok()?;
+    let children = reader.children(parent).ok()?;
     let names = children.names();
     let page = names.iter().filter(|name| **name < own).count() / ROWS + 1;
     Some(card(reader, parent, &Paged::select(names, page, Ord::cmp), "", Some(own)))

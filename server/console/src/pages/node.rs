@@ -61,7 +61,9 @@ fn render(context: &RequestContext, reader: Reader<'_>, path: &str, query: &Quer
     drop(state);
     let list = match children::siblings(reader, path, &stat) {
         Some(siblings) => siblings,
-        None => children::list(reader, path, &query.filter, query.page)?,
+        None => children::list(reader, path, &query.filter, query.page).unwrap_or_else(
+            |problem| html! { section.card.children { h2 { "Children" } (problem.alert()) } },
+        ),
     };
     let body = html! {
         div.heading {

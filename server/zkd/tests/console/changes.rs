@@ -60,3 +60,18 @@ fn large_data_is_cut_and_searched_page_by_page() {
     client.call(delete("/22")).unwrap();
     web.get(&first.link("Continue the search").unwrap()).has(">2 results").has("The search is complete");
 }
+
+#[test]
+fn names_that_are_too_long_for_clients_are_not_listed() {
+    let scene = Scene::start(1, "zke.console=write");
+    let (web, mut client) = (scene.web(0), scene.client(0, "al:pass"));
+    client.call(create("/a", "own data", 0)).unwrap();
+    client.call(create("/a/short", "", 0)).unwrap();
+    for number in 0..17 {
+        client.call(create(&format!("/a/{number}{}", "x".repeat(1_000_000)), "", 0)).unwrap();
+    }
+    web.get("/console/tree?path=/a").is(200).has("own data").has("Too long to show").lacks("xxx");
+    web.get("/console/tree?path=/a/short").is(200).lacks("xxx");
+    web.get("/console/search?q=short").has("0 results").has("The search is complete");
+    web.get("/console/tree/delete?path=/a").is(400).has("a path is longer");
+}
