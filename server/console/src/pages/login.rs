@@ -8,7 +8,8 @@ use axum::response::{IntoResponse, Redirect, Response};
 use maud::html;
 use serde::Deserialize;
 use zke_front::auth_config::Switch;
-use zke_front::login::{Login, Scheme};
+use zke_front::login::{Login, LoginError, Scheme};
+use zke_front::refusal_log::Reason;
 use zke_front::secret::Secret;
 
 use crate::context::{RequestContext, SMALL_FORM_BYTES, decode};
@@ -61,14 +62,16 @@ fn check(context: &RequestContext, fields: &Fields) -> Result<Login, Problem> {
     }
     let login = Login { scheme, user: fields.user.clone(), password: Secret::new(&fields.password) };
     let clients = &context.console.clients;
-    let reason = match login.identities(context.peer.ip(), clients) {
+    let (reason, logged) = match login.identities(context.peer.ip(), clients) {
         Ok(identities) if context.admits(&identities) => return Ok(login),
-        Ok(_) => format!(
-            "the user is unknown, or must authenticate by {}",
-            clients.options.required_schemes.join(" or ")
-        ),
-        Err(error) => error.to_string(),
+        Ok(_) => {
+            let schemes = clients.options.required_schemes.join(" or ");
+            (format!("the user is unknown, or must authenticate by {schemes}"), Reason::Anonymous)
+        }
+        Err(LoginError::Auth(error)) => (error.to_string(), Reason::Credentials(error)),
+        Err(LoginError::Sasl(error)) => (error.to_string(), Reason::Sasl(error)),
     };
+    clients.refusal_log.log(Some(context.peer.ip()), &logged);
     clients.stats.auth_failures.add(1);
     Err(failed(&reason))
 }

@@ -92,6 +92,7 @@ fn the_console_enforces_the_required_scheme_and_a_password_change_ends_the_login
     expect_closed(&web, "Login needed");
     web.post("/console/login", "scheme=digest&user=super&password=secret").is(403);
     web.post("/console/login", "scheme=sasl&user=kafka&password=wrong").is(403).has("wrong password");
+    wait("the refusal in the log", || scene.servers[0].log().contains("unknown user or wrong password"));
     let kafka = web.logged_in("sasl", "kafka", "first");
     kafka.post("/console/tree/create", "path=/&name=a&acl=auth::r").is(303);
     kafka.get("/console/tree/acl?path=/a").is(200).has("sasl:kafka:r\n");
