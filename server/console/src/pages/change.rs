@@ -138,8 +138,8 @@ impl Change {
     async fn apply(self, context: &RequestContext, fields: Arc<Fields>) -> Result<String, Problem> {
         let (request, path) = context.run_queued(move |context| self.request(context, &fields)).await?;
         client::send(context, request).await?;
-        let user = context.login.as_ref().map(|login| login.user.as_str());
-        tracing::info!(change = self.names().0, path, user, "a node was changed in the console");
+        // The user is not logged: digest accepts any name, also a password in the wrong field.
+        tracing::info!(change = self.names().0, path, "a node was changed in the console");
         Ok(path::parent(&path).filter(|_| self == Self::Delete).unwrap_or(&path).to_owned())
     }
 

@@ -82,6 +82,10 @@ fn acls_decide_what_a_login_sees() {
     al.get("/console/sessions").is(403);
     web.logged_in("digest", "super", "secret").get("/console/sessions").has(">digest:al<");
     al.post("/console/logout", "").is(303);
+    let swapped = web.logged_in("digest", "my-password", "al");
+    swapped.post("/console/tree/create", "path=/&name=b&acl=world:anyone:r").is(303);
+    wait("the change in the log", || scene.servers[0].log().contains("changed in the console"));
+    assert!(!scene.servers[0].log().contains("my-password"));
     al.get("/console/tree?path=/a").is(403);
 }
 
