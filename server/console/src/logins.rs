@@ -2,13 +2,15 @@
 //!
 //! Logins contain credentials, not identities: a password changed on the server stops working at the next page.
 
+use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use subtle::ConstantTimeEq as _;
 use zke_front::login::Login;
 
-/// Maximum number of logins, far above normal use. One more login evicts the oldest.
+/// Maximum number of logins, far above normal use. One more login evicts the oldest of the account that has the most,
+/// so a flood evicts its own logins.
 const LOGINS_MAX: usize = 256;
 /// The lifetime of a login: one working day.
 const LIFETIME: Duration = Duration::from_secs(8 * 3_600);
@@ -21,6 +23,9 @@ struct Entry {
     token: u128,
     begun: Instant,
     login: Login,
+    /// The user, if the server has verified the password. Anybody can invent the other logins, so they count as one
+    /// account.
+    account: Option<String>,
 }
 
 impl Entry {
@@ -30,11 +35,14 @@ impl Entry {
 }
 
 impl Logins {
-    pub fn add(&mut self, token: u128, login: Login, now: Instant) {
-        if self.0.len() == LOGINS_MAX {
-            self.0.pop_front();
+    pub fn add(&mut self, token: u128, login: Login, account: Option<String>, now: Instant) {
+        let count = |of: &Entry| self.0.iter().filter(|entry| entry.account == of.account).count();
+        if self.0.len() == LOGINS_MAX
+            && let Some(oldest) = self.0.iter().min_by_key(|entry| Reverse(count(entry)))
+        {
+            self.remove(oldest.token);
         }
-        self.0.push_back(Entry { token, begun: now, login });
+        self.0.push_back(Entry { token, begun: now, login, account });
     }
 
     pub fn find(&mut self, token: u128, now: Instant) -> Option<Login> {
@@ -55,13 +63,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_login_expires_after_its_lifetime_and_the_oldest_is_evicted_at_the_limit() {
+    fn a_login_expires_after_its_lifetime_and_a_flood_evicts_its_own_oldest_login() {
         let (mut logins, now) = (Logins::default(), Instant::now());
         for token in 0..=LOGINS_MAX as u128 {
             let login = Login { scheme: Scheme::Digest, user: token.to_string(), password: Secret::new("") };
-            logins.add(token, login, now);
+            logins.add(token, login, (token == 0).then(|| "super".to_owned()), now);
         }
-        assert!(logins.find(0, now).is_none());
+        assert!(logins.find(0, now).is_some());
+        assert!(logins.find(1, now).is_none());
         assert_eq!(logins.find(7, now + LIFETIME / 2).unwrap().user, "7");
         assert!(logins.find(7, now + LIFETIME).is_none());
     }

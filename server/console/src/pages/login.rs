@@ -39,7 +39,7 @@ pub async fn log_in(mut context: RequestContext, body: Body) -> Response {
     let response = context.run_queued(move |context| {
         let fields: Fields = decode(&body?)?;
         Ok(match check(context, &fields) {
-            Ok(login) => begin(context, login, &fields.next),
+            Ok((login, account)) => begin(context, login, account, &fields.next),
             Err(problem) => respond(context, form(context, &fields, Some(&problem))),
         })
     });
@@ -52,7 +52,8 @@ pub async fn log_out(context: RequestContext) -> Response {
     ([("set-cookie", cookie)], Redirect::to("/console")).into_response()
 }
 
-fn check(context: &RequestContext, fields: &Fields) -> Result<Login, Problem> {
+/// Returns the login, and its user if the server knows the password.
+fn check(context: &RequestContext, fields: &Fields) -> Result<(Login, Option<String>), Problem> {
     let failed = |reason: &str| Problem::LoginFailed(reason.to_owned());
     context.expect_passwords()?;
     let scheme = Scheme::ALL.into_iter().find(|scheme| scheme.name() == fields.scheme);
@@ -63,7 +64,11 @@ fn check(context: &RequestContext, fields: &Fields) -> Result<Login, Problem> {
     let login = Login { scheme, user: fields.user.clone(), password: Secret::new(&fields.password) };
     let clients = &context.console.clients;
     let (reason, logged) = match login.identities(context.peer.ip(), clients) {
-        Ok(identities) if context.admits(&identities) => return Ok(login),
+        Ok(identities) if context.admits(&identities) => {
+            let is_verified =
+                identities.as_slice().iter().any(|id| id.scheme == "sasl" || id.scheme == "super");
+            return Ok((login, is_verified.then(|| fields.user.clone())));
+        }
         Ok(_) => {
             let schemes = clients.options.required_schemes.join(" or ");
             (format!("the user is unknown, or must authenticate by {schemes}"), Reason::Anonymous)
@@ -76,10 +81,10 @@ fn check(context: &RequestContext, fields: &Fields) -> Result<Login, Problem> {
     Err(failed(&reason))
 }
 
-fn begin(context: &RequestContext, login: Login, next: &str) -> Response {
+fn begin(context: &RequestContext, login: Login, account: Option<String>, next: &str) -> Response {
     end(context);
     let token: u128 = rand::random();
-    context.console.logins.lock().add(token, login, Instant::now());
+    context.console.logins.lock().add(token, login, account, Instant::now());
     let is_own = next.starts_with("/console") && next.bytes().all(|byte| byte.is_ascii_graphic());
     let cookie = format!("{}={token:032x}; {COOKIE_RULES}", context.cookie_name);
     ([("set-cookie", cookie)], Redirect::to(if is_own { next } else { "/console" })).into_response()
