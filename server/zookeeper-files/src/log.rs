@@ -84,8 +84,8 @@ fn framed(bytes: &[u8]) -> Option<(u64, &[u8])> {
     (end.first() == Some(&END_OF_RECORD)).then_some((u64::from_be_bytes(checksum), payload))
 }
 
-/// Whether the file ends inside the first record. A crash does not cause this: ZooKeeper fills a log with zeros in
-/// advance, so zeros follow a partly written record.
+/// Whether the file ends inside the first record. A full disk can cause this, but a crash cannot: ZooKeeper fills a
+/// log with zeros in advance, so zeros follow a partly written record.
 fn is_cut(bytes: &[u8]) -> bool {
     match bytes.split_first_chunk::<PREFIX_BYTES>() {
         Some(([.., a, b, c, d], rest)) => {

@@ -4,6 +4,7 @@ use std::io::BufReader;
 use std::path::Path;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use zke_wire::{Acl, Zxid};
 
 use super::missing::Loss;
@@ -77,45 +78,42 @@ impl Directory {
         Ok(Restored { tree, zxid, epoch, passed_over, loss, short_log })
     }
 
-    /// Applies the log. Returns the damage at which it stopped, if any.
+    /// Applies the logs. Returns the damage at which it stopped, if any.
     fn replay(
         &self,
         replay: &mut Replay,
         progress: &mut dyn FnMut(Progress<'_>),
     ) -> Result<Option<FileDamage>, DirectoryError> {
-        let damaged = |path: &Path, damage| Ok(Some(FileDamage { path: path.to_owned(), damage }));
         // Start with the last log that began before the snapshot.
         let first = self.logs.partition_point(|log| log.zxid <= replay.last).saturating_sub(1);
-        for file in &self.logs[first..] {
-            let mut log = match Log::open(read(&file.path, progress)?) {
-                Ok(Some(log)) => log,
-                Ok(None) => continue,
-                Err(damage) => return damaged(&file.path, damage),
-            };
-            loop {
-                match log.next() {
-                    Ok(None) => break,
-                    Ok(Some((_, transaction))) if transaction.zxid <= replay.begun => {
-                        replay.skipped = replay.skipped.max(transaction.zxid);
-                    }
-                    Ok(Some((_, transaction)))
-                        if replay.is_next(transaction.zxid)
-                            && !self.has_snapshot_between(replay.last, transaction.zxid) =>
-                    {
-                        replay.apply(&transaction);
-                    }
-                    Ok(Some((offset, transaction))) => {
-                        let (after, found) = (Zxid(replay.last), Zxid(transaction.zxid));
-                        let what = format!(
-                            "transaction {found} follows {after}: the transactions between them are missing"
-                        );
-                        return damaged(&file.path, Damage::at(offset, what));
-                    }
-                    Err(damage) => return damaged(&file.path, damage),
-                }
+        for (index, file) in self.logs.iter().enumerate().skip(first) {
+            let Err(damage) = self.replay_log(replay, read(&file.path, progress)?) else { continue };
+            // A log is named after its first transaction. If that is the next one, nothing is missing. The first
+            // transaction of a new epoch does not prove this.
+            if self.logs.get(index + 1).is_none_or(|next| next.zxid - 1 != replay.last) {
+                return Ok(Some(FileDamage { path: file.path.clone(), damage }));
             }
         }
         Ok(None)
+    }
+
+    /// Applies one log, up to its end or its first damage.
+    fn replay_log(&self, replay: &mut Replay, file: Bytes) -> Result<(), Damage> {
+        let Some(mut log) = Log::open(file)? else { return Ok(()) };
+        while let Some((offset, transaction)) = log.next()? {
+            let zxid = transaction.zxid;
+            if zxid <= replay.begun {
+                replay.skipped = replay.skipped.max(zxid);
+            } else if replay.is_next(zxid) && !self.has_snapshot_between(replay.last, zxid) {
+                replay.apply(&transaction);
+            } else {
+                let (after, found) = (Zxid(replay.last), Zxid(zxid));
+                let what =
+                    format!("transaction {found} follows {after}: the transactions between them are missing");
+                return Err(Damage::at(offset, what));
+            }
+        }
+        Ok(())
     }
 }
 

@@ -102,6 +102,21 @@ fn missing_transactions_are_noticed() {
 }
 
 #[test]
+fn a_cut_record_is_no_loss_if_the_next_log_continues_without_a_gap() {
+    let restored = |next: i64| {
+        let files = Files::new();
+        let cut = [&crate::log::header()[..], &record(1), &record(2), &record(3)[..30]].concat();
+        fs::write(files.path("log.1"), cut).unwrap();
+        files.log(next..next + 5);
+        files.restored()
+    };
+    assert_eq!(restored(3), (7, 7, None));
+    for next in [4, 1 << 32 | 1] {
+        assert_eq!(restored(next), (2, 2, Some("log.1".to_owned())), "{next:#x}");
+    }
+}
+
+#[test]
 fn an_omitted_log_or_snapshot_directory_is_detected() {
     let files = Files::new();
     assert_eq!(files.restored(), (0, 0, Some("snapshot.0".to_owned())), "the log is elsewhere");
