@@ -147,7 +147,9 @@ impl Directory {
         if let (Some(newest), true) = (self.snapshots.first(), self.logs.is_empty()) {
             return Err(DirectoryError::NoPosition { damage: without_log(newest) });
         }
-        let mut zxid = self.snapshots.first().map_or(0, |snapshot| snapshot.zxid);
+        // Even an empty log shows that the server had the transaction before the one in its name.
+        let before_log = self.logs.last().map_or(0, |log| log.zxid - 1);
+        let mut zxid = self.snapshots.first().map_or(0, |snapshot| snapshot.zxid).max(before_log);
         for file in self.logs.iter().rev() {
             let hidden = |damage| {
                 let damage = FileDamage { path: file.path.clone(), damage };

@@ -49,6 +49,13 @@ impl Directory {
             );
             return wrong(what);
         }
+        // The newest log is empty, but its name shows which transaction was next.
+        if last.zxid > replay.last && !replay.is_next(last.zxid) {
+            let (end, next) = (Zxid(replay.last), Zxid(last.zxid));
+            return wrong(format!(
+                "the transactions between {end} and {next} are missing: check that all logs were copied"
+            ));
+        }
         if replay.highest > replay.last {
             let (last, highest) = (Zxid(replay.last), Zxid(replay.highest));
             return wrong(format!("the log ends with {last}, but the snapshot has changes up to {highest}"));

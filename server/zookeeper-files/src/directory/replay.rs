@@ -141,7 +141,7 @@ impl Replay {
 
     /// Whether no transaction is missing before `zxid`. Transactions are numbered without gaps, from 1 in each epoch. A
     /// repeated transaction is harmless.
-    fn is_next(&self, zxid: i64) -> bool {
+    pub fn is_next(&self, zxid: i64) -> bool {
         zxid <= self.last + 1 || (epoch_of(zxid) > epoch_of(self.last) && zxid as u32 == 1)
     }
 

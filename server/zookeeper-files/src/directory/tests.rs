@@ -117,6 +117,17 @@ fn a_cut_record_is_no_loss_if_the_next_log_continues_without_a_gap() {
 }
 
 #[test]
+fn the_name_of_an_empty_log_shows_a_gap() {
+    let files = Files::new();
+    files.log(1..=10);
+    fs::write(files.path("log.b"), "").unwrap();
+    assert_eq!(files.restored(), (10, 10, None));
+    fs::write(files.path("log.15"), "").unwrap();
+    assert_eq!(files.restored(), (10, 10, Some("log.15".to_owned())));
+    assert_eq!(Directory::open(files.0.path(), None).unwrap().position().unwrap().zxid, 20);
+}
+
+#[test]
 fn an_omitted_log_or_snapshot_directory_is_detected() {
     let files = Files::new();
     assert_eq!(files.restored(), (0, 0, Some("snapshot.0".to_owned())), "the log is elsewhere");
