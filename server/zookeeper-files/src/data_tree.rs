@@ -97,8 +97,19 @@ impl DataTree {
 
     /// The digest that ZooKeeper 3.6 and later calculate for their tree. It does not include nodes below `/zookeeper`.
     pub fn digest(&self) -> i64 {
-        let nodes = self.nodes.iter().filter(|(path, _)| !path.starts_with("/zookeeper/"));
-        nodes.fold(0, |sum: i64, (path, node)| sum.wrapping_add(digest(path, node)))
+        self.digest_with(digest)
+    }
+
+    /// Whether ZooKeeper may have calculated this digest for the tree. It encodes paths in Java's default charset. Up to
+    /// Java 17, that is ASCII in the POSIX locale, with `?` for every other character.
+    pub(crate) fn has_digest(&self, value: i64) -> bool {
+        let in_ascii = |path: &str, node: &Node| digest(&path.replace(|c: char| !c.is_ascii(), "?"), node);
+        value == self.digest() || value == self.digest_with(in_ascii)
+    }
+
+    fn digest_with(&self, of_node: impl Fn(&str, &Node) -> i64) -> i64 {
+        let nodes = self.nodes().filter(|(path, _)| !path.starts_with("/zookeeper/"));
+        nodes.fold(0, |sum: i64, (path, node)| sum.wrapping_add(of_node(path, node)))
     }
 
     /// Whether a node has no access control list. This is possible before the log is replayed.
@@ -290,6 +301,19 @@ mod tests {
             replay(&mut tree, log());
             assert_eq!(tree, expected, "{had} of them before");
         }
+    }
+
+    #[test]
+    fn a_digest_from_the_posix_locale_is_accepted() {
+        let with = |path: &str| {
+            let mut tree = root();
+            replay(&mut tree, [create(path, 0, 1)]);
+            tree
+        };
+        let tree = with("/café");
+        assert!(tree.has_digest(tree.digest()));
+        assert!(tree.has_digest(with("/caf?").digest()));
+        assert!(!tree.has_digest(with("/cafe").digest()));
     }
 
     #[test]

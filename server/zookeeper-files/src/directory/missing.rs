@@ -72,7 +72,7 @@ impl Directory {
             );
         }
         match replay.digest {
-            Some(TreeDigest { zxid, value }) if zxid == replay.last && value != replay.tree.digest() => wrong(
+            Some(TreeDigest { zxid, value }) if zxid == replay.last && !replay.tree.has_digest(value) => wrong(
                 "the data at the end of the log does not match the digest that ZooKeeper wrote into the log"
                     .to_owned(),
             ),
