@@ -205,17 +205,28 @@ fn expect_all(restored: &Restored, on_loss: OnLoss) -> Outcome<()> {
     }
     let Some(loss) = &restored.loss else { return Ok(()) };
     let intact = Zxid(restored.zxid);
-    let later = match loss.known_zxid > restored.zxid {
-        true => format!("there were transactions up to at least {}", Zxid(loss.known_zxid)),
-        false => "an unknown number of later transactions may be missing".to_owned(),
+    let finding = if loss.is_only_digest {
+        format!(
+            "No gap was found up to zxid {intact}, and ZooKeeper sometimes writes a wrong digest, so the data may be \
+             complete"
+        )
+    } else if loss.known_zxid > restored.zxid {
+        let known = Zxid(loss.known_zxid);
+        format!(
+            "The newest intact state ends with zxid {intact}, but there were transactions up to at least {known}"
+        )
+    } else {
+        format!(
+            "The newest intact state ends with zxid {intact}, but an unknown number of later transactions may be missing"
+        )
     };
-    let what = format!("{}. The newest intact state ends with zxid {intact}, but {later}", loss.damage);
+    let what = format!("{}. {finding}", loss.damage);
     if matches!(on_loss, OnLoss::Accept) || on_loss == OnLoss::AcceptAfter(intact) {
-        eprintln!("{what}. The missing transactions are lost, as --accept-loss allows");
+        eprintln!("{what}. This state is used, as --accept-loss allows");
         return Ok(());
     }
     let advice = format!(
-        "If the ensemble had several servers, use a majority of them without this one. Otherwise, accept the loss \
+        "If the ensemble had several servers, use a majority of them without this one. Otherwise, accept this state \
          with zkd import --accept-loss={intact}, or with acceptLossAfter in the spec of a ZkEnsemble"
     );
     Err(Failure::new(Reason::Corrupt, format!("{what}. {advice}")))

@@ -14,7 +14,9 @@ use zke_client::raw::{self, Raw};
 use zke_kit::document;
 use zke_kit::server::Server;
 use zke_wire::{Acl, ConnectRequest, ErrorCode, Response, SessionId, Zxid};
-use zke_zookeeper_files::{DataTree, Directory, Node, Snapshot, Stat, session_password, write_directory};
+use zke_zookeeper_files::{
+    DataTree, Directory, Node, Snapshot, Stat, TreeDigest, session_password, write_directory,
+};
 
 use crate::managed::{Certificates, MEMBER, Operator, launch};
 use crate::members::Members;
@@ -140,6 +142,18 @@ fn import_reports_damage_and_offers_to_import_the_intact_data() {
     fs::create_dir(&nothing).unwrap();
     zkd(&["import", "--from", text(&nothing), "--data-dir", text(&data.with_extension("2"))])
         .failed("NotFound", "version-2");
+}
+
+#[test]
+fn a_wrong_digest_alone_is_not_reported_as_a_loss() {
+    let _turn = turn();
+    let temp = TempDir::new().unwrap();
+    let [old, wrong] = ["old", "wrong"].map(|name| temp.path().join(name));
+    zookeeper(&old);
+    let tree = Directory::open(&old, None).unwrap().restore(&mut |_| {}).unwrap().tree;
+    let digest = Some(TreeDigest { zxid: ZXID, value: 1 });
+    write_directory(&wrong, &Snapshot { tree, digest }, ZXID).unwrap();
+    zkd(&["verify", "--from", text(&wrong)]).failed("Corrupt", "the data may be complete");
 }
 
 #[test]

@@ -7,12 +7,15 @@ use super::{Directory, FileDamage, ZxidFile, epoch_of};
 use crate::damage::Damage;
 use crate::snapshot::TreeDigest;
 
-/// The reason why the state lacks changes that the server had.
+/// The reason why the state may lack changes that the server had.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Loss {
     pub damage: FileDamage,
     /// The highest zxid in any file or file name.
     pub known_zxid: i64,
+    /// Whether a wrong digest is the only sign of a loss. ZooKeeper itself writes one in some cases, for example for a
+    /// multi that changes the root and creates a child of it.
+    pub is_only_digest: bool,
 }
 
 impl Directory {
@@ -71,13 +74,17 @@ impl Directory {
                 "the log ends before the access control lists of all nodes in the snapshot".to_owned(),
             );
         }
-        match replay.digest {
-            Some(TreeDigest { zxid, value }) if zxid == replay.last && !replay.tree.has_digest(value) => wrong(
-                "the data at the end of the log does not match the digest that ZooKeeper wrote into the log"
-                    .to_owned(),
-            ),
-            _ => None,
-        }
+        None
+    }
+
+    /// Reports that the state does not match the digest of its last transaction.
+    pub(super) fn wrong_digest(&self, replay: &Replay) -> Option<FileDamage> {
+        let TreeDigest { zxid, value } = replay.digest?;
+        let path = self.logs.last()?.path.clone();
+        let what =
+            "the data at the end of the log does not match the digest that ZooKeeper wrote into the log";
+        let is_wrong = zxid == replay.last && !replay.tree.has_digest(value);
+        is_wrong.then(|| FileDamage { path, damage: Damage { offset: None, what: what.into() } })
     }
 
     /// Reports that the newest log ends before the snapshot.

@@ -66,10 +66,12 @@ impl Directory {
             return Err(DirectoryError::NoState { damage: damage.clone() });
         }
         let damage = damage.or_else(|| self.judge(&replay, &passed_over));
-        let loss = damage.map(|damage| {
+        let is_only_digest = damage.is_none();
+        let loss = damage.or_else(|| self.wrong_digest(&replay)).map(|damage| {
             // If the last log can be read, it shows how much is missing.
             let end = self.position().map_or(0, |position| position.zxid);
-            Loss { damage, known_zxid: self.known_zxid().max(replay.highest).max(replay.last).max(end) }
+            let known_zxid = self.known_zxid().max(replay.highest).max(replay.last).max(end);
+            Loss { damage, known_zxid, is_only_digest }
         });
         let short_log = self.short_log(&replay).filter(|_| loss.is_none());
         let Replay { mut tree, last: zxid, .. } = replay;
