@@ -130,7 +130,7 @@ pub const KEYS: &[(&str, Effect)] = &[
     ("intBufferStartingSizeBytes", NotNeeded(JAVA)),
     // Nodes and sessions.
     ("extendedTypesEnabled", Differs("TTL nodes are supported unless it is false")),
-    ("emulate353TTLNodes", NotNeeded("it only affects files of ZooKeeper 3.5.3")),
+    ("emulate353TTLNodes", NotNeeded("zkd import converts the TTL nodes of ZooKeeper 3.5.3")),
     ("znode.container.checkIntervalMs", Honoured),
     (
         "znode.container.maxPerMinute",

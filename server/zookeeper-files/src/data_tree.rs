@@ -11,7 +11,12 @@ use std::sync::Arc;
 use flate2::Crc;
 use zke_wire::{Acl, Id};
 
-use crate::transaction::{Change, Transaction};
+use crate::transaction::{Change, TTL, Transaction};
+
+/// The bit with which ZooKeeper 3.5.3 marks the owner of a TTL node (`EphemeralTypeEmulate353`).
+const OLD_TTL: i64 = i64::MIN;
+/// The longest TTL that later versions can store: about 34 years.
+const TTL_MS_MAX: i64 = (1 << 40) - 1;
 
 /// The fields that ZooKeeper stores for a node besides its data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -83,6 +88,33 @@ impl DataTree {
         }
         self.nodes.insert(path, node);
         Ok(())
+    }
+
+    /// Converts the TTL nodes of ZooKeeper 3.5.3 to the encoding of later versions, and returns their number. Sessions of
+    /// server 128 have ids in the same range, so the nodes of existing sessions are not changed.
+    pub fn convert_old_ttls(&mut self) -> usize {
+        let owners = self.by_owner.range((OLD_TTL + 1)..=(OLD_TTL + TTL_MS_MAX)).map(|(owner, _)| *owner);
+        let owners: Vec<i64> = owners.filter(|owner| !self.sessions.contains_key(owner)).collect();
+        let mut converted = 0;
+        for old in owners {
+            let new = TTL | (old & TTL_MS_MAX);
+            for path in self.by_owner.remove(&old).unwrap_or_default() {
+                if let Some(node) = self.nodes.get_mut(&path) {
+                    node.stat.ephemeral_owner = new;
+                }
+                self.by_owner.entry(new).or_default().insert(path);
+                converted += 1;
+            }
+        }
+        converted
+    }
+
+    /// Returns the path of an ephemeral node that has children. `may_be` says whether an owner can be a session.
+    pub fn ephemeral_parent(&self, may_be: impl Fn(i64) -> bool) -> Option<&str> {
+        let is_session = |owner: i64| may_be(owner) || self.sessions.contains_key(&owner);
+        let paths =
+            self.by_owner.iter().filter(|(owner, _)| is_session(**owner)).flat_map(|(_, paths)| paths);
+        paths.map(String::as_str).find(|path| self.below(path).next().is_some())
     }
 
     /// Deletes the ephemeral nodes of sessions that do not exist, as ZooKeeper does when it starts. Also ends the
@@ -191,11 +223,15 @@ impl DataTree {
         if let Some(parent) = self.nodes.get_mut(parent) {
             parent.stat.pzxid = parent.stat.pzxid.max(zxid);
         }
-        let below = format!("{path}/");
-        let from = (Bound::Included(below.as_str()), Bound::Unbounded);
-        let below = self.nodes.range::<str, _>(from).take_while(|(path, _)| path.starts_with(&below));
-        let gone: Vec<String> = below.map(|(path, _)| path.clone()).collect();
+        let gone: Vec<String> = self.below(path).cloned().collect();
         gone.iter().map(String::as_str).chain([path]).for_each(|path| self.forget(path));
+    }
+
+    /// The paths of all nodes below a node.
+    fn below(&self, path: &str) -> impl Iterator<Item = &String> {
+        let prefix = format!("{path}/");
+        let from = self.nodes.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
+        from.map(|(path, _)| path).take_while(move |path| path.starts_with(&prefix))
     }
 
     fn forget(&mut self, path: &str) {
@@ -314,6 +350,21 @@ mod tests {
         assert!(tree.has_digest(tree.digest()));
         assert!(tree.has_digest(with("/caf?").digest()));
         assert!(!tree.has_digest(with("/cafe").digest()));
+    }
+
+    #[test]
+    fn ttl_nodes_of_zookeeper_3_5_3_are_converted_and_ephemeral_parents_are_found() {
+        let may_be = |id: i64| id & TTL != TTL;
+        let mut tree = root();
+        let (old, session) = (OLD_TTL | 500, OLD_TTL | 600);
+        tree.add_session(session, 1_000);
+        replay(&mut tree, [create("/e", session, 1), create("/t", old, 2), create("/t/child", 0, 1)]);
+        assert_eq!(tree.ephemeral_parent(may_be), Some("/t"));
+        assert_eq!(tree.convert_old_ttls(), 1);
+        assert_eq!(tree.ephemeral_parent(may_be), None);
+        tree.end_sessions(9, may_be);
+        let owners: Vec<i64> = tree.nodes().map(|(_, node)| node.stat.ephemeral_owner).collect();
+        assert_eq!(owners, [0, session, TTL | 500, 0]);
     }
 
     #[test]

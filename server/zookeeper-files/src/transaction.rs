@@ -56,7 +56,8 @@ pub(crate) const DIGEST_VERSION: i32 = 2;
 const DIGEST_BYTES: usize = 12;
 /// The owner that marks a container.
 const CONTAINER: i64 = i64::MIN;
-const TTL: i64 = 0xff << 56;
+/// The bits that mark the owner of a TTL node.
+pub(crate) const TTL: i64 = 0xff << 56;
 
 /// The types of transactions. Some of them are not requests of clients.
 mod kind {

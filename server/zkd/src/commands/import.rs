@@ -182,13 +182,36 @@ fn read(directory: &Directory, on_loss: OnLoss) -> Outcome<(State, Summary)> {
     let restored = restored.map_err(|error| unreadable(&error))?;
     expect_all(&restored, on_loss)?;
     let Restored { mut tree, zxid, epoch, .. } = restored;
-    let ended = tree.end_sessions(zxid, |id| is_session_id(SessionId(id)));
+    let ended = settle_owners(&mut tree, zxid)?;
     let sessions = tree.sessions().len();
     let state = into_state(tree, zxid)?;
     // Count nodes as `srvr` does, so that users can compare.
     let position = Position { epoch, zxid };
     let summary = Summary { nodes: state.node_count(), sessions, ended, position };
     Ok((state, summary))
+}
+
+/// Converts or deletes the nodes whose owner is not valid in zkd. Returns the number of ended sessions.
+fn settle_owners(tree: &mut DataTree, zxid: i64) -> Outcome<usize> {
+    let may_be = |id: i64| is_session_id(SessionId(id));
+    let converted = tree.convert_old_ttls();
+    if converted > 0 {
+        eprintln!("converted {converted} TTL nodes of ZooKeeper 3.5.3");
+    }
+    if let Some(path) = tree.ephemeral_parent(may_be) {
+        let message = format!(
+            "cannot import {path:?}, because it is stored as an ephemeral node but has children: delete it in \
+             ZooKeeper first, or create it again as a persistent node"
+        );
+        return Err(Failure::new(Reason::InvalidRequest, message));
+    }
+    let before = tree.nodes().len();
+    let ended = tree.end_sessions(zxid, may_be);
+    let deleted = before - tree.nodes().len();
+    if deleted > 0 {
+        eprintln!("left out {deleted} ephemeral nodes, because their sessions have ended");
+    }
+    Ok(ended)
 }
 
 fn expect_all(restored: &Restored, on_loss: OnLoss) -> Outcome<()> {
