@@ -65,7 +65,8 @@ impl Export {
         // Count nodes as `srvr` does: the root counts twice.
         let (nodes, sessions) = (snapshot.tree.nodes().len() + 1, snapshot.tree.sessions().len());
         let message = format!(
-            "{nodes} nodes and {sessions} sessions up to zxid {zxid} are in {to}; start ZooKeeper with dataDir={to}"
+            "{nodes} nodes and {sessions} sessions up to zxid {zxid} are in {to}; start ZooKeeper with dataDir={to} \
+             and without dataLogDir"
         );
         Ok(Report::succeeded(message))
     }

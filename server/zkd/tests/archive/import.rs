@@ -92,7 +92,9 @@ fn zookeeper_sessions_survive_import_into_zkd_and_export_back() {
     zkd(&["export", "--data-dir", text(&data), "--to", text(&back)]).failed("InUse", "");
     server.kill().unwrap();
 
-    zkd(&["export", "--data-dir", text(&data), "--to", text(&back)]).succeeded_without_artifact();
+    let exported = zkd(&["export", "--data-dir", text(&data), "--to", text(&back)]);
+    exported.succeeded_without_artifact();
+    assert!(exported.message().ends_with("without dataLogDir"), "{}", exported.message());
     let restored = Directory::open(&back, None).unwrap().restore(&mut |_| {}).unwrap();
     assert_eq!(restored.loss, None);
     assert_eq!(restored.tree.sessions().collect::<Vec<_>>(), [(SESSION, 10_000)]);
