@@ -1,7 +1,8 @@
 //! Writes a data directory with which ZooKeeper 3.9 can start.
 
-use std::fs::{self, File};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use crate::log;
@@ -30,7 +31,9 @@ pub fn write_directory(data_dir: &Path, snapshot: &Snapshot, zxid: i64) -> io::R
 }
 
 fn write(path: &Path, put: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>) -> io::Result<()> {
-    let mut file = BufWriter::with_capacity(1 << 20, File::create_new(path)?);
+    // Only the owner may read: a snapshot has the data of all nodes, and the ids that give access to sessions.
+    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+    let mut file = BufWriter::with_capacity(1 << 20, file);
     put(&mut file)?;
     file.into_inner().map_err(io::IntoInnerError::into_error)?.sync_all()
 }

@@ -2,6 +2,7 @@
 //! itself.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
@@ -95,6 +96,9 @@ fn zookeeper_sessions_survive_import_into_zkd_and_export_back() {
     let exported = zkd(&["export", "--data-dir", text(&data), "--to", text(&back)]);
     exported.succeeded_without_artifact();
     assert!(exported.message().ends_with("without dataLogDir"), "{}", exported.message());
+    for file in fs::read_dir(back.join("version-2")).unwrap() {
+        assert_eq!(file.unwrap().metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    }
     let restored = Directory::open(&back, None).unwrap().restore(&mut |_| {}).unwrap();
     assert_eq!(restored.loss, None);
     assert_eq!(restored.tree.sessions().collect::<Vec<_>>(), [(SESSION, 10_000)]);
