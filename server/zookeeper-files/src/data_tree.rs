@@ -75,9 +75,10 @@ impl DataTree {
     /// Adds a node.
     ///
     /// # Errors
-    /// If the path is invalid, or its parent does not exist yet.
+    /// If the path is invalid or exists already, or its parent does not exist yet.
     pub fn add_node(&mut self, path: String, node: Node) -> Result<(), &'static str> {
         match path.rsplit_once('/') {
+            _ if self.nodes.contains_key(&path) => return Err("two nodes have the same path"),
             None if path.is_empty() => {}
             Some((parent, name)) if !name.is_empty() && self.nodes.contains_key(parent) => {}
             Some((_, "")) | None => return Err("the path of a node is malformed"),
@@ -365,6 +366,12 @@ mod tests {
         tree.end_sessions(9, may_be);
         let owners: Vec<i64> = tree.nodes().map(|(_, node)| node.stat.ephemeral_owner).collect();
         assert_eq!(owners, [0, session, TTL | 500, 0]);
+    }
+
+    #[test]
+    fn a_path_cannot_be_added_twice() {
+        let node = Node { data: None, acl: Some(acl()), stat: Stat::default() };
+        assert!(root().add_node(String::new(), node).is_err());
     }
 
     #[test]
