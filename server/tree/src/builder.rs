@@ -28,7 +28,7 @@ pub struct StateBuilder {
 /// Why a node cannot be part of a state.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidNode {
-    #[error("{path:?} is a duplicate, has an empty name, or precedes its parent")]
+    #[error("{path:?} is a duplicate, has an empty name or a NUL character, or precedes its parent")]
     Place { path: String },
     #[error(
         "the access control list of {path:?} names {scheme:?}, a scheme that zkd does not support: give the node \
@@ -69,7 +69,7 @@ impl StateBuilder {
             None => {
                 let (parent, name) =
                     stored.path.rsplit_once('/').ok_or_else(|| InvalidNode::Place { path: path() })?;
-                let parent = tree.find(parent).filter(|_| !name.is_empty());
+                let parent = tree.find(parent).filter(|_| !name.is_empty() && !name.contains('\0'));
                 let parent = parent.ok_or_else(|| InvalidNode::Place { path: path() })?;
                 let now = Now { wall_ms: stored.ctime_ms, age: None };
                 let zxid = stored.czxid;
@@ -190,7 +190,7 @@ mod tests {
             let acl = [Acl { perms: 1, id: zke_wire::Id::new(scheme, "anyone") }];
             StateBuilder::default().add_node(&node(path, owner, &acl)).expect_err(path)
         };
-        for path in ["a", "/a/b", "/", "/a/"] {
+        for path in ["a", "/a/b", "/", "/a/", "/a\0b"] {
             assert!(matches!(refusal(path, 0, "world"), InvalidNode::Place { .. }), "{path}");
         }
         assert!(matches!(refusal("/a", 0, "host"), InvalidNode::Scheme { .. }));
