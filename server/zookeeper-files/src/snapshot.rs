@@ -24,6 +24,9 @@ const END: &str = "/";
 const DIGEST_BYTES: usize = 8 + 4 + 8 + 8 + 5;
 /// An upper bound on the bytes that any version writes after the tree.
 const TAIL_BYTES_MAX: usize = 256;
+/// The limit for the entries of one access control list: twelve times as many as fit into a request of ZooKeeper's
+/// default size. Without it, a small compressed file could fill the memory with one list.
+const ACL_ENTRIES_MAX: i32 = 1 << 20;
 
 /// The content of a snapshot.
 #[derive(Debug, PartialEq, Eq)]
@@ -143,8 +146,12 @@ fn read_lists<R: BufRead>(from: &mut Stream<R>) -> Result<BTreeMap<i64, Arc<[Acl
     let mut lists = BTreeMap::from([(OPEN, Arc::from([Acl::open()]))]);
     for _ in 0..from.int()? {
         let number = from.long()?;
+        let (offset, entries) = (from.offset(), from.int()?);
+        if entries > ACL_ENTRIES_MAX {
+            return Err(Damage::at(offset, "an access control list has too many entries"));
+        }
         let mut list = Vec::new();
-        for _ in 0..from.int()? {
+        for _ in 0..entries {
             let perms = from.int()?;
             list.push(Acl { perms, id: Id { scheme: from.text()?, id: from.text()? } });
         }
@@ -272,6 +279,12 @@ mod tests {
         for cut in 0..file.len() {
             assert!(Snapshot::read(&file[..cut]).is_err(), "cut to {cut}");
         }
+    }
+
+    #[test]
+    fn a_huge_access_control_list_is_refused_before_it_is_read() {
+        let lists = [&1_i32.to_be_bytes()[..], &[0; 8], &i32::MAX.to_be_bytes()].concat();
+        assert_eq!(read_lists(&mut Stream::new(&lists[..])).unwrap_err().offset, Some(12));
     }
 
     proptest! {
