@@ -15,6 +15,9 @@ pub struct Damage {
 }
 
 impl Damage {
+    /// The result of a read that failed for lack of memory. The file may be intact.
+    pub(crate) const OUT_OF_MEMORY: Damage = Damage { offset: None, what: Cow::Borrowed("out of memory") };
+
     pub(crate) fn at(offset: u64, what: impl Into<Cow<'static, str>>) -> Damage {
         Damage { offset: Some(offset), what: what.into() }
     }

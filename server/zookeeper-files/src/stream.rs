@@ -99,6 +99,17 @@ impl<R: BufRead> Stream<R> {
 fn unreadable(offset: u64, error: &io::Error) -> Damage {
     match error.kind() {
         io::ErrorKind::UnexpectedEof => Damage::at(offset, "the file ends too early"),
+        io::ErrorKind::OutOfMemory => Damage::OUT_OF_MEMORY,
         _ => Damage::at(offset, format!("the bytes cannot be read ({error})")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lack_of_memory_differs_from_damage() {
+        assert_eq!(unreadable(7, &io::ErrorKind::OutOfMemory.into()), Damage::OUT_OF_MEMORY);
     }
 }

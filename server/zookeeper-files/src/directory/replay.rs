@@ -1,6 +1,6 @@
 //! Restores the state of a server: reads its newest intact snapshot, and replays the log after it.
 
-use std::io::BufReader;
+use std::io::{BufReader, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -169,7 +169,12 @@ fn read_snapshot(
 ) -> Result<Result<Snapshot, Damage>, DirectoryError> {
     let file = BufReader::with_capacity(1 << 20, ProgressReader::open(path, progress)?);
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    Ok(Snapshot::read(decompressed(name, file)))
+    match Snapshot::read(decompressed(name, file)) {
+        Err(damage) if damage == Damage::OUT_OF_MEMORY => {
+            Err(DirectoryError::Io { path: path.to_owned(), source: ErrorKind::OutOfMemory.into() })
+        }
+        snapshot => Ok(snapshot),
+    }
 }
 
 /// The state in which ZooKeeper 3.4 starts for the first time.
