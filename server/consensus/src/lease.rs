@@ -1,9 +1,9 @@
 //! The serving lease: for how long a member may serve its clients without hearing from the leader.
 //!
 //! It starts when the member *sent* the request that the leader answers, by the member's own clock. So the clocks of
-//! two machines are never compared. It lasts a third of the smallest session timeout. The leader adds the same length
-//! to every session's timeout before it expires the session. So no member still serves a client whose session the
-//! leader has already expired.
+//! two machines are never compared. It lasts a third of the smallest session timeout, but at least 200 ms. The leader
+//! adds the same length to every session's timeout before it expires the session. So no member still serves a client
+//! whose session the leader has already expired.
 //!
 //! This module is pure: the caller supplies the member's clock (CLOCK_BOOTTIME, which includes the time in which the
 //! machine was suspended).
@@ -19,7 +19,7 @@ const REQUESTS_WAITING_MAX: usize = 8;
 /// Returns the time between two requests for a lease, in milliseconds. Three of them may be lost before the lease ends.
 /// There are at least several per second, because they also report the sessions whose clients have sent something.
 pub fn renew_interval_ms(lease_ms: u64) -> u64 {
-    (lease_ms / 4).clamp(10, CHECK_INTERVAL_MS)
+    (lease_ms / 4).min(CHECK_INTERVAL_MS)
 }
 
 /// The requests of one member that the leader has not granted yet.

@@ -21,7 +21,7 @@ const REMOVED_LEADER_STAYS_MS: u64 = 150;
 /// The settings that a daemon may choose.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The smallest session timeout that this ensemble grants; the serving lease is a third of it.
+    /// The smallest session timeout that this ensemble grants. It determines the length of the serving lease.
     pub session_timeout_ms_min: u64,
     /// The time between two searches for containers and TTL nodes that have to be deleted, in milliseconds.
     pub container_check_interval_ms: u64,
@@ -75,9 +75,10 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Returns the length of the serving lease, in milliseconds.
+    /// Returns the length of the serving lease, in milliseconds. The leader may delay a grant until its next heartbeat,
+    /// so a lease that is shorter than its own could end before it is renewed.
     pub(crate) fn lease_ms(&self) -> u64 {
-        self.session_timeout_ms_min / 3
+        (self.session_timeout_ms_min / 3).max(LEADER_LEASE_MS)
     }
 
     #[allow(deprecated, reason = "send_snapshot_timeout still has to be given a value")]
@@ -123,5 +124,17 @@ impl Options {
         };
         // openraft sends no heartbeats by itself, so this interval may exceed the election timeout.
         config.validate().map(|config| Config { heartbeat_interval: HEARTBEAT_DEADLINE_MS, ..config })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tiny_session_timeout_leaves_time_to_renew_the_lease() {
+        let lease_ms =
+            |session_timeout_ms_min| Options { session_timeout_ms_min, ..Options::default() }.lease_ms();
+        assert_eq!([1, 30, 600, 6_000].map(lease_ms), [200, 200, 200, 2_000]);
     }
 }
