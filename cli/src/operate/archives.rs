@@ -143,9 +143,9 @@ impl Restore {
             }
             Err(_) => {
                 output::note(&format!(
-                    "warning: {source} is deleted, so the new ensemble has the default spec, without TLS and users"
+                    "warning: {source} is deleted, so the new ensemble has the default spec, without TLS, users and image.pullSecrets. If you need them, write the ZkEnsemble yourself, with spec.bootstrap.restore"
                 ));
-                json!({"replicas": 3})
+                default_spec(&backup)
             }
         };
         if let Some(fields) = spec.as_object_mut() {
@@ -159,5 +159,31 @@ impl Restore {
             spec["storage"]["size"] = size.as_str().into();
         }
         Ok(spec)
+    }
+}
+
+/// Returns the spec for the backup of a deleted ensemble. The nodes may be unable to pull the default image, so it names
+/// the repository that the backup used.
+fn default_spec(backup: &Value) -> Value {
+    let mut spec = json!({"replicas": 3});
+    let Some(image) = backup["status"]["image"].as_str() else { return spec };
+    spec["image"] = match image.split_once('@') {
+        Some((repository, digest)) => json!({"repository": repository, "digest": digest}),
+        // Without a digest, the operator always appends a tag.
+        None => json!({"repository": image.rsplit_once(':').map_or(image, |(repository, _)| repository)}),
+    };
+    spec
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deleted_ensemble_is_restored_from_the_repository_of_its_backup() {
+        let image = |used: Option<&str>| default_spec(&json!({"status": {"image": used}}))["image"].clone();
+        assert_eq!(image(Some("own:5000/zkd:0.1.0")), json!({"repository": "own:5000/zkd"}));
+        assert_eq!(image(Some("own/zkd@sha256:ab")), json!({"repository": "own/zkd", "digest": "sha256:ab"}));
+        assert_eq!(image(None), Value::Null);
     }
 }
