@@ -9,6 +9,7 @@ use zke_tree::MemberId;
 use super::Leadership;
 use crate::admin_error::{AdminError, failed, precondition};
 use crate::checks::CHECK_INTERVAL_MS;
+use crate::sync_tracker::SILENCE;
 
 /// The longest time for which proposals are held back before a hand-over, so that a voter can receive the leader's last
 /// entry.
@@ -39,7 +40,11 @@ impl<R: AsyncRuntime> Leadership<R> {
     async fn hand_over_to(&self, candidates: &[u64]) -> Result<(), AdminError> {
         let matching = R::timeout(MATCH_WAIT, async {
             loop {
-                let matched = self.core.matched();
+                // While nothing is written, a stopped voter has every entry. A running voter that has received the
+                // last entry has also answered in this term, so this adds no wait after an election.
+                let mut matched = self.core.matched();
+                let heard = self.core.heard_within(SILENCE);
+                matched.retain(|id, _| heard.contains(id));
                 let last = matched.get(&self.core.member.id().0).copied();
                 if let Some(ready) = candidates.iter().find(|id| matched.get(*id).copied() == last) {
                     return *ready;
@@ -113,7 +118,10 @@ impl<R: AsyncRuntime> Leadership<R> {
     fn successor(&self) -> Option<u64> {
         let me = self.core.member.id().0;
         let (matched, with_room) = (self.core.matched(), self.voters_with_room());
+        let heard = self.core.heard_within(SILENCE);
         let others = self.core.raft.voter_ids().filter(|id| *id != me);
-        others.max_by_key(|id| (with_room.contains(&MemberId(*id)), matched.get(id).copied()))
+        others.max_by_key(|id| {
+            (heard.contains(id), with_room.contains(&MemberId(*id)), matched.get(id).copied())
+        })
     }
 }

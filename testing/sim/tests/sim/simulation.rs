@@ -187,3 +187,24 @@ fn an_offline_member_learns_that_it_was_retired() {
         world.wait_retired(victim, Duration::from_secs(10)).await;
     });
 }
+
+/// While nothing is written, a follower that is cut off has every entry.
+#[test]
+fn an_idle_leader_does_not_hand_over_to_a_silent_follower() {
+    world::run(1, |world: World| async move {
+        world.start_members(3).await;
+        world.wait_all_serving(Duration::from_secs(10)).await;
+        let first = world.leader().expect("the members serve");
+        let (leader, silent, other) = (world.member(first), (first + 1) % 3, (first + 2) % 3);
+        let epoch = leader.take_control().await.expect("it leads");
+        world.sleep(Duration::from_secs(2)).await;
+        let (term, to) = (leader.status().term, world.member(silent).status().identity.member);
+        world.cut_off(silent);
+        world.sleep(Duration::from_secs(6)).await;
+
+        assert!(leader.transfer_leadership(epoch, term, Some(to)).await.is_err());
+        assert!(world.leader() == Some(first) && leader.status().term == term);
+        leader.hand_over().await.expect("the other follower answers");
+        assert!(world.holds_within(Duration::from_secs(1), || world.leader() == Some(other)).await);
+    });
+}
