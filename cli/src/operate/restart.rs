@@ -26,6 +26,10 @@ pub async fn run(target: &Target<'_>, wait: &Wait, format: Format) -> Result<()>
 
 async fn pods(managed: &Managed, wait: &Wait, format: Format) -> Result<()> {
     managed.expect_running()?;
+    if !wait.no_wait {
+        // Without the right to list pods, fail before the restart is requested.
+        managed.list::<Pod>().await?;
+    }
     managed.annotate(RESTARTED_AT_ANNOTATION, Some(&format!("{:.3}", Timestamp::now()))).await?;
     let bar = output::progress("restarting", Some(managed.status.members.len()));
     let poll = async || {
