@@ -2,6 +2,7 @@
 replicas: 1
 
 image:
+  # Without a tag or a digest.
   repository: ghcr.io/zkensemble/zke-operator
   # The chart's appVersion when empty.
   tag: ""

@@ -45,6 +45,7 @@ pub enum Command {
     /// Write the data of a znode, and create it if it is missing
     Set(write::Set),
     /// Delete a znode
+    #[command(alias = "delete")]
     Rm(write::Rm),
     /// Copy a znode, or a subtree with -r, with its ACLs and without ephemeral nodes
     #[command(alias = "copy")]

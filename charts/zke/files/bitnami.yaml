@@ -47,6 +47,8 @@ reasons:
   the chart zke-operator has alerts; put your own into extraDeploy: [metrics.prometheusRule]
   use ensemble.spec.networkPolicy, or put a policy that also admits clients and metrics into extraDeploy: [networkPolicy.extraIngress, networkPolicy.extraEgress]
   use ensemble.spec.auth.requireAuthentication: [allowAnonymousLogin]
+  use replicaCount: [replicas]
+  use persistence.size: [storage.size]
 
 # The keys of zoo.cfg that are taken from configuration, jvmFlags and extraEnvVars. Others fit into
 # ensemble.spec.server.extraConfig.

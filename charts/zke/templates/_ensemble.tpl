@@ -28,7 +28,7 @@ replicaCount is {{ $asked }}, but {{ $replicas }} members are created: an ensemb
   {{- $secrets = append $secrets (kindIs "map" . | ternary . (dict "name" .)) | uniq }}
 {{- end }}
 {{- if or (contains "zookeeper" (base (toString $image.repository))) (regexMatch "^(3[.]|latest$)" (toString $image.tag)) }}
-image is ignored, because it names ZooKeeper: set image.registry and image.repository to your copy of zkd, and remove image.tag.
+image is ignored, because it names ZooKeeper or the tag latest: set image.registry and image.repository to your copy of zkd, and remove image.tag.
   {{- $image = hasSuffix "zkd" (toString $image.repository) | ternary (pick $image "registry" "repository") dict }}
 {{- end }}
 {{- $repository := $image.repository | default "zkensemble/zkd" }}

@@ -98,7 +98,7 @@ async fn usual_destination(managed: &Managed) -> Result<Value> {
     }
     let last = managed.status.backup.as_ref();
     let last = last.ok_or_else(|| {
-        Exit::Usage.because("this is the first backup: name a PersistentVolumeClaim for it with --to")
+        Exit::Usage.because("no earlier backup is known: name a PersistentVolumeClaim with --to")
     })?;
     Ok(managed.cluster.get::<ZkBackup>(&last.last_backup).await?["spec"]["destination"].take())
 }

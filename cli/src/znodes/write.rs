@@ -36,6 +36,8 @@ pub struct Set {
     #[arg(long, value_name = "N")]
     if_version: Option<i32>,
     /// Also set the ACL, for example sasl:alice:cdrwa. Can be repeated [default for a new znode: world:anyone:cdrwa]
+    ///
+    /// For your own login, write auth::cdrwa. The scheme digest needs the hash, not the password.
     #[arg(long, value_name = "SCHEME:ID:RIGHTS", value_parser = parse_acl)]
     acl: Vec<Acl>,
 }

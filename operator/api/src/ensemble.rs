@@ -69,12 +69,12 @@ const VERSION_CAN_RUN: &str = "!has(self.spec.version) || !has(self.status) || !
 pub struct ZkEnsembleSpec {
     /// Number of members: 1, 3, 5 or 7.
     #[x_kube(validation = Rule::new("self in [1, 3, 5, 7]").message(
-        "replicas must be 1, 3, 5 or 7: an even ensemble survives no more failures than the odd one below it, so choose the odd one"
+        "replicas must be 1, 3, 5 or 7: an even ensemble survives no more failures than the odd one below it, so choose the odd one. To stop all members, set hibernate"
     ))]
     pub replicas: u32,
 
-    /// Version of the servers, for example 0.4.2. When absent, an existing ensemble keeps its version, and a new
-    /// ensemble gets the version of the operator.
+    /// Version of zkd, not of ZooKeeper, for example 0.4.2. When absent, an existing ensemble keeps its version, and a
+    /// new ensemble gets the version of the operator.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     #[x_kube(validation = Rule::new("self.matches('^[0-9]+[.][0-9]+[.][0-9]+([-.][0-9A-Za-z.-]+)?$')")
