@@ -11,7 +11,7 @@ pub mod sources;
 pub mod users_ca;
 
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret};
 use kube::api::Patch;
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;
@@ -32,6 +32,9 @@ use files::{Files, ServerCertificate};
 /// Annotation on a pod: the revision of the Secret that the member should read. The kubelet updates mounted Secrets
 /// when a pod changes, and otherwise only once a minute.
 const REVISION_ANNOTATION: &str = "zkensemble.dev/access-revision";
+/// Annotation on a claim: see [`Files::known_users`]. The Secret is deleted with the ZkEnsemble, but the names are needed
+/// as long as the ACLs in the data.
+const USERS_ANNOTATION: &str = "zkensemble.dev/known-users";
 
 /// Reads all sources, and updates the Secret. `None` if the ensemble has neither users nor TLS for clients, or is
 /// suspended.
@@ -56,7 +59,8 @@ pub async fn follow(
         outcomes.push(publish_ca(client, ensemble, &files).await);
     }
     outcomes.extend(reader.read_users(&ensemble.auth(), &mut files).await);
-    files.note_removed_users(&before.users);
+    let kept: Vec<_> = observation.claims.values().map(users_on).collect();
+    files.note_removed_users(&before.users, &kept);
     if files != before || files.users.revision.is_empty() {
         // The revision is random, because a digest in the status would let its readers guess passwords.
         files.users.revision = format!("{:016x}", rand::random::<u64>());
@@ -65,6 +69,7 @@ pub async fn follow(
     // An operator that has lost its Lease must not restore a revoked user.
     secret.metadata.resource_version = found.and_then(|found| found.resource_version());
     apply(client, ensemble, &secret).await?;
+    annotate_claims(client, ensemble, observation, &files.known_users()).await;
     let problems: Vec<_> = outcomes.into_iter().filter_map(Result::err).map(|error| error.chain()).collect();
     // Members that run without TLS continue without it until there is a certificate. Members that already serve TLS,
     // and new members, must not fall back to plain text.
@@ -191,6 +196,25 @@ async fn publish_ca(client: &Client, ensemble: &Ensemble, files: &Files) -> Resu
         ..ConfigMap::default()
     };
     apply(client, ensemble, &trust).await.map(drop)
+}
+
+fn users_on(claim: &PersistentVolumeClaim) -> &str {
+    claim.annotations().get(USERS_ANNOTATION).map_or("", String::as_str)
+}
+
+/// Writes the names of the users to the claims. A failure stops nothing, because the Secret still has the names.
+async fn annotate_claims(client: &Client, ensemble: &Ensemble, observation: &Observation, users: &str) {
+    let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &ensemble.names.namespace);
+    for claim in observation.claims.values() {
+        if !ensemble.has_marked(claim) || users_on(claim) == users {
+            continue;
+        }
+        let name = claim.name_any();
+        let patch = json!({"metadata": {"uid": claim.uid(), "annotations": {USERS_ANNOTATION: users}}});
+        if let Err(error) = api.patch_metadata(&name, &patch_params(), &Patch::Merge(patch)).await {
+            tracing::warn!(claim = name, %error, "cannot write the names of the users to a claim; retrying later");
+        }
+    }
 }
 
 async fn notify_kubelets(

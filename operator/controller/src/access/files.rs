@@ -14,6 +14,8 @@ const FOREIGN_CAS: &str = "foreign-cas.crt";
 /// The maximum number of recorded former users. A name has at most 253 bytes, so their names take at most a quarter of
 /// a Secret.
 const REMOVED_MAX: usize = 1_000;
+/// The maximum size of the names on a claim: half of what Kubernetes allows for all annotations of an object.
+const KNOWN_MAX_BYTES: usize = 128 << 10;
 
 /// The content of the members' Secret. The certificates are kept when TLS is disabled, because a member with the
 /// previous configuration may still restart.
@@ -58,14 +60,25 @@ impl Files {
         files.into_iter().filter_map(|(name, text)| Some((name.to_owned(), bytes(text?)))).collect()
     }
 
-    /// Records the removed users: those that existed in `before` or earlier, and no longer exist.
-    pub fn note_removed_users(&mut self, before: &UsersFile) {
-        let names = |file: &UsersFile| -> BTreeSet<String> {
-            let super_user = file.super_user.as_ref().map(|user| user.name().to_owned());
-            file.passwords().into_keys().chain(super_user).collect()
-        };
-        let (present, former) = (names(&self.users), names(before).into_iter().chain(before.removed.clone()));
-        self.users.removed = former.filter(|name| !present.contains(name)).take(REMOVED_MAX).collect();
+    /// Records the removed users: those that existed in `before` or earlier, and no longer exist. `kept` are earlier
+    /// results of [`Self::known_users`].
+    pub fn note_removed_users(&mut self, before: &UsersFile, kept: &[&str]) {
+        let kept = kept.iter().flat_map(|known| known.split_whitespace()).map(str::to_owned);
+        let former = names(before).into_iter().chain(before.removed.clone()).chain(kept);
+        let mut seen = names(&self.users);
+        self.users.removed = former.filter(|name| seen.insert(name.clone())).take(REMOVED_MAX).collect();
+    }
+
+    /// Returns the names of the present and the removed users, separated by spaces. The present users are included,
+    /// because they may be deleted while the ZkEnsemble does not exist.
+    pub fn known_users(&self) -> String {
+        let mut known: Vec<_> = names(&self.users).into_iter().chain(self.users.removed.clone()).collect();
+        let mut size = 0;
+        known.retain(|name| {
+            size += name.len() + 1;
+            size <= KNOWN_MAX_BYTES
+        });
+        known.join(" ")
     }
 
     pub fn server_ca(&self) -> Option<&str> {
@@ -77,6 +90,12 @@ impl ServerCertificate {
     pub fn read(data: &Data) -> Option<Self> {
         Some(Self { pair: pair(data, "tls")?, ca: text(data, "ca.crt").filter(|ca| !ca.is_empty()) })
     }
+}
+
+/// Returns the names of the users that have a password.
+fn names(file: &UsersFile) -> BTreeSet<String> {
+    let super_user = file.super_user.as_ref().map(|user| user.name().to_owned());
+    file.passwords().into_keys().chain(super_user).collect()
 }
 
 #[cfg(test)]
@@ -94,9 +113,26 @@ mod tests {
             ("{listed: {bob: d}}", "ann root"),
         ] {
             let mut files = Files { users: serde_saphyr::from_str(users).unwrap(), ..Files::default() };
-            files.note_removed_users(&before);
+            files.note_removed_users(&before, &[]);
             before = Files::read(&files.data()).users;
             assert_eq!(before.removed.join(" "), removed, "{users}");
         }
+    }
+
+    #[test]
+    fn removed_users_are_known_again_after_the_secret_was_deleted() {
+        let files = |users: &str| Files { users: serde_saphyr::from_str(users).unwrap(), ..Files::default() };
+        let kept = files("{requested: {ann: a, bob: b}, removed: [old]}").known_users();
+        // The user bob was deleted together with the ZkEnsemble.
+        let (mut again, mut before) = (files("{requested: {ann: a}}"), UsersFile::default());
+        for _ in 0..2 {
+            again.note_removed_users(&before, &[kept.as_str(), kept.as_str()]);
+            assert_eq!(again.users.removed, ["bob", "old"]);
+            assert_eq!(again.known_users(), kept);
+            before = again.users.clone();
+        }
+        again.users.removed = vec!["x".repeat(253); REMOVED_MAX];
+        let known = again.known_users();
+        assert!(known.starts_with("ann x") && known.len() <= KNOWN_MAX_BYTES);
     }
 }
