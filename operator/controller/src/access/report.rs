@@ -19,7 +19,7 @@ use crate::status::keep_unchanged;
 
 pub struct Report {
     pub status: AccessStatus,
-    /// One message for each source that cannot be used.
+    /// One message for each source that cannot be used, and for each field that is held back because of that.
     problems: Vec<String>,
 }
 
@@ -41,6 +41,16 @@ impl Report {
 
     pub fn has_certificate(&self) -> bool {
         self.status.server_not_after.is_some()
+    }
+
+    /// Whether all sources can be used.
+    pub fn is_complete(&self) -> bool {
+        self.problems.is_empty()
+    }
+
+    /// Notes that a field of `spec.auth` is held back. The note comes first, because a long message is cut.
+    pub fn note_held_back(&mut self, field: &str) {
+        self.problems.insert(0, format!("spec.auth.{field} is not in effect yet"));
     }
 
     /// Adds the report to the status. A new spec becomes Ready only after its users can connect. An ensemble that is

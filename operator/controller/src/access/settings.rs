@@ -4,6 +4,7 @@
 use zke_api::TlsMode;
 
 use crate::access::files::{CLIENT_CAS, USERS};
+use crate::build::zoo_cfg::ZooCfg;
 use crate::ensemble::Ensemble;
 use crate::names::SECURE_CLIENT_PORT;
 
@@ -29,4 +30,46 @@ pub fn settings(ensemble: &Ensemble) -> impl Iterator<Item = (&'static str, Stri
         (tls.is_some_and(|tls| tls.mode == TlsMode::Required), "zke.requireTls", "true".into()),
     ];
     settings.into_iter().filter_map(|(is_set, key, value)| is_set.then_some((key, value)))
+}
+
+/// Removes the requirements for clients that the `latched` configuration does not have yet, and returns their fields.
+/// While a source is unusable, they could lock all clients out. A requirement that is latched is never removed.
+pub fn hold_back(asked: &mut Ensemble, latched: &ZooCfg) -> Vec<&'static str> {
+    let has = |setting: &str| latched.text.lines().any(|line| line == setting);
+    let Some(auth) = &mut asked.spec.auth else { return Vec::new() };
+    let mut held = Vec::new();
+    if auth.require_authentication && !has("enforce.auth.enabled=true") {
+        auth.require_authentication = false;
+        held.push("requireAuthentication");
+    }
+    if auth.require_client_cert && has("ssl.clientAuth=want") {
+        auth.require_client_cert = false;
+        held.push("requireClientCert");
+    }
+    held
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::template::Template;
+
+    #[test]
+    fn only_new_requirements_for_clients_are_held_back() {
+        let ensemble = |auth: &str| {
+            let manifest = "{apiVersion: zkensemble.dev/v1alpha1, kind: ZkEnsemble, metadata: {name: shop, uid: u}, \
+                            spec: {replicas: 3, storage: {size: 5Gi}, tls: {client: {mode: Optional}}, auth: AUTH}}";
+            Ensemble::resolve(serde_saphyr::from_str(&manifest.replace("AUTH", auth)).unwrap())
+        };
+        let both = "{requireAuthentication: true, requireClientCert: true}";
+        for (before, held) in [
+            ("{}", "requireAuthentication requireClientCert"),
+            ("{requireAuthentication: true}", "requireClientCert"),
+            (both, ""),
+        ] {
+            let (latched, mut asked) = (Template::render(&ensemble(before)), ensemble(both));
+            assert_eq!(hold_back(&mut asked, &latched.zoo_cfg).join(" "), held);
+            assert_eq!(Template::render(&asked), latched, "no member restarts");
+        }
+    }
 }

@@ -79,8 +79,8 @@ impl Run<'_> {
         let keys = secrets::ensure(client, ensemble, now).await?;
         let (mut observation, just_silent) = self.observe(&keys).await?;
         let revisions = Revisions::list(client, ensemble, observation.stateful_set.as_ref()).await?;
-        let access = access::follow(client, ensemble, &observation, now).await;
-        let access_report = access.as_ref().ok().and_then(Option::as_ref);
+        let mut access = access::follow(client, ensemble, &observation, now).await;
+        let access_report = access.as_mut().ok().and_then(Option::as_mut);
         let (template, accepted) = self.choose_template(&observation, &revisions, access_report)?;
         observation.resizes = resize::examine(client, ensemble, &observation, &template).await;
         let guarded = match self.guard_ports(&template, &mut observation).await {
@@ -215,11 +215,20 @@ impl Run<'_> {
         &self,
         observation: &Observation,
         revisions: &Revisions,
-        access: Option<&access::Report>,
+        access: Option<&mut access::Report>,
     ) -> Result<(WantedTemplate, Result<(), Error>), Error> {
         let mut asked = effective_ensemble(&self.ensemble, observation, revisions);
-        asked.spec.tls.client.take_if(|_| access.is_some_and(|report| !report.has_certificate()));
-        let (rendered, accepted) = match (Template::try_render(&asked), revisions.latched(&self.ensemble)) {
+        let latched = revisions.latched(&self.ensemble);
+        asked.spec.tls.client.take_if(|_| access.as_ref().is_some_and(|report| !report.has_certificate()));
+        if let Some(latched) = &latched
+            && !access.as_ref().is_some_and(|report| report.is_complete())
+        {
+            let held = access::settings::hold_back(&mut asked, &latched.zoo_cfg);
+            if let Some(report) = access {
+                held.into_iter().for_each(|field| report.note_held_back(field));
+            }
+        }
+        let (rendered, accepted) = match (Template::try_render(&asked), latched) {
             (Err(refusal), Some(latched)) => (latched, Err(refusal)),
             (rendered, _) => (rendered?, Ok(())),
         };
