@@ -226,6 +226,10 @@ pub async fn apply_checked<K: Object>(
         return Ok(found);
     }
     let mut live = std::mem::take(found.meta_mut());
+    // If the caller requires the version that was read, the version after our own patch below replaces it.
+    if wanted.meta().resource_version == live.resource_version {
+        wanted.meta_mut().resource_version = None;
+    }
     if let Some(fields) = as_applied(live.managed_fields.as_deref().unwrap_or_default()) {
         let patch = json!({"metadata": {
             "uid": live.uid,

@@ -60,9 +60,12 @@ impl Report {
             status.access = None;
             condition::clear(&mut status.conditions, condition::ACCESS_READY);
         }
-        let Some(report) = report else { return };
-        status.access = Some(report.status.clone());
-        let (is_ready, reason, message) = report.verdict();
+        let (is_ready, reason, message) = match report {
+            Some(report) => report.verdict(),
+            None if !ensemble.has_access() || ensemble.spec.suspend => return,
+            // The Secret could not be updated. That failure is reported separately if it lasts.
+            None => (false, "AccessPending", "waiting until the members' Secret is updated".to_owned()),
+        };
         let becomes_ready = !ensemble.is_ready()
             && !ensemble.spec.hibernate
             && condition::is_true(&status.conditions, condition::READY);
@@ -70,7 +73,10 @@ impl Report {
             let said = condition(type_, holds, reason, &message, Some(ensemble.generation), Time(now));
             condition::set(&mut status.conditions, said);
         };
-        set(condition::ACCESS_READY, is_ready);
+        if let Some(report) = report {
+            status.access = Some(report.status.clone());
+            set(condition::ACCESS_READY, is_ready);
+        }
         if becomes_ready && !is_ready {
             set(condition::READY, false);
             set(condition::RECONCILING, true);
@@ -103,4 +109,33 @@ pub fn serves_tls(pod: &Pod) -> bool {
     let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
     let mut ports = containers.flat_map(|container| container.ports.iter().flatten());
     ports.any(|port| port.name.as_deref() == Some(SECURE_CLIENT_PORT.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_ensemble_does_not_become_ready_while_its_secret_cannot_be_updated() {
+        let manifest = "{apiVersion: zkensemble.dev/v1alpha1, kind: ZkEnsemble, metadata: {name: shop, uid: u}, \
+                        spec: {replicas: 3, storage: {size: 5Gi}, auth: {}}}";
+        let mut ensemble = Ensemble::resolve(serde_saphyr::from_str(manifest).unwrap());
+        let now = Timestamp::now();
+        let ready = ZkEnsembleStatus {
+            observed_generation: Some(ensemble.generation),
+            conditions: vec![condition(condition::READY, true, "AsSpecified", "", None, Time(now))],
+            ..ZkEnsembleStatus::default()
+        };
+        let is_ready = |ensemble: &Ensemble| {
+            let mut next = ready.clone();
+            Report::write(None, &mut next, ensemble, now);
+            condition::is_true(&next.conditions, condition::READY)
+        };
+        assert!(!is_ready(&ensemble));
+        ensemble.spec.suspend = true;
+        assert!(is_ready(&ensemble), "the sources are not read while the ensemble is suspended");
+        ensemble.spec.suspend = false;
+        ensemble.status = ready.clone();
+        assert!(is_ready(&ensemble), "an ensemble that is Ready stays Ready");
+    }
 }
