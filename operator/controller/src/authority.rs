@@ -192,5 +192,6 @@ mod tests {
         assert_eq!(read("", &own.key).unwrap_err(), "tls.crt");
         let error = NoCa { secret: "theirs".to_owned(), key: "tls.key", is_ours: false }.error();
         assert_eq!(error.reason(), "CASecretUnusable");
+        assert!(error.to_string().contains("ECDSA P-384"), "the accepted types of keys are named");
     }
 }

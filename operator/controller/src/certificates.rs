@@ -55,7 +55,10 @@ impl Pair {
 
     /// Signs a certificate with this CA.
     pub fn sign(&self, params: &CertificateParams, key: &KeyPair) -> Result<Pair, rcgen::Error> {
-        let issuer = Issuer::from_ca_cert_pem(&self.certificate, KeyPair::from_pem(&self.key)?)?;
+        // `KeyPair::from_pem` reads only the first block, and `openssl ecparam -genkey` writes parameters there.
+        let own = PrivateKeyDer::from_pem_slice(self.key.as_bytes())
+            .map_err(|_| rcgen::Error::CouldNotParseKeyPair)?;
+        let issuer = Issuer::from_ca_cert_pem(&self.certificate, KeyPair::try_from(own.secret_der())?)?;
         Ok(Pair { certificate: params.signed_by(key, &issuer)?.pem(), key: key.serialize_pem() })
     }
 
@@ -266,7 +269,7 @@ mod tests {
         assert!(!pair(&ca).is_usable_ca(&names(), now));
     }
 
-    /// The CA of a cert-manager Certificate in its default form, and a CA with a key in SEC 1 format.
+    /// The CA of a cert-manager Certificate in its default form, and a CA with a key of `openssl ecparam -genkey`.
     #[test]
     fn cas_of_other_programs_are_usable() {
         for pem in [include_str!("testdata/rsa-ca.pem"), include_str!("testdata/ec-ca.pem")] {

@@ -32,7 +32,7 @@ pub enum Error {
     #[error("Secret {secret} has no usable {key}: delete the Secret, and the operator creates a new one")]
     Secret { secret: String, key: &'static str },
     #[error(
-        "Secret {secret}, which spec.tls.internal.caSecretRef names, is missing or has no usable {key}: it needs a CA in tls.crt and its key in tls.key. Members keep the certificates that they have"
+        "Secret {secret}, which spec.tls.internal.caSecretRef names, is missing or has no usable {key}: it needs a CA in tls.crt and its key in tls.key, of the type RSA, ECDSA P-256, ECDSA P-384 or Ed25519. Members keep the certificates that they have"
     )]
     CaSecret { secret: String, key: &'static str },
     #[error("cannot use Secret {secret} of spec.{field}: {problem}")]
