@@ -128,6 +128,10 @@ fn pods_whose_stateful_set_was_deleted_get_another_one_and_are_not_restarted() -
     let scenario = Scenario::open("orphaned-pods")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
     let before = uids(&ensemble.pods()?);
+    // No StatefulSet is created until this port is restored, and an apply alone would add a second port with its name.
+    let edit = json!([{"op": "replace", "path": "/spec/ports/0/port", "value": 12181}]);
+    scenario.run(&format!("patch service zk-headless --type=json --patch={edit}"))?;
+    scenario.run("wait service/zk-headless --for=jsonpath={.spec.ports[0].port}=2181")?;
     scenario.run("delete statefulset zk --cascade=orphan")?;
     wait_for("a StatefulSet that owns the pods", READY_LIMIT, || {
         let set = scenario.json("get statefulset zk")?;

@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use zke_api::{ENSEMBLE_ID_ANNOTATION, RetentionPolicy};
 
-use crate::apply::in_place::{is_in_place, with_digest};
+use crate::apply::in_place::{is_in_place, with_digest, without_digest};
 use crate::build::{config_map, controller_revision, discovery, service_account, services};
 use crate::ensemble::Ensemble;
 use crate::error::Error;
@@ -242,8 +242,23 @@ pub async fn apply_checked<K: Object>(
     let metadata = wanted.meta_mut();
     metadata.uid = metadata.uid.take().or(live.uid);
     metadata.resource_version = metadata.resource_version.take().or(live.resource_version);
+    force_apply(&api, &name, wanted).await.map_err(failed())
+}
+
+/// Applies the object, also if a change by another client makes the merged object invalid.
+///
+/// An apply keeps the list entries and fields of other clients. After a user has changed the number of a port, it adds
+/// a second port with the same name. A merge patch replaces our lists as a whole, and is refused too if our own object
+/// is invalid. It cannot remove the fields that we no longer set, so the apply is repeated after it.
+async fn force_apply<K: Object>(api: &Api<K>, name: &str, mut wanted: K) -> kube::Result<K> {
     let params = PatchParams::apply(FIELD_MANAGER).force();
-    api.patch(&name, &params, &Patch::Apply(&wanted)).await.map_err(failed())
+    match api.patch(name, &params, &Patch::Apply(&wanted)).await {
+        Err(kube::Error::Api(status)) if status.code == 422 => {}
+        applied => return applied,
+    }
+    let patched = api.patch(name, &patch_params(), &Patch::Merge(without_digest(&wanted))).await?;
+    wanted.meta_mut().resource_version = patched.resource_version();
+    api.patch(name, &params, &Patch::Apply(&wanted)).await
 }
 
 /// Returns the managed fields, with all fields that we set at creation marked as applied. `None` if they already are.

@@ -25,6 +25,13 @@ pub fn with_digest<K: Resource + Serialize + Clone>(object: &K) -> K {
     object
 }
 
+/// Returns a merge patch that writes the object and removes its digest, so that an apply is still due after it.
+pub fn without_digest<K: Serialize>(object: &K) -> Value {
+    let mut patch = json!(object);
+    patch["metadata"]["annotations"][APPLIED_ANNOTATION] = Value::Null;
+    patch
+}
+
 /// Whether the cluster's object contains everything in `wanted`. Kubernetes and webhooks may have added more.
 pub fn is_in_place<K: Serialize>(wanted: &K, live: &K) -> bool {
     let (mut wanted, live) = (json!(wanted), json!(live));
