@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::{Pod, PodSpec, PodTemplateSpec, ResourceRequirements};
 use kube::api::{Patch, PatchParams};
+use kube::core::Status;
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
 use zke_api::Quantity;
@@ -48,16 +49,23 @@ pub async fn examine(
             Ok(resized) if has_begun(pod) && amounts_of(&resized.spec) == amounts_of(&pod.spec) => {
                 progress(pod)
             }
-            // Possible causes of this refusal: pods/resize is unavailable, the QoS class would change, or a quota or a
-            // LimitRange forbids the resize.
-            Err(kube::Error::Api(status)) if [400, 403, 404, 405, 422].contains(&status.code) => {
-                Resize::Impossible
-            }
+            Err(kube::Error::Api(status)) if needs_restart(&status) => Resize::Impossible,
+            // If the resize itself fails too, it is reported and retried.
             _ => Resize::Possible,
         };
         Some((*ordinal, resize))
     });
     join_all(pods).await.into_iter().flatten().collect()
+}
+
+/// Whether only a new pod can get the refused resources: pods/resize is unavailable or forbidden, the QoS class would
+/// change, or the node is too small. A quota or a LimitRange would refuse the new pod too.
+fn needs_restart(refusal: &Status) -> bool {
+    // Only the messages of the admission plugins ResourceQuota and LimitRanger distinguish them from other refusals.
+    let is_limited = [" quota: ", " per Container is ", " per Pod is "]
+        .iter()
+        .any(|words| refusal.message.contains(*words));
+    [400, 403, 404, 405, 422].contains(&refusal.code) && !is_limited
 }
 
 pub fn has_begun(pod: &Pod) -> bool {
@@ -168,6 +176,22 @@ mod tests {
                 expected,
                 "{resources}"
             );
+        }
+    }
+
+    #[test]
+    fn a_pod_is_not_restarted_for_resources_that_a_quota_or_a_limit_range_refuses() {
+        for (code, cause, expected) in [
+            (403, "exceeded quota: q, requested: requests.memory=384Mi", false),
+            (403, "failed quota: q: must specify limits.memory for: zkd", false),
+            (403, "maximum memory usage per Container is 1Gi, but limit is 2Gi", false),
+            (403, "minimum cpu usage per Pod is 100m, but request is 50m", false),
+            (500, "failed calling webhook", false),
+            (403, r#"User "operator" cannot patch resource "pods/resize" in the namespace "quota""#, true),
+            (403, "node didn't have enough allocatable resources: memory", true),
+            (422, "Pod QOS Class may not change as a result of resizing", true),
+        ] {
+            assert_eq!(needs_restart(&Status::failure(cause, "").with_code(code)), expected, "{cause}");
         }
     }
 
