@@ -18,7 +18,7 @@ use serde_json::json;
 use zke_admin::users::{Tokens, UserCertificates};
 use zke_api::{Auth, ClientTls, SecretRef, ServiceAccounts};
 
-pub use report::Report;
+pub use report::{Report, serves_tls};
 
 use crate::apply::{apply, patch_params};
 use crate::certificates::Pair;

@@ -39,7 +39,7 @@ pub async fn apply_passive(
     delete_unused_templates(client, ensemble, template, revisions, observation).await?;
     let live = crate::live::publish(client, ensemble, observation).await;
     let account = service_account::service_account(ensemble);
-    let headless = services::headless(ensemble);
+    let headless = services::headless(ensemble, observation);
     // The calls run together, so that a refusal of one object does not stop the others.
     let (account, templates, headless) = tokio::join!(
         apply(client, ensemble, &account),
@@ -50,11 +50,16 @@ pub async fn apply_passive(
 }
 
 /// Applies the objects that only clients need, unless the ensemble is suspended.
-pub async fn apply_for_clients(client: &Client, ensemble: &Ensemble) -> Result<(), Error> {
+pub async fn apply_for_clients(
+    client: &Client,
+    ensemble: &Ensemble,
+    observation: &Observation,
+) -> Result<(), Error> {
     if ensemble.spec.suspend {
         return Ok(());
     }
-    let (service, discovery) = (services::client(ensemble), discovery::discovery(ensemble));
+    let (service, discovery) =
+        (services::client(ensemble, observation), discovery::discovery(ensemble, observation));
     let (service, discovery) =
         tokio::join!(apply(client, ensemble, &service), apply(client, ensemble, &discovery));
     service.and(discovery).map(drop)

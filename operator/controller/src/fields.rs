@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::build::network_policy::{OperatorPods, network_policy};
 use crate::build::{pod_monitor, services, stateful_set, zoo_cfg};
 use crate::ensemble::Ensemble;
+use crate::observe::Observation;
 use crate::template::WantedTemplate;
 
 const TABLE: &str = include_str!("fields/table.txt");
@@ -38,7 +39,7 @@ fn made_of(ensemble: &Value) -> Value {
     json!({
         "zoo.cfg": settings,
         "live": crate::live::config_map(&ensemble).data,
-        "Service": services::client(&ensemble),
+        "Service": services::client(&ensemble, &Observation::default()),
         "claim": set["spec"]["volumeClaimTemplates"][0],
         "pod": set["spec"]["template"]["spec"],
         "container": set["spec"]["template"]["spec"]["containers"][0],

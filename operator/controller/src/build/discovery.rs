@@ -4,17 +4,19 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::ConfigMap;
 
+use crate::build::services::secure_port;
 use crate::ensemble::Ensemble;
-use crate::names::{CLIENT_PORT, SECURE_CLIENT_PORT};
+use crate::names::CLIENT_PORT;
+use crate::observe::Observation;
 
-pub fn discovery(ensemble: &Ensemble) -> ConfigMap {
+pub fn discovery(ensemble: &Ensemble, observation: &Observation) -> ConfigMap {
     let mut data = BTreeMap::from([
         ("ZOOKEEPER".to_owned(), hosts(ensemble, CLIENT_PORT.1)),
         ("ZOOKEEPER_HOSTS".to_owned(), hosts(ensemble, CLIENT_PORT.1)),
         ("ZOOKEEPER_CLIENT_PORT".to_owned(), CLIENT_PORT.1.to_string()),
     ]);
-    if ensemble.client_tls().is_some() {
-        data.insert("ZOOKEEPER_TLS_HOSTS".to_owned(), hosts(ensemble, SECURE_CLIENT_PORT.1));
+    if let Some((_, port)) = secure_port(ensemble, observation) {
+        data.insert("ZOOKEEPER_TLS_HOSTS".to_owned(), hosts(ensemble, port));
     }
     ConfigMap {
         metadata: ensemble.metadata(ensemble.names.discovery()),

@@ -4,13 +4,16 @@ use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use zke_api::ClientServiceType;
 
+use crate::access::serves_tls;
 use crate::ensemble::Ensemble;
-use crate::names::{ADMIN_PORT, CLIENT_PORT, HTTP_PORT, PEER_PORT};
+use crate::names::{ADMIN_PORT, CLIENT_PORT, HTTP_PORT, PEER_PORT, SECURE_CLIENT_PORT};
+use crate::observe::Observation;
 
 /// Builds the headless Service. It also publishes pods that are not ready, because members must find each other before
 /// any of them can become ready.
-pub fn headless(ensemble: &Ensemble) -> Service {
-    let ports = [CLIENT_PORT, PEER_PORT, ADMIN_PORT, HTTP_PORT].into_iter().chain(ensemble.secure_port());
+pub fn headless(ensemble: &Ensemble, observation: &Observation) -> Service {
+    let ports =
+        [CLIENT_PORT, PEER_PORT, ADMIN_PORT, HTTP_PORT].into_iter().chain(secure_port(ensemble, observation));
     Service {
         metadata: ensemble.metadata(ensemble.names.headless_service()),
         spec: Some(ServiceSpec {
@@ -24,7 +27,7 @@ pub fn headless(ensemble: &Ensemble) -> Service {
     }
 }
 
-pub fn client(ensemble: &Ensemble) -> Service {
+pub fn client(ensemble: &Ensemble, observation: &Observation) -> Service {
     let client = &ensemble.spec.services.client;
     let mut metadata = ensemble.metadata(ensemble.names.client_service());
     metadata.annotations = Some(client.annotations.clone()).filter(|annotations| !annotations.is_empty());
@@ -34,7 +37,7 @@ pub fn client(ensemble: &Ensemble) -> Service {
         ClientServiceType::LoadBalancer => "LoadBalancer",
     };
     let mut ports = vec![service_port(CLIENT_PORT, i32::from(client.port))];
-    ports.extend(ensemble.secure_port().map(|port| service_port(port, port.1)));
+    ports.extend(secure_port(ensemble, observation).map(|port| service_port(port, port.1)));
     Service {
         metadata,
         spec: Some(ServiceSpec {
@@ -45,6 +48,13 @@ pub fn client(ensemble: &Ensemble) -> Service {
         }),
         ..Service::default()
     }
+}
+
+/// Returns the port for TLS while the spec or a pod has it: until its restart, a member may serve only TLS. A Service
+/// sends connections only to the pods that have a port of this name.
+pub fn secure_port(ensemble: &Ensemble, observation: &Observation) -> Option<(&'static str, i32)> {
+    let is_served = observation.pods.values().any(serves_tls);
+    ensemble.secure_port().or(is_served.then_some(SECURE_CLIENT_PORT))
 }
 
 fn service_port((name, _): (&str, i32), port: i32) -> ServicePort {

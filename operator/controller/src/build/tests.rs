@@ -5,6 +5,7 @@ use zke_api::ZkEnsemble;
 
 use super::*;
 use crate::ensemble::Ensemble;
+use crate::observe::Observation;
 use crate::template::WantedTemplate;
 
 /// Every name here is different, so that a test notices swapped names.
@@ -28,13 +29,14 @@ fn render(ensemble: &Ensemble) -> String {
     let config = crate::live::fixed_zoo_cfg(ensemble);
     let operator =
         network_policy::OperatorPods { pod_namespace: "platform".into(), app_name: "keeper".into() };
+    let observation = Observation::default();
     let documents = [
         serde_saphyr::to_string(&service_account::service_account(ensemble)),
         serde_saphyr::to_string(&config_map::config_map(ensemble, &config)),
         serde_saphyr::to_string(&crate::live::config_map(ensemble)),
-        serde_saphyr::to_string(&discovery::discovery(ensemble)),
-        serde_saphyr::to_string(&services::headless(ensemble)),
-        serde_saphyr::to_string(&services::client(ensemble)),
+        serde_saphyr::to_string(&discovery::discovery(ensemble, &observation)),
+        serde_saphyr::to_string(&services::headless(ensemble, &observation)),
+        serde_saphyr::to_string(&services::client(ensemble, &observation)),
         serde_saphyr::to_string(&budget::budget(ensemble, 2)),
         serde_saphyr::to_string(&network_policy::network_policy(ensemble, &operator, &[])),
         serde_saphyr::to_string(&stateful_set::stateful_set(
@@ -68,6 +70,24 @@ fn a_new_operator_keeps_the_version_of_an_existing_ensemble() {
     assert_eq!(failed.image(), before.image());
     // A new ensemble gets the operator's own version.
     assert_eq!(ensemble(&manifest).version, env!("CARGO_PKG_VERSION"));
+}
+
+#[test]
+fn the_port_for_tls_is_published_while_the_spec_or_a_pod_has_it() {
+    let plain = ensemble(MANIFEST);
+    let tls = ensemble(&format!("{MANIFEST}  tls: {{client: {{mode: Required}}}}\n"));
+    for (asked, running, expected) in [(&plain, &tls, true), (&tls, &plain, true), (&plain, &plain, false)] {
+        let mut observation = Observation::default();
+        for (ordinal, ensemble) in [(0, &plain), (1, running)] {
+            observation.pods.entry(ordinal).or_default().spec = WantedTemplate::of_spec(ensemble).pods.spec;
+        }
+        for service in [services::client(asked, &observation), services::headless(asked, &observation)] {
+            let ports = service.spec.unwrap().ports.unwrap();
+            assert_eq!(ports.iter().any(|port| port.port == 2281), expected);
+        }
+        let data = discovery::discovery(asked, &observation).data.unwrap();
+        assert_eq!(data.contains_key("ZOOKEEPER_TLS_HOSTS"), expected);
+    }
 }
 
 #[test]

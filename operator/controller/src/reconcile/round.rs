@@ -109,7 +109,7 @@ impl Run<'_> {
             None => Ok(None),
         };
         let prepared = certificates.and_then(|certificates| results.passive.map(|()| certificates));
-        let (prepared, offered) = match apply_for_clients(client, ensemble).await {
+        let (prepared, offered) = match apply_for_clients(client, ensemble, observation).await {
             // A new ensemble waits until clients can find it. An existing one must still wake up and be updated.
             Err(error) if !ensemble.has_begun() => (prepared.and(Err(error)), Ok(())),
             offered => (prepared, offered),
