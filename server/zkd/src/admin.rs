@@ -190,6 +190,7 @@ impl Service {
             serving: status.lets_clients_in,
             ready,
             not_ready_reason,
+            stalled_reason: status.stalled.map(|reason| reason.to_string()).unwrap_or_default(),
             close_ticket: daemon.insight.close_ticket(),
             last_zxid: u64::try_from(status.last_zxid.0).unwrap_or(0),
             apply_level: status.apply_level,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
 use kube::ResourceExt;
-use zke_admin::v1::DiskState;
+use zke_admin::v1::{DiskState, StatusResponse};
 use zke_plan::Revision;
 
 use crate::build::pod_template::CONTAINER;
@@ -45,6 +45,15 @@ pub fn of_pod(pod: &Pod) -> Option<String> {
     Some(with_message(told.reason.as_deref().unwrap_or(&told.type_), told.message.as_deref()))
 }
 
+/// Returns why the Service sends no clients to a member whose process accepts them.
+///
+/// Stalled writes count only while the pod is not ready. A watch reports both the beginning and the end of that time,
+/// but not the end of a shorter stall.
+fn of_serving(answer: &StatusResponse, pod: &Pod) -> Option<String> {
+    let is_stalled = !answer.stalled_reason.is_empty() && !pod_state::is_ready(pod);
+    if is_stalled { Some(answer.stalled_reason.clone()) } else { of_sidecar(pod) }
+}
+
 /// Returns what is wrong with a sidecar container.
 fn of_sidecar(pod: &Pod) -> Option<String> {
     let mut all = pod.status.as_ref()?.init_container_statuses.iter().flatten().chain(containers(pod));
@@ -66,7 +75,7 @@ pub(super) fn of_member(observation: &Observation, ordinal: u32, now: Timestamp)
     if let Some(answer) = observation.answers.get(&ordinal) {
         let said = match answer.disk_state() {
             DiskState::Corrupt => format!("the disk is corrupt: {}", answer.disk_detail),
-            _ if answer.ready => of_sidecar(observation.pods.get(&ordinal)?)?,
+            _ if answer.ready => of_serving(answer, observation.pods.get(&ordinal)?)?,
             _ => answer.not_ready_reason.clone(),
         };
         return Some(shortened(&said));

@@ -127,6 +127,27 @@ fn a_broken_sidecar_degrades_an_ensemble() {
 }
 
 #[test]
+fn members_whose_writes_are_stalled_are_reported_while_their_pods_are_not_ready() {
+    let status = |stalled: &[u32], ready: &str| {
+        let mut observation = observation(&[0, 1, 2]);
+        let pod = format!("status: {{conditions: [{{type: Ready, status: '{ready}'}}]}}");
+        for ordinal in stalled {
+            observation.answers.get_mut(ordinal).unwrap().stalled_reason = "the volume is full".to_owned();
+            observation.pods.insert(*ordinal, serde_saphyr::from_str(&pod).unwrap());
+        }
+        next(&ensemble(), &observation, &Decision::Done, now())
+    };
+    let all = status(&[0, 1, 2], "False");
+    for type_ in ["Ready", "Available"] {
+        assert!(conditions(&all).contains(&(type_, "False", "MembersNotReady")), "{all:?}");
+        let condition = all.conditions.iter().find(|condition| condition.type_ == type_).unwrap();
+        assert!(condition.message.ends_with("shop-2: the volume is full"), "{condition:?}");
+    }
+    assert!(conditions(&status(&[2], "False")).contains(&("Degraded", "True", "MembersNotReady")));
+    assert!(conditions(&status(&[0, 1, 2], "True")).contains(&("Ready", "True", "AsSpecified")));
+}
+
+#[test]
 fn a_running_ensemble_shows_no_abnormal_condition() {
     let status = next(&ensemble(), &observation(&[0, 1, 2]), &Decision::Done, now());
     assert_eq!(
