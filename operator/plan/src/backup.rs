@@ -54,6 +54,10 @@ pub struct Source<'a> {
     /// A voter that is in sync and serves.
     pub in_sync: bool,
     pub leads: bool,
+    /// Whether the member is short of space. It writes a copy of the tree to its own volume before it sends it.
+    pub low_on_space: bool,
+    /// Whether the previous backup of the ensemble used this member and failed.
+    pub failed_last: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,7 +122,7 @@ pub fn judge<'a>(attempt: &Attempt<'a>, now: Timestamp) -> Verdict<'a> {
         EnsembleState::Unreachable => return Verdict::Wait(WaitReason::Unreachable),
         EnsembleState::Available(sources) => sources,
     };
-    let Some(source) = prefer_follower(sources) else { return Verdict::Wait(WaitReason::NoSource) };
+    let Some(source) = best_source(sources) else { return Verdict::Wait(WaitReason::NoSource) };
     match attempt.ahead {
         Some(ahead) => Verdict::Wait(WaitReason::Turn { ahead }),
         None if attempt.job == JobState::Foreign => Verdict::Wait(WaitReason::JobNameTaken),
@@ -126,10 +130,12 @@ pub fn judge<'a>(attempt: &Attempt<'a>, now: Timestamp) -> Verdict<'a> {
     }
 }
 
-/// Prefers a follower that is in sync, because the leader has more work. The leader is used if there is no such
-/// follower.
-fn prefer_follower<'a>(sources: &[Source<'a>]) -> Option<&'a str> {
-    sources.iter().filter(|source| source.in_sync).max_by_key(|source| !source.leads).map(|source| source.pod)
+/// Chooses among the members that are in sync. It avoids those on which the backup is likely to fail, and then the
+/// leader, which has more work.
+fn best_source<'a>(sources: &[Source<'a>]) -> Option<&'a str> {
+    let in_sync = sources.iter().filter(|source| source.in_sync);
+    let best = in_sync.max_by_key(|source| (!source.low_on_space, !source.failed_last, !source.leads));
+    best.map(|source| source.pod)
 }
 
 /// Another backup that is written to the same claim.
@@ -210,10 +216,12 @@ impl fmt::Display for WaitReason<'_> {
 mod tests {
     use super::*;
 
+    const FOLLOWER: Source<'static> =
+        Source { pod: "a-0", in_sync: true, leads: false, low_on_space: false, failed_last: false };
     const SOURCES: &[Source<'_>] = &[
-        Source { pod: "a-0", in_sync: true, leads: false },
-        Source { pod: "a-1", in_sync: true, leads: true },
-        Source { pod: "a-2", in_sync: false, leads: false },
+        FOLLOWER,
+        Source { pod: "a-1", leads: true, ..FOLLOWER },
+        Source { pod: "a-2", in_sync: false, ..FOLLOWER },
     ];
 
     fn at(second: i64) -> Timestamp {

@@ -191,6 +191,7 @@ impl Service {
             ready,
             not_ready_reason,
             stalled_reason: status.stalled.map(|reason| reason.to_string()).unwrap_or_default(),
+            low_on_space: status.low_on_space,
             close_ticket: daemon.insight.close_ticket(),
             last_zxid: u64::try_from(status.last_zxid.0).unwrap_or(0),
             apply_level: status.apply_level,

@@ -1,5 +1,5 @@
-//! Observes a backup: its Job and pods, its ensemble, and the other backups for the same claim. All are read from the
-//! API server, not from a cache.
+//! Observes a backup: its Job and pods, its ensemble, and the other backups. All are read from the API server, not
+//! from a cache.
 
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
@@ -25,7 +25,8 @@ pub struct Observation {
     /// The reason why the Job does not work, if it is reported only in events.
     pub obstacle: Option<String>,
     pub ensemble: Option<Ensemble>,
-    rivals: Vec<ZkBackup>,
+    /// The other backups in the namespace.
+    pub others: Vec<ZkBackup>,
 }
 
 impl Observation {
@@ -41,13 +42,13 @@ impl Observation {
         }
         observation.ensemble = ensemble(client, request).await?;
         if observation.ensemble.is_some() {
-            observation.rivals = competing_backups(client, request).await?;
+            observation.others = other_backups(client, request).await?;
         }
         Ok(observation)
     }
 
     pub fn of(job: Option<Job>, pods: Vec<Pod>) -> Self {
-        Self { job, pods, obstacle: None, ensemble: None, rivals: Vec::new() }
+        Self { job, pods, obstacle: None, ensemble: None, others: Vec::new() }
     }
 
     /// Returns the Job if it belongs to exactly this backup.
@@ -68,6 +69,7 @@ impl Observation {
     pub fn sources(&self) -> Vec<Source<'_>> {
         let Some(ensemble) = &self.ensemble else { return Vec::new() };
         let leader = ensemble.status.leader.as_deref();
+        let failed = self.member_of_failed_backup(ensemble);
         let votes_in_sync = |member: &MemberStatus| {
             member.role == MemberRole::Voter
                 && member.state == MemberState::InSync
@@ -79,13 +81,24 @@ impl Observation {
                 pod: &member.name,
                 in_sync: votes_in_sync(member),
                 leads: leader == Some(member.name.as_str()),
+                low_on_space: member.low_on_space == Some(true),
+                failed_last: failed == Some(member.name.as_str()),
             })
             .collect()
     }
 
+    /// Returns the member that the last finished backup of `ensemble` used, if that backup failed.
+    fn member_of_failed_backup(&self, ensemble: &Ensemble) -> Option<&str> {
+        let statuses = self.others.iter().filter_map(|backup| backup.status.as_ref());
+        let own = statuses.filter(|status| status.ensemble_id == ensemble.status.ensemble_id);
+        let last = own.max_by_key(|status| status.completion_time.as_ref().map(|time| time.0))?;
+        last.member.as_deref().filter(|_| last.phase == Some(BackupPhase::Failed))
+    }
+
     /// Returns the input for the decision.
     pub fn attempt<'a>(&'a self, request: &Request, sources: &'a [Source<'a>]) -> Attempt<'a> {
-        let rivals: Vec<_> = self.rivals.iter().map(other_backup).collect();
+        let rivals: Vec<_> =
+            self.others.iter().filter(|backup| competes(backup, request)).map(other_backup).collect();
         Attempt {
             deadline: request.deadline(),
             started: request.status.job.is_some(),
@@ -152,22 +165,20 @@ pub async fn ensemble(client: &Client, request: &Request) -> Result<Option<Ensem
     Ok(found)
 }
 
-/// Returns the unfinished backups for the same claim. A backup that cannot be read does not count.
-async fn competing_backups(client: &Client, request: &Request) -> Result<Vec<ZkBackup>, Error> {
+/// Returns the other backups in the namespace. A backup that cannot be read does not count.
+async fn other_backups(client: &Client, request: &Request) -> Result<Vec<ZkBackup>, Error> {
     let backups: Api<DeserializeGuard<ZkBackup>> = Api::namespaced(client.clone(), &request.namespace);
     let all = backups.list(&ListParams::default()).await.map_err(Error::kubernetes("listing the backups"))?;
-    let unfinished = |backup: &ZkBackup| {
-        let phase = backup.status.as_ref().and_then(|status| status.phase);
-        !phase.is_some_and(BackupPhase::is_final) && backup.metadata.deletion_timestamp.is_none()
-    };
-    let same_claim =
-        |backup: &ZkBackup| backup.spec.destination.persistent_volume_claim.claim_name == request.claim();
-    Ok(all
-        .items
-        .into_iter()
-        .filter_map(|backup| backup.0.ok())
-        .filter(|backup| backup.name_any() != request.name && unfinished(backup) && same_claim(backup))
-        .collect())
+    let readable = all.items.into_iter().filter_map(|backup| backup.0.ok());
+    Ok(readable.filter(|backup| backup.name_any() != request.name).collect())
+}
+
+/// Whether `backup` is unfinished and uses the same claim.
+fn competes(backup: &ZkBackup, request: &Request) -> bool {
+    let phase = backup.status.as_ref().and_then(|status| status.phase);
+    !phase.is_some_and(BackupPhase::is_final)
+        && backup.metadata.deletion_timestamp.is_none()
+        && backup.spec.destination.persistent_volume_claim.claim_name == request.claim()
 }
 
 fn other_backup(backup: &ZkBackup) -> OtherBackup<'_> {

@@ -315,6 +315,42 @@ fn a_backup_to_the_claim_of_a_member_fails_without_a_job() {
 }
 
 #[test]
+fn a_backup_avoids_a_member_that_is_short_of_space_or_failed_the_previous_backup() {
+    // `earlier` are the phases of backups from shop-2, oldest first.
+    let chosen = |low: &[u32], earlier: &[&str]| {
+        let member = |ordinal: u32| {
+            let (name, low) = (format!("shop-{ordinal}"), low.contains(&ordinal));
+            json!({"name": name, "role": "Voter", "state": "InSync", "lowOnSpace": low})
+        };
+        let holds = |type_: &str| json!({"type": type_, "status": "True", "reason": "R", "message": "", "lastTransitionTime": at(0).to_string()});
+        let members = [0, 1, 2].map(member);
+        let conditions = ["Initialized", "Available"].map(holds);
+        let mut ensemble = ensemble();
+        ensemble.status.leader = Some("shop-0".to_owned());
+        ensemble.status.members = serde_json::from_value(json!(members)).unwrap();
+        ensemble.status.conditions = serde_json::from_value(json!(conditions)).unwrap();
+        let mut observation = Observation::of(None, Vec::new());
+        observation.ensemble = Some(ensemble);
+        for (second, phase) in (0..).zip(earlier) {
+            let ended = at(second).to_string();
+            let status = json!({"phase": phase, "member": "shop-2", "ensembleID": ENSEMBLE_ID, "completionTime": ended});
+            let mut backup = zke_api::ZkBackup::new("earlier", request().spec);
+            backup.status = Some(serde_json::from_value(status).unwrap());
+            observation.others.push(backup);
+        }
+        let sources = observation.sources();
+        let verdict = judge(&observation.attempt(&request(), &sources), at(10));
+        let Verdict::Start(pod) = verdict else { panic!("{verdict:?}") };
+        pod.to_owned()
+    };
+    assert_eq!(chosen(&[2], &[]), "shop-1");
+    assert_eq!(chosen(&[1, 2], &[]), "shop-0");
+    assert_eq!(chosen(&[0, 1, 2], &[]), "shop-2");
+    assert_eq!(chosen(&[], &["Succeeded", "Failed"]), "shop-1");
+    assert_eq!(chosen(&[], &["Failed", "Succeeded"]), "shop-2");
+}
+
+#[test]
 fn each_change_is_one_event() {
     let request = request();
     let nothing = ZkBackupStatus::default();

@@ -77,6 +77,7 @@ pub(super) fn members(ensemble: &Ensemble, observation: &Observation, now: Times
                 // The end of the log is shown only while there is no majority. The log does not grow then, so this
                 // value does not change the status again and again.
                 log: answer.filter(|answer| view.is_none() && !answer.ready).and_then(log_end),
+                low_on_space: answer.is_some_and(|answer| answer.low_on_space).then_some(true),
                 message: diagnosis::of_member(observation, ordinal, now),
             }
         })
