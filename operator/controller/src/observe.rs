@@ -117,9 +117,9 @@ impl Observation {
         pods.retain(|_, pod| ensemble.ownership(&pod.metadata, set_uid) == Ownership::Ours);
         let seed = ensemble.status.operation.as_ref().and_then(|operation| operation.seed_member_id.as_ref());
         let seed = seed.and_then(|seed| seed.parse().ok());
-        let first_pod = pods.get(&0).and_then(ResourceExt::uid);
+        let target = pods.get(&0).map(|pod| crate::restore::target(pod, claims.get(&0)));
         let (restoration, warnings, (members, answers)) = tokio::join!(
-            Restoration::read(client, ensemble, seed, first_pod),
+            Restoration::read(client, ensemble, seed, target),
             Warnings::read(client, namespace, stateful_set.as_ref(), &pods, &claims),
             ask_members(ensemble, identity, &pods, silences),
         );

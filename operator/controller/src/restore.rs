@@ -8,7 +8,7 @@ mod source;
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, PostParams, Preconditions};
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;
@@ -16,15 +16,16 @@ use zke_api::{BackupPhase, Bootstrap, Restore, ServerClaim, ZkBackup, ZkEnsemble
 use zke_plan::backup::JobState as OfJob;
 use zke_plan::{EnsembleId, JobState, MemberId};
 
+use crate::claims::capacity;
 use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::job::{ENSEMBLE_LABEL, obstacle, outcome};
 use crate::ownership::Ownership;
 pub use crate::restore::source::Source;
 
-/// Annotation on a restore Job: the uid of the first member's pod when the Job was created. After the spec is
-/// corrected, the member gets another pod, and the Job is replaced too.
-const POD_ANNOTATION: &str = "zkensemble.dev/pod-uid";
+/// Annotation on a restore Job: the result of [`target`] when the Job was created. After the spec is corrected, the
+/// member gets another pod or a larger volume, and the Job is replaced too.
+const TARGET_ANNOTATION: &str = "zkensemble.dev/target";
 
 /// The data that a Job reads.
 #[derive(Clone, Debug)]
@@ -59,11 +60,11 @@ pub struct Restoration {
     data: Option<Data>,
     pub check: JobState,
     pub restore: JobState,
-    /// A restore Job for an earlier pod that did not succeed. It counts as absent, and is deleted before the next one
-    /// is created.
+    /// A restore Job for an earlier pod or volume size that did not succeed. It counts as absent, and is deleted before
+    /// the next one is created.
     given_up: Option<Job>,
-    /// The uid of the first member's pod.
-    first_pod: Option<String>,
+    /// See [`target`].
+    target: Option<String>,
     /// A message that describes the wait or the problem.
     pub message: Option<String>,
 }
@@ -75,7 +76,7 @@ impl Restoration {
         client: &Client,
         ensemble: &Ensemble,
         seed: Option<MemberId>,
-        first_pod: Option<String>,
+        target: Option<String>,
     ) -> Result<Self, Error> {
         let Some(bootstrap) = &ensemble.spec.bootstrap else { return Ok(Self::default()) };
         if ensemble.is_initialized() {
@@ -89,10 +90,10 @@ impl Restoration {
         let source = Source::of(bootstrap, backup.as_ref());
         let found = find(client, ensemble, bootstrap, backup).await?;
         let restore = seed.and_then(|seed| jobs.get(&ensemble.names.restore_job(seed)));
-        let given_up = restore.filter(|job| is_outdated(job, first_pod.as_ref()));
+        let given_up = restore.filter(|job| is_outdated(job, target.as_ref()));
         let restore = restore.filter(|_| given_up.is_none());
         let mut seen =
-            Self { restore: state(restore), given_up: given_up.cloned(), first_pod, ..Self::default() };
+            Self { restore: state(restore), given_up: given_up.cloned(), target, ..Self::default() };
         match found {
             ArchiveLookup::Data(all) => {
                 let named = all.into_iter().map(|data| (check_job(ensemble, &source, &data.files), data));
@@ -183,8 +184,8 @@ impl Restoration {
         }
         let data = self.data.as_ref().ok_or_else(gone)?;
         let mut job = jobs::restore(ensemble, data, ordinal, member_id, ensemble_id);
-        let pod = self.first_pod.iter().map(|uid| (POD_ANNOTATION.to_owned(), uid.clone()));
-        job.metadata.annotations = Some(pod.collect());
+        let annotation = self.target.iter().map(|target| (TARGET_ANNOTATION.to_owned(), target.clone()));
+        job.metadata.annotations = Some(annotation.collect());
         create(client, ensemble, job).await
     }
 }
@@ -388,10 +389,15 @@ async fn create(client: &Client, ensemble: &Ensemble, job: Job) -> Result<(), Er
     }
 }
 
-/// Whether this Job was made for an earlier pod of the member, and has failed or not started. Its own pod still has the
-/// earlier spec.
-fn is_outdated(job: &Job, first_pod: Option<&String>) -> bool {
-    let is_another = first_pod.is_some() && job.annotations().get(POD_ANNOTATION) != first_pod;
+/// Identifies the destination of a restore: the first member's pod and the size of its volume.
+pub fn target(pod: &Pod, claim: Option<&PersistentVolumeClaim>) -> String {
+    let size = claim.and_then(capacity).map(|size| size.0).unwrap_or_default();
+    format!("{}/{size}", pod.uid().unwrap_or_default())
+}
+
+/// Whether this Job was made for an earlier pod or volume size of the member, and has failed or not started.
+fn is_outdated(job: &Job, target: Option<&String>) -> bool {
+    let is_another = target.is_some() && job.annotations().get(TARGET_ANNOTATION) != target;
     is_another && matches!(state(Some(job)), JobState::Waiting | JobState::Failed)
 }
 
@@ -414,16 +420,22 @@ mod tests {
 
     #[test]
     fn a_restore_that_failed_or_never_began_is_tried_again_with_the_next_pod() {
+        let target_of = |uid: &str, size: &str| {
+            let pod: Pod = serde_json::from_value(json!({"metadata": {"uid": uid}})).unwrap();
+            let claim = json!({"status": {"capacity": {"storage": size}}});
+            target(&pod, Some(&serde_json::from_value(claim).unwrap()))
+        };
+        let (before, next) = (target_of("before", "1Gi"), target_of("next", "1Gi"));
         let job = |status: serde_json::Value| -> Job {
-            let metadata = serde_json::json!({"annotations": {POD_ANNOTATION: "before"}});
+            let metadata = serde_json::json!({"annotations": {TARGET_ANNOTATION: before}});
             serde_json::from_value(serde_json::json!({"metadata": metadata, "status": status})).unwrap()
         };
         let ended =
             |how: &str| job(serde_json::json!({"conditions": [{"type": how, "status": "True"}], "ready": 0}));
         let active = |ready: u32| job(serde_json::json!({"active": 1, "ready": ready}));
-        let [before, next] = ["before", "next"].map(str::to_owned);
         for idle in [ended("Failed"), active(0)] {
             assert!(is_outdated(&idle, Some(&next)));
+            assert!(is_outdated(&idle, Some(&target_of("before", "2Gi"))), "the volume has grown");
             assert!(!is_outdated(&idle, Some(&before)));
             assert!(!is_outdated(&idle, None), "there is no pod to restore to");
         }

@@ -14,6 +14,11 @@ pub enum AdminError {
     Adopt(#[from] AdoptError),
     #[error("the archive cannot be restored")]
     Archive(#[source] std::io::Error),
+    #[error(
+        "the volume is too small for this data: it has {volume_mib} MiB of usable space and needs {needed_mib} MiB; \
+         enlarge it (on Kubernetes, raise spec.storage.size)"
+    )]
+    VolumeTooSmall { volume_mib: u64, needed_mib: u64 },
     #[error("the requested operation failed")]
     Failed(#[source] Box<dyn std::error::Error + Send + Sync>),
 }

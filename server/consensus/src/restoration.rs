@@ -67,7 +67,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         let turn = parts.archives.turn()?;
         let node = PeerNode { name: parts.core.member.name().to_owned(), address: asked.address.clone() };
         let snapshots = parts.archives.snapshots().clone();
-        let stage = move || stage(&snapshots, read_to_begin(archive, &asked)?, expect, node);
+        let stage = move || stage_if_it_fits(&snapshots, read_to_begin(archive, &asked)?, expect, node);
         parts.archives.snapshots().worker().run(stage).await.map_err(failed)??;
         drop(turn);
         parts.core.member.adopt(ensemble, DiskState::Restoring)?;
@@ -150,11 +150,28 @@ fn begin_offline<D: Disk>(
     let node = PeerNode { name: name.to_owned(), address };
     let member = MemberId(fresh_member_id);
     let snapshots = Snapshots::new(store.clone(), Worker::Inline, Worker::Inline);
-    stage(&snapshots, state, member, node)?;
+    stage_if_it_fits(&snapshots, state, member, node)?;
     let identity = Identity { ensemble: Some(ensemble), member, incarnation: 0, state: DiskState::Restoring };
     identity.save(disk).map_err(failed)?;
     identity.finish_restoration(&store, disk, log_disk, segment_bytes).map_err(failed)?;
     Ok(member)
+}
+
+/// Refuses a state for which the volume has no room for a second snapshot. The log could never be shortened, so all
+/// writes would stop, including deletes.
+fn stage_if_it_fits(
+    snapshots: &Snapshots,
+    state: State,
+    member: MemberId,
+    node: PeerNode,
+) -> Result<(), AdminError> {
+    let volume_bytes = snapshots.volume_bytes().map_err(failed)?;
+    let tree_bytes = space::snapshot_bytes(&state);
+    if !shares::holds(volume_bytes, tree_bytes) {
+        let needed_mib = shares::volume_bytes_for(tree_bytes).div_ceil(1 << 20);
+        return Err(AdminError::VolumeTooSmall { volume_mib: volume_bytes >> 20, needed_mib });
+    }
+    stage(snapshots, state, member, node)
 }
 
 fn stage(snapshots: &Snapshots, state: State, member: MemberId, node: PeerNode) -> Result<(), AdminError> {

@@ -52,6 +52,21 @@ pub(crate) fn is_tight(free_bytes: u64, segment_bytes: u64, tree_bytes: u64) -> 
     Shares::of(free_bytes, segment_bytes, u64::MAX).snapshot_bytes_max <= tree_bytes
 }
 
+/// Whether a member can begin with a tree of `tree_bytes` on a volume of `volume_bytes`.
+///
+/// The tree may exceed its limit, because writes in progress can take it there before a backup. With a sixth more, both
+/// snapshots take at most half of the log's share, so the next one still fits when it is due.
+pub(crate) fn holds(volume_bytes: u64, tree_bytes: u64) -> bool {
+    let limit = Shares::of(volume_bytes, segment_bytes_of(volume_bytes), u64::MAX).snapshot_bytes_max;
+    tree_bytes <= limit + limit / 6
+}
+
+/// The size of a volume on which a tree of `tree_bytes` is below its limit. From 64 MiB on, the limit is more than a
+/// quarter of the volume.
+pub(crate) fn volume_bytes_for(tree_bytes: u64) -> u64 {
+    tree_bytes.saturating_mul(4).max(64 << 20)
+}
+
 /// The size of this member's files on `disk`, plus the free space there.
 pub(crate) fn volume_bytes(disk: &impl Disk) -> Result<u64, StorageError> {
     let asked = || -> io::Result<u64> { Ok(disk::used_bytes(disk)?.saturating_add(disk.available_bytes()?)) };
@@ -84,6 +99,19 @@ mod tests {
             assert!(taken + segment <= volume, "{volume_mib} MiB: {shares:?}");
             assert!(4 * shares.snapshot_bytes_max > volume, "{volume_mib} MiB: {shares:?}");
             assert!(shares.snapshot_after_bytes + segment <= shares.log_bytes_max);
+        }
+    }
+
+    #[test]
+    fn a_volume_holds_a_tree_slightly_above_its_limit_only_if_the_next_snapshot_fits() {
+        for volume_mib in (64..2_000).chain([10_000, 100_000, 1_000_000]) {
+            let volume = volume_mib * MIB;
+            let segment = segment_bytes_of(volume);
+            let shares = Shares::of(volume, segment, u64::MAX);
+            assert!(holds(volume, shares.snapshot_bytes_max + segment), "{volume_mib} MiB");
+            let too_large = (volume - shares.snapshot_after_bytes - READY_SEGMENTS * segment) / 2;
+            assert!(!holds(volume, too_large), "{volume_mib} MiB");
+            assert!(holds(volume_bytes_for(too_large), too_large), "{volume_mib} MiB");
         }
     }
 

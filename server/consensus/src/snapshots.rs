@@ -21,6 +21,7 @@ use zke_wire::Zxid;
 use crate::codec;
 use crate::loading;
 use crate::replica::Replica;
+use crate::shares;
 use crate::transfer_frame::Header;
 use crate::types::{
     CommittedLeaderId, PeerNode, RaftLogId, RaftMembership, RaftSnapshotMeta, RaftStoredMembership, log_id,
@@ -112,6 +113,11 @@ impl Snapshots {
     pub(crate) async fn make_room(&self, bytes: u64) -> io::Result<()> {
         let files = self.files.clone();
         self.worker.run(move || files.make_room(bytes)).await?
+    }
+
+    /// See [`shares::volume_bytes`].
+    pub(crate) fn volume_bytes(&self) -> io::Result<u64> {
+        self.files.volume_bytes()
     }
 
     /// Writes the state of another member for the next start of this process.
@@ -279,6 +285,7 @@ trait Files: Send + Sync {
     fn write_nameless(&self, meta: &SnapshotMeta, next: Next<'_>) -> io::Result<(Box<dyn Read + Send>, u64)>;
     fn receive(&self, of: SnapshotFingerprint) -> io::Result<Box<dyn DynSnapshotReceiver>>;
     fn make_room(&self, bytes: u64) -> io::Result<()>;
+    fn volume_bytes(&self) -> io::Result<u64>;
 }
 
 impl<D: Disk> Files for SnapshotStore<D> {
@@ -318,6 +325,10 @@ impl<D: Disk> Files for SnapshotStore<D> {
 
     fn make_room(&self, bytes: u64) -> io::Result<()> {
         SnapshotStore::make_room(self, bytes).map_err(io::Error::other)
+    }
+
+    fn volume_bytes(&self) -> io::Result<u64> {
+        shares::volume_bytes(self.disk()).map_err(io::Error::other)
     }
 }
 

@@ -76,6 +76,11 @@ impl<D: Disk> SnapshotStore<D> {
         SnapshotStore { disk, keep: usize::MAX, unfinished: Arc::default(), receiving: Arc::default() }
     }
 
+    /// The disk with the snapshots.
+    pub fn disk(&self) -> &D {
+        &self.disk
+    }
+
     /// Removes all snapshots except the newest one, to free space.
     pub fn keep_newest_only(&self) -> Result<(), StorageError> {
         for old in self.list()?.into_iter().skip(1) {

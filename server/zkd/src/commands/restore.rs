@@ -122,6 +122,9 @@ pub(super) fn because(error: &AdminError) -> Box<Failure> {
         let reason = if has_changed(source) { Reason::ChecksumMismatch } else { Reason::Corrupt };
         return Failure::new(reason, chain(error));
     }
+    if matches!(error, AdminError::VolumeTooSmall { .. }) {
+        return Failure::new(Reason::NoSpace, chain(error));
+    }
     let mut cause: Option<&dyn std::error::Error> = Some(error);
     while let Some(source) = cause {
         // A `StorageError` holds its `io::Error` in an `Arc`.

@@ -139,6 +139,22 @@ fn an_invalid_archive_changes_nothing() {
     });
 }
 
+#[test]
+fn a_restore_is_refused_until_the_volume_is_large_enough() {
+    world::run(7, |world: World| async move {
+        let (header, archive) = taken(&world).await;
+        let member = world.start_blank().await;
+        world.set_volume_bytes(member, 8 << 20);
+        let error = restore(&world, member, archive.clone()).await.expect_err("the volume is too small");
+        assert!(matches!(error, AdminError::VolumeTooSmall { volume_mib: 7 | 8, needed_mib: 64 }), "{error}");
+        world.set_volume_bytes(member, 64 << 20);
+        restore(&world, member, archive).await.expect("the disk is still blank");
+        world.restart(member).await;
+        world.wait_serving(member, DEADLINE).await;
+        assert_restored(&world, member, &header);
+    });
+}
+
 fn content_of(archive: &[u8]) -> Vec<u8> {
     let mut content = Vec::new();
     let mut reader = zke_storage::ArchiveReader::open(archive, "it").expect("a good archive");
