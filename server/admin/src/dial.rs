@@ -2,6 +2,7 @@
 
 use std::io;
 use std::os::fd::AsFd;
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
@@ -9,6 +10,7 @@ use rustix::net::sockopt;
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint, Error};
 
+use crate::resolver::Resolver;
 use crate::tls::HANDSHAKE_TIMEOUT;
 
 /// The idle time before a connection is probed, and the time limit for the reply. A machine that
@@ -24,11 +26,11 @@ const SILENCE_MS_MAX: u32 = 5_000;
 ///
 /// # Errors
 /// If there is no reply within 5 s.
-pub async fn connect_plain(address: &str) -> Result<Channel, Error> {
+pub async fn connect_plain(address: &str, resolver: Arc<Resolver>) -> Result<Channel, Error> {
     let target = address.to_owned();
     let dial = tower::service_fn(move |_: http::Uri| {
-        let target = target.clone();
-        async move { dial_plain(&target).await.map(TokioIo::new) }
+        let (target, resolver) = (target.clone(), resolver.clone());
+        async move { dial_plain(&target, &resolver).await.map(TokioIo::new) }
     });
     endpoint().connect_with_connector(dial).await
 }
@@ -37,8 +39,8 @@ pub async fn connect_plain(address: &str) -> Result<Channel, Error> {
 ///
 /// # Errors
 /// If there is no reply within 5 s.
-pub async fn dial_plain(address: &str) -> io::Result<TcpStream> {
-    within_deadline(tcp(address)).await
+pub async fn dial_plain(address: &str, resolver: &Resolver) -> io::Result<TcpStream> {
+    within_deadline(tcp(address, resolver)).await
 }
 
 /// Enables TCP keepalive, so that the connection closes after the other machine fails. A failed machine sends no reset.
@@ -68,8 +70,8 @@ pub(crate) fn endpoint() -> Endpoint {
 
 /// Connects to `address`. An IPv6 address is in brackets, and may have a zone, which only the
 /// system's resolver can read.
-pub(crate) async fn tcp(address: &str) -> io::Result<TcpStream> {
-    let tcp = TcpStream::connect(host_and_port(address)?).await?;
+pub(crate) async fn tcp(address: &str, resolver: &Resolver) -> io::Result<TcpStream> {
+    let tcp = resolver.connect(address).await?;
     tcp.set_nodelay(true)?;
     Ok(tcp)
 }
@@ -101,10 +103,10 @@ mod tests {
         // The resolver accepts the name of a network interface only in link-local addresses, but its
         // number in all. Loopback is always number 1.
         for host in ["[::1]", "[::1%1]"] {
-            tcp(&format!("{host}:{port}")).await.expect(host);
+            tcp(&format!("{host}:{port}"), &Resolver::default()).await.expect(host);
         }
         for wrong in ["", "::1", "zk", "zk:", "zk:x"] {
-            assert!(tcp(wrong).await.is_err(), "{wrong}");
+            assert!(tcp(wrong, &Resolver::default()).await.is_err(), "{wrong}");
         }
     }
 }

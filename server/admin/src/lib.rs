@@ -13,6 +13,7 @@ pub mod incoming;
 pub mod insight;
 mod log_limiter;
 pub mod render_queue;
+pub mod resolver;
 pub mod roles;
 pub mod tls;
 pub mod users;

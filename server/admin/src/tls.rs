@@ -29,6 +29,7 @@ use tonic::transport::Channel;
 
 use crate::certificate;
 use crate::dial::{endpoint, host_and_port, tcp, within_deadline};
+use crate::resolver::Resolver;
 
 /// Time limit for the TCP and TLS handshakes, on both sides. They take two round trips and a few
 /// signatures, which is some milliseconds. A stalled handshake must not occupy a task forever.
@@ -137,6 +138,7 @@ pub struct Target {
     address: String,
     connector: TlsConnector,
     name: ServerName<'static>,
+    resolver: Arc<Resolver>,
 }
 
 impl Target {
@@ -153,7 +155,12 @@ impl Target {
         // Any valid name works: the verifier checks only the identity, and the server has only one
         // certificate.
         let name = ServerName::try_from("zkd").expect("zkd is a valid DNS name");
-        Ok(Target { address: address.to_owned(), connector: TlsConnector::from(config), name })
+        Ok(Target {
+            address: address.to_owned(),
+            connector: TlsConnector::from(config),
+            name,
+            resolver: Arc::default(),
+        })
     }
 
     /// Creates a target whose certificate is not from an ensemble's own CA. `config` verifies the certificate against
@@ -166,7 +173,17 @@ impl Target {
         // An IPv6 zone selects the local interface, and is not part of the host name.
         let name = host.split('%').next().unwrap_or_default().to_owned();
         let name = ServerName::try_from(name).map_err(io::Error::other)?;
-        Ok(Target { address: address.to_owned(), connector: TlsConnector::from(config), name })
+        Ok(Target {
+            address: address.to_owned(),
+            connector: TlsConnector::from(config),
+            name,
+            resolver: Arc::default(),
+        })
+    }
+
+    /// Uses the addresses that `resolver` remembers if a lookup fails or is slow.
+    pub fn resolved_by(self, resolver: Arc<Resolver>) -> Target {
+        Target { resolver, ..self }
     }
 
     /// Opens one connection without HTTP/2.
@@ -174,7 +191,9 @@ impl Target {
     /// # Errors
     /// If there is no reply within 5 s, or the handshake fails.
     pub async fn dial(&self) -> io::Result<client::TlsStream<TcpStream>> {
-        let connect = async { self.connector.connect(self.name.clone(), tcp(&self.address).await?).await };
+        let connect = async {
+            self.connector.connect(self.name.clone(), tcp(&self.address, &self.resolver).await?).await
+        };
         within_deadline(connect).await
     }
 

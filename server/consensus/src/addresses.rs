@@ -20,6 +20,8 @@ use openraft::AsyncRuntime;
 use parking_lot::Mutex;
 use zke_wire::{Address, Server};
 
+use crate::checks::CHECK_INTERVAL_MS;
+use crate::core::Core;
 use crate::options::Configured;
 use crate::peer::{FrameStream, Hello, Transport, closed};
 use crate::types::PeerNode;
@@ -94,6 +96,22 @@ impl<R> Addresses<R> {
     /// Opens a stream to this address only.
     pub fn open_at(&self, place: PeerNode, hello: Hello) -> BoxFuture<'static, io::Result<FrameStream>> {
         self.transport.open(place, hello)
+    }
+}
+
+impl<R: AsyncRuntime> Addresses<R> {
+    /// Announces the other members to the transport, until the process ends. A follower connects only to its leader,
+    /// so it would otherwise resolve the other names first during an election.
+    pub async fn run(&self, core: &Core<R>) {
+        while !core.is_stopping() {
+            self.transport.prepare(self.places_of_others(core));
+            core.checks.next(CHECK_INTERVAL_MS).await;
+        }
+    }
+
+    fn places_of_others(&self, core: &Core<R>) -> Vec<PeerNode> {
+        let (membership, own) = (core.membership(), core.member.id().0);
+        membership.nodes().filter(|(id, _)| **id != own).flat_map(|(_, node)| self.places(node)).collect()
     }
 }
 

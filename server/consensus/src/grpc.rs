@@ -3,10 +3,11 @@
 //!
 //! For every new connection, the address is resolved and the certificates are read again, because pods change
 //! their addresses and certificates are renewed while the process runs. A failed connection is dropped, so
-//! the next stream opens a new one.
+//! the next stream opens a new one. While DNS fails, the last address is used: see [`zke_admin::resolver`].
 
 use std::collections::{HashMap, HashSet};
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +30,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use zke_admin::certificate::{digest_of_cas, issue_of_pem};
 use zke_admin::dial::{connect_plain, dial_plain};
 use zke_admin::incoming::{Connection, plain_incoming, private_incoming, tls_incoming};
+use zke_admin::resolver::Resolver;
 use zke_admin::roles::Identities;
 use zke_admin::tls::{self, ClientIdentity, PeerInfo, Target, TlsError};
 
@@ -140,9 +142,17 @@ impl Credentials {
 /// Opens streams over gRPC.
 pub struct GrpcTransport {
     security: Security,
-    channels: Mutex<HashMap<(PeerNode, Lane), Channel>>,
+    resolver: Arc<Resolver>,
+    channels: Mutex<HashMap<(PeerNode, Lane), KeptChannel>>,
     /// The members that were seen to accept streams without HTTP/2.
     direct: Mutex<HashSet<PeerNode>>,
+}
+
+#[derive(Clone)]
+struct KeptChannel {
+    channel: Channel,
+    /// The IP addresses of the member before the channel was opened.
+    sockets: Vec<SocketAddr>,
 }
 
 /// The purpose of a connection. Urgent messages have their own connection, so that large messages do not delay them.
@@ -173,27 +183,42 @@ impl Lane {
 
 impl GrpcTransport {
     pub fn new(security: Security) -> Arc<GrpcTransport> {
-        Arc::new(GrpcTransport { security, channels: Mutex::default(), direct: Mutex::default() })
+        Arc::new(GrpcTransport {
+            security,
+            resolver: Arc::default(),
+            channels: Mutex::default(),
+            direct: Mutex::default(),
+        })
     }
 
-    fn known(&self, to: &(PeerNode, Lane)) -> Option<Channel> {
-        self.channels.lock().get(to).cloned()
+    /// Returns the connection of a lane, unless the member has moved: another server may answer at its old address.
+    fn known(&self, key: &(PeerNode, Lane)) -> Option<Channel> {
+        let KeptChannel { channel, sockets } = self.channels.lock().get(key).cloned()?;
+        self.resolver.refresh(&key.0.address);
+        self.resolver.last(&key.0.address).iter().all(|socket| sockets.contains(socket)).then_some(channel)
+    }
+
+    /// The TLS settings for a connection to a member, or `None` without TLS.
+    fn target(&self, to: &PeerNode) -> io::Result<Option<Target>> {
+        let target = match &self.security {
+            Security::Plain | Security::PrivateNetworks => return Ok(None),
+            Security::Stores(tls) => Target::with_config(&to.address, (tls.connecting)()?)?,
+            Security::Tls(credentials) => {
+                let expected = credentials.identities.uri(&to.name);
+                Target::with_identity(&to.address, &expected, &credentials.client()?)
+                    .map_err(io::Error::other)?
+            }
+        };
+        Ok(Some(target.resolved_by(self.resolver.clone())))
     }
 
     async fn dial(&self, to: &PeerNode) -> io::Result<Channel> {
-        match &self.security {
-            Security::Plain | Security::PrivateNetworks => {
-                connect_plain(&to.address).await.map_err(io::Error::other)
-            }
-            Security::Stores(tls) => {
-                let target = Target::with_config(&to.address, (tls.connecting)()?)?;
-                target.connect().await.map_err(io::Error::other)
-            }
-            Security::Tls(credentials) => {
-                let expected = credentials.identities.uri(&to.name);
-                tls::connect(&to.address, &expected, &credentials.client()?).await.map_err(io::Error::other)
-            }
-        }
+        let target = self.target(to)?;
+        let connected = match target {
+            Some(target) => target.connect().await,
+            None => connect_plain(&to.address, self.resolver.clone()).await,
+        };
+        connected.map_err(io::Error::other)
     }
 
     async fn open_on(&self, channel: Channel, hello: &Hello) -> io::Result<FrameStream> {
@@ -213,8 +238,9 @@ impl GrpcTransport {
         if let Some(channel) = self.known(key) {
             return Ok(channel);
         }
+        let sockets = self.resolver.last(&key.0.address);
         let channel = self.dial(&key.0).await?;
-        self.channels.lock().insert(key.clone(), channel.clone());
+        self.channels.lock().insert(key.clone(), KeptChannel { channel: channel.clone(), sockets });
         Ok(channel)
     }
 
@@ -239,21 +265,12 @@ impl GrpcTransport {
 
     /// Opens a stream on a connection of its own.
     async fn open_direct(&self, to: &PeerNode, hello: &Hello) -> io::Result<FrameStream> {
-        match &self.security {
-            Security::Plain | Security::PrivateNetworks => {
-                let tcp = dial_plain(&to.address).await?;
-                direct::probe_when_idle(&tcp)?;
-                greet(tcp, hello).await
-            }
-            Security::Stores(tls) => {
-                greet_with_tls(Target::with_config(&to.address, (tls.connecting)()?)?, hello).await
-            }
-            Security::Tls(credentials) => {
-                let expected = credentials.identities.uri(&to.name);
-                let target = Target::with_identity(&to.address, &expected, &credentials.client()?);
-                greet_with_tls(target.map_err(io::Error::other)?, hello).await
-            }
+        if let Some(target) = self.target(to)? {
+            return greet_with_tls(target, hello).await;
         }
+        let tcp = dial_plain(&to.address, &self.resolver).await?;
+        direct::probe_when_idle(&tcp)?;
+        greet(tcp, hello).await
     }
 }
 
@@ -339,6 +356,10 @@ impl Transport for SharedTransport {
             }
             opened
         })
+    }
+
+    fn prepare(&self, members: Vec<PeerNode>) {
+        self.0.resolver.keep(members.into_iter().map(|member| member.address).collect());
     }
 }
 

@@ -117,7 +117,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         });
         let looking = parts.clone();
         detach::<R>(async move {
-            let Parts { core, leadership, serving, stalls, .. } = &*looking;
+            let Parts { core, leadership, serving, addresses, stalls, .. } = &*looking;
             let checks = async {
                 futures::join!(
                     leader::run(core, leadership, &reconciler),
@@ -125,6 +125,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                     serving.run(),
                     flush_watch::run(core, leadership, &log_room, stalls, is_full),
                     volume_watch.run(core, leadership),
+                    addresses.run(core),
                 )
             };
             // These futures must be polled in this order and in one task: see `Checks::next`.

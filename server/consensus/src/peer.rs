@@ -123,6 +123,10 @@ pub trait Transport: Send + Sync + 'static {
     /// Opens a stream and sends the hello. If the other member has a certificate, it must contain the name
     /// `to.name`. A member that refuses the hello closes the stream.
     fn open(&self, to: PeerNode, hello: Hello) -> BoxFuture<'static, io::Result<FrameStream>>;
+
+    /// Announces all other members, so that their names can be resolved before a stream is needed. Called regularly.
+    /// Never blocks.
+    fn prepare(&self, _members: Vec<PeerNode>) {}
 }
 
 #[cfg(test)]
