@@ -1,4 +1,4 @@
-//! ZkBackup: one consistent snapshot of an ensemble, as a file on a claim. Short-lived work with an immutable spec.
+//! ZkBackup: one consistent snapshot of an ensemble, as a file on a claim. Only its deletion policy can change.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{CustomResource, KubeSchema};
@@ -21,8 +21,8 @@ use crate::name;
     doc = "A consistent snapshot of an ensemble, written to a claim and read back.",
     validation = Rule::new("size(self.metadata.name) <= 55 && self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')")
         .message("metadata.name becomes part of a Job's name: use at most 55 lower-case letters, digits and '-'"),
-    validation = Rule::new("self.spec == oldSelf.spec")
-        .message("the spec of a ZkBackup cannot change: create another ZkBackup"),
+    validation = Rule::new("self.spec.ensembleRef == oldSelf.spec.ensembleRef && self.spec.destination == oldSelf.spec.destination && self.spec.deadlineSeconds == oldSelf.spec.deadlineSeconds && self.spec.source == oldSelf.spec.source")
+        .message("the spec of a ZkBackup cannot change, except for deletionPolicy: create another ZkBackup"),
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase"),
     printcolumn(name = "Ensemble", type_ = "string", json_path = ".spec.ensembleRef.name"),
     printcolumn(name = "Zxid", type_ = "string", json_path = ".status.artifact.zxid"),
@@ -49,7 +49,7 @@ pub struct ZkBackupSpec {
     #[schemars(range(min = 10, max = 86_400))]
     pub deadline_seconds: u32,
 
-    /// Whether the archive file is retained or deleted when this ZkBackup is deleted.
+    /// Whether the archive file is retained or deleted when this ZkBackup is deleted. Can be changed.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
 

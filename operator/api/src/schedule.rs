@@ -128,7 +128,8 @@ pub struct BackupTemplate {
     #[schemars(range(min = 10, max = 86_400))]
     pub deadline_seconds: u32,
 
-    /// Whether the archive file is retained or deleted when its ZkBackup is deleted.
+    /// Whether the archive file is retained or deleted when its ZkBackup is deleted. Retain is also applied to the
+    /// existing backups, Delete only to new ones.
     #[serde(default = "delete")]
     pub deletion_policy: DeletionPolicy,
 

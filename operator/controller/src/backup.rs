@@ -134,7 +134,15 @@ struct Run<'a> {
 impl Run<'_> {
     async fn once(&self) -> Result<Action, Error> {
         let (client, request) = (&self.context.client, &self.request);
+        if let Some(policy) = finalizer::changed_policy(&self.object) {
+            match policy {
+                DeletionPolicy::Delete => finalizer::add_finalizer(client, &self.object).await?,
+                DeletionPolicy::Retain => finalizer::remove_finalizer(client, &self.object).await?,
+            }
+            return Ok(Action::requeue(AT_ONCE));
+        }
         if request.phase().is_final() {
+            self.write(&status::of_ended(request)).await?;
             return self.clean_up().await;
         }
         let now = Timestamp::now();
@@ -221,6 +229,7 @@ impl Run<'_> {
 
     fn count(&self, next: &ZkBackupStatus) {
         let result = match next.phase {
+            _ if self.request.phase().is_final() => return,
             Some(BackupPhase::Succeeded) => "succeeded",
             Some(BackupPhase::Failed) => "failed",
             _ => return,

@@ -152,7 +152,7 @@ impl Run<'_> {
         let now = Timestamp::now();
         // The backups are observed before the spec is validated, because an invalid schedule can be deleted too.
         let mut observation = Observation::take(&self.context.client, schedule).await?;
-        self.patch_owners(&observation).await?;
+        self.patch_backups(&observation).await?;
         let asked = match timetable(&schedule.spec) {
             Ok(timetable) => timetable,
             Err(message) => {
@@ -210,15 +210,15 @@ impl Run<'_> {
         }
     }
 
-    /// Makes sure that the backups are kept or deleted with this schedule, as the spec asks now.
-    async fn patch_owners(&self, observation: &Observation) -> Result<(), Error> {
+    /// Makes sure that the backups and their files are kept or deleted as the spec asks now.
+    async fn patch_backups(&self, observation: &Observation) -> Result<(), Error> {
         let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
         for backup in observation.backups.iter().chain(&observation.others) {
             let Some(patch) = ownership::correction(backup, &self.schedule) else { continue };
             self.backups
-                .patch_metadata(&backup.name_any(), &params, &Patch::Merge(patch))
+                .patch(&backup.name_any(), &params, &Patch::Merge(patch))
                 .await
-                .map_err(Error::kubernetes("setting the owner reference of a backup"))?;
+                .map_err(Error::kubernetes("setting the owner and the deletion policy of a backup"))?;
         }
         Ok(())
     }

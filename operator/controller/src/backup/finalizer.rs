@@ -8,7 +8,7 @@ use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
 use kube::{Api, Client, Resource, ResourceExt};
 use serde_json::json;
-use zke_api::{ARTIFACT_FINALIZER, ENSEMBLE_ID_ANNOTATION, ZkBackup};
+use zke_api::{ARTIFACT_FINALIZER, DeletionPolicy, ENSEMBLE_ID_ANNOTATION, ZkBackup};
 use zke_plan::backup::JobState;
 use zke_plan::removal::{
     ClaimState, DeletingBackup, OrphanReason, Removal, RemovalJob, RemovalOutcome, removal,
@@ -25,10 +25,15 @@ use crate::reconcile::Context;
 
 /// Observes a backup that is being deleted, and takes one step.
 pub async fn finalize(context: &Context, object: &ZkBackup) -> Result<Action, Error> {
-    if !object.finalizers().iter().any(|finalizer| finalizer == ARTIFACT_FINALIZER) {
+    if !has_finalizer(object) {
         return Ok(Action::await_change());
     }
     let client = &context.client;
+    // The policy may have changed just before the deletion.
+    if object.spec.deletion_policy == DeletionPolicy::Retain {
+        remove_finalizer(client, object).await?;
+        return Ok(Action::await_change());
+    }
     let request = Request::resolve(object.clone());
     let own = observe::job(client, &request.namespace, &request.job()).await?;
     let own = own.filter(|job| job.owner_references().iter().any(|owner| owner.uid == request.uid));
@@ -81,9 +86,22 @@ pub async fn finalize(context: &Context, object: &ZkBackup) -> Result<Action, Er
     Ok(Action::requeue(AT_ONCE))
 }
 
+/// Returns the policy if it was changed and the finalizer does not match it yet. Without a change of the spec, a
+/// finalizer that a user has removed is not added again.
+pub fn changed_policy(object: &ZkBackup) -> Option<DeletionPolicy> {
+    let observed = object.status.as_ref().and_then(|status| status.observed_generation);
+    let is_changed = object.metadata.generation.unwrap_or(1) > observed.unwrap_or(1);
+    let policy = object.spec.deletion_policy;
+    (is_changed && has_finalizer(object) != (policy == DeletionPolicy::Delete)).then_some(policy)
+}
+
+fn has_finalizer(object: &ZkBackup) -> bool {
+    object.finalizers().iter().any(|finalizer| finalizer == ARTIFACT_FINALIZER)
+}
+
 /// Adds the finalizer, so that the archive is removed even if the backup is deleted early.
 pub async fn add_finalizer(client: &Client, object: &ZkBackup) -> Result<(), Error> {
-    if object.finalizers().iter().any(|finalizer| finalizer == ARTIFACT_FINALIZER) {
+    if has_finalizer(object) {
         return Ok(());
     }
     let mut finalizers = object.finalizers().to_vec();

@@ -50,6 +50,16 @@ pub fn next(
     report.status
 }
 
+/// Returns the status of a backup that has ended. Its result also holds for a spec with another deletion policy.
+pub fn of_ended(request: &Request) -> ZkBackupStatus {
+    let mut status = request.status.clone();
+    status.observed_generation = Some(request.generation);
+    for known in &mut status.conditions {
+        known.observed_generation = Some(request.generation);
+    }
+    status
+}
+
 /// Returns the status of a backup that could not be observed. Its phase stays the same.
 pub fn observation_failed(request: &Request, error: &Error, now: Timestamp) -> ZkBackupStatus {
     let mut report = Report { request, status: request.status.clone(), now };

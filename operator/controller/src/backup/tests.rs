@@ -12,10 +12,9 @@ use crate::ensemble::Ensemble;
 
 const ENSEMBLE_ID: &str = "0000000000000000000000000000000a";
 
-fn request() -> Request {
-    Request::resolve(
-        serde_saphyr::from_str(
-            r#"
+fn object() -> ZkBackup {
+    serde_saphyr::from_str(
+        r#"
 apiVersion: zkensemble.dev/v1alpha1
 kind: ZkBackup
 metadata: {name: before-sale, namespace: retail, uid: 99999999-aaaa-bbbb-cccc-dddddddddddd, generation: 1, creationTimestamp: "2026-06-01T00:00:00Z"}
@@ -25,9 +24,12 @@ spec:
   deadlineSeconds: 600
   deletionPolicy: Delete
 "#,
-        )
-        .unwrap(),
     )
+    .unwrap()
+}
+
+fn request() -> Request {
+    Request::resolve(object())
 }
 
 fn ensemble() -> Ensemble {
@@ -348,6 +350,24 @@ fn a_backup_avoids_a_member_that_is_short_of_space_or_failed_the_previous_backup
     assert_eq!(chosen(&[0, 1, 2], &[]), "shop-2");
     assert_eq!(chosen(&[], &["Succeeded", "Failed"]), "shop-1");
     assert_eq!(chosen(&[], &["Failed", "Succeeded"]), "shop-2");
+}
+
+#[test]
+fn the_finalizer_and_the_status_follow_a_changed_deletion_policy() {
+    let pods = vec![pod("p", report(&path(), ENSEMBLE_ID))];
+    let done = seen(&request(), Some(ended("Complete", "", "")), pods, 60);
+    let mut backup = ZkBackup { status: Some(done.clone()), ..object() };
+    assert_eq!(finalizer::changed_policy(&backup), None, "a user has removed the finalizer");
+    backup.metadata.generation = Some(2);
+    assert_eq!(finalizer::changed_policy(&backup), Some(DeletionPolicy::Delete));
+    backup.metadata.finalizers = Some(vec![zke_api::ARTIFACT_FINALIZER.to_owned()]);
+    assert_eq!(finalizer::changed_policy(&backup), None);
+    backup.spec.deletion_policy = DeletionPolicy::Retain;
+    assert_eq!(finalizer::changed_policy(&backup), Some(DeletionPolicy::Retain));
+
+    let next = status::of_ended(&Request::resolve(backup));
+    assert_eq!((next.observed_generation, next.conditions[0].observed_generation), (Some(2), Some(2)));
+    assert!(status::events_for_change(&done, &next).is_none());
 }
 
 #[test]

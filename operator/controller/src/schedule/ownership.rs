@@ -9,7 +9,9 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource, ResourceExt};
 use serde_json::json;
-use zke_api::{RetentionPolicy, SCHEDULE_LABEL, SCHEDULE_UID_LABEL, ZkBackup, ZkBackupSchedule};
+use zke_api::{
+    DeletionPolicy, RetentionPolicy, SCHEDULE_LABEL, SCHEDULE_UID_LABEL, ZkBackup, ZkBackupSchedule,
+};
 use zke_plan::schedule::{backup_name, slot_of};
 
 /// Whether the backup belongs to this schedule: it is linked to the schedule, and its name contains a scheduled time
@@ -46,22 +48,29 @@ pub fn owner(schedule: &ZkBackupSchedule) -> Option<OwnerReference> {
     schedule.controller_owner_ref(&()).filter(|_| deletes)
 }
 
-/// Returns the merge patch that makes a backup follow `retention.whenDeleted`. `None` if it already does.
+/// Returns the merge patch that makes a backup follow `retention.whenDeleted`, and `Retain` in the template. `None` if
+/// it already does. `Delete` is never copied to an existing backup, because a user may have chosen to keep its file.
 pub fn correction(backup: &ZkBackup, schedule: &ZkBackupSchedule) -> Option<serde_json::Value> {
     let owner = owner(schedule);
     let labels = labels(schedule);
     let labelled = labels.iter().all(|(key, value)| backup.labels().get(key) == Some(value));
-    if labelled && owned_by(backup, schedule) == owner.is_some() {
+    let must_retain = schedule.spec.template.deletion_policy == DeletionPolicy::Retain
+        && backup.spec.deletion_policy == DeletionPolicy::Delete;
+    if labelled && owned_by(backup, schedule) == owner.is_some() && !must_retain {
         return None;
     }
     let others = backup.owner_references().iter().filter(|known| Some(&known.uid) != schedule.uid().as_ref());
     let owners: Vec<_> = others.cloned().chain(owner).collect();
-    Some(json!({"metadata": {
+    let mut patch = json!({"metadata": {
         "uid": backup.uid(),
         "resourceVersion": backup.resource_version(),
         "labels": labels,
         "ownerReferences": owners,
-    }}))
+    }});
+    if must_retain {
+        patch["spec"] = json!({"deletionPolicy": DeletionPolicy::Retain});
+    }
+    Some(patch)
 }
 
 fn owned_by(backup: &ZkBackup, schedule: &ZkBackupSchedule) -> bool {
@@ -133,6 +142,19 @@ spec:
         let tied = corrected(&freed, &deletes);
         assert!(owned_by(&tied, &deletes));
         assert_eq!(correction(&tied, &deletes), None);
+    }
+
+    #[test]
+    fn retain_in_the_template_applies_to_existing_backups_but_delete_does_not() {
+        let mut schedule = schedule("s", "{}");
+        let mut backup = corrected(&owned("s"), &schedule);
+        backup.spec.deletion_policy = DeletionPolicy::Retain;
+        schedule.spec.template.deletion_policy = DeletionPolicy::Delete;
+        assert_eq!(correction(&backup, &schedule), None);
+        schedule.spec.template.deletion_policy = DeletionPolicy::Retain;
+        assert_eq!(correction(&backup, &schedule), None);
+        backup.spec.deletion_policy = DeletionPolicy::Delete;
+        assert_eq!(correction(&backup, &schedule).unwrap()["spec"], json!({"deletionPolicy": "Retain"}));
     }
 
     #[test]
