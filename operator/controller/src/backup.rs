@@ -8,6 +8,7 @@ mod finalizer;
 mod job;
 mod metrics;
 mod observe;
+mod origin;
 mod request;
 mod status;
 #[cfg(test)]
@@ -20,7 +21,7 @@ use futures::StreamExt;
 use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
-use kube::api::{PostParams, PropagationPolicy};
+use kube::api::{Patch, PostParams, PropagationPolicy};
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::{Action, Config, Controller};
 use kube::runtime::reflector::ObjectRef;
@@ -28,6 +29,7 @@ use kube::{Api, Resource, ResourceExt};
 use zke_api::{BackupPhase, DeletionPolicy, ZkBackup, ZkBackupStatus};
 use zke_plan::backup::{JobState, Verdict, judge};
 
+use crate::apply::patch_params;
 use crate::backup::metrics::LastBackups;
 use crate::backup::observe::Observation;
 use crate::backup::request::Request;
@@ -134,6 +136,13 @@ struct Run<'a> {
 impl Run<'_> {
     async fn once(&self) -> Result<Action, Error> {
         let (client, request) = (&self.context.client, &self.request);
+        if let Some(patch) = origin::correction(&self.object) {
+            self.backups
+                .patch_metadata(&request.name, &patch_params(), &Patch::Merge(patch))
+                .await
+                .map_err(Error::kubernetes("annotating the backup"))?;
+            return Ok(Action::requeue(AT_ONCE));
+        }
         if let Some(policy) = finalizer::changed_policy(&self.object) {
             match policy {
                 DeletionPolicy::Delete => finalizer::add_finalizer(client, &self.object).await?,

@@ -17,6 +17,8 @@ pub struct Attempt<'a> {
     pub deadline: Timestamp,
     /// Whether the backup's Job was observed before.
     pub started: bool,
+    /// Whether the backup was created from an export of another one.
+    pub is_copy: bool,
     pub job: JobState,
     pub ensemble: EnsembleState<'a>,
     /// Whether the destination is the claim of a member of the ensemble.
@@ -90,6 +92,8 @@ pub enum Failure {
     DeadlineExceeded,
     /// The destination is the claim of a member, whose disk the archive could fill.
     MemberClaim,
+    /// The backup is a copy of another one. It would store later data under the old name.
+    Copied,
     /// The Job has failed, and reports the cause.
     Job,
 }
@@ -108,6 +112,9 @@ pub fn judge<'a>(attempt: &Attempt<'a>, now: Timestamp) -> Verdict<'a> {
         }
         JobState::Absent | JobState::Foreign if attempt.started => return Verdict::Failed(Failure::Lost),
         JobState::Absent | JobState::Foreign => {}
+    }
+    if attempt.is_copy {
+        return Verdict::Failed(Failure::Copied);
     }
     if attempt.to_member_claim {
         return Verdict::Failed(Failure::MemberClaim);
@@ -230,7 +237,15 @@ mod tests {
 
     fn attempt(job: JobState, started: bool) -> Attempt<'static> {
         let ensemble = EnsembleState::Available(SOURCES);
-        Attempt { deadline: at(1000), started, job, ensemble, to_member_claim: false, ahead: None }
+        Attempt {
+            deadline: at(1000),
+            started,
+            is_copy: false,
+            job,
+            ensemble,
+            to_member_claim: false,
+            ahead: None,
+        }
     }
 
     #[test]

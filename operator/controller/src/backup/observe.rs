@@ -102,6 +102,7 @@ impl Observation {
         Attempt {
             deadline: request.deadline(),
             started: request.status.job.is_some(),
+            is_copy: request.original.is_some(),
             job: self.job_state(request),
             ensemble: self.ensemble_state(sources),
             to_member_claim: self

@@ -5,6 +5,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::Resource;
 use zke_api::{BackupPhase, ZkBackup, ZkBackupSpec, ZkBackupStatus};
 
+use crate::backup::origin::{self, Original};
+
 /// A ZkBackup as it was read.
 #[derive(Clone, Debug)]
 pub struct Request {
@@ -16,11 +18,14 @@ pub struct Request {
     pub spec: ZkBackupSpec,
     pub status: ZkBackupStatus,
     pub owner: OwnerReference,
+    /// Set if this ZkBackup is a copy of another one.
+    pub original: Option<Original>,
 }
 
 impl Request {
     pub fn resolve(object: ZkBackup) -> Self {
         let owner = object.controller_owner_ref(&()).unwrap_or_default();
+        let original = origin::original(&object);
         let ZkBackup { metadata, spec, status } = object;
         Self {
             namespace: metadata.namespace.unwrap_or_default(),
@@ -31,6 +36,7 @@ impl Request {
             spec,
             status: status.unwrap_or_default(),
             owner,
+            original,
         }
     }
 

@@ -10,6 +10,7 @@ use zke_plan::backup::{Failure, Verdict};
 
 use crate::backup::job::MEMBER_ANNOTATION;
 use crate::backup::observe::Observation;
+use crate::backup::origin::UID_ANNOTATION;
 use crate::backup::request::Request;
 use crate::error::Error;
 use crate::events::event;
@@ -107,6 +108,7 @@ fn job_failure(request: &Request, observation: &Observation, failure: Failure) -
                 request.claim()
             ),
         }),
+        Failure::Copied => Some(JobFailure { reason: "Copied".to_owned(), message: copy_message(request) }),
         Failure::DeadlineExceeded => None,
     };
     // The Job controller's message about the deadline does not mention what the Job was waiting for.
@@ -118,6 +120,23 @@ fn job_failure(request: &Request, observation: &Observation, failure: Failure) -
         }
         JobFailure { reason: "DeadlineExceeded".to_owned(), message }
     })
+}
+
+fn copy_message(request: &Request) -> String {
+    let restore = match request.original.as_ref().and_then(|original| original.archive.as_ref()) {
+        Some(archive) => {
+            let file = format!("{}/{archive}", request.folder(""));
+            let (claim, file) = (request.claim(), file.trim_start_matches('/'));
+            format!(
+                "To restore the original, set spec.bootstrap.restore.persistentVolumeClaim to claimName {claim} and path {file}"
+            )
+        }
+        None => "The original had not succeeded when it was copied".to_owned(),
+    };
+    format!(
+        "this copy of another ZkBackup was not run, because it would store later data. {restore}. \
+         For a new backup, create a ZkBackup without the annotation {UID_ANNOTATION}"
+    )
 }
 
 struct Report<'a> {

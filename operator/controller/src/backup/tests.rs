@@ -371,6 +371,26 @@ fn the_finalizer_and_the_status_follow_a_changed_deletion_policy() {
 }
 
 #[test]
+fn a_backup_that_is_created_from_an_export_does_not_run_and_names_the_original_file() {
+    assert!(origin::correction(&object()).is_some(), "the uid is recorded before the start");
+    let pods = vec![pod("p", report(&path(), ENSEMBLE_ID))];
+    let done = seen(&request(), Some(ended("Complete", "", "")), pods, 60);
+    let mut backup = ZkBackup { status: Some(done), ..object() };
+    let patch = origin::correction(&backup).unwrap();
+    backup.metadata.annotations = serde_json::from_value(patch["metadata"]["annotations"].clone()).unwrap();
+    assert!(origin::correction(&backup).is_none() && origin::original(&backup).is_none());
+
+    backup.metadata.uid = Some("another".to_owned());
+    backup.status = None;
+    assert_eq!(origin::correction(&backup), None);
+    let status = seen(&Request::resolve(backup), None, Vec::new(), 1);
+    let (reason, message) = ready(&status);
+    assert_eq!((status.phase, reason), (Some(BackupPhase::Failed), "Copied"));
+    assert!(message.contains(&format!("claimName vault and path zk/shop/{}", path())), "{message}");
+    assert_eq!(status.ensemble_id, None, "the finalizer must find no archive to delete");
+}
+
+#[test]
 fn each_change_is_one_event() {
     let request = request();
     let nothing = ZkBackupStatus::default();
