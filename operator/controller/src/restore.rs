@@ -201,15 +201,9 @@ impl Files {
 }
 
 /// Returns the name of the Job that checks these files. The pod of a Job never changes, so the name depends on the
-/// spec: a corrected spec gets another Job.
+/// whole pod: a corrected spec gets another Job.
 fn check_job(ensemble: &Ensemble, source: &Source, files: &Files) -> String {
-    let spec = &ensemble.spec;
-    let pod = match files {
-        Files::Archive { .. } => json!([ensemble.image(), spec.image, spec.scheduling]),
-        Files::ZooKeeper(server) => {
-            json!([ensemble.image(), spec.image, spec.scheduling, spec.resources, server])
-        }
-    };
+    let pod = json!(jobs::check(ensemble, String::new(), files).spec);
     ensemble.names.check_archive_job(&source.digest(&pod.to_string()))
 }
 
@@ -442,6 +436,25 @@ mod tests {
         for other in [ended("Complete"), active(1)] {
             assert!(!is_outdated(&other, Some(&next)));
         }
+    }
+
+    #[test]
+    fn the_archive_is_checked_again_after_the_user_of_the_pods_is_corrected() {
+        let name = |replicas: u32, user: u32| {
+            let pods = json!({"spec": {"securityContext": {"runAsUser": user}}});
+            let object = json!({
+                "apiVersion": "zkensemble.dev/v1alpha1", "kind": "ZkEnsemble",
+                "metadata": {"name": "shop", "namespace": "retail", "uid": "u"},
+                "spec": {"replicas": replicas, "storage": {"size": "5Gi"}, "podTemplate": pods},
+            });
+            let ensemble = Ensemble::resolve(serde_json::from_value(object).unwrap());
+            let bootstrap = json!({"restore": {"backupRef": {"name": "first"}}});
+            let source = Source::of(&serde_json::from_value(bootstrap).unwrap(), None);
+            let files = Files::Archive { claim: "vault".to_owned(), file: "b.zks".to_owned(), sha256: None };
+            check_job(&ensemble, &source, &files)
+        };
+        assert_ne!(name(3, 1000), name(3, 4711));
+        assert_eq!(name(3, 4711), name(5, 4711));
     }
 
     #[test]
