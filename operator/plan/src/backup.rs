@@ -21,7 +21,7 @@ pub struct Attempt<'a> {
     pub is_copy: bool,
     pub job: JobState,
     pub ensemble: EnsembleState<'a>,
-    /// Whether the destination is the claim of a member of the ensemble.
+    /// Whether the destination is the claim of a member of any ensemble.
     pub to_member_claim: bool,
     /// The backup that must end first because it uses the same claim, from [`ahead_of`].
     pub ahead: Option<&'a str>,

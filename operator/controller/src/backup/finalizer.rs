@@ -2,7 +2,6 @@
 
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions, PropagationPolicy};
 use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
@@ -161,8 +160,7 @@ fn archive(request: &Request, job: Option<&Job>) -> Option<String> {
 }
 
 async fn claim(client: &Client, request: &Request) -> Result<ClaimState, Error> {
-    let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &request.namespace);
-    let claim = claims.get_opt(request.claim()).await.map_err(Error::kubernetes("reading the claim"))?;
+    let claim = observe::claim(client, request).await?;
     let stays = claim.is_some_and(|claim| claim.metadata.deletion_timestamp.is_none());
     Ok(if stays { ClaimState::There } else { ClaimState::Gone })
 }

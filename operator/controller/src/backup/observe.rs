@@ -2,11 +2,13 @@
 //! from a cache.
 
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::ListParams;
 use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
-use zke_api::{BackupPhase, MemberRole, MemberState, MemberStatus, ZkBackup, ZkEnsemble, condition};
+use zke_api::{
+    BackupPhase, MemberRole, MemberState, MemberStatus, NAME_LABEL, ZkBackup, ZkEnsemble, condition,
+};
 use zke_plan::backup::{
     Attempt, EnsembleState, JobState, OtherBackup, QueueState, Source, WaitReason, ahead_of,
 };
@@ -27,6 +29,8 @@ pub struct Observation {
     pub ensemble: Option<Ensemble>,
     /// The other backups in the namespace.
     pub others: Vec<ZkBackup>,
+    /// The destination.
+    pub claim: Option<PersistentVolumeClaim>,
 }
 
 impl Observation {
@@ -40,6 +44,7 @@ impl Observation {
             }
             return Ok(observation);
         }
+        observation.claim = claim(client, request).await?;
         observation.ensemble = ensemble(client, request).await?;
         if observation.ensemble.is_some() {
             observation.others = other_backups(client, request).await?;
@@ -48,7 +53,7 @@ impl Observation {
     }
 
     pub fn of(job: Option<Job>, pods: Vec<Pod>) -> Self {
-        Self { job, pods, obstacle: None, ensemble: None, others: Vec::new() }
+        Self { job, pods, obstacle: None, ensemble: None, claim: None, others: Vec::new() }
     }
 
     /// Returns the Job if it belongs to exactly this backup.
@@ -105,12 +110,22 @@ impl Observation {
             is_copy: request.original.is_some(),
             job: self.job_state(request),
             ensemble: self.ensemble_state(sources),
-            to_member_claim: self
-                .ensemble
-                .as_ref()
-                .is_some_and(|ensemble| ensemble.names.claim_ordinal(request.claim()).is_some()),
+            to_member_claim: self.is_member_claim(request),
             ahead: ahead_of(request.created, &request.name, &rivals),
         }
+    }
+
+    /// Whether the destination has the labels of a member of any ensemble, or is a claim that a member of this ensemble
+    /// may get later.
+    fn is_member_claim(&self, request: &Request) -> bool {
+        let is_labelled = self.claim.as_ref().is_some_and(|claim| {
+            let labels = claim.labels();
+            labels.contains_key(NAME_LABEL)
+                && labels.get("app.kubernetes.io/name").is_some_and(|name| name == "zkd")
+        });
+        let ordinal =
+            self.ensemble.as_ref().and_then(|ensemble| ensemble.names.claim_ordinal(request.claim()));
+        is_labelled || ordinal.is_some()
     }
 
     fn ensemble_state<'a>(&self, sources: &'a [Source<'a>]) -> EnsembleState<'a> {
@@ -140,6 +155,11 @@ pub async fn pods(client: &Client, namespace: &str, job_uid: &str) -> Result<Vec
     let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
     let of_job = ListParams::default().labels(&format!("batch.kubernetes.io/controller-uid={job_uid}"));
     Ok(pods.list(&of_job).await.map_err(Error::kubernetes("listing the Job's pods"))?.items)
+}
+
+pub async fn claim(client: &Client, request: &Request) -> Result<Option<PersistentVolumeClaim>, Error> {
+    let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &request.namespace);
+    claims.get_opt(request.claim()).await.map_err(Error::kubernetes("reading the claim"))
 }
 
 /// The pod of a member.

@@ -314,6 +314,11 @@ fn a_backup_to_the_claim_of_a_member_fails_without_a_job() {
     let status = status_for("data-shop-7");
     assert_eq!((status.phase, ready(&status).0), (Some(BackupPhase::Failed), "DestinationIsMemberClaim"));
     assert_eq!(status_for("data-shop-backups").phase, Some(BackupPhase::Pending));
+
+    let mut observation = Observation::of(None, Vec::new());
+    let labels = json!({"app.kubernetes.io/name": "zkd", "zkensemble.dev/name": "other"});
+    observation.claim = Some(serde_json::from_value(json!({"metadata": {"labels": labels}})).unwrap());
+    assert!(observation.attempt(&request(), &[]).to_member_claim);
 }
 
 #[test]
