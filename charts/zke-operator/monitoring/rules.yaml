@@ -148,11 +148,12 @@ groups:
       summary: "Clients use {{ $value | humanizePercentage }} of a limit on connections to {{ $labels.namespace }}/{{ $labels.pod }}."
       runbook_url: https://github.com/zkensemble/zkensemble/blob/main/docs/runbook.md#zkesessionsnearlimit
 
+  # A watch that cannot be opened is tried again every few seconds.
   - alert: ZkeOperatorDown
     expr: |
-      absent(zke_operator_leader == 1)
+      absent(zke_operator_leader == 1 unless rate(zke_operator_watch_failures_total[3m]) > 0)
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: "No zke-operator is active, or Prometheus does not scrape it. Repairs, backups and their alerts have stopped."
+      summary: "No zke-operator is active, it cannot watch its objects, or Prometheus does not scrape it. Repairs, backups and their alerts may have stopped."
       runbook_url: https://github.com/zkensemble/zkensemble/blob/main/docs/runbook.md#zkeoperatordown

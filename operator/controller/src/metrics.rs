@@ -33,6 +33,8 @@ pub struct Metrics {
     pub backup_seconds: Histogram,
     /// 1 while this process holds the Lease.
     pub leader: IntGauge,
+    /// Number of failed attempts to open a watch.
+    pub watch_failures: IntCounter,
 }
 
 impl Metrics {
@@ -80,6 +82,10 @@ impl Metrics {
                 .buckets(vec![1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 300.0, 900.0, 3600.0]),
             )?,
             leader: IntGauge::new("zke_operator_leader", "1 while this process holds the lease and acts")?,
+            watch_failures: IntCounter::new(
+                "zke_operator_watch_failures_total",
+                "Failed attempts to list or watch Kubernetes objects",
+            )?,
         };
         let registry = &metrics.registry;
         registry.register(Box::new(metrics.reconciles.clone()))?;
@@ -91,6 +97,7 @@ impl Metrics {
         registry.register(Box::new(metrics.backups.clone()))?;
         registry.register(Box::new(metrics.backup_seconds.clone()))?;
         registry.register(Box::new(metrics.leader.clone()))?;
+        registry.register(Box::new(metrics.watch_failures.clone()))?;
         Ok(metrics)
     }
 
@@ -141,5 +148,6 @@ mod tests {
         let text = metrics.render().unwrap();
         assert!(text.contains("zke_operator_reconcile_errors_total{reason=\"KubernetesRefused\"} 1"));
         assert!(text.contains("zke_operator_leader 0"));
+        assert!(text.contains("zke_operator_watch_failures_total 0"));
     }
 }

@@ -31,6 +31,7 @@ use crate::observe::{Backups, Observation};
 use crate::pod_ids::PodIds;
 use crate::template::{Template, WantedTemplate};
 use crate::update_gate::UpdateSlots;
+use crate::watches::Watches;
 use crate::{events, malformed};
 
 /// The pause between the steps of an operation, so that the next observation sees the result of the last step.
@@ -42,8 +43,7 @@ const AFTER_ERROR: Duration = Duration::from_secs(5);
 /// The data that all reconciliations share.
 pub struct Context {
     pub client: Client,
-    /// The client for watches, which have no deadline.
-    pub watches: Client,
+    pub watches: Watches,
     pub recorder: Recorder,
     pub metrics: Metrics,
     pub held: LeaseValidity,

@@ -34,7 +34,7 @@ use crate::names::{FIELD_MANAGER, MANAGED_BY_LABEL};
 use crate::observe::Backups;
 use crate::reconcile::{Context, after_error, reconcile};
 use crate::update_gate::UpdateSlots;
-use crate::watches::{self, changes};
+use crate::watches::{self, Watches, changes};
 use crate::{backup, network_policies, recovery, schedule, second_operator, user};
 
 /// The number of objects of one kind that are reconciled at the same time. A reconciliation mostly waits. If a zone is
@@ -128,7 +128,7 @@ async fn watch(args: &Args, clients: &Clients, metrics: &Metrics, memory: &Arc<M
     let reporter = Reporter { controller: FIELD_MANAGER.to_owned(), instance: Some(args.identity.clone()) };
     let context = Arc::new(Context {
         client: clients.calls.clone(),
-        watches: clients.watches.clone(),
+        watches: Watches { client: clients.watches.clone(), failures: metrics.watch_failures.clone() },
         recorder: Recorder::new(clients.calls.clone(), reporter),
         metrics: metrics.clone(),
         held,
@@ -166,7 +166,7 @@ async fn watch(args: &Args, clients: &Clients, metrics: &Metrics, memory: &Arc<M
 }
 
 /// A change of any object of an ensemble triggers its reconciliation. Decisions never use objects from the watches.
-fn controller(client: &Client, namespace: Option<&str>, operator: OperatorPods) -> Controller<Guarded> {
+fn controller(client: &Watches, namespace: Option<&str>, operator: OperatorPods) -> Controller<Guarded> {
     let ours = format!("{MANAGED_BY_LABEL}={FIELD_MANAGER}");
     let controller = watches::controller::<Guarded>(client, namespace);
     let ensembles = controller.store();

@@ -14,6 +14,7 @@ use kube::runtime::utils::Backoff;
 use kube::runtime::watcher::{self, watcher};
 use kube::runtime::{WatchStreamExt, reflector};
 use kube::{Client, Resource};
+use prometheus::IntCounter;
 use serde::de::DeserializeOwned;
 
 use crate::run::api;
@@ -24,8 +25,15 @@ const PAUSE_MAX: Duration = Duration::from_secs(8);
 /// A watch that has not failed for this time starts again with the shortest pause.
 const QUIET: Duration = Duration::from_secs(60);
 
+/// The client for watches, which have no deadline.
+pub struct Watches {
+    pub client: Client,
+    /// Counts the attempts to open a watch that have failed.
+    pub failures: IntCounter,
+}
+
 /// Creates a controller for the objects of a namespace, or of all namespaces.
-pub fn controller<K>(client: &Client, namespace: Option<&str>) -> Controller<K>
+pub fn controller<K>(watches: &Watches, namespace: Option<&str>) -> Controller<K>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
         + DeserializeOwned
@@ -36,28 +44,31 @@ where
         + 'static,
 {
     let (reader, writer) = reflector::store();
-    let events = watcher(api::<K>(client, namespace), watcher::Config::default());
+    let events = watcher(api::<K>(&watches.client, namespace), watcher::Config::default());
     Controller::for_stream(
-        skip_errors(events.backoff(Pause::default()).reflect(writer).applied_objects()),
+        skip_errors(
+            events.backoff(Pause::default()).reflect(writer).applied_objects(),
+            watches.failures.clone(),
+        ),
         reader,
     )
 }
 
 /// Returns the metadata of the objects with these labels that are created, changed or deleted.
 pub fn changes<K>(
-    client: &Client,
+    watches: &Watches,
     namespace: Option<&str>,
     labels: &str,
 ) -> impl Stream<Item = watcher::Result<PartialObjectMeta<K>>> + Send + use<K>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + Send + 'static,
 {
-    objects(client, namespace, labels)
+    objects(watches, namespace, labels)
 }
 
 /// Returns the objects with these labels that are created, changed or deleted.
 pub fn objects<K>(
-    client: &Client,
+    watches: &Watches,
     namespace: Option<&str>,
     labels: &str,
 ) -> impl Stream<Item = watcher::Result<K>> + Send + use<K>
@@ -70,20 +81,32 @@ where
         + 'static,
 {
     let config = watcher::Config::default().labels(labels);
-    let events = watcher(api::<K>(client, namespace), config);
-    skip_errors(events.backoff(Pause::default()).touched_objects())
+    let events = watcher(api::<K>(&watches.client, namespace), config);
+    skip_errors(events.backoff(Pause::default()).touched_objects(), watches.failures.clone())
 }
 
 /// Removes errors from the stream. The watch is opened again after each error.
 fn skip_errors<K: Send>(
     changes: impl Stream<Item = watcher::Result<K>> + Send,
+    failures: IntCounter,
 ) -> impl Stream<Item = watcher::Result<K>> + Send {
-    changes.filter(|change| {
+    changes.filter(move |change| {
+        if change.as_ref().is_err_and(could_not_open) {
+            failures.inc();
+        }
         if let Err(error) = change {
             tracing::info!(%error, "a watch failed and is restarted");
         }
         std::future::ready(change.is_ok())
     })
+}
+
+/// Whether the watch could not be opened. It is normal that an open watch ends with an error: its version expires, or a
+/// proxy closes the silent connection.
+fn could_not_open(error: &watcher::Error) -> bool {
+    use watcher::Error::{InitialListFailed, WatchFailed, WatchStartFailed};
+    // The client library reports a refusal, such as 403, as the first item of the watch.
+    matches!(error, InitialListFailed(_) | WatchStartFailed(_) | WatchFailed(kube::Error::Api(_)))
 }
 
 /// The pause before a broken watch is opened again. It doubles with each error.
@@ -117,11 +140,29 @@ mod tests {
     use futures::stream;
     use k8s_openapi::api::core::v1::{ConfigMap, Pod};
     use kube::api::ObjectMeta;
+    use kube::core::Status;
     use kube::runtime::controller::Action;
     use kube::runtime::reflector::ObjectRef;
     use kube::runtime::watcher::Event;
 
     use super::*;
+
+    fn counter() -> IntCounter {
+        IntCounter::new("failures", "Failures").unwrap()
+    }
+
+    #[tokio::test]
+    async fn refused_watches_are_counted_and_expired_ones_are_not() {
+        let status = |code| Box::new(Status::failure("", "").with_code(code));
+        let errors = [
+            watcher::Error::InitialListFailed(kube::Error::Api(status(403))),
+            watcher::Error::WatchFailed(kube::Error::Api(status(403))),
+            watcher::Error::WatchError(status(410)),
+        ];
+        let failures = counter();
+        let passed = skip_errors(stream::iter(errors.map(Err::<(), _>)), failures.clone()).count().await;
+        assert_eq!((passed, failures.get()), (0, 2));
+    }
 
     /// Another watch fails again and again, for example because the operator has no permission to watch these objects.
     #[tokio::test]
@@ -136,9 +177,9 @@ mod tests {
         let begin = stream::iter([Ok(Event::Init), Ok(Event::InitDone)]);
         let changes = begin.chain(stream::iter(0..4).then(change)).chain(stream::pending());
         let broken = stream::repeat_with(|| Err::<Event<Pod>, _>(watcher::Error::NoResourceVersion));
-        let broken = skip_errors(broken.backoff(Pause::default()).touched_objects());
+        let broken = skip_errors(broken.backoff(Pause::default()).touched_objects(), counter());
         let controller =
-            Controller::for_stream(skip_errors(changes.reflect(writer).applied_objects()), reader)
+            Controller::for_stream(skip_errors(changes.reflect(writer).applied_objects(), counter()), reader)
                 .watches_stream(broken, |_| None::<ObjectRef<ConfigMap>>);
         let reconcile = |_, _| async { Ok::<_, Infallible>(Action::await_change()) };
         let reconciled = controller.run(reconcile, |_, _, _| Action::await_change(), Arc::new(()));
