@@ -18,6 +18,7 @@ from kazoo.exceptions import ConnectionClosedError, KazooException
 from kazoo.handlers.threading import KazooTimeoutError
 
 from history import Recorder
+from signals import event_for
 
 # Short, so that sessions also expire while their member restarts.
 TIMEOUT_S = 4
@@ -126,8 +127,7 @@ def main():
     parser.add_argument("--seconds", type=float, default=30)
     parser.add_argument("--seed", default=str(random.randrange(1 << 32)))
     options = parser.parse_args()
-    stop = threading.Event()
-    signal.signal(signal.SIGTERM, lambda *_: stop.set())
+    stop = event_for(signal.SIGTERM)
     recorder = Recorder(options.history)
 
     observer = KazooClient(hosts=options.hosts, timeout=TIMEOUT_S)

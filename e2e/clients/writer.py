@@ -12,20 +12,18 @@ import json
 import os
 import signal
 import sys
-import threading
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionLoss, NodeExistsError, OperationTimeoutError, SessionExpiredError
 from kazoo.protocol.states import KazooState
 
 from history import Recorder
+from signals import event_for
 
 hosts, base, journal, history = sys.argv[1:5]
 options = json.loads(sys.argv[5]) if sys.argv[5:] else {}
 options["auth_data"] = [tuple(auth) for auth in options.get("auth_data", [])]
-stop = threading.Event()
-signal.signal(signal.SIGTERM, lambda *_: stop.set())
-signal.signal(signal.SIGINT, lambda *_: stop.set())
+stop = event_for(signal.SIGTERM, signal.SIGINT)
 
 # Ten writes a second take a fifth of a core on three members, and many tests run side by side.
 PAUSE_S = options.pop("pause_s", 0.01 if "ZKE_FULL" in os.environ else 0.3)
