@@ -19,6 +19,7 @@ use crate::apply::in_place::{is_in_place, with_digest, without_digest};
 use crate::build::{config_map, controller_revision, discovery, service_account, services};
 use crate::ensemble::Ensemble;
 use crate::error::Error;
+use crate::metadata::complete;
 use crate::names::{FIELD_MANAGER, INSTANCE_LABEL};
 use crate::observe::Observation;
 use crate::template::{Revisions, StoredTemplate, WantedTemplate};
@@ -35,6 +36,7 @@ pub async fn apply_passive(
     if ensemble.spec.suspend {
         return Ok(());
     }
+    complete(client, ensemble, observation.budget.clone()).await;
     // Unused templates are deleted first, so that their number stays small even if a later call fails.
     delete_unused_templates(client, ensemble, template, revisions, observation).await?;
     let live = crate::live::publish(client, ensemble, observation).await;

@@ -28,6 +28,7 @@ mod live;
 mod malformed;
 mod member_certificates;
 mod memory;
+mod metadata;
 mod metrics;
 mod monitoring;
 mod names;

@@ -20,6 +20,7 @@ use crate::certificates::{Pair, Renew, is_due, new_leaf, signer_of};
 use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::member_certificates::{self, Progress};
+use crate::metadata::complete;
 
 pub type Data = BTreeMap<String, ByteString>;
 
@@ -38,13 +39,18 @@ pub async fn ensure(client: &Client, ensemble: &Ensemble, now: Timestamp) -> Res
     let (members, ca) = (names.peer_tls_secret(), authority::secret_name(ensemble));
     let (members, ca) =
         tokio::try_join!(read_own(client, ensemble, &members), read(client, &names.namespace, &ca))?;
+    let members = complete(client, ensemble, members).await;
+    // A Secret that the spec names must never be deleted with the ensemble, whatever its labels are.
+    let is_named = ensemble.spec.tls.internal.ca_secret_ref.is_some();
+    let ca = if is_named { ca } else { complete(client, ensemble, ca).await };
     let data = members.as_ref().and_then(|secret| secret.data.as_ref());
     let known = data.map(|data| member_certificates::read(data, names)).unwrap_or_default();
     let ca = authority::choose(client, ensemble, ca, &known, now).await?;
 
     // Certificates for the operator and for Jobs, which only call members.
     let leaf = async |name: String, uri: String| {
-        let own = read_own(client, ensemble, &name).await?.map(|secret| secret.data.unwrap_or_default());
+        let found = read_own(client, ensemble, &name).await?;
+        let own = complete(client, ensemble, found).await.map(|secret| secret.data.unwrap_or_default());
         let Ok(ca) = &ca else { return Ok(own.unwrap_or_default()) };
         let data = caller(own.as_ref(), ca, &known, &uri, now)?;
         if own.as_ref() != Some(&data) {

@@ -1,0 +1,62 @@
+//! Completes the metadata of objects that the operator writes only when their content changes.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::api::Patch;
+use kube::{Api, Client, ResourceExt};
+use serde_json::{Value, json};
+
+use crate::apply::{Object, patch_params};
+use crate::ensemble::Ensemble;
+use crate::ownership::Ownership;
+
+/// Adds the missing metadata to an object of the ensemble, and returns the object as it is now. A failure is only
+/// logged, because it must not delay a repair or a renewal.
+pub async fn complete<K: Object>(client: &Client, ensemble: &Ensemble, found: Option<K>) -> Option<K> {
+    let found = found?;
+    let Some(patch) = missing(ensemble, found.meta()) else { return Some(found) };
+    let (api, name) = (Api::<K>::namespaced(client.clone(), &ensemble.names.namespace), found.name_any());
+    match api.patch(&name, &patch_params(), &Patch::Merge(patch)).await {
+        Ok(patched) => Some(patched),
+        Err(error) => {
+            tracing::warn!(%error, object = name, "cannot complete the metadata; retrying later");
+            Some(found)
+        }
+    }
+}
+
+/// Returns the merge patch that adds the missing metadata. `kubectl delete --cascade=orphan` removes the owner.
+fn missing(ensemble: &Ensemble, found: &ObjectMeta) -> Option<Value> {
+    if ensemble.spec.suspend || ensemble.ownership(found, None) != Ownership::Ours {
+        return None;
+    }
+    let mut wanted = found.clone();
+    if found.owner_references.as_ref().is_none_or(Vec::is_empty) {
+        wanted.owner_references = ensemble.metadata(String::new()).owner_references;
+    }
+    // The patch contains the uid and the version, so it changes only the object that was read.
+    (wanted != *found).then(|| json!({"metadata": ObjectMeta { managed_fields: None, ..wanted }}))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ensemble(spec: &str) -> Ensemble {
+        let manifest = format!(
+            "{{apiVersion: zkensemble.dev/v1alpha1, kind: ZkEnsemble, metadata: {{name: shop, uid: u}}, \
+             spec: {{replicas: 3, storage: {{size: 5Gi}}, {spec}}}}}"
+        );
+        Ensemble::resolve(serde_saphyr::from_str(&manifest).unwrap())
+    }
+
+    #[test]
+    fn an_orphaned_object_gets_its_owner_again() {
+        let shop = ensemble("suspend: false");
+        let owned = shop.metadata("shop-ca".to_owned());
+        let orphan = ObjectMeta { owner_references: None, ..owned.clone() };
+        assert_eq!(missing(&shop, &orphan), Some(json!({"metadata": owned})));
+        assert_eq!(missing(&shop, &owned), None);
+        assert_eq!(missing(&shop, &ObjectMeta::default()), None, "the object of a user");
+        assert_eq!(missing(&ensemble("suspend: true"), &orphan), None);
+    }
+}
