@@ -19,6 +19,14 @@ replicaCount is {{ $asked }}, but {{ $replicas }} members are created: an ensemb
 {{- with .values.resources }}{{ include "zke.compact" . }}{{ $_ := set $.spec "resources" . }}{{ end }}
 {{- if eq (toString (.values.pdb).create) "false" }}{{ $_ := set .spec "podDisruptionBudget" (dict "enabled" false) }}{{ end }}
 {{- if contains "OnDelete" (toJson .values.updateStrategy) }}{{ $_ := set .spec "updatePolicy" (dict "type" "Manual") }}{{ end }}
+{{- $inherited := dict "labels" (deepCopy .values.commonLabels) "annotations" (deepCopy .values.commonAnnotations) }}
+{{- range $entries := $inherited }}
+  {{- range keys $entries }}
+    {{- if regexMatch "^(zkensemble[.]dev/|app[.]kubernetes[.]io/(name|instance|managed-by)$)" . }}{{ $_ := unset $entries . }}{{ end }}
+  {{- end }}
+{{- end }}
+{{- include "zke.compact" $inherited }}
+{{- $_ := set .spec "inheritedMetadata" $inherited }}
 {{- end }}
 
 {{- define "zke.spec.image" -}}

@@ -36,9 +36,14 @@ secure.sendall(b'ruok')
 assert secure.recv(4) == b'imok'";
 
 /// Test cases: an argument of `--set`, a path in the spec, and the expected value there.
-const TRANSLATIONS: [(&str, &str, &str); 20] = [
+const TRANSLATIONS: [(&str, &str, &str); 21] = [
     ("replicaCount=2", "/replicas", "3"),
     ("replicaCount=0", "/hibernate", "true"),
+    (
+        r"commonLabels.team=a,commonLabels.app\.kubernetes\.io/name=b",
+        "/inheritedMetadata",
+        r#"{"labels":{"team":"a"}}"#,
+    ),
     ("global.imageRegistry=r.example", "/image/repository", r#""r.example/zkensemble/zkd""#),
     ("global.imageRegistry=docker.io", "/image/repository", r#""ghcr.io/zkensemble/zkd""#),
     ("auth.client.enabled=true,auth.client.serverUsers=a", "/auth/requireAuthentication", "true"),

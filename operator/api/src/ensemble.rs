@@ -7,6 +7,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::label::{NOT_THE_OPERATORS, THE_OPERATORS};
 use crate::storage::{METADATA_STAYS, SIZE_GROWS};
 use crate::{
     Auth, Bootstrap, Monitoring, NetworkPolicy, Quantity, ReplacePolicy, Server, Storage, Tls, UpdatePolicy,
@@ -136,6 +137,11 @@ pub struct ZkEnsembleSpec {
     #[schemars(schema_with = "pod_template_schema")]
     pub pod_template: Option<serde_json::Value>,
 
+    /// Labels and annotations for the objects that the operator creates, except the members' pods and claims: for
+    /// those, set podTemplate.metadata and storage.claimMetadata. A change does not restart the members.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherited_metadata: Option<InheritedMetadata>,
+
     /// The cluster's DNS domain.
     #[serde(default = "cluster_domain")]
     #[schemars(length(max = 253))]
@@ -202,6 +208,21 @@ pub enum PullPolicy {
     Always,
     IfNotPresent,
     Never,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct InheritedMetadata {
+    /// Labels of each object. They are not part of any selector.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "label::labels")]
+    #[x_kube(validation = Rule::new(NOT_THE_OPERATORS).message(THE_OPERATORS))]
+    pub labels: BTreeMap<String, String>,
+    /// Annotations of each object.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "label::annotations")]
+    #[x_kube(validation = Rule::new(NOT_THE_OPERATORS).message(THE_OPERATORS))]
+    pub annotations: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -7,6 +7,11 @@ use schemars::{Schema, SchemaGenerator, json_schema};
 const KEY: &str = "^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$";
 const VALUE: &str = "^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$";
 
+pub(crate) const NOT_THE_OPERATORS: &str = "self.all(key, !key.startsWith('zkensemble.dev/') \
+    && !(key in ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))";
+pub(crate) const THE_OPERATORS: &str = "the operator itself sets zkensemble.dev/… and app.kubernetes.io/name, instance and managed-by: \
+    leave them out";
+
 pub(crate) fn labels(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "object",

@@ -40,8 +40,8 @@ pub use client_tls::{CertManager, ClientTls, IssuerRef, TlsMode};
 pub use crd::{crds, render};
 pub use duration::Duration;
 pub use ensemble::{
-    AntiAffinity, ClientService, ClientServiceType, Image, PodDisruptionBudget, PullPolicy, Resources,
-    Scheduling, Services, Spread, ZkEnsemble, ZkEnsembleSpec,
+    AntiAffinity, ClientService, ClientServiceType, Image, InheritedMetadata, PodDisruptionBudget,
+    PullPolicy, Resources, Scheduling, Services, Spread, ZkEnsemble, ZkEnsembleSpec,
 };
 pub use extra_config::is_reserved_key;
 pub use monitoring::{Monitoring, PodMonitor};

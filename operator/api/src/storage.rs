@@ -6,6 +6,7 @@ use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
+use crate::label::{NOT_THE_OPERATORS, THE_OPERATORS};
 use crate::{Quantity, label, quantity};
 
 /// A rule that applies after the first voter of the ensemble was chosen. It belongs to the whole object, because it
@@ -55,11 +56,6 @@ pub struct Storage {
     #[serde(default)]
     pub retention: Retention,
 }
-
-const NOT_THE_OPERATORS: &str = "self.all(key, !key.startsWith('zkensemble.dev/') \
-    && !(key in ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))";
-const THE_OPERATORS: &str = "the operator itself sets zkensemble.dev/… and app.kubernetes.io/name, instance and managed-by \
-    on the volume claims: leave them out";
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]

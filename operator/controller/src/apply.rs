@@ -146,10 +146,14 @@ async fn apply_templates(
     for StoredTemplate { status, template } in &template.in_use {
         if !is_owned(ensemble, revisions.config_maps.get(&template.zoo_cfg.hash)) {
             apply(client, ensemble, &config_map::config_map(ensemble, &template.zoo_cfg)).await?;
+        } else {
+            complete(client, ensemble, revisions.config_maps.get(&template.zoo_cfg.hash).cloned()).await;
         }
         if !is_owned(ensemble, revisions.revisions.get(&status.revision)) {
             let revision = controller_revision::controller_revision(ensemble, &status.revision, template);
             apply(client, ensemble, &revision).await?;
+        } else {
+            complete(client, ensemble, revisions.revisions.get(&status.revision).cloned()).await;
         }
     }
     Ok(())

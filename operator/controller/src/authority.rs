@@ -131,8 +131,9 @@ fn generate(ensemble: &Ensemble, now: Timestamp) -> Result<(Pair, Secret), Error
     let ca = new_ca(&format!("{}/{}", names.namespace, names.name), now)?;
     let data = [("ca.crt".to_owned(), bytes(&ca.certificate)), ("ca.key".to_owned(), bytes(&ca.key))];
     let mut secret = secret(ensemble, names.ca_secret(), data.into());
-    let asked = ensemble.ca_rotated_at.clone();
-    secret.metadata.annotations = asked.map(|at| [(CA_ROTATED_AT_ANNOTATION.to_owned(), at)].into());
+    if let Some(at) = ensemble.ca_rotated_at.clone() {
+        secret.annotations_mut().insert(CA_ROTATED_AT_ANNOTATION.to_owned(), at);
+    }
     Ok((ca, secret))
 }
 

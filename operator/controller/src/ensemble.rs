@@ -10,6 +10,7 @@ use zke_api::{
 };
 use zke_plan::{ClaimRetention, Desired, OperationKind, ReplacePolicy};
 
+use crate::metadata::inherit;
 use crate::names::{Names, SECURE_CLIENT_PORT};
 use crate::pod_ids::PodIds;
 use crate::update_gate;
@@ -156,12 +157,13 @@ impl Ensemble {
 
     /// Returns the metadata for an object of this ensemble.
     pub fn metadata(&self, name: String) -> ObjectMeta {
-        ObjectMeta {
+        let own = ObjectMeta {
             name: Some(name),
             namespace: Some(self.names.namespace.clone()),
             labels: Some(self.names.labels()),
             owner_references: Some(vec![self.owner.clone()]),
             ..ObjectMeta::default()
-        }
+        };
+        inherit(Some(self), own)
     }
 }

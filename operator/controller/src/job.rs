@@ -88,7 +88,7 @@ pub fn template(
     let annotations =
         Some(switches(members.annotations).collect()).filter(|all: &BTreeMap<_, _>| !all.is_empty());
     let metadata = ObjectMeta { labels: Some(labels), annotations, ..ObjectMeta::default() };
-    PodTemplateSpec { metadata: Some(metadata), spec: Some(pod) }
+    PodTemplateSpec { metadata: Some(crate::metadata::inherit(ensemble, metadata)), spec: Some(pod) }
 }
 
 fn members(ensemble: &Ensemble) -> PodTemplateSpec {

@@ -1,4 +1,7 @@
-//! Completes the metadata of objects that the operator writes only when their content changes.
+//! Adds `spec.inheritedMetadata` to objects, and completes the metadata of objects that the operator writes only when
+//! their content changes.
+
+use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::Patch;
@@ -8,6 +11,24 @@ use serde_json::{Value, json};
 use crate::apply::{Object, patch_params};
 use crate::ensemble::Ensemble;
 use crate::ownership::Ownership;
+
+/// Adds the labels and annotations of `spec.inheritedMetadata`. Keys that are already set keep their values.
+pub fn inherit(ensemble: Option<&Ensemble>, mut metadata: ObjectMeta) -> ObjectMeta {
+    let Some(inherited) = ensemble.and_then(|ensemble| ensemble.spec.inherited_metadata.clone()) else {
+        return metadata;
+    };
+    metadata.labels = merged(Some(inherited.labels), metadata.labels);
+    metadata.annotations = merged(Some(inherited.annotations), metadata.annotations);
+    metadata
+}
+
+type Entries = Option<BTreeMap<String, String>>;
+
+/// Returns the entries of both maps. The second one takes precedence.
+pub fn merged(first: Entries, second: Entries) -> Entries {
+    let all: BTreeMap<_, _> = first.into_iter().chain(second).flatten().collect();
+    (!all.is_empty()).then_some(all)
+}
 
 /// Adds the missing metadata to an object of the ensemble, and returns the object as it is now. A failure is only
 /// logged, because it must not delay a repair or a renewal.
@@ -29,7 +50,12 @@ fn missing(ensemble: &Ensemble, found: &ObjectMeta) -> Option<Value> {
     if ensemble.spec.suspend || ensemble.ownership(found, None) != Ownership::Ours {
         return None;
     }
-    let mut wanted = found.clone();
+    let inherited = inherit(Some(ensemble), ObjectMeta::default());
+    let mut wanted = ObjectMeta {
+        labels: merged(found.labels.clone(), inherited.labels),
+        annotations: merged(found.annotations.clone(), inherited.annotations),
+        ..found.clone()
+    };
     if found.owner_references.as_ref().is_none_or(Vec::is_empty) {
         wanted.owner_references = ensemble.metadata(String::new()).owner_references;
     }
@@ -47,6 +73,20 @@ mod tests {
              spec: {{replicas: 3, storage: {{size: 5Gi}}, {spec}}}}}"
         );
         Ensemble::resolve(serde_saphyr::from_str(&manifest).unwrap())
+    }
+
+    #[test]
+    fn new_and_existing_objects_get_the_inherited_metadata() {
+        let with = |team: &str| ensemble(&format!("inheritedMetadata: {{labels: {{team: {team}}}}}"));
+        let (orders, sales) = (with("orders"), with("sales"));
+        let found = orders.metadata("shop-ca".to_owned());
+        assert_eq!((&json!(found)["labels"]["team"], &found.annotations), (&json!("orders"), &None));
+        assert_eq!(missing(&orders, &found), None);
+        assert_eq!(missing(&sales, &found), Some(json!({"metadata": sales.metadata("shop-ca".to_owned())})));
+
+        let labels = [("team".to_owned(), "own".to_owned())].into();
+        let own = ObjectMeta { labels: Some(labels), ..ObjectMeta::default() };
+        assert_eq!(inherit(Some(&orders), own.clone()), own);
     }
 
     #[test]

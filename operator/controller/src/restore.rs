@@ -185,7 +185,7 @@ impl Restoration {
         let data = self.data.as_ref().ok_or_else(gone)?;
         let mut job = jobs::restore(ensemble, data, ordinal, member_id, ensemble_id);
         let annotation = self.target.iter().map(|target| (TARGET_ANNOTATION.to_owned(), target.clone()));
-        job.metadata.annotations = Some(annotation.collect());
+        job.metadata.annotations.get_or_insert_default().extend(annotation);
         create(client, ensemble, job).await
     }
 }

@@ -24,6 +24,7 @@ use crate::access::users_ca;
 use crate::apply::apply_checked;
 use crate::ensemble::Ensemble;
 use crate::error::{Error, Kind};
+use crate::metadata::inherit;
 use crate::names::{FIELD_MANAGER, MANAGED_BY_LABEL};
 use crate::reconcile::Context;
 use crate::{malformed, requeue, secrets, watches};
@@ -137,6 +138,7 @@ async fn provide(
     // A password that a person has just written must not be overwritten.
     let metadata =
         ObjectMeta { resource_version: found.and_then(|it| it.resource_version()), ..metadata(user) };
+    let metadata = inherit(Some(&ensemble), metadata);
     apply_checked(client, &Secret { metadata, data: Some(data.clone()), ..Secret::default() }, must_own)
         .await?;
     status.not_after = credentials::expiry(&data);

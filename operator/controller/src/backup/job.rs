@@ -12,6 +12,7 @@ use crate::backup::request::Request;
 use crate::build::pod_template::TLS_PATH;
 use crate::ensemble::Ensemble;
 use crate::job::{self, ARCHIVES_PATH, Archives, BACKOFF_LIMIT, CONTAINER, ENSEMBLE_LABEL, REPORT_PATH};
+use crate::metadata::inherit;
 use crate::names::{ADMIN_PORT, FIELD_MANAGER, MANAGED_BY_LABEL};
 
 /// Label on Jobs and their pods: the name of their ZkBackup.
@@ -51,12 +52,13 @@ pub fn backup(request: &Request, ensemble: &Ensemble, member: &str, now: Timesta
         EnvVar { name: "ZKD_BACKUP_REUSE".to_owned(), value: Some("true".to_owned()), value_from: None };
     pod.containers[0].env = Some(vec![reuse]);
     let pod = job::with_certificate(pod, names.backup_tls_secret());
+    let own = ObjectMeta {
+        annotations: Some(annotations),
+        owner_references: Some(vec![request.owner.clone()]),
+        ..metadata(request, request.job())
+    };
     Job {
-        metadata: ObjectMeta {
-            annotations: Some(annotations),
-            owner_references: Some(vec![request.owner.clone()]),
-            ..metadata(request, request.job())
-        },
+        metadata: inherit(Some(ensemble), own),
         spec: Some(JobSpec {
             active_deadline_seconds: Some(remaining_s),
             ..spec(request, Some(ensemble), pod)
@@ -84,7 +86,7 @@ pub fn removal(request: &Request, ensemble: Option<&Ensemble>, image: String, pa
     let command = ["zkd", "prune", "--dir", &request.folder(ARCHIVES_PATH), "--report", REPORT_PATH, path];
     let pod = job::pod(ensemble, image, command.map(str::to_owned).to_vec(), archives(request));
     Job {
-        metadata: metadata(request, request.removal_job()),
+        metadata: inherit(ensemble, metadata(request, request.removal_job())),
         spec: Some(JobSpec {
             active_deadline_seconds: Some(REMOVAL_DEADLINE_S),
             ttl_seconds_after_finished: Some(REMOVAL_KEPT_S),

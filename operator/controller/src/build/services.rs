@@ -30,7 +30,7 @@ pub fn headless(ensemble: &Ensemble, observation: &Observation) -> Service {
 pub fn client(ensemble: &Ensemble, observation: &Observation) -> Service {
     let client = &ensemble.spec.services.client;
     let mut metadata = ensemble.metadata(ensemble.names.client_service());
-    metadata.annotations = Some(client.annotations.clone()).filter(|annotations| !annotations.is_empty());
+    metadata.annotations = crate::metadata::merged(metadata.annotations, Some(client.annotations.clone()));
     let type_ = match client.type_ {
         ClientServiceType::ClusterIP => "ClusterIP",
         ClientServiceType::NodePort => "NodePort",

@@ -44,7 +44,7 @@ pub fn stateful_set(
     };
     let annotations = asked.map(|asked| (CLAIMS_ANNOTATION.to_owned(), asked)).into_iter();
     let mark = (TEMPLATE_ANNOTATION.to_owned(), template.mark.clone());
-    metadata.annotations = Some(annotations.chain([mark]).collect());
+    metadata.annotations.get_or_insert_default().extend(annotations.chain([mark]));
     StatefulSet {
         metadata,
         spec: Some(StatefulSetSpec {

@@ -11,6 +11,7 @@ use zke_plan::{EnsembleId, MemberId};
 use crate::build::pod_template::{TLS_PATH, resources};
 use crate::ensemble::Ensemble;
 use crate::job::{self, ARCHIVES_PATH, Archives, BACKOFF_LIMIT, ENSEMBLE_LABEL, REPORT_PATH};
+use crate::metadata::inherit;
 use crate::names::{ADMIN_PORT, FIELD_MANAGER, MANAGED_BY_LABEL};
 use crate::restore::{Data, Files};
 
@@ -124,7 +125,8 @@ fn job(ensemble: &Ensemble, name: String, pod: PodSpec) -> Job {
     ]
     .map(|(key, value)| (key.to_owned(), value.to_owned()))
     .into();
-    let metadata = ObjectMeta { labels: Some(labels.clone()), ..ensemble.metadata(name) };
+    let metadata =
+        inherit(Some(ensemble), ObjectMeta { labels: Some(labels.clone()), ..ensemble.metadata(name) });
     Job {
         metadata,
         spec: Some(JobSpec {

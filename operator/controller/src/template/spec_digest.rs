@@ -39,6 +39,7 @@ pub fn digest_with_live_settings(ensemble: &Ensemble) -> String {
         tls: _,
         auth: _,
         services: _,
+        inherited_metadata: _,
         pod_disruption_budget: _,
         network_policy: _,
         update_policy: _,

@@ -488,6 +488,7 @@ fn the_digest_depends_only_on_spec_fields_that_affect_pods() {
         "server: {tickTime: 2s, limits: {maxClientConnections: 60}}",
         "scheduling: {spread: Zone}",
         "podTemplate: {}",
+        "inheritedMetadata: {labels: {team: orders}}",
     ] {
         assert_eq!(digest(same), digest(""), "{same}");
     }
