@@ -73,7 +73,7 @@ pub async fn follow(
     let problems: Vec<_> = outcomes.into_iter().filter_map(Result::err).map(|error| error.chain()).collect();
     // Members that run without TLS continue without it until there is a certificate. Members that already serve TLS,
     // and new members, must not fall back to plain text.
-    let runs_without_tls = !observation.pods.is_empty() && !observation.pods.values().any(report::serves_tls);
+    let runs_without_tls = !observation.pods.is_empty() && !observation.pods.values().any(serves_tls);
     if ensemble.client_tls().is_some() && files.server.is_none() && !runs_without_tls {
         return Err(Error::NoCertificate(problems.join("; ")));
     }

@@ -341,7 +341,7 @@ fn a_backup_avoids_a_member_that_is_short_of_space_or_failed_the_previous_backup
         for (second, phase) in (0..).zip(earlier) {
             let ended = at(second).to_string();
             let status = json!({"phase": phase, "member": "shop-2", "ensembleID": ENSEMBLE_ID, "completionTime": ended});
-            let mut backup = zke_api::ZkBackup::new("earlier", request().spec);
+            let mut backup = ZkBackup::new("earlier", request().spec);
             backup.status = Some(serde_json::from_value(status).unwrap());
             observation.others.push(backup);
         }
