@@ -21,6 +21,7 @@ use zke_kit::{build, packages};
 
 use crate::folder::Folder;
 use crate::gaps;
+use crate::image::{self, Architecture, Profile, SERVER};
 use crate::servers::{self, Product, Programs, Settings};
 use crate::zookeeper;
 
@@ -35,8 +36,11 @@ mod plan;
 mod plot;
 mod report;
 mod shape;
+pub mod training;
 mod warm_up;
 
+/// The package with the load generators.
+const GENERATORS: &str = "zke-bench";
 /// Time limit for a cold build on two slow cores, with optimisation across crates.
 const BUILD_LIMIT: Duration = Duration::from_secs(3_600);
 /// Time limit for the load generator in addition to the measured time. It normally gives up
@@ -85,6 +89,9 @@ pub struct Options {
     /// Take `zkd`, `zke-load` and `zke-writers` from this folder instead of building them.
     #[arg(long, value_name = "FOLDER")]
     binaries: Option<PathBuf>,
+    /// Measure the zkd of `cargo xtask image --profile pgo`. It takes three times as long to build.
+    #[arg(long, conflicts_with = "binaries")]
+    pgo: bool,
 }
 
 pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Result<()> {
@@ -96,9 +103,14 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
     };
     let binaries = match &options.binaries {
         Some(folder) => folder.clone(),
+        None if options.pgo => build_packages(checkout, &[GENERATORS], progress)?,
         None => build(checkout, progress)?,
     };
-    let programs = Programs { zkd: binaries.join("zkd"), zookeeper };
+    let folder_of_zkd = match options.pgo {
+        true => image::compile(checkout, &[SERVER], Architecture::here()?, Profile::Pgo, progress)?,
+        false => binaries.clone(),
+    };
+    let programs = Programs { zkd: folder_of_zkd.join(SERVER), zookeeper };
     let base = checkout.cargo_target().join("bench");
     let folder = Folder::create(&base)?;
     let mut report = Report {
@@ -227,9 +239,14 @@ fn run_generator<T: DeserializeOwned>(
 
 /// Builds the server and the load generators. Returns the folder with the programs.
 pub fn build(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
-    progress.step("build zkd and the load generator (release)", |step| {
+    build_packages(checkout, &[SERVER, GENERATORS], progress)
+}
+
+fn build_packages(checkout: &Checkout, packages: &[&str], progress: &Progress) -> Result<PathBuf> {
+    progress.step(&format!("build {} (release)", packages.join(", ")), |step| {
         build::cargo(checkout)
-            .args(["build", "--locked", "--release", "--package", "zkd", "--package", "zke-bench"])
+            .args(["build", "--locked", "--release"])
+            .args(packages.iter().flat_map(|package| ["--package", package]))
             .within(BUILD_LIMIT)
             .logged(&checkout.path("target/build-logs/bench.log"), step)
     })?;

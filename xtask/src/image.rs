@@ -48,8 +48,13 @@ fn with_official_paths(image: Image) -> Image {
 
 /// Builds both images and writes them to `target/image/*.tar`. If `push_dir` is set, also writes
 /// each as a folder in the OCI layout.
-pub fn write(checkout: &Checkout, push_dir: Option<&Path>, progress: &Progress) -> Result<()> {
-    let images = build(checkout, Profile::Release, progress)?;
+pub fn write(
+    checkout: &Checkout,
+    profile: Profile,
+    push_dir: Option<&Path>,
+    progress: &Progress,
+) -> Result<()> {
+    let images = build(checkout, profile, progress)?;
     for (program, image) in [(SERVER, &images.server), (OPERATOR, &images.operator)] {
         let (file, archive) = save(checkout, program, image)?;
         progress.say(&format!("{} {}\n  {}", image.name(), archive.digest, file.display()));

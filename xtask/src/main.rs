@@ -44,6 +44,9 @@ enum Command {
     Test(test::Options),
     /// Build the images of the server and the operator into target/image, without Docker.
     Image {
+        /// How much the programs are optimised.
+        #[arg(long, value_enum, default_value = "release")]
+        profile: image::Profile,
         /// Also write each image to a folder below this one in the OCI layout, for `crane push` or
         /// `skopeo copy`.
         #[arg(long)]
@@ -107,7 +110,9 @@ fn run() -> Result<()> {
         Command::Up(options) => up::up(&checkout, &options, &progress),
         Command::Down => local::down(&checkout, &progress),
         Command::Test(options) => test::test(&checkout, &options, &progress),
-        Command::Image { push_dir } => image::write(&checkout, push_dir.as_deref(), &progress),
+        Command::Image { profile, push_dir } => {
+            image::write(&checkout, profile, push_dir.as_deref(), &progress)
+        }
         Command::Release(options) => release::run(&checkout, &options, &progress),
         Command::Bench(options) => bench::run(&checkout, &options, &progress),
         Command::Gaps(options) => gaps::run(&checkout, &options, &progress),

@@ -109,11 +109,10 @@ pub fn of(options: &Options) -> Plan {
         measure: options
             .seconds
             .map_or(Duration::from_millis(usual_ms), |seconds| Duration::from_secs(seconds.into())),
-        // Optimisation across crates takes minutes to compile.
     }
 }
 
-fn usual_shapes(quick: bool) -> Vec<Shape> {
+pub fn usual_shapes(quick: bool) -> Vec<Shape> {
     let more = if quick { &[][..] } else { &MORE_SHAPES };
     let shape = |&(op, connections, window)| Shape { op, bytes: BYTES, load: Load { connections, window } };
     SHAPES.iter().chain(more).map(shape).collect()

@@ -11,13 +11,16 @@ use zke_kit::packages::install_programs;
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 
+use super::SERVER;
+use crate::bench::training;
+
 /// Time limit for a cold release build on two slow cores.
 const BUILD_LIMIT: Duration = Duration::from_secs(3600);
 /// Time limit for downloading about 30 MB over a slow connection.
 const DOWNLOAD_LIMIT: Duration = Duration::from_secs(600);
 
-/// A profile of `Cargo.toml`.
-#[derive(ValueEnum, Debug, Clone, Copy)]
+/// How much the programs are optimised.
+#[derive(ValueEnum, Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Profile {
     /// Not optimised; only for trying out the command.
     Dev,
@@ -25,14 +28,18 @@ pub enum Profile {
     Quick,
     /// Optimised; for images that users install.
     Release,
+    /// Like release, and zkd is optimised for a recorded run of the benchmark, if this machine can run it. A single
+    /// write then takes a fifth less CPU time. The build takes three times as long.
+    Pgo,
 }
 
 impl Profile {
+    /// The profile in `Cargo.toml`.
     fn name(self) -> &'static str {
         match self {
             Self::Dev => "dev",
             Self::Quick => "quick",
-            Self::Release => "release",
+            Self::Release | Self::Pgo => "release",
         }
     }
 }
@@ -110,19 +117,49 @@ pub fn compile(
     profile: Profile,
     progress: &Progress,
 ) -> Result<PathBuf> {
+    let build = |packages: &[&str], option: Option<(&str, &Path)>| {
+        compile_with(checkout, packages, architecture, profile, option, progress)
+    };
+    if profile != Profile::Pgo || architecture != Architecture::here()? {
+        return build(packages, None);
+    }
+    // Build zkd alone both times. With other packages, the features of its libraries would differ, and with them the
+    // names of the functions in the profile.
+    let others: Vec<_> = packages.iter().copied().filter(|package| *package != SERVER).collect();
+    if !others.is_empty() {
+        build(&others, None)?;
+    }
+    let instrument =
+        |counters: &Path| Ok(build(&[SERVER], Some(("profile-generate", counters)))?.join(SERVER));
+    let recorded = training::record(checkout, instrument, progress)?;
+    build(&[SERVER], Some(("profile-use", &recorded)))
+}
+
+/// Runs Cargo once. `option` is an additional `-C` option of rustc, with its value.
+fn compile_with(
+    checkout: &Checkout,
+    packages: &[&str],
+    architecture: Architecture,
+    profile: Profile,
+    option: Option<(&str, &Path)>,
+    progress: &Progress,
+) -> Result<PathBuf> {
     let (name, target) = (profile.name(), architecture.target());
+    let mut flags = ["-C", "target-feature=+crt-static"].map(str::to_owned).to_vec();
+    flags.extend(option.map(|(name, path)| format!("-C{name}={}", path.display())));
     let mut cargo = build::cargo(checkout)
         .args(["build", "--locked", "--profile", name, "--target", target, "--target-dir"])
         .arg(target_folder(checkout))
         .args(packages.iter().flat_map(|package| ["--package", package, "--bin", package]))
-        .env("RUSTFLAGS", "-C target-feature=+crt-static")
-        .without_env("CARGO_ENCODED_RUSTFLAGS")
+        // Unlike RUSTFLAGS, this variable allows spaces in paths.
+        .env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"))
         .within(BUILD_LIMIT);
     if architecture != Architecture::here()? {
         let linker = architecture.install_cross_tools(checkout, progress)?;
         cargo = cargo.args(["--config", &format!("target.{target}.linker='{linker}'")]);
     }
-    let step = format!("build {} ({name}, static, {})", packages.join(", "), architecture.name());
+    let kind = option.map_or(name, |(name, _)| name);
+    let step = format!("build {} ({kind}, static, {})", packages.join(", "), architecture.name());
     progress.step(&step, |step| cargo.logged(&checkout.path("target/build-logs/static.log"), step))?;
     Ok(output(checkout, architecture, profile))
 }
@@ -131,7 +168,7 @@ pub fn compile(
 pub fn output(checkout: &Checkout, architecture: Architecture, profile: Profile) -> PathBuf {
     let folder = match profile {
         Profile::Dev => "debug",
-        Profile::Quick | Profile::Release => profile.name(),
+        Profile::Quick | Profile::Release | Profile::Pgo => profile.name(),
     };
     target_folder(checkout).join(architecture.target()).join(folder)
 }
