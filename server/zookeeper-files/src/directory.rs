@@ -148,7 +148,8 @@ impl Directory {
             return Err(DirectoryError::NoPosition { damage: without_log(newest) });
         }
         // Even an empty log shows that the server had the transaction before the one in its name.
-        let before_log = self.logs.last().map_or(0, |log| log.zxid - 1);
+        // The first transaction of an epoch does not show where the previous epoch ended.
+        let before_log = self.logs.last().filter(|log| log.zxid as u32 > 1).map_or(0, |log| log.zxid - 1);
         let mut zxid = self.snapshots.first().map_or(0, |snapshot| snapshot.zxid).max(before_log);
         for file in self.logs.iter().rev() {
             let hidden = |damage| {

@@ -125,6 +125,9 @@ fn the_name_of_an_empty_log_shows_a_gap() {
     fs::write(files.path("log.15"), "").unwrap();
     assert_eq!(files.restored(), (10, 10, Some("log.15".to_owned())));
     assert_eq!(Directory::open(files.0.path(), None).unwrap().position().unwrap().zxid, 20);
+    fs::remove_file(files.path("log.15")).unwrap();
+    fs::write(files.path("log.200000001"), "").unwrap();
+    assert_eq!(Directory::open(files.0.path(), None).unwrap().position().unwrap().zxid, 10);
 }
 
 #[test]
