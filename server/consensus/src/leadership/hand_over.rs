@@ -46,7 +46,10 @@ impl<R: AsyncRuntime> Leadership<R> {
                 let heard = self.core.heard_within(SILENCE);
                 matched.retain(|id, _| heard.contains(id));
                 let last = matched.get(&self.core.member.id().0).copied();
-                if let Some(ready) = candidates.iter().find(|id| matched.get(*id).copied() == last) {
+                let complete = candidates.iter().filter(|id| matched.get(*id).copied() == last);
+                // A voter that stopped a moment ago is not silent yet.
+                let recent = self.core.heard_within(Duration::from_millis(CHECK_INTERVAL_MS));
+                if let Some(ready) = complete.min_by_key(|id| !recent.contains(*id)) {
                     return *ready;
                 }
                 R::sleep(MATCH_POLL).await;
