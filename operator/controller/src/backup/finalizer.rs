@@ -89,7 +89,7 @@ pub async fn finalize(context: &Context, object: &ZkBackup) -> Result<Action, Er
 /// finalizer that a user has removed is not added again.
 pub fn changed_policy(object: &ZkBackup) -> Option<DeletionPolicy> {
     let observed = object.status.as_ref().and_then(|status| status.observed_generation);
-    let is_changed = object.metadata.generation.unwrap_or(1) > observed.unwrap_or(1);
+    let is_changed = object.metadata.generation.unwrap_or(1) > observed.unwrap_or(1).max(1);
     let policy = object.spec.deletion_policy;
     (is_changed && has_finalizer(object) != (policy == DeletionPolicy::Delete)).then_some(policy)
 }
