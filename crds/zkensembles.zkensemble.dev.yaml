@@ -310,6 +310,45 @@ spec:
                       rule: >-
                         self.matches('^(([-A-Za-z0-9.]+|\\[[0-9A-Fa-f:]+\\])(:[0-9]+)?/)?[a-z0-9]+([-._/]+[a-z0-9]+)*$')
                 type: object
+              inheritedMetadata:
+                description: |-
+                  Labels and annotations for the objects that the operator creates, except the members' pods and claims: for
+                  those, set podTemplate.metadata and storage.claimMetadata. A change does not restart the members.
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations of each object.
+                    maxProperties: 64
+                    type: object
+                    x-kubernetes-validations:
+                    - message: "must be annotations: keys such as team or example.com/team"
+                      rule: >-
+                        self.all(key,
+                        key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                    - message: "the operator itself sets zkensemble.dev/… and app.kubernetes.io/name, instance and managed-by: leave them out"
+                      rule: >-
+                        self.all(key, !key.startsWith('zkensemble.dev/') && !(key in
+                        ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
+                  labels:
+                    additionalProperties:
+                      maxLength: 63
+                      type: string
+                    description: Labels of each object. They are not part of any selector.
+                    maxProperties: 64
+                    type: object
+                    x-kubernetes-validations:
+                    - message: "must be labels: keys such as team or example.com/team, values of at most 63 letters, digits, '-', '_' and '.'"
+                      rule: >-
+                        self.all(key,
+                        key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$') &&
+                        self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'))
+                    - message: "the operator itself sets zkensemble.dev/… and app.kubernetes.io/name, instance and managed-by: leave them out"
+                      rule: >-
+                        self.all(key, !key.startsWith('zkensemble.dev/') && !(key in
+                        ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
+                type: object
               monitoring:
                 default:
                   podMonitor:
@@ -617,7 +656,7 @@ spec:
                 minimum: 0.0
                 type: integer
                 x-kubernetes-validations:
-                - message: "replicas must be 1, 3, 5 or 7: an even ensemble survives no more failures than the odd one below it, so choose the odd one"
+                - message: "replicas must be 1, 3, 5 or 7: an even ensemble survives no more failures than the odd one below it, so choose the odd one. To stop all members, set hibernate"
                   rule: self in [1, 3, 5, 7]
               resources:
                 default: {}
@@ -955,9 +994,9 @@ spec:
                         minimum: 0.0
                         type: integer
                       maxRequestBytes:
-                        description: >-
-                          Maximum size of a request and of the data of a znode (jute.maxbuffer). Defaults
-                          to 1 MiB, as in ZooKeeper.
+                        description: |-
+                          Maximum size of a request and of the data of a znode (jute.maxbuffer). Defaults to 1 MiB, as in ZooKeeper.
+                          A value above 16Mi has the effect of 16Mi.
                         maxLength: 32
                         nullable: true
                         x-kubernetes-int-or-string: true
@@ -1093,7 +1132,7 @@ spec:
                           rule: >-
                             self.all(key,
                             key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
-                        - message: "the operator itself sets zkensemble.dev/… and app.kubernetes.io/name, instance and managed-by on the volume claims: leave them out"
+                        - message: "the operator itself sets zkensemble.dev/… and app.kubernetes.io/name, instance and managed-by: leave them out"
                           rule: >-
                             self.all(key, !key.startsWith('zkensemble.dev/') && !(key in
                             ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
@@ -1110,7 +1149,7 @@ spec:
                             self.all(key,
                             key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$') &&
                             self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'))
-                        - message: "the operator itself sets zkensemble.dev/… and app.kubernetes.io/name, instance and managed-by on the volume claims: leave them out"
+                        - message: "the operator itself sets zkensemble.dev/… and app.kubernetes.io/name, instance and managed-by: leave them out"
                           rule: >-
                             self.all(key, !key.startsWith('zkensemble.dev/') && !(key in
                             ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
@@ -1125,7 +1164,7 @@ spec:
                         default: Retain
                         description: |-
                           Policy for the claims when the ensemble is deleted. With Retain, an ensemble that is created again reuses the
-                          data.
+                          data. After a change to Retain, wait until the claims have no owner reference before you delete the ensemble.
                         enum:
                         - Retain
                         - Delete
@@ -1389,8 +1428,8 @@ spec:
                 type: object
               version:
                 description: |-
-                  Version of the servers, for example 0.4.2. When absent, an existing ensemble keeps its version, and a new
-                  ensemble gets the version of the operator.
+                  Version of zkd, not of ZooKeeper, for example 0.4.2. When absent, an existing ensemble keeps its version, and a
+                  new ensemble gets the version of the operator.
                 maxLength: 64
                 nullable: true
                 type: string
@@ -1592,6 +1631,12 @@ spec:
                       - index
                       - term
                       type: object
+                    lowOnSpace:
+                      description: >-
+                        True if the tree is too large for the space on the member's volume. Backups
+                        then prefer another member.
+                      nullable: true
+                      type: boolean
                     memberID:
                       description: ID of the member, as 16 hex digits. It is generated once for each disk.
                       nullable: true

@@ -63,7 +63,9 @@ spec:
                 type: integer
               deletionPolicy:
                 default: Retain
-                description: Whether the archive file is retained or deleted when this ZkBackup is deleted.
+                description: >-
+                  Whether the archive file is retained or deleted when this ZkBackup is deleted.
+                  Can be changed.
                 enum:
                 - Retain
                 - Delete
@@ -291,8 +293,11 @@ spec:
           rule: >-
             size(self.metadata.name) <= 55 &&
             self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
-        - message: "the spec of a ZkBackup cannot change: create another ZkBackup"
-          rule: self.spec == oldSelf.spec
+        - message: "the spec of a ZkBackup cannot change, except for deletionPolicy: create another ZkBackup"
+          rule: >-
+            self.spec.ensembleRef == oldSelf.spec.ensembleRef && self.spec.destination ==
+            oldSelf.spec.destination && self.spec.deadlineSeconds ==
+            oldSelf.spec.deadlineSeconds && self.spec.source == oldSelf.spec.source
     served: true
     storage: true
     subresources:

@@ -164,7 +164,9 @@ spec:
                     type: integer
                   deletionPolicy:
                     default: Delete
-                    description: Whether the archive file is retained or deleted when its ZkBackup is deleted.
+                    description: |-
+                      Whether the archive file is retained or deleted when its ZkBackup is deleted. Retain is also applied to the
+                      existing backups, Delete only to new ones.
                     enum:
                     - Retain
                     - Delete
