@@ -1,7 +1,7 @@
 //! Refuses to start with an empty tree in a directory that contains data of Apache ZooKeeper or an unfinished import.
 //!
 //! `zkd import` reads ZooKeeper's snapshots and logs, and the server does not. To its clients, an empty tree would look
-//! like the loss of all data.
+//! like the loss of all data. A second, outdated log is refused for a similar reason.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,6 +12,8 @@ const FOLDER: &str = "version-2";
 const IDENTITY: &str = "identity";
 /// The file name prefix of our own snapshots. An import and a restore write a snapshot before the identity.
 const SNAPSHOT: &str = "snapshot-";
+/// The file name prefix of our own log.
+const LOG: &str = "log-";
 
 #[derive(Debug, thiserror::Error)]
 pub enum OldData {
@@ -26,7 +28,13 @@ pub enum OldData {
         file.display()
     )]
     Unfinished { file: PathBuf },
-    #[error("cannot look for data of Apache ZooKeeper in {}: give zkd the right to read it", folder.display())]
+    #[error(
+        "{} is a log in dataDir, but dataLogDir is another directory. If you have changed dataLogDir, move its files too. \
+         If you have copied them, delete the files log-* in dataDir",
+        file.display()
+    )]
+    SecondLog { file: PathBuf },
+    #[error("cannot look for earlier data in {}: give zkd the right to read it", folder.display())]
     Unreadable { folder: PathBuf, source: io::Error },
 }
 
@@ -58,6 +66,16 @@ pub fn refuse(data_dir: &Path, log_dir: &Path) -> Result<(), OldData> {
         }
     }
     Ok(())
+}
+
+/// Checks the `dataDir` of a server whose log is elsewhere. A log there would become outdated, and `zkd export` or a start
+/// without `dataLogDir` would use it without the later writes.
+///
+/// # Errors
+/// [`OldData`].
+pub fn refuse_second_log(data_dir: &Path) -> Result<(), OldData> {
+    let unreadable = |source| OldData::Unreadable { folder: data_dir.to_owned(), source };
+    first_file(data_dir, &[LOG]).map_err(unreadable)?.map_or(Ok(()), |file| Err(OldData::SecondLog { file }))
 }
 
 /// Finds a file in `folder` whose name has one of these prefixes.

@@ -274,14 +274,18 @@ async fn serve_corrupt(
     }
 }
 
-fn open_disks(config: &Config) -> Result<(RealDisk, RealDisk), StorageError> {
+fn open_disks(config: &Config) -> anyhow::Result<(RealDisk, RealDisk)> {
     let disk = RealDisk::open(&config.data_dir)?;
     // Two paths can name the same directory, which can be locked only once.
     let is_same = config
         .log_dir
         .canonicalize()
         .is_ok_and(|log_dir| config.data_dir.canonicalize().ok() == Some(log_dir));
-    let log_disk = if is_same { disk.clone() } else { RealDisk::open(&config.log_dir)? };
+    if is_same {
+        return Ok((disk.clone(), disk));
+    }
+    let log_disk = RealDisk::open(&config.log_dir)?;
+    old_data::refuse_second_log(&config.data_dir)?;
     Ok((disk, log_disk))
 }
 

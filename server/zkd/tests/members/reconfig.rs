@@ -114,7 +114,14 @@ fn an_ensemble_of_one_grows_and_its_disk_starts_only_as_that_server() {
     members[1].wait_serving().unwrap();
 
     members[0].kill().unwrap();
+    let copied = tempfile::tempdir().unwrap();
+    for file in members[0].data().read_dir().unwrap().map(Result::unwrap) {
+        if file.file_name().to_string_lossy().starts_with("log-") {
+            std::fs::copy(file.path(), copied.path().join(file.file_name())).unwrap();
+        }
+    }
     for (text, number, refusal) in [
+        (format!("{first}dataLogDir={}\n", copied.path().display()), 1, "delete the files log-* in dataDir"),
         (alone, 1, "describes a standalone server"),
         (first.replace("server.1=", "server.2="), 2, "belongs to server.1, but its file myid says 2"),
         (format!("{first}dataLogDir={}/moved\n", members[0].data().display()), 1, "move its files too"),
