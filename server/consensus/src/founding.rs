@@ -226,7 +226,8 @@ fn outside(me: &str, own: Option<MemberId>, name: &str, known: Option<MemberId>)
         }
         Some(known) => format!(
             "this disk is blank, and the ensemble of {name} has another disk for {me}: {known}: mount that disk again; or, if \
-             it is lost, run `reconfig -remove {number}` and then `reconfig -add` with the line of {me}"
+             it is lost, run `reconfig -remove {number}` and then `reconfig -add` with the line of {me}, which \
+             needs reconfigEnabled=true and a super user"
         ),
         None => format!(
             "this disk is blank, and {name} is in an ensemble that does not know {me} yet: its leader adds {me} if \

@@ -422,7 +422,8 @@ impl Membership {
             (Membership::Servers { my_id, .. }, Some(ALONE_NAME)) => bail!(
                 "the disk of server.{my_id} contains the data of a standalone server, but the configuration describes an \
                  ensemble. Remove the server.N lines and the line standaloneEnabled=false; or write its data with zkd export, \
-                 and create a new dataDir from them with zkd import --myid {my_id}"
+                 and create a new dataDir from them with zkd import --myid {my_id}. In that case, first stop the other \
+                 servers and empty their directories: they create an empty ensemble without this one"
             ),
             (Membership::Servers { my_id, .. }, Some(name)) if name != self.own_node().name => bail!(
                 "this disk belongs to {name}, but its file myid says {my_id}: a disk keeps its number. Correct myid; or, if \
