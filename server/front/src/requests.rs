@@ -385,7 +385,7 @@ mod tests {
         for action in sorted("server.1=a:1:2;3,\n".repeat(255) + "version=1") {
             assert!(matches!(action, Action::Write(_)));
         }
-        for action in ["1,", "1\n"].into_iter().flat_map(|item| sorted(item.repeat(1000))) {
+        for action in ["1,", "1\n", &"a".repeat(70)].into_iter().flat_map(|item| sorted(item.repeat(1000))) {
             assert!(matches!(action, Action::Read(Read::Refused(ErrorCode::BadArguments))));
         }
     }

@@ -38,14 +38,16 @@ pub struct Reconfig {
 }
 
 impl Reconfig {
-    /// Returns whether a list has more items than any configuration needs. Such a request must not be proposed: all
+    /// Returns whether a list has more items or bytes than any configuration needs. Such a request must not be proposed: all
     /// members would parse it before they check the permission, and other writes would wait.
     pub fn is_oversized(&self) -> bool {
         /// A comma and a line break after each server and after the version.
         const SEPARATORS_MAX: usize = 2 * (Configuration::SERVERS_MAX + 1);
+        /// Enough for the most servers, each with two long host names.
+        const BYTES_MAX: usize = 64 << 10;
         let separators = |list: &str| list.bytes().filter(|byte| matches!(byte, b',' | b'\n')).count();
         let lists = [&self.joining, &self.leaving, &self.new_members];
-        lists.into_iter().flatten().any(|list| separators(list) > SEPARATORS_MAX)
+        lists.into_iter().flatten().any(|list| list.len() > BYTES_MAX || separators(list) > SEPARATORS_MAX)
     }
 }
 
