@@ -131,7 +131,10 @@ impl Restore {
     async fn spec(&self, cluster: &Cluster) -> Result<Value> {
         let backup = cluster.get::<ZkBackup>(&self.backup).await?;
         if backup["status"]["phase"] != "Succeeded" {
-            bail!("ZkBackup {} has not succeeded: choose another one from kubectl get zkb", self.backup);
+            bail!(
+                "ZkBackup {} has not succeeded: kubectl describe zkb says why. Choose another one from kubectl get zkb",
+                self.backup
+            );
         }
         let source = backup["spec"]["ensembleRef"]["name"].as_str().unwrap_or_default();
         let mut spec = match cluster.get::<ZkEnsemble>(source).await {

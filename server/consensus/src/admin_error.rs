@@ -16,7 +16,7 @@ pub enum AdminError {
     Archive(#[source] std::io::Error),
     #[error(
         "the volume is too small for this data: it has {volume_mib} MiB of usable space and needs {needed_mib} MiB; \
-         enlarge it (on Kubernetes, raise spec.storage.size)"
+         enlarge it by more than the difference (on Kubernetes, raise spec.storage.size)"
     )]
     VolumeTooSmall { volume_mib: u64, needed_mib: u64 },
     #[error("the requested operation failed")]
