@@ -50,6 +50,10 @@ const OPEN_DEADLINE: Duration = Duration::from_millis(500);
 /// being sent to a member, so the log of a small volume stays full for this long when a member stops. The limit is
 /// longer than a slow flush, and shorter than the write stall after which a leader hands over.
 const RESULT_DEADLINE: Duration = Duration::from_secs(1);
+/// The slowest connection to a member that still works, about 2 Mbit/s. The first entries on a new stream get the time
+/// that they need at this rate, in addition to [`RESULT_DEADLINE`]: the member has just answered, so it has not stopped.
+/// Otherwise a long entry on a slow network would be sent again forever.
+const BYTES_PER_MS_MIN: u64 = 256;
 /// The time after which an unanswered heartbeat is repeated. Members answer when their disk has finished the flush in
 /// progress, and ask for votes if they receive nothing meanwhile.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(HEARTBEAT_INTERVAL_MS);
@@ -208,7 +212,7 @@ impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for PeerClient<R> {
             let mut input = Some(input);
             let mut idle = self.appends.clone().lock_owned().await;
             let mut next = None;
-            let Idle { stream, surplus } = match idle.take() {
+            let Idle { stream, surplus, is_new } = match idle.take() {
                 Some(idle) => idle,
                 None => {
                     // After a failure, openraft pauses before it makes a request, but not before it opens a stream.
@@ -220,7 +224,7 @@ impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for PeerClient<R> {
                     }
                     let opened = R::timeout(OPEN_DEADLINE, self.open(StreamKind::Append)).await;
                     let opened = opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-                    Idle { stream: opened.map_err(unreachable::<R>)?, surplus: 0 }
+                    Idle { stream: opened.map_err(unreachable::<R>)?, surplus: 0, is_new: true }
                 }
             };
             let appending = AppendPipeline::<_, R> {
@@ -230,6 +234,7 @@ impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for PeerClient<R> {
                 heartbeat: None,
                 repeated: 0,
                 surplus,
+                is_new,
                 progress: R::Instant::now(),
                 stream,
                 idle,
@@ -257,6 +262,8 @@ struct Idle {
     stream: FrameStream,
     /// The number of outstanding results of repeated heartbeats. They arrive before all other results.
     surplus: usize,
+    /// Whether no entries were sent on this stream yet.
+    is_new: bool,
 }
 
 /// Requests that are being sent over one stream, and their results.
@@ -274,7 +281,10 @@ struct AppendPipeline<S, R: AsyncRuntime> {
     /// The number of results that are still to arrive for heartbeats that were repeated in an earlier use of the
     /// stream.
     surplus: usize,
-    /// When the last result arrived, or a request was sent while no other was in progress.
+    /// Whether no entries were sent on this stream yet.
+    is_new: bool,
+    /// When the last result arrived, or a request was sent while no other was in progress. It is in the future while the
+    /// first entries may still be in transfer.
     progress: R::Instant,
     stream: FrameStream,
     /// Keeps the stream for the next use.
@@ -292,17 +302,30 @@ impl<S, R: AsyncRuntime> AppendPipeline<S, R> {
     {
         loop {
             let AppendPipeline {
-                input, next, in_flight, heartbeat, repeated, surplus, progress, stream, ..
+                input,
+                next,
+                in_flight,
+                heartbeat,
+                repeated,
+                surplus,
+                is_new,
+                progress,
+                stream,
+                ..
             } = &mut self;
             if input.is_none() && next.is_none() && *in_flight == 0 {
-                *self.idle = Some(Idle { stream: self.stream, surplus: self.surplus + self.repeated });
+                *self.idle = Some(Idle {
+                    stream: self.stream,
+                    surplus: self.surplus + self.repeated,
+                    is_new: self.is_new,
+                });
                 return None;
             }
             let may_repeat = input.is_none() && next.is_none() && heartbeat.is_some();
             let result = tokio::select! {
                 biased;
                 result = R::timeout_at(*progress + RESULT_DEADLINE, stream.incoming.recv()), if *in_flight > 0 => {
-                    *progress = R::Instant::now();
+                    *progress = R::Instant::now().max(*progress);
                     match result {
                         Ok(Some(_)) if *surplus > 0 => {
                             *surplus -= 1;
@@ -320,10 +343,13 @@ impl<S, R: AsyncRuntime> AppendPipeline<S, R> {
                     Ok(permit) => {
                         if let Some(Request { frame, is_heartbeat }) = next.take() {
                             *heartbeat = is_heartbeat.then(|| frame.clone());
-                            permit.send(frame);
                             if *in_flight == 0 {
                                 *progress = R::Instant::now();
                             }
+                            if !is_heartbeat && std::mem::take(is_new) {
+                                *progress += Duration::from_millis(frame.len() as u64 / BYTES_PER_MS_MIN);
+                            }
+                            permit.send(frame);
                             *in_flight += 1;
                         }
                         continue;

@@ -184,12 +184,12 @@ impl Nemesis {
             5 => self.cut_all_off(),
             6 => {
                 let slow = self.random.random_range(3_000..120_000);
-                network.set_weather(Weather { latency_us: 100..slow, breaks_one_in: 0 });
+                network.set_weather(Weather { latency_us: 100..slow, ..Weather::default() });
                 format!("frames take up to {slow} us")
             }
             _ => {
                 let breaks_one_in = self.random.random_range(10..300);
-                network.set_weather(Weather { latency_us: 50..20_000, breaks_one_in });
+                network.set_weather(Weather { latency_us: 50..20_000, breaks_one_in, ..Weather::default() });
                 format!("one frame in {breaks_one_in} breaks its stream")
             }
         }

@@ -35,12 +35,14 @@ pub struct Weather {
     pub latency_us: Range<u64>,
     /// The average number of frames after which a stream breaks. 0 means never.
     pub breaks_one_in: u32,
+    /// The speed of each stream. `None` means that the size of a frame does not delay it.
+    pub bytes_per_ms: Option<u64>,
 }
 
 impl Default for Weather {
     /// The network of a data centre, with occasional delays.
     fn default() -> Weather {
-        Weather { latency_us: 50..2_000, breaks_one_in: 0 }
+        Weather { latency_us: 50..2_000, breaks_one_in: 0, bytes_per_ms: None }
     }
 }
 
@@ -227,6 +229,14 @@ impl SimNetwork {
         while let Some(frame) = from.recv().await {
             self.inner.lock().carried_bytes += frame.len() as u64;
             SimRuntime::sleep(self.latency()).await;
+            let bytes_per_ms = self.inner.lock().weather.bytes_per_ms;
+            if let Some(ms @ 1..) = bytes_per_ms.map(|rate| frame.len() as u64 / rate) {
+                SimRuntime::sleep(Duration::from_millis(ms)).await;
+                // A sender that closes its stream during the transfer leaves an incomplete frame.
+                if from.is_closed() {
+                    return;
+                }
+            }
             if self.breaks_now() {
                 broken.store(true, Relaxed);
             }

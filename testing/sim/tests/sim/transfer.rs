@@ -93,6 +93,22 @@ fn one_transfer_is_enough_although_newer_snapshots_are_written_meanwhile() {
     assert_eq!(installs, 1, "{lines:#?}");
 }
 
+#[test]
+fn a_write_that_takes_seconds_to_reach_the_followers_is_applied() {
+    for seed in SEEDS {
+        world::run(seed, |world| async move {
+            let leader = world.start_with_session(3).await;
+            let last_zxid = || world.member(leader).status().last_zxid;
+            let before = last_zxid();
+            world.network().set_weather(Weather { bytes_per_ms: Some(400), ..Weather::default() });
+            world.propose((leader + seed as usize) % 3, create_with("/long", vec![7; 1 << 20]));
+            world.wait_until("the write is applied", DEADLINE, || last_zxid() > before).await;
+            world.wait_all_serving(DEADLINE).await;
+            assert!(world.member(leader).state().read().exists("/long", &[]).is_ok());
+        });
+    }
+}
+
 /// Fills several segments of the log, and waits for as long as a snapshot and a purge take.
 async fn write_until_snapshot(world: &World, leader: usize, name: &str) {
     let newest = || world.files(leader).into_iter().filter(|file| file.starts_with("snapshot-")).max();
