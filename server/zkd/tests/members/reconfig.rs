@@ -117,7 +117,7 @@ fn an_ensemble_of_one_grows_and_its_disk_starts_only_as_that_server() {
     let copied = tempfile::tempdir().unwrap();
     for file in members[0].data().read_dir().unwrap().map(Result::unwrap) {
         if file.file_name().to_string_lossy().starts_with("log-") {
-            std::fs::copy(file.path(), copied.path().join(file.file_name())).unwrap();
+            fs::copy(file.path(), copied.path().join(file.file_name())).unwrap();
         }
     }
     for (text, number, refusal) in [

@@ -96,7 +96,7 @@ fn one_transfer_is_enough_although_newer_snapshots_are_written_meanwhile() {
 #[test]
 fn a_write_that_takes_seconds_to_reach_the_followers_is_applied() {
     for seed in SEEDS {
-        world::run(seed, |world| async move {
+        world::run(seed, move |world| async move {
             let leader = world.start_with_session(3).await;
             let last_zxid = || world.member(leader).status().last_zxid;
             let before = last_zxid();
