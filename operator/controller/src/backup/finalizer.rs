@@ -28,15 +28,19 @@ pub async fn finalize(context: &Context, object: &ZkBackup) -> Result<Action, Er
         return Ok(Action::await_change());
     }
     let client = &context.client;
-    // The policy may have changed just before the deletion.
+    let request = Request::resolve(object.clone());
+    let remover = observe::job(client, &request.namespace, &request.removal_job()).await?;
+    // The policy may have changed just before the deletion, or during it.
     if object.spec.deletion_policy == DeletionPolicy::Retain {
+        // This Job has no owner, so it would stay and delete the archive later.
+        if let Some(job) = &remover {
+            delete_job(client, job, PropagationPolicy::Background).await?;
+        }
         remove_finalizer(client, object).await?;
         return Ok(Action::await_change());
     }
-    let request = Request::resolve(object.clone());
     let own = observe::job(client, &request.namespace, &request.job()).await?;
     let own = own.filter(|job| job.owner_references().iter().any(|owner| owner.uid == request.uid));
-    let remover = observe::job(client, &request.namespace, &request.removal_job()).await?;
     let archive = archive(&request, own.as_ref());
     let deleting = DeletingBackup {
         deleted: object.metadata.deletion_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0),
