@@ -153,8 +153,12 @@ pub async fn delete_job(client: &Client, job: &Job, propagation: PropagationPoli
     }
 }
 
-/// Returns the path of the archive, or its expected path if the Job may have written it.
-fn archive(request: &Request, job: Option<&Job>) -> Option<String> {
+/// Returns the path of the archive, or its expected path if the Job may have written it. A copy has no archive: its
+/// status may describe the archive of the original.
+pub fn archive(request: &Request, job: Option<&Job>) -> Option<String> {
+    if request.original.is_some() {
+        return None;
+    }
     let made = request.status.artifact.as_ref().map(|artifact| artifact.path.clone());
     let begun = || {
         let id = job.and_then(|job| job.annotations().get(ENSEMBLE_ID_ANNOTATION));

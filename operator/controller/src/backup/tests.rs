@@ -385,7 +385,9 @@ fn a_backup_that_is_created_from_an_export_does_not_run_and_names_the_original_f
     backup.metadata.annotations = serde_json::from_value(patch["metadata"]["annotations"].clone()).unwrap();
     assert!(origin::correction(&backup).is_none() && origin::original(&backup).is_none());
 
+    assert_eq!(finalizer::archive(&Request::resolve(backup.clone()), None), Some(path()));
     backup.metadata.uid = Some("another".to_owned());
+    assert_eq!(finalizer::archive(&Request::resolve(backup.clone()), None), None, "a copy with a status");
     backup.status = None;
     assert_eq!(origin::correction(&backup), None);
     let status = seen(&Request::resolve(backup), None, Vec::new(), 1);
