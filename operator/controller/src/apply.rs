@@ -3,6 +3,7 @@
 
 mod in_place;
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use k8s_openapi::NamespaceResourceScope;
@@ -242,7 +243,11 @@ pub async fn apply_checked<K: Object>(
         wanted.meta_mut().resource_version = None;
     }
     if let Some(fields) = as_applied(live.managed_fields.as_deref().unwrap_or_default()) {
+        // A policy that requires a label refuses every patch without it. Kubernetes records the entries that change
+        // here as an update. The apply below also owns them, and `as_applied` drops the update before the next apply.
         let patch = json!({"metadata": {
+            "labels": descriptive(wanted.labels()),
+            "annotations": descriptive(wanted.annotations()),
             "uid": live.uid,
             "resourceVersion": live.resource_version,
             "managedFields": fields,
@@ -254,6 +259,12 @@ pub async fn apply_checked<K: Object>(
     metadata.uid = metadata.uid.take().or(live.uid);
     metadata.resource_version = metadata.resource_version.take().or(live.resource_version);
     force_apply(&api, &name, wanted).await.map_err(failed())
+}
+
+/// Returns the labels or annotations that may be written before the rest of the object. The operator's own ones, such
+/// as the digest and the revision of the pod template, must change together with the content.
+fn descriptive(entries: &BTreeMap<String, String>) -> BTreeMap<&String, &String> {
+    entries.iter().filter(|(key, _)| !key.starts_with("zkensemble.dev/")).collect()
 }
 
 /// Applies the object, also if a change by another client makes the merged object invalid.
@@ -348,6 +359,15 @@ mod tests {
         let patch = claim_correction(&ensemble, &claim("shop")).unwrap();
         assert_eq!(patch["metadata"]["labels"], json!({INSTANCE_LABEL: null}));
         assert_eq!(claim_correction(&ensemble, &claim("set-by-a-person")), None);
+    }
+
+    #[test]
+    fn the_metadata_of_the_user_is_written_early_but_the_digest_is_not() {
+        let mut claim = PersistentVolumeClaim::default();
+        claim.annotations_mut().insert("team".to_owned(), "a".to_owned());
+        let claim = with_digest(&claim);
+        assert_eq!(json!(descriptive(claim.annotations())), json!({"team": "a"}));
+        assert_eq!(json!(descriptive(claim.labels())), json!({}), "null would remove all labels");
     }
 
     #[test]
