@@ -231,7 +231,9 @@ pub async fn apply_checked<K: Object>(
     let mut wanted = with_digest(object);
     let Some(mut found) = api.get_opt(&name).await.map_err(failed())? else {
         let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
-        return api.create(&params, &wanted).await.map_err(failed());
+        let request = kube::core::Request::new(api.resource_url()).create(&params, encode_as_go(&wanted));
+        let request = request.map_err(kube::Error::BuildRequest).map_err(failed())?;
+        return client.request::<K>(request).await.map_err(failed());
     };
     must_own(found.meta())?;
     if is_in_place(&wanted, &found) {
@@ -259,6 +261,20 @@ pub async fn apply_checked<K: Object>(
     metadata.uid = metadata.uid.take().or(live.uid);
     metadata.resource_version = metadata.resource_version.take().or(live.resource_version);
     force_apply(&api, &name, wanted).await.map_err(failed())
+}
+
+/// Returns JSON with the escapes that Go uses. The API server stores the `data` of a ControllerRevision as it was sent,
+/// and encodes it again for each patch. If the bytes differ then, it refuses the patch, because `data` is immutable.
+/// The keys of `data` are already sorted as in Go. The replaced characters occur only inside strings.
+fn encode_as_go<K: Serialize>(object: &K) -> Vec<u8> {
+    serde_json::to_string(object)
+        .expect("an object is plain data")
+        .replace('&', "\\u0026")
+        .replace('<', "\\u003c")
+        .replace('>', "\\u003e")
+        .replace('\u{2028}', "\\u2028")
+        .replace('\u{2029}', "\\u2029")
+        .into_bytes()
 }
 
 /// Returns the labels or annotations that may be written before the rest of the object. The operator's own ones, such
@@ -368,6 +384,12 @@ mod tests {
         let claim = with_digest(&claim);
         assert_eq!(json!(descriptive(claim.annotations())), json!({"team": "a"}));
         assert_eq!(json!(descriptive(claim.labels())), json!({}), "null would remove all labels");
+    }
+
+    #[test]
+    fn a_new_object_is_encoded_as_the_api_server_encodes_it() {
+        let sent = encode_as_go(&json!({"b": "&<>", "a": "\u{2028}\u{2029}"}));
+        assert_eq!(String::from_utf8(sent).unwrap(), r#"{"a":"\u2028\u2029","b":"\u0026\u003c\u003e"}"#);
     }
 
     #[test]
