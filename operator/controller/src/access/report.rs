@@ -54,8 +54,15 @@ impl Report {
     }
 
     /// Adds the report to the status. A new spec becomes Ready only after its users can connect. An ensemble that is
-    /// Ready stays Ready, because its members still serve with the previous files.
-    pub fn write(report: Option<&Self>, status: &mut ZkEnsembleStatus, ensemble: &Ensemble, now: Timestamp) {
+    /// Ready stays Ready, because its members still serve with the previous files. `is_outdated` means that the
+    /// Secret could not be updated, so that a deleted user may still log in.
+    pub fn write(
+        report: Option<&Self>,
+        is_outdated: bool,
+        status: &mut ZkEnsembleStatus,
+        ensemble: &Ensemble,
+        now: Timestamp,
+    ) {
         if !ensemble.has_access() {
             status.access = None;
             condition::clear(&mut status.conditions, condition::ACCESS_READY);
@@ -75,6 +82,8 @@ impl Report {
         };
         if let Some(report) = report {
             status.access = Some(report.status.clone());
+        }
+        if report.is_some() || is_outdated {
             set(condition::ACCESS_READY, is_ready);
         }
         if becomes_ready && !is_ready {
@@ -128,7 +137,7 @@ mod tests {
         };
         let is_ready = |ensemble: &Ensemble| {
             let mut next = ready.clone();
-            Report::write(None, &mut next, ensemble, now);
+            Report::write(None, false, &mut next, ensemble, now);
             condition::is_true(&next.conditions, condition::READY)
         };
         assert!(!is_ready(&ensemble));
@@ -137,5 +146,14 @@ mod tests {
         ensemble.spec.suspend = false;
         ensemble.status = ready.clone();
         assert!(is_ready(&ensemble), "an ensemble that is Ready stays Ready");
+
+        let mut next = ready.clone();
+        let in_use = condition(condition::ACCESS_READY, true, "AccessInUse", "", None, Time(now));
+        condition::set(&mut next.conditions, in_use);
+        Report::write(None, false, &mut next, &ensemble, now);
+        assert!(condition::is_true(&next.conditions, condition::ACCESS_READY), "a conflict changes nothing");
+        Report::write(None, true, &mut next, &ensemble, now);
+        assert!(!condition::is_true(&next.conditions, condition::ACCESS_READY));
+        assert!(condition::is_true(&next.conditions, condition::READY));
     }
 }

@@ -51,6 +51,8 @@ struct Results {
 /// The state of the objects that the step needs.
 struct Preparation {
     access: Option<access::Report>,
+    /// Whether the members' Secret could not be updated, for another reason than a conflict.
+    is_access_outdated: bool,
     /// The progress of the members' certificates. An error blocks the step.
     certificates: Result<Option<member_certificates::Progress>, Error>,
     problem: Option<Error>,
@@ -114,6 +116,11 @@ impl Run<'_> {
             Err(error) if !ensemble.has_begun() => (prepared.and(Err(error)), Ok(())),
             offered => (prepared, offered),
         };
+        // A missing certificate is reported after the Secret was updated.
+        let is_access_outdated = results
+            .access
+            .as_ref()
+            .is_err_and(|error| !error.is_transient() && !matches!(error, Error::NoCertificate(_)));
         let (access, prepared) = match results.access {
             Ok(report) => (report, prepared),
             Err(error) => (None, prepared.and(Err(error))),
@@ -139,7 +146,7 @@ impl Run<'_> {
             .find_map(Result::err)
             .or_else(|| keys.blocking_error())
             .or_else(|| observation.foreign_claim_error(ensemble));
-        Preparation { access, certificates, problem }
+        Preparation { access, is_access_outdated, certificates, problem }
     }
 
     /// Takes the step, or writes the status without one. Returns when to reconcile again.
@@ -192,7 +199,13 @@ impl Run<'_> {
             next.tls = Some(certificates.status.clone());
         }
         monitoring::follow(client, ensemble, &mut next.conditions, now).await;
-        access::Report::write(preparation.access.as_ref(), &mut next, ensemble, now);
+        access::Report::write(
+            preparation.access.as_ref(),
+            preparation.is_access_outdated,
+            &mut next,
+            ensemble,
+            now,
+        );
         let fields = self.object.managed_fields();
         memory.of(&ensemble.uid, |known| known.writers.report(fields, release, &mut next, (now, begun)));
         next
