@@ -3,8 +3,9 @@
 
 use schemars::{Schema, SchemaGenerator, json_schema};
 
-/// An optional domain, `/`, and a name.
-const KEY: &str = "^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$";
+/// An optional domain, `/`, and a name. The limit of 253 for the domain does not count its dots and hyphens: an exact
+/// check would raise the cost of the rule, which grows with the length of the pattern.
+const KEY: &str = "^([a-z0-9]((-*|[.])[a-z0-9]){0,252}/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$";
 const VALUE: &str = "^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$";
 
 pub(crate) const NOT_THE_OPERATORS: &str = "self.all(key, !key.startsWith('zkensemble.dev/') \
