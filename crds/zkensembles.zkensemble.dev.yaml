@@ -326,7 +326,7 @@ spec:
                     - message: "must be annotations: keys such as team or example.com/team"
                       rule: >-
                         self.all(key,
-                        key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        key.matches('^([a-z0-9]((-*|[.])[a-z0-9]){0,252}/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
                     - message: "the operator itself sets zkensemble.dev/… and app.kubernetes.io/name, instance and managed-by: leave them out"
                       rule: >-
                         self.all(key, !key.startsWith('zkensemble.dev/') && !(key in
@@ -342,7 +342,7 @@ spec:
                     - message: "must be labels: keys such as team or example.com/team, values of at most 63 letters, digits, '-', '_' and '.'"
                       rule: >-
                         self.all(key,
-                        key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$') &&
+                        key.matches('^([a-z0-9]((-*|[.])[a-z0-9]){0,252}/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$') &&
                         self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'))
                     - message: "the operator itself sets zkensemble.dev/… and app.kubernetes.io/name, instance and managed-by: leave them out"
                       rule: >-
@@ -386,7 +386,7 @@ spec:
                         - message: "must be labels: keys such as team or example.com/team, values of at most 63 letters, digits, '-', '_' and '.'"
                           rule: >-
                             self.all(key,
-                            key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$') &&
+                            key.matches('^([a-z0-9]((-*|[.])[a-z0-9]){0,252}/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$') &&
                             self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'))
                     type: object
                 type: object
@@ -731,7 +731,7 @@ spec:
                     - message: "must be labels: keys such as team or example.com/team, values of at most 63 letters, digits, '-', '_' and '.'"
                       rule: >-
                         self.all(key,
-                        key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$') &&
+                        key.matches('^([a-z0-9]((-*|[.])[a-z0-9]){0,252}/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$') &&
                         self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'))
                   priorityClassName:
                     description: PriorityClass of the pods.
@@ -1094,7 +1094,7 @@ spec:
                         - message: "must be annotations: keys such as team or example.com/team"
                           rule: >-
                             self.all(key,
-                            key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                            key.matches('^([a-z0-9]((-*|[.])[a-z0-9]){0,252}/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
                       port:
                         default: 2181
                         description: Port of the Service. The port of the pods does not change.
@@ -1131,7 +1131,7 @@ spec:
                         - message: "must be annotations: keys such as team or example.com/team"
                           rule: >-
                             self.all(key,
-                            key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                            key.matches('^([a-z0-9]((-*|[.])[a-z0-9]){0,252}/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
                         - message: "the operator itself sets zkensemble.dev/… and app.kubernetes.io/name, instance and managed-by: leave them out"
                           rule: >-
                             self.all(key, !key.startsWith('zkensemble.dev/') && !(key in
@@ -1147,7 +1147,7 @@ spec:
                         - message: "must be labels: keys such as team or example.com/team, values of at most 63 letters, digits, '-', '_' and '.'"
                           rule: >-
                             self.all(key,
-                            key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$') &&
+                            key.matches('^([a-z0-9]((-*|[.])[a-z0-9]){0,252}/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$') &&
                             self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'))
                         - message: "the operator itself sets zkensemble.dev/… and app.kubernetes.io/name, instance and managed-by: leave them out"
                           rule: >-
