@@ -29,6 +29,10 @@ const FIRST_HALF: [&str; 5] = [
 /// one needs variables of kazoo's CI.
 const SKIPPED: [&str; 2] = ["Kerberos support not available.", "Only run build config tests on CI."];
 
+/// A test that is repeated once if it fails, because kazoo has a race: if the server refuses the password before the
+/// thread in `start` runs again, `start` reports a timeout instead of the refusal.
+const RACY: &str = "::test_invalid_sasl_auth";
+
 #[derive(Args, Debug, Default)]
 pub struct Options {
     /// Use this zkd instead of building one.
@@ -113,7 +117,9 @@ fn logged(
         return outcome.and_then(|()| bail!("pytest ended without a closing line; see {}", log.display()));
     };
     if outcome.is_err() {
-        bail!("{}\n{}\nsee {}", summary.tests.join("\n"), summary.closing, log.display());
+        let failure = || anyhow!("{}\n{}\nsee {}", summary.tests.join("\n"), summary.closing, log.display());
+        let again = suite.pytest(zkd, ports, &temporary)?.args(summary.racy_failures().ok_or_else(failure)?);
+        again.logged(&folder.join("again.log"), step).with_context(failure)?;
     }
     if let Some(test) = summary.tests.iter().find(|test| is_unexpected_skip(test)) {
         bail!("a test was skipped unexpectedly: {test}; see {}", log.display());
@@ -140,6 +146,13 @@ struct Summary<'a> {
 }
 
 impl<'a> Summary<'a> {
+    /// Returns the failed tests, if there are some and all of them are [`RACY`].
+    fn racy_failures(&self) -> Option<Vec<&'a str>> {
+        let failures = self.tests.iter().filter(|line| !line.starts_with("SKIPPED "));
+        let racy = failures.map(|line| line.split(' ').nth(1).filter(|test| test.ends_with(RACY)));
+        racy.collect::<Option<Vec<_>>>().filter(|tests| !tests.is_empty())
+    }
+
     fn read(log: &'a str) -> Option<Self> {
         let is_title = |line: &&str| line.starts_with('=');
         let mut before = log.lines().rev().skip_while(|line| !is_title(line));
@@ -188,5 +201,15 @@ Connection dropped: socket connection error: Connection refused
         let summary = Summary::read(LOG).expect("a summary");
         let unexpected: Vec<_> = summary.tests.into_iter().filter(|test| is_unexpected_skip(test)).collect();
         assert_eq!(unexpected, ["SKIPPED [1] kazoo/tests/test_gevent_handler.py:19: gevent not available."]);
+    }
+
+    #[test]
+    fn a_run_is_repeated_only_for_the_test_with_a_race() {
+        let repeated =
+            |tests: &[&'static str]| Summary { tests: tests.to_vec(), closing: "" }.racy_failures();
+        let (skipped, racy) = ("SKIPPED [1] a.py:1: why", "FAILED a.py::A::test_invalid_sasl_auth - timeout");
+        assert_eq!(repeated(&[skipped, racy]), Some(vec!["a.py::A::test_invalid_sasl_auth"]));
+        assert_eq!(repeated(&[racy, "FAILED a.py::A::test_other"]), None);
+        assert_eq!(repeated(&[skipped]), None);
     }
 }
