@@ -12,8 +12,8 @@ const FOLDER: &str = "version-2";
 const IDENTITY: &str = "identity";
 /// The file name prefix of our own snapshots. An import and a restore write a snapshot before the identity.
 const SNAPSHOT: &str = "snapshot-";
-/// The file name prefix of our own log.
-const LOG: &str = "log-";
+/// The file name prefix of our own log, whose numbers have leading zeros. A folder such as `log-dir` does not match.
+const LOG: &str = "log-000";
 
 #[derive(Debug, thiserror::Error)]
 pub enum OldData {
@@ -30,7 +30,7 @@ pub enum OldData {
     Unfinished { file: PathBuf },
     #[error(
         "{} is a log in dataDir, but dataLogDir is another directory. If you have changed dataLogDir, move its files too. \
-         If you have copied them, delete the files log-* in dataDir",
+         If both directories have files log-*, keep only the newer set, in dataLogDir",
         file.display()
     )]
     SecondLog { file: PathBuf },

@@ -121,7 +121,7 @@ fn an_ensemble_of_one_grows_and_its_disk_starts_only_as_that_server() {
         }
     }
     for (text, number, refusal) in [
-        (format!("{first}dataLogDir={}\n", copied.path().display()), 1, "delete the files log-* in dataDir"),
+        (format!("{first}dataLogDir={}\n", copied.path().display()), 1, "keep only the newer set"),
         (alone, 1, "describes a standalone server"),
         (first.replace("server.1=", "server.2="), 2, "belongs to server.1, but its file myid says 2"),
         (format!("{first}dataLogDir={}/moved\n", members[0].data().display()), 1, "move its files too"),
