@@ -52,7 +52,8 @@ const OPEN_DEADLINE: Duration = Duration::from_millis(500);
 const RESULT_DEADLINE: Duration = Duration::from_secs(1);
 /// The slowest connection to a member that still works, about 2 Mbit/s. The first entries on a new stream get the time
 /// that they need at this rate, in addition to [`RESULT_DEADLINE`]: the member has just answered, so it has not stopped.
-/// Otherwise a long entry on a slow network would be sent again forever.
+/// Otherwise a long entry on a slow network would be sent again forever. The price: a member whose disk hangs can delay
+/// a purge by five seconds instead of one.
 const BYTES_PER_MS_MIN: u64 = 256;
 /// The time after which an unanswered heartbeat is repeated. Members answer when their disk has finished the flush in
 /// progress, and ask for votes if they receive nothing meanwhile.
