@@ -19,6 +19,7 @@ use crate::options::Options;
 use crate::proposals::Proposals;
 use crate::replica::Replica;
 use crate::state_machine::StateMachine;
+use crate::sync_tracker::SILENCE;
 use crate::types::{RaftLogId, RaftStoredMembership, TypeConfig};
 
 /// The time that a barrier waits for a quorum before it is retried. By default openraft waits for 200 ms, and no
@@ -83,6 +84,12 @@ impl<R: AsyncRuntime> Core<R> {
             replication.into_iter().map(|(member, log_id)| (member, index(log_id))).collect();
         matched.insert(self.member.id().0, metrics.last_log_index.unwrap_or(0));
         matched
+    }
+
+    /// Like [`Core::matched`], without the silent members. While nothing is written, a stopped member has every entry.
+    pub(crate) fn matched_unless_silent(&self) -> BTreeMap<u64, u64> {
+        let heard = self.heard_within(SILENCE);
+        self.matched().into_iter().filter(|(id, _)| heard.contains(id)).collect()
     }
 
     /// This member, and the members that have answered its leadership within `time`.

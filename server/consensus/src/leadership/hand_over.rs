@@ -40,11 +40,9 @@ impl<R: AsyncRuntime> Leadership<R> {
     async fn hand_over_to(&self, candidates: &[u64]) -> Result<(), AdminError> {
         let matching = R::timeout(MATCH_WAIT, async {
             loop {
-                // While nothing is written, a stopped voter has every entry. A running voter that has received the
-                // last entry has also answered in this term, so this adds no wait after an election.
-                let mut matched = self.core.matched();
-                let heard = self.core.heard_within(SILENCE);
-                matched.retain(|id, _| heard.contains(id));
+                // A running voter that has received the last entry has also answered in this term, so it is not silent
+                // after an election.
+                let matched = self.core.matched_unless_silent();
                 let last = matched.get(&self.core.member.id().0).copied();
                 let complete = candidates.iter().filter(|id| matched.get(*id).copied() == last);
                 // A voter that stopped a moment ago is not silent yet.

@@ -10,7 +10,7 @@ use super::Leadership;
 use crate::lease::renew_interval_ms;
 use crate::reaper::Reaper;
 use crate::session_clock::SessionTiming;
-use crate::sync_tracker::{SAMPLE_INTERVAL_MS, SILENCE};
+use crate::sync_tracker::SAMPLE_INTERVAL_MS;
 
 /// The maximum time, in milliseconds, by which the age in the log may lag while there are TTL nodes. If all members
 /// restart at once, these nodes live up to this much longer. One entry of 100 bytes per interval is a negligible load
@@ -124,9 +124,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     fn sample_sync(&self, term: u64) {
         let commit_index =
             self.core.raft.metrics().borrow_watched().local_committed.map_or(0, |log_id| log_id.index);
-        let (mut matched, heard) = (self.core.matched(), self.core.heard_within(SILENCE));
-        // While nothing is written, a stopped member has every entry.
-        matched.retain(|id, _| heard.contains(id));
+        let matched = self.core.matched_unless_silent();
         self.in_term(term, |state| state.sync.sample(commit_index, &matched));
     }
 
