@@ -656,7 +656,7 @@ spec:
                 minimum: 0.0
                 type: integer
                 x-kubernetes-validations:
-                - message: "replicas must be 1, 3, 5 or 7: an even ensemble survives no more failures than the odd one below it, so choose the odd one. To stop all members, set hibernate"
+                - message: "replicas must be 1, 3, 5 or 7: an even number of members survives the same number of failures as one member fewer. To stop all members, set hibernate"
                   rule: self in [1, 3, 5, 7]
               resources:
                 default: {}

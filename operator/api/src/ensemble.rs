@@ -70,7 +70,7 @@ const VERSION_CAN_RUN: &str = "!has(self.spec.version) || !has(self.status) || !
 pub struct ZkEnsembleSpec {
     /// Number of members: 1, 3, 5 or 7.
     #[x_kube(validation = Rule::new("self in [1, 3, 5, 7]").message(
-        "replicas must be 1, 3, 5 or 7: an even ensemble survives no more failures than the odd one below it, so choose the odd one. To stop all members, set hibernate"
+        "replicas must be 1, 3, 5 or 7: an even number of members survives the same number of failures as one member fewer. To stop all members, set hibernate"
     ))]
     pub replicas: u32,
 
