@@ -12,6 +12,8 @@ const REMOVAL_LIMIT_S: i64 = 30 * 60;
 #[derive(Clone, Copy, Debug)]
 pub struct DeletingBackup {
     pub deleted: Timestamp,
+    /// Whether the policy is `Retain`. It may have changed just before the deletion, or during it.
+    pub retained: bool,
     /// The Job that makes the backup still exists, and may still write.
     pub backup_job: bool,
     /// Whether an archive may exist. A backup that never started has none.
@@ -40,6 +42,9 @@ pub enum RemovalJob {
 pub enum Removal {
     /// Delete the backup's own Job first.
     StopBackup,
+    /// Delete the Job that removes the archive, then the finalizer. That Job has no owner, so it would stay and delete
+    /// the archive later.
+    Cancel,
     /// Create the Job that removes the archive.
     Start,
     Wait,
@@ -63,6 +68,13 @@ pub enum OrphanReason {
 
 pub fn removal(deleting: &DeletingBackup, now: Timestamp) -> Removal {
     let late = now.as_second().saturating_sub(deleting.deleted.as_second()) > REMOVAL_LIMIT_S;
+    if deleting.retained {
+        return match deleting.removal {
+            RemovalJob::Active => Removal::Cancel,
+            RemovalJob::Succeeded => Removal::Done(RemovalOutcome::Removed),
+            RemovalJob::Absent | RemovalJob::Failed => Removal::Done(RemovalOutcome::NothingToRemove),
+        };
+    }
     if !deleting.archive && !deleting.backup_job {
         return Removal::Done(RemovalOutcome::NothingToRemove);
     }
@@ -103,6 +115,7 @@ mod tests {
 
     const DELETING: DeletingBackup = DeletingBackup {
         deleted: Timestamp::UNIX_EPOCH,
+        retained: false,
         backup_job: false,
         archive: true,
         claim: ClaimState::There,
@@ -120,6 +133,14 @@ mod tests {
         );
         let removed = DeletingBackup { removal: RemovalJob::Succeeded, ..DELETING };
         assert_eq!(removal(&removed, at(4)), Removal::Done(RemovalOutcome::Removed));
+    }
+
+    #[test]
+    fn a_change_to_retain_cancels_the_removal_job() {
+        let step = |job| removal(&DeletingBackup { retained: true, removal: job, ..DELETING }, at(1));
+        assert_eq!(step(RemovalJob::Active), Removal::Cancel);
+        assert_eq!(step(RemovalJob::Absent), Removal::Done(RemovalOutcome::NothingToRemove));
+        assert_eq!(step(RemovalJob::Succeeded), Removal::Done(RemovalOutcome::Removed));
     }
 
     #[test]

@@ -30,20 +30,12 @@ pub async fn finalize(context: &Context, object: &ZkBackup) -> Result<Action, Er
     let client = &context.client;
     let request = Request::resolve(object.clone());
     let remover = observe::job(client, &request.namespace, &request.removal_job()).await?;
-    // The policy may have changed just before the deletion, or during it.
-    if object.spec.deletion_policy == DeletionPolicy::Retain {
-        // This Job has no owner, so it would stay and delete the archive later.
-        if let Some(job) = &remover {
-            delete_job(client, job, PropagationPolicy::Background).await?;
-        }
-        remove_finalizer(client, object).await?;
-        return Ok(Action::await_change());
-    }
     let own = observe::job(client, &request.namespace, &request.job()).await?;
     let own = own.filter(|job| job.owner_references().iter().any(|owner| owner.uid == request.uid));
     let archive = archive(&request, own.as_ref());
     let deleting = DeletingBackup {
         deleted: object.metadata.deletion_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0),
+        retained: object.spec.deletion_policy == DeletionPolicy::Retain,
         backup_job: own.is_some(),
         archive: archive.is_some(),
         claim: claim(client, &request).await?,
@@ -64,6 +56,12 @@ pub async fn finalize(context: &Context, object: &ZkBackup) -> Result<Action, Er
                 // The pods are deleted first, so that nothing writes to the archive after the Job is gone.
                 delete_job(client, job, PropagationPolicy::Foreground).await?;
             }
+        }
+        Removal::Cancel => {
+            if let Some(job) = &remover {
+                delete_job(client, job, PropagationPolicy::Background).await?;
+            }
+            remove_finalizer(client, object).await?;
         }
         Removal::Start => start(client, &request, archive.as_deref().unwrap_or_default()).await?,
         Removal::Done(outcome_of_removal) => {
