@@ -31,6 +31,9 @@ pub const OPERATOR_CONFLICT: &str = "OperatorConflict";
 /// On a schedule: its last backup failed, or a slot was missed, and no backup has succeeded since.
 pub const FAILING: &str = "Failing";
 
+/// On a backup that is being deleted: a restore still needs its file. Exists only if the deletion had to wait.
+pub const IN_USE: &str = "InUse";
+
 /// Sets or replaces the condition of this type. Its transition time changes only with its status.
 pub fn set(conditions: &mut Vec<Condition>, mut condition: Condition) {
     match conditions.iter_mut().find(|known| known.type_ == condition.type_) {

@@ -5,6 +5,7 @@
 //! finds the Job again and creates no second one. The result of the Job becomes the status, which is then final.
 
 mod finalizer;
+mod in_use;
 mod job;
 mod metrics;
 mod observe;
@@ -93,7 +94,7 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
     let request = Request::resolve(object.clone());
     let run = Run { context: &context, backups: &backups, object, request };
     let result = match run.object.metadata.deletion_timestamp {
-        Some(_) => finalizer::finalize(&context, &run.object).await,
+        Some(_) => finalizer::finalize(&run).await,
         None => run.once().await,
     };
     match result {

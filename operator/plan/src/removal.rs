@@ -1,7 +1,8 @@
 //! Decides how the archive is removed when its backup is deleted.
 //!
 //! The archive is removed if possible; the backup is deleted in any case. If the claim no longer exists, the Job cannot
-//! remove the file, or the removal takes too long, the file is left behind and its path is reported.
+//! remove the file, or the removal takes too long, the file is left behind and its path is reported. The removal
+//! does not start while a restore needs the file.
 
 use jiff::Timestamp;
 
@@ -11,7 +12,10 @@ const REMOVAL_LIMIT_S: i64 = 30 * 60;
 /// The observed state of a backup that is being deleted.
 #[derive(Clone, Copy, Debug)]
 pub struct DeletingBackup {
-    pub deleted: Timestamp,
+    /// The start of the time limit: the deletion, or the end of the wait for a restore.
+    pub since: Timestamp,
+    /// Whether a restore still needs the archive.
+    pub in_use: bool,
     /// Whether the policy is `Retain`. It may have changed just before the deletion, or during it.
     pub retained: bool,
     /// The Job that makes the backup still exists, and may still write.
@@ -67,7 +71,7 @@ pub enum OrphanReason {
 }
 
 pub fn removal(deleting: &DeletingBackup, now: Timestamp) -> Removal {
-    let late = now.as_second().saturating_sub(deleting.deleted.as_second()) > REMOVAL_LIMIT_S;
+    let late = now.as_second().saturating_sub(deleting.since.as_second()) > REMOVAL_LIMIT_S;
     if deleting.retained {
         return match deleting.removal {
             RemovalJob::Active => Removal::Cancel,
@@ -87,6 +91,7 @@ pub fn removal(deleting: &DeletingBackup, now: Timestamp) -> Removal {
         return Removal::Done(RemovalOutcome::LeftBehind(OrphanReason::ClaimGone));
     }
     match (deleting.removal, late) {
+        (RemovalJob::Absent, _) if deleting.in_use => Removal::Wait,
         (_, true) => Removal::Done(RemovalOutcome::LeftBehind(OrphanReason::TooLong)),
         (RemovalJob::Active, false) => Removal::Wait,
         _ if deleting.backup_job => Removal::StopBackup,
@@ -114,7 +119,8 @@ mod tests {
     }
 
     const DELETING: DeletingBackup = DeletingBackup {
-        deleted: Timestamp::UNIX_EPOCH,
+        since: Timestamp::UNIX_EPOCH,
+        in_use: false,
         retained: false,
         backup_job: false,
         archive: true,
@@ -141,6 +147,16 @@ mod tests {
         assert_eq!(step(RemovalJob::Active), Removal::Cancel);
         assert_eq!(step(RemovalJob::Absent), Removal::Done(RemovalOutcome::NothingToRemove));
         assert_eq!(step(RemovalJob::Succeeded), Removal::Done(RemovalOutcome::Removed));
+    }
+
+    #[test]
+    fn an_archive_is_not_removed_while_a_restore_needs_it() {
+        let in_use = DeletingBackup { in_use: true, ..DELETING };
+        for second in [1, REMOVAL_LIMIT_S + 1] {
+            assert_eq!(removal(&in_use, at(second)), Removal::Wait);
+        }
+        let namespace_deleted = DeletingBackup { claim: ClaimState::Gone, ..in_use };
+        assert!(matches!(removal(&namespace_deleted, at(1)), Removal::Done(_)));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use zke_plan::removal::{
 };
 
 use crate::backup::request::Request;
-use crate::backup::{AGAIN, AT_ONCE, job, observe};
+use crate::backup::{AGAIN, AT_ONCE, Run, in_use, job, observe, status};
 use crate::error::Error;
 use crate::events::{event, publish};
 use crate::job::outcome::{self, JobFailure};
@@ -23,7 +23,8 @@ use crate::pod_ids::PodIds;
 use crate::reconcile::Context;
 
 /// Observes a backup that is being deleted, and takes one step.
-pub async fn finalize(context: &Context, object: &ZkBackup) -> Result<Action, Error> {
+pub(super) async fn finalize(run: &Run<'_>) -> Result<Action, Error> {
+    let (context, object) = (run.context, &run.object);
     if !has_finalizer(object) {
         return Ok(Action::await_change());
     }
@@ -33,9 +34,19 @@ pub async fn finalize(context: &Context, object: &ZkBackup) -> Result<Action, Er
     let own = observe::job(client, &request.namespace, &request.job()).await?;
     let own = own.filter(|job| job.owner_references().iter().any(|owner| owner.uid == request.uid));
     let archive = archive(&request, own.as_ref());
+    let retained = object.spec.deletion_policy == DeletionPolicy::Retain;
+    let may_wait = !retained && archive.is_some() && remover.is_none();
+    let restoring = if may_wait { in_use::restoring_ensemble(client, &request).await? } else { None };
+    let next = status::of_deleted(&request, restoring.as_deref(), Timestamp::now());
+    if next != request.status {
+        run.write(&next).await?;
+        return Ok(Action::requeue(AT_ONCE));
+    }
+    let since = status::in_use_changed(&next).or(object.metadata.deletion_timestamp.as_ref());
     let deleting = DeletingBackup {
-        deleted: object.metadata.deletion_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0),
-        retained: object.spec.deletion_policy == DeletionPolicy::Retain,
+        since: since.map_or(Timestamp::UNIX_EPOCH, |time| time.0),
+        in_use: restoring.is_some(),
+        retained,
         backup_job: own.is_some(),
         archive: archive.is_some(),
         claim: claim(client, &request).await?,

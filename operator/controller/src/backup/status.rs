@@ -61,6 +61,26 @@ pub fn of_ended(request: &Request) -> ZkBackupStatus {
     status
 }
 
+/// Returns the status of a backup that is being deleted. `restoring` is an ensemble that still needs its archive.
+pub fn of_deleted(request: &Request, restoring: Option<&str>, now: Timestamp) -> ZkBackupStatus {
+    let mut report = Report { request, status: request.status.clone(), now };
+    if let Some(name) = restoring {
+        let message = format!(
+            "the deletion waits until ZkEnsemble {name} is restored from this backup; to stop waiting, delete that ZkEnsemble"
+        );
+        report.set(condition::IN_USE, true, "WaitingForRestore", message);
+    } else if condition::is_true(&request.status.conditions, condition::IN_USE) {
+        report.set(condition::IN_USE, false, "NoRestore", "no restore needs the file any more".to_owned());
+    }
+    report.status
+}
+
+/// Returns the time at which the deletion last began or stopped to wait for a restore.
+pub fn in_use_changed(status: &ZkBackupStatus) -> Option<&Time> {
+    let in_use = status.conditions.iter().find(|condition| condition.type_ == condition::IN_USE);
+    in_use.map(|condition| &condition.last_transition_time)
+}
+
 /// Returns the status of a backup that could not be observed. Its phase stays the same.
 pub fn observation_failed(request: &Request, error: &Error, now: Timestamp) -> ZkBackupStatus {
     let mut report = Report { request, status: request.status.clone(), now };
@@ -70,10 +90,14 @@ pub fn observation_failed(request: &Request, error: &Error, now: Timestamp) -> Z
 
 /// Returns the event about a change, if there is one.
 pub fn events_for_change(before: &ZkBackupStatus, after: &ZkBackupStatus) -> Option<Event> {
-    let ready = |status: &ZkBackupStatus| {
-        status.conditions.iter().find(|condition| condition.type_ == condition::READY).cloned()
+    let find = |status: &ZkBackupStatus, type_: &str| {
+        status.conditions.iter().find(|condition| condition.type_ == type_).cloned()
     };
-    let (old, new) = (ready(before), ready(after)?);
+    let in_use = find(after, condition::IN_USE);
+    if in_use != find(before, condition::IN_USE) {
+        return in_use.map(|new| event(EventType::Normal, &new.reason, new.message));
+    }
+    let (old, new) = (find(before, condition::READY), find(after, condition::READY)?);
     if before.phase == after.phase && old.is_some_and(|old| old.reason == new.reason) {
         return None;
     }

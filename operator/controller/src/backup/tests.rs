@@ -398,6 +398,53 @@ fn a_backup_that_is_created_from_an_export_does_not_run_and_names_the_original_f
 }
 
 #[test]
+fn the_deletion_of_a_backup_waits_only_for_an_unfinished_restore_from_it() {
+    let pods = vec![pod("p", report(&path(), ENSEMBLE_ID))];
+    let mut done = request();
+    done.status = seen(&done, Some(ended("Complete", "", "")), pods, 60);
+    let restored = |restore: &serde_json::Value, type_: &str, reason: &str, generation: i64| {
+        let known =
+            json!({"type": type_, "status": "True", "reason": reason, "observedGeneration": generation});
+        let object = json!({
+            "apiVersion": "zkensemble.dev/v1alpha1", "kind": "ZkEnsemble",
+            "metadata": {"name": "new", "generation": 2},
+            "spec": {"bootstrap": {"restore": restore}},
+            "status": {"conditions": [known]},
+        });
+        serde_json::from_value::<kube::api::DynamicObject>(object).unwrap()
+    };
+    let by_name = |name: &str| json!({"backupRef": {"name": name}});
+    let file = format!("zk/shop/{}", path());
+    let by_file = |claim: &str| json!({"persistentVolumeClaim": {"claimName": claim, "path": file}});
+    let own = by_name("before-sale");
+    for (ensemble, expected) in [
+        (restored(&own, "Reconciling", "Bootstrapping", 2), true),
+        (restored(&by_file("vault"), "Reconciling", "Bootstrapping", 2), true),
+        (restored(&by_name("other"), "Reconciling", "Bootstrapping", 2), false),
+        (restored(&by_file("other"), "Reconciling", "Bootstrapping", 2), false),
+        (restored(&own, "Initialized", "Serving", 1), false),
+        (restored(&own, "Stalled", "RestoreFailed", 2), false),
+        (restored(&own, "Stalled", "ArchiveRefused", 2), false),
+        (restored(&own, "Stalled", "ArchiveRefused", 1), true),
+        (restored(&own, "Stalled", "VolumesInTheWay", 2), true),
+    ] {
+        assert_eq!(in_use::needs_archive(&ensemble, &done), expected, "{}", ensemble.data);
+    }
+    let mut ensemble = restored(&own, "Reconciling", "Bootstrapping", 2);
+    assert!(!in_use::needs_archive(&ensemble, &request()), "an unfinished backup is never restored");
+    ensemble.metadata.deletion_timestamp = object().metadata.creation_timestamp;
+    assert!(!in_use::needs_archive(&ensemble, &done));
+
+    assert_eq!(status::of_deleted(&done, None, at(70)), done.status);
+    let waiting = Request { status: status::of_deleted(&done, Some("new"), at(70)), ..done.clone() };
+    let note = status::events_for_change(&done.status, &waiting.status).unwrap().note.unwrap();
+    assert!(note.contains("ZkEnsemble new"), "{note}");
+    assert_eq!(status::of_deleted(&waiting, Some("new"), at(80)), waiting.status);
+    let released = status::of_deleted(&waiting, None, at(9_000));
+    assert_eq!(status::in_use_changed(&released).map(|time| time.0), Some(at(9_000)));
+}
+
+#[test]
 fn each_change_is_one_event() {
     let request = request();
     let nothing = ZkBackupStatus::default();
