@@ -72,7 +72,8 @@ impl<R: Read> Read for VerifyingReader<R> {
     }
 }
 
-fn hex(hash: Sha256) -> String {
+/// Returns the checksum in lower-case hex.
+pub fn hex(hash: Sha256) -> String {
     hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

@@ -6,12 +6,14 @@
 use std::io::{self, Read, Write};
 
 use serde_json::Value;
+use sha2::{Digest as _, Sha256};
 use zke_storage::archive::EXTENSION;
 use zke_storage::disk::replace_file;
 use zke_storage::{ArchiveHeader, ArchiveWriter, Disk, DiskFile, StorageError};
 
 use super::file::{Verified, verify_stream};
 use super::report::{Failure, Outcome, Reason};
+use crate::checksum::hex;
 
 /// The number of bytes written between two syncs, so that the last fsync does not take as long as the whole backup.
 const SYNC_EVERY_BYTES: u64 = 16 << 20;
@@ -55,7 +57,7 @@ impl<D: Disk> Folder<D> {
         let file = created.map_err(|error| Failure::io(format_args!("create {unfinished}"), &error))?;
         // From here on, the file is deleted again after any failure.
         let guard = Guard { disk: self.disk.clone(), name: Some(unfinished.clone()) };
-        let sink = Sink { file, at: 0, unsynced: 0 };
+        let sink = Sink { file, at: 0, unsynced: 0, hash: Sha256::new() };
         let writer = ArchiveWriter::create(sink, header);
         let writer = writer.map_err(|error| Failure::io(format_args!("write {unfinished}"), &error))?;
         Ok(PartialArchive { writer, guard, name: name.to_owned() })
@@ -118,7 +120,7 @@ impl<D: Disk> PartialArchive<D> {
         let PartialArchive { writer, guard, name } = self;
         let sink = writer.finish().map_err(|error| guard.failed("write", &error))?;
         sink.file.sync_data().map_err(|error| guard.failed("sync", &error))?;
-        Ok(UnverifiedArchive { guard, name })
+        Ok(UnverifiedArchive { guard, name, sha256: hex(sink.hash) })
     }
 }
 
@@ -126,6 +128,8 @@ impl<D: Disk> PartialArchive<D> {
 pub struct UnverifiedArchive<D: Disk> {
     guard: Guard<D>,
     name: String,
+    /// The checksum of the bytes that were written. On a shared volume, the file may have been replaced since.
+    sha256: String,
 }
 
 impl<D: Disk> UnverifiedArchive<D> {
@@ -136,10 +140,10 @@ impl<D: Disk> UnverifiedArchive<D> {
 
     /// Verifies and renames the archive, then writes the manifest that `manifest` builds from the result.
     pub fn publish(self, manifest: impl FnOnce(&Verified) -> Value) -> Outcome<Verified> {
-        let UnverifiedArchive { mut guard, name } = self;
+        let UnverifiedArchive { mut guard, name, sha256 } = self;
         let folder = Folder { disk: guard.disk.clone() };
         let (archive, unfinished) = (archive_name(&name), guard.name.clone().unwrap_or_default());
-        let mut verified = folder.verify(&unfinished, None)?;
+        let mut verified = folder.verify(&unfinished, Some(&sha256))?;
         verified.path = archive.clone();
         // The manifest of an earlier, corrupt archive must never exist together with the new archive.
         folder.remove_if_there(&manifest_name(&name))?;
@@ -189,11 +193,13 @@ struct Sink<F> {
     file: F,
     at: u64,
     unsynced: u64,
+    hash: Sha256,
 }
 
 impl<F: DiskFile> Write for Sink<F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.file.write_at(self.at, bytes)?;
+        self.hash.update(bytes);
         self.at += bytes.len() as u64;
         self.unsynced += bytes.len() as u64;
         if self.unsynced >= SYNC_EVERY_BYTES {
@@ -263,6 +269,20 @@ mod tests {
         assert_eq!(folder.kept("daily").unwrap(), None);
         take(&disk, b"next").unwrap();
         assert!(folder.kept("daily").unwrap().is_some());
+    }
+
+    #[test]
+    fn an_archive_that_is_replaced_before_it_is_read_back_is_refused() {
+        let disk = SimDisk::new(1);
+        let write = |name: &str| {
+            let mut unfinished = Folder::new(disk.clone()).begin(name, &header()).unwrap();
+            unfinished.write(name.as_bytes()).unwrap();
+            unfinished.close().unwrap()
+        };
+        let (own, forged) = (write("daily"), write("forged"));
+        disk.rename(forged.file(), own.file()).unwrap();
+        assert_eq!(own.publish(|_| json!({})).unwrap_err().reason, Reason::ChecksumMismatch);
+        assert!(disk.list().unwrap().is_empty());
     }
 
     #[test]
