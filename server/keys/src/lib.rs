@@ -61,9 +61,7 @@ pub const KEYS: &[(&str, Effect)] = &[
     ("dynamicConfigFile", Differs("it is read once, and never written")),
     (
         "standaloneEnabled",
-        Differs(
-            "after a change between a standalone server and an ensemble, the data must be exported and imported",
-        ),
+        Differs("a standalone server that becomes part of an ensemble keeps its data, but not its sessions"),
     ),
     ("reconfigEnabled", Honoured),
     ("peerType", NotNeeded("the server.N line contains the role")),

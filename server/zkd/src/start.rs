@@ -146,7 +146,11 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<StopReason> {
         }
         Err(error) => return Err(error).context("cannot start this server"),
     };
-    members.expect_own_disk(member.status().identity.member, &member.members().await)?;
+    let (disk_member, known) = (member.status().identity.member, member.members().await);
+    if members.is_ensemble_on_standalone_disk(disk_member, &known) {
+        return convert_standalone_disk(&member, &disk).await;
+    }
+    members.expect_own_disk(disk_member, &known)?;
     if let Some(peers) = peers {
         raft.spawn(grpc::serve(peers, security.clone(), member.clone()));
     }
@@ -223,6 +227,22 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<StopReason> {
     administration.abort();
     reset.map_or(Ok(()), |reset| reset.record(&disk))?;
     outcome
+}
+
+/// Prepares the disk of a standalone server to begin an ensemble, as `zkd recover` does. The new ensemble serves only
+/// after a majority of the file has joined it. It has new ids, so copies of one directory cannot be confused.
+async fn convert_standalone_disk(member: &MemberHandle, disk: &RealDisk) -> anyhow::Result<StopReason> {
+    tracing::warn!(
+        "this disk has the data of a standalone server: restarting to begin an ensemble with it. The other servers \
+         need empty directories"
+    );
+    let identity = member.status().identity;
+    member.shutdown().await;
+    let ensemble = EnsembleId(rand::random::<u128>().max(1).to_be_bytes());
+    identity
+        .begin_recovery(disk, ensemble)
+        .context("cannot begin an ensemble with the data of this server")?;
+    Ok(StopReason::Restart)
 }
 
 /// Opens the ports for clients.
@@ -414,17 +434,16 @@ impl Membership {
         }
     }
 
-    /// Refuses a disk that the configuration does not describe. `known` are the members that the disk has recorded.
-    /// The disk of a standalone server is a quorum by itself, so its data would diverge from the ensemble's. With any
-    /// other wrong disk, the server would never find a quorum.
+    /// Whether the configuration has `server.N` lines, but the disk was written by a standalone server.
+    fn is_ensemble_on_standalone_disk(&self, disk: MemberId, known: &BTreeMap<MemberId, PeerNode>) -> bool {
+        matches!(self, Membership::Servers { .. })
+            && known.get(&disk).is_some_and(|node| node.name == ALONE_NAME)
+    }
+
+    /// Refuses a disk that the configuration does not describe, because the server would never find a quorum. `known`
+    /// are the members that the disk has recorded.
     fn expect_own_disk(&self, disk: MemberId, known: &BTreeMap<MemberId, PeerNode>) -> anyhow::Result<()> {
         match (self, known.get(&disk).map(|node| node.name.as_str())) {
-            (Membership::Servers { my_id, .. }, Some(ALONE_NAME)) => bail!(
-                "the disk of server.{my_id} contains the data of a standalone server, but the configuration describes an \
-                 ensemble. Remove the server.N lines and the line standaloneEnabled=false; or write its data with zkd export, \
-                 and create a new dataDir from them with zkd import --myid {my_id}. In that case, first stop the other \
-                 servers and empty their directories: they create an empty ensemble without this one"
-            ),
             (Membership::Servers { my_id, .. }, Some(name)) if name != self.own_node().name => bail!(
                 "this disk belongs to {name}, but its file myid says {my_id}: a disk keeps its number. Correct myid; or, if \
                  the directory is a copy, start with an empty one and add it with reconfig"

@@ -89,7 +89,7 @@ pub(crate) fn finish_recovery(
             InspectError::Storage(error) => StartError::Storage(error),
             flaw => StartError::Recovery(io::Error::other(flaw)),
         })?;
-        tracing::warn!(zxid = %state.last_zxid(), "recovering from a lost majority: writes of the old ensemble after this zxid are lost");
+        tracing::warn!(zxid = %state.last_zxid(), "beginning a new ensemble with the data up to this zxid, without the old sessions");
         stage_recovery(disk, state, member, node)
             .map_err(|error| StartError::Recovery(io::Error::other(error)))
     })
