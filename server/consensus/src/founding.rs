@@ -204,7 +204,9 @@ pub(crate) fn decide(
             ));
         }
         if !is_majority(present.len(), participants) || !has_waited {
-            return wait(format!("servers are missing: {missing}"));
+            return wait(format!(
+                "servers are missing: {missing}; a majority waits for initLimit, and then creates an empty ensemble"
+            ));
         }
     }
     Decision::Found { turn: present.iter().take_while(|(server, _)| server.node.name != me).count() }

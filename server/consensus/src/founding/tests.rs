@@ -81,6 +81,7 @@ fn a_blank_server_founds_an_ensemble_only_if_none_exists() {
         );
     }
     assert!(decided("b-bb-", false).starts_with("servers are missing"));
+    assert!(decided("b-bb-", false).contains("initLimit"));
     assert_eq!(decided("b-bb-", true), "found, turn 0");
 }
 
