@@ -84,6 +84,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
     /// Keeps a link to the current leader until the process ends.
     pub(crate) async fn run(&self) {
         let mut unconfirmed_touches = Vec::new();
+        let mut logged_refusal = None;
         let mut metrics = self.core.raft.server_metrics();
         while !self.core.is_stopping() && !self.core.member.is_retired() {
             let Some((leader, address)) = self.leader_address() else {
@@ -94,6 +95,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
             };
             match self.open_link(leader, address).await {
                 Ok(stream) => {
+                    logged_refusal = None;
                     let in_flight =
                         self.drive_link(leader, stream, std::mem::take(&mut unconfirmed_touches)).await;
                     self.core.proposals.link_lost();
@@ -106,7 +108,11 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                     R::sleep(RELINK_PAUSE).await;
                 }
                 Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                    tracing::warn!(%leader, %error, "the leader refuses this member's connection; retrying");
+                    let refusal = Some((leader, error.to_string()));
+                    if logged_refusal != refusal {
+                        tracing::warn!(%leader, %error, "the leader refuses this member's connection; retrying");
+                        logged_refusal = refusal;
+                    }
                     R::sleep(REFUSED_INTERVAL).await;
                 }
                 Err(error) => {
