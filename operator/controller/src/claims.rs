@@ -13,6 +13,7 @@ use crate::apply::patch_params;
 use crate::build::stateful_set::has_outdated_claims;
 use crate::ensemble::Ensemble;
 use crate::error::Error;
+use crate::names::FIELD_MANAGER;
 use crate::observe::Observation;
 
 /// Annotation on a claim: the class, size and attributes that the spec asked for at its creation. A claim that a
@@ -37,11 +38,17 @@ pub async fn adjust(client: &Client, ensemble: &Ensemble, observation: &Observat
     let is_ours = |claim: &&PersistentVolumeClaim| ensemble.has_marked(*claim) && !ensemble.spec.suspend;
     let mut result = Ok(());
     for claim in observation.claims_in_use().filter(is_ours) {
+        let name = claim.name_any();
         let Some(patch) = stamp(ensemble, observation, claim).or_else(|| adjustment(storage, claim)) else {
+            // Kubernetes before 1.32 refuses this by default. The status reports the request that remains.
+            if let Some(patch) = lower_request(storage, claim)
+                && let Err(error) = api.patch(&name, &patch_params(), &Patch::Merge(patch)).await
+            {
+                tracing::debug!(claim = name, %error, "cannot lower the requested size; retrying later");
+            }
             continue;
         };
         let is_adjustment = patch.get("spec").is_some();
-        let name = claim.name_any();
         result = result.and(match api.patch(&name, &patch_params(), &Patch::Merge(patch)).await {
             Ok(patched) if is_adjustment && adjustment(storage, &patched).is_some() => Err(Error::Spec(
                 "this cluster ignores spec.storage.volumeAttributesClassName: remove the field, or use Kubernetes 1.34 or later".to_owned(),
@@ -72,8 +79,7 @@ fn stamp(ensemble: &Ensemble, observation: &Observation, claim: &PersistentVolum
 fn adjustment(storage: &Storage, claim: &PersistentVolumeClaim) -> Option<Value> {
     let size = capacity(claim).filter(|_| !may_be_replaced(storage, claim))?.as_u64();
     let mut spec = Value::Null;
-    // The patch also lowers a requested size that the storage driver could not provide.
-    if size < storage.size.as_u64() && requested_bytes(claim) != storage.size.as_u64() {
+    if size.max(requested_bytes(claim)) < storage.size.as_u64() {
         spec["resources"]["requests"]["storage"] = json!(storage.size);
     }
     let attributes = &storage.volume_attributes_class_name;
@@ -81,6 +87,41 @@ fn adjustment(storage: &Storage, claim: &PersistentVolumeClaim) -> Option<Value>
         spec["volumeAttributesClassName"] = json!(attributes);
     }
     (!spec.is_null()).then(|| json!({"metadata": {"uid": claim.uid()}, "spec": spec}))
+}
+
+/// Returns the patch that lowers the operator's own request after `storage.size` was lowered. Kubernetes accepts only
+/// a request above the size of the volume, so the lowest one is the next whole MiB.
+fn lower_request(storage: &Storage, claim: &PersistentVolumeClaim) -> Option<Value> {
+    let size = capacity(claim).filter(|_| !may_be_replaced(storage, claim))?.as_u64()?;
+    let lowest = if size < storage.size.as_u64()? {
+        storage.size.clone()
+    } else {
+        Quantity(format!("{}Mi", size / (1 << 20) + 1))
+    };
+    // The version protects a request that somebody else has made since the observation.
+    (is_own_request(claim) && lowest.as_u64()? < requested_bytes(claim)?).then(|| {
+        json!({
+            "metadata": {"resourceVersion": claim.resource_version()},
+            "spec": {"resources": {"requests": {"storage": lowest}}},
+        })
+    })
+}
+
+/// Whether the operator has set the requested size, and no other client, such as an autoresizer.
+fn is_own_request(claim: &PersistentVolumeClaim) -> bool {
+    let managers = claim.managed_fields().iter().filter_map(|entry| {
+        entry.fields_v1.as_ref()?.0.pointer("/f:spec/f:resources/f:requests/f:storage")?;
+        entry.manager.as_deref()
+    });
+    managers.eq([FIELD_MANAGER])
+}
+
+/// Describes a request for more than the size of the claim's volume.
+pub fn unmet_request(claim: &PersistentVolumeClaim) -> Option<String> {
+    let (request, size) = (request(claim)?, capacity(claim)?);
+    (request.as_u64()? > size.as_u64()?).then(|| {
+        format!("PersistentVolumeClaim {} requests {} and has {}", claim.name_any(), request.0, size.0)
+    })
 }
 
 /// Whether the volume does not have the size or the attributes of the spec yet.
@@ -141,8 +182,12 @@ pub fn capacity(claim: &PersistentVolumeClaim) -> Option<Quantity> {
 }
 
 pub fn requested_bytes(claim: &PersistentVolumeClaim) -> Option<u64> {
+    request(claim)?.as_u64()
+}
+
+fn request(claim: &PersistentVolumeClaim) -> Option<Quantity> {
     let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
-    Quantity(requests.get("storage")?.0.clone()).as_u64()
+    Some(Quantity(requests.get("storage")?.0.clone()))
 }
 
 /// Kubernetes sets this annotation on a claim before it creates a new volume for it, but not if an existing volume
@@ -214,6 +259,35 @@ mod tests {
                 &serde_saphyr::from_str(&claim).unwrap(),
             );
             assert_eq!(found, expected, "{storage} {claim}");
+        }
+    }
+
+    #[test]
+    fn only_the_operators_own_request_is_lowered_and_only_as_far_as_kubernetes_allows() {
+        for (size, requested, manager, expected) in [
+            ("300Mi", "20Gi", FIELD_MANAGER, Some("301Mi")),
+            ("300Mi", "301Mi", FIELD_MANAGER, None),
+            ("300Mi", "300Mi", FIELD_MANAGER, None),
+            ("400Mi", "20Gi", FIELD_MANAGER, Some("400Mi")),
+            ("20Gi", "20Gi", FIELD_MANAGER, None),
+            ("300Mi", "20Gi", "autoresizer", None),
+            ("400Mi", "20Gi", "autoresizer", None),
+            ("30Gi", "20Gi", "autoresizer", Some("30Gi")),
+        ] {
+            let fields = json!({"f:spec": {"f:resources": {"f:requests": {"f:storage": {}}}}});
+            let managers =
+                json!([{"manager": manager, "fieldsV1": fields}, {"manager": FIELD_MANAGER, "fieldsV1": {}}]);
+            let claim: PersistentVolumeClaim = serde_json::from_value(json!({
+                "metadata": {"managedFields": managers},
+                "spec": {"resources": {"requests": {"storage": requested}}},
+                "status": {"capacity": {"storage": "300Mi"}},
+            }))
+            .unwrap();
+            let storage: Storage = serde_json::from_value(json!({"size": size})).unwrap();
+            let patch =
+                adjustment(&storage, &claim).or_else(|| lower_request(&storage, &claim)).unwrap_or_default();
+            let found = patch["spec"]["resources"]["requests"]["storage"].as_str();
+            assert_eq!(found, expected, "{size} {requested} {manager}");
         }
     }
 

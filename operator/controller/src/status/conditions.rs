@@ -181,7 +181,16 @@ impl Report<'_> {
                     .to_owned(),
             ),
             _ if self.is_hibernated() => (Reason::Hibernated.name(), Reason::Hibernated.to_string()),
-            _ if ready => ("AsSpecified", "every member is a voter and accepts clients".to_owned()),
+            _ if ready => match self.observation.claims_in_use().find_map(claims::unmet_request) {
+                Some(request) => (
+                    "ExpansionPending",
+                    format!(
+                        "the ensemble serves, but {request}. Quotas count the request. If the volume does not grow, replace its member: annotate the claim with {}=true",
+                        zke_api::REPLACE_ANNOTATION
+                    ),
+                ),
+                None => ("AsSpecified", "every member is a voter and accepts clients".to_owned()),
+            },
             (Some(reason), _) => self.explain(&reason, status),
             (None, Some(operation)) => (kind_reason(operation), describe_operation(operation)),
             (None, None) if *self.decision == Decision::Done => {

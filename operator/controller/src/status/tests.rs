@@ -170,6 +170,22 @@ fn a_running_ensemble_shows_no_abnormal_condition() {
 }
 
 #[test]
+fn a_claim_that_requests_more_than_its_volume_has_is_reported() {
+    for (requested, reason) in [("5Gi", "AsSpecified"), ("20Gi", "ExpansionPending")] {
+        let mut observation = observation(&[0, 1, 2]);
+        let set = "spec: {replicas: 3, selector: {}, template: {}}";
+        observation.stateful_set = Some(serde_saphyr::from_str(set).unwrap());
+        let claim = serde_json::json!({
+            "spec": {"resources": {"requests": {"storage": requested}}},
+            "status": {"capacity": {"storage": "5Gi"}},
+        });
+        observation.claims.insert(0, serde_json::from_value(claim).unwrap());
+        let status = next(&ensemble(), &observation, &Decision::Done, now());
+        assert!(conditions(&status).contains(&("Ready", "True", reason)), "{status:?}");
+    }
+}
+
+#[test]
 fn a_lost_member_degrades_but_stays_available() {
     let wait = Decision::Wait(Reason::PodsPending { ordinals: vec![2] });
     let status = next(&ensemble(), &observation(&[0, 1]), &wait, now());
