@@ -2,7 +2,7 @@
 //!
 //! A dry run lets the API server decide whether it allows a resize, so its rules are not repeated here. One annotation
 //! marks the pod before its CPU and memory change. A second annotation names its new template after the node has
-//! applied the change.
+//! applied the change. Amounts that the spec does not change are kept, because a webhook may have set them.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,8 @@ use crate::observe::Observation;
 use crate::pod_state;
 use crate::template::WantedTemplate;
 
-/// Annotation that marks a pod whose CPU and memory may differ from those of its template.
+/// Annotation that marks a pod whose CPU and memory may differ from those of its template. The value is the JSON of
+/// its resources before the resize. Earlier releases wrote `true`.
 const RESIZING_ANNOTATION: &str = "zkensemble.dev/resizing";
 /// Annotation on a pod: the revision that overrides its label `controller-revision-hash`.
 pub const RESIZED_TO_ANNOTATION: &str = "zkensemble.dev/resized-to";
@@ -45,7 +46,7 @@ pub async fn examine(
         if *own == template.pods && !has_begun(pod) || !differs_only_in_amounts(own, &template.pods) {
             return None;
         }
-        let resize = match send(api, pod, &template.pods, patch_params().dry_run()).await {
+        let resize = match send(api, pod, changes(pod, own, &template.pods), patch_params().dry_run()).await {
             Ok(resized) if has_begun(pod) && amounts_of(&resized.spec) == amounts_of(&pod.spec) => {
                 progress(pod)
             }
@@ -72,9 +73,12 @@ pub fn has_begun(pod: &Pod) -> bool {
     pod.annotations().contains_key(RESIZING_ANNOTATION)
 }
 
-pub async fn begin(api: &Api<Pod>, pod: &Pod, wanted: &PodTemplateSpec) -> Result<(), Error> {
-    annotate(api, pod, json!({RESIZING_ANNOTATION: "true"})).await?;
-    let resized = send(api, pod, wanted, patch_params()).await;
+pub async fn begin(api: &Api<Pod>, pod: &Pod, template: &WantedTemplate) -> Result<(), Error> {
+    let Some(own) = pod_state::revision(pod).and_then(|revision| template.of_revision(&revision)) else {
+        return Ok(());
+    };
+    annotate(api, pod, json!({RESIZING_ANNOTATION: resources_before(pod)})).await?;
+    let resized = send(api, pod, changes(pod, own, &template.pods), patch_params()).await;
     resized.map(drop).map_err(Error::kubernetes(format!("resizing pod {}", pod.name_any())))
 }
 
@@ -88,9 +92,30 @@ pub async fn annotate(api: &Api<Pod>, pod: &Pod, annotations: Value) -> Result<(
     patched.map(drop).map_err(Error::kubernetes(format!("annotating pod {name}")))
 }
 
-async fn send(api: &Api<Pod>, pod: &Pod, wanted: &PodTemplateSpec, params: PatchParams) -> kube::Result<Pod> {
+/// Returns the value for [`RESIZING_ANNOTATION`]. It stays the same if the spec changes again during a resize.
+fn resources_before(pod: &Pod) -> String {
+    let recorded = pod.annotations().get(RESIZING_ANNOTATION).cloned();
+    recorded.unwrap_or_else(|| json!(resources_of(&pod.spec)).to_string())
+}
+
+/// Returns the amounts to send: those that differ between the templates, and those that an unfinished resize to another
+/// template has changed.
+fn changes(pod: &Pod, own: &PodTemplateSpec, wanted: &PodTemplateSpec) -> Amounts {
+    let (own, wanted, present) = (amounts_of(&own.spec), amounts_of(&wanted.spec), amounts_of(&pod.spec));
+    let before = serde_json::from_str::<ResourceRequirements>(&resources_before(pod));
+    let mut target = before.map_or_else(|_| own.clone(), |before| amounts(&before));
+    target.extend(wanted.into_iter().filter(|(key, amount)| !has_amount(&own, key, amount)));
+    target.retain(|key, amount| !has_amount(&present, key, amount));
+    target
+}
+
+fn has_amount(amounts: &Amounts, key: &(&'static str, String), amount: &Quantity) -> bool {
+    amounts.get(key).and_then(Quantity::as_billionths) == amount.as_billionths()
+}
+
+async fn send(api: &Api<Pod>, pod: &Pod, changes: Amounts, params: PatchParams) -> kube::Result<Pod> {
     let mut container = json!({"name": CONTAINER});
-    for ((kind, resource), amount) in amounts_of(&wanted.spec) {
+    for ((kind, resource), amount) in changes {
         container["resources"][kind][resource] = json!(amount);
     }
     let patch = json!({"metadata": {"uid": pod.uid()}, "spec": {"containers": [container]}});
@@ -121,9 +146,6 @@ fn progress(pod: &Pod) -> Resize {
         .find(|container| container.name == CONTAINER)
         .and_then(|container| container.resources.as_ref());
     let Some(applied) = applied.map(amounts) else { return Resize::Impossible };
-    let is_applied = |(key, amount): (_, &Quantity)| {
-        applied.get(key).and_then(Quantity::as_billionths) == amount.as_billionths()
-    };
     let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let has_failed = conditions.any(|condition| {
         let is_current = condition.observed_generation.is_none()
@@ -131,7 +153,7 @@ fn progress(pod: &Pod) -> Resize {
         // The reasons are Infeasible, Deferred and Error. A resize that makes progress has none.
         is_current && condition.type_.starts_with("PodResize") && condition.reason.is_some()
     });
-    match amounts_of(&pod.spec).iter().all(is_applied) {
+    match amounts_of(&pod.spec).iter().all(|(key, amount)| has_amount(&applied, key, amount)) {
         true => Resize::Applied,
         false if has_failed => Resize::Impossible,
         false => Resize::Pending,
@@ -139,9 +161,13 @@ fn progress(pod: &Pod) -> Resize {
 }
 
 fn amounts_of(spec: &Option<PodSpec>) -> Amounts {
+    resources_of(spec).map(amounts).unwrap_or_default()
+}
+
+fn resources_of(spec: &Option<PodSpec>) -> Option<&ResourceRequirements> {
     let container =
         spec.iter().flat_map(|spec| &spec.containers).find(|container| container.name == CONTAINER);
-    container.and_then(|container| container.resources.as_ref()).map(amounts).unwrap_or_default()
+    container?.resources.as_ref()
 }
 
 /// Returns the requests and limits. A missing request defaults to the limit, as for a new pod.
@@ -176,6 +202,32 @@ mod tests {
                 expected,
                 "{resources}"
             );
+        }
+    }
+
+    #[test]
+    fn a_resize_keeps_the_amounts_of_a_webhook_unless_the_spec_changes_them() {
+        let object = |[cpu, memory]: [&str; 2]| {
+            let resources = json!({"requests": {"cpu": cpu, "memory": memory}});
+            json!({"spec": {"containers": [{"name": CONTAINER, "resources": resources}]}})
+        };
+        let template = |amounts| from_value::<PodTemplateSpec>(object(amounts)).unwrap();
+        let recorded = resources_before(&from_value(object(["50m", "200Mi"])).unwrap());
+        for (annotation, present, wanted, expected) in [
+            (None, ["50m", "200Mi"], ["60m", "128Mi"], "60m"),
+            (None, ["50m", "200Mi"], ["0.05", "256Mi"], "256Mi"),
+            (Some(recorded.as_str()), ["60m", "200Mi"], ["60m", "128Mi"], ""),
+            // The spec changes again, or is reverted, before the resize has finished.
+            (Some(recorded.as_str()), ["60m", "200Mi"], ["50m", "256Mi"], "50m 256Mi"),
+            (Some(recorded.as_str()), ["50m", "256Mi"], ["50m", "128Mi"], "200Mi"),
+            (Some("true"), ["60m", "128Mi"], ["50m", "128Mi"], "50m"),
+        ] {
+            let mut pod: Pod = from_value(object(present)).unwrap();
+            pod.annotations_mut()
+                .extend(annotation.map(|value| (RESIZING_ANNOTATION.to_owned(), value.to_owned())));
+            let sent = changes(&pod, &template(["50m", "128Mi"]), &template(wanted));
+            let sent: Vec<_> = sent.into_values().map(|amount| amount.0).collect();
+            assert_eq!(sent.join(" "), expected, "{annotation:?} {present:?} {wanted:?}");
         }
     }
 

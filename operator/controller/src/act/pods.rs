@@ -63,7 +63,7 @@ impl Actor<'_> {
 
     pub(super) async fn resize_pod(&self, ordinal: u32) -> Result<(), Error> {
         let Some(pod) = self.observation.pods.get(&ordinal) else { return Ok(()) };
-        resize::begin(&self.pods(), pod, &self.template.pods).await
+        resize::begin(&self.pods(), pod, self.template).await
     }
 
     pub(super) async fn mark_resized(&self, ordinal: u32, revision: &Revision) -> Result<(), Error> {
