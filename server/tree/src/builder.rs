@@ -13,7 +13,10 @@ use crate::quota_text::STATS;
 use crate::session::Session;
 use crate::state::State;
 use crate::stored::StoredNode;
-use crate::tree::{NewNode, Tree};
+use crate::tree::{NewNode, Place, Tree};
+
+/// The length of the number at the end of a sequential node's name.
+const SEQUENCE_DIGITS: usize = 10;
 
 /// Builds a state from the nodes and sessions of another server.
 ///
@@ -71,6 +74,7 @@ impl StateBuilder {
                     stored.path.rsplit_once('/').ok_or_else(|| InvalidNode::Place { path: path() })?;
                 let parent = tree.find(parent).filter(|_| !name.is_empty() && !name.contains('\0'));
                 let parent = parent.ok_or_else(|| InvalidNode::Place { path: path() })?;
+                count_past(tree, parent, name);
                 let now = Now { wall_ms: stored.ctime_ms, age: None };
                 let zxid = stored.czxid;
                 tree.adopt(parent, &NewNode { name, data: None, acl: &acl, owner, zxid, now })
@@ -102,6 +106,18 @@ impl StateBuilder {
         }
         self.state.facts.zxid = zxid;
         self.state
+    }
+}
+
+/// Raises the parent's next sequence number above that of a child, if ZooKeeper could not count it.
+///
+/// The counter of ZooKeeper 3.9 stops at `i32::MAX`, also after it has used that number. An export stores the same value
+/// for all higher numbers.
+fn count_past(tree: &mut Tree, parent: Place, child: &str) {
+    let digits = child.len().checked_sub(SEQUENCE_DIGITS).and_then(|start| child.get(start..));
+    let Some(number) = digits.and_then(|digits| digits.parse::<i64>().ok()) else { return };
+    if (i64::from(i32::MAX)..=number).contains(&tree.extra(parent.slot).cversion) {
+        tree.change_extra(parent, |extra| extra.cversion = number + 1);
     }
 }
 
@@ -182,6 +198,22 @@ mod tests {
         let (mut out, mut snapshot) = (Vec::new(), state.snapshot_begin());
         while !state.snapshot_next(&mut snapshot, &mut out, 1_000) {}
         assert_eq!(State::restore([out]).expect("own bytes").digest(), state.digest());
+    }
+
+    #[test]
+    fn sequence_numbers_continue_after_an_overflow_in_zookeeper() {
+        let next = |cversion: i64, children: &[&str]| {
+            let (mut builder, open) = (StateBuilder::default(), [Acl::open()]);
+            builder.add_node(&StoredNode { cversion, ..node("", 0, &open) }).expect("the root");
+            children.iter().for_each(|path| builder.add_node(&node(path, 0, &open)).expect(path));
+            let tree = builder.finish(Zxid(9)).tree;
+            tree.extra(tree.root().slot).cversion
+        };
+        let max = i64::from(i32::MAX);
+        assert_eq!(next(max, &["/n-2147483646", "/n-2147483647"]), max + 1);
+        assert_eq!(next(max, &["/a-2147483650", "/b-2147483648"]), max + 4);
+        assert_eq!(next(max, &["/n-2147483646", "/other"]), max);
+        assert_eq!(next(7, &["/n-2147483647"]), 7);
     }
 
     #[test]
