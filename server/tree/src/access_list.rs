@@ -15,6 +15,9 @@ use zke_wire::{Acl, Id};
 use crate::codec::varint_len;
 use crate::digest::{Digest, DigestStream};
 
+/// The hasher has a random seed, so that clients cannot choose lists or identities whose hashes collide.
+static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::default);
+
 /// A stored access control list.
 #[derive(Debug, Clone)]
 pub struct AccessList {
@@ -22,6 +25,8 @@ pub struct AccessList {
     group: Arc<Group>,
     /// The digest of the list. It is computed on first use, because only the first of several equal lists needs it.
     digest: OnceLock<u64>,
+    /// Hash of the entries and the group, so that the lookup of a stored list does not depend on its length.
+    hash: u64,
     memory_bytes: usize,
 }
 
@@ -78,7 +83,8 @@ impl AccessList {
         let principals: usize =
             named.chain(&group.members).map(|one| size_of::<Principal>() + one.id.len()).sum();
         let memory_bytes = size_of::<Self>() + size_of_val(&entries[..]) + principals;
-        Self { entries: entries.into(), group, digest: OnceLock::new(), memory_bytes }
+        let hash = HASHER.hash_one((&entries, &group));
+        Self { entries: entries.into(), group, digest: OnceLock::new(), hash, memory_bytes }
     }
 
     /// The approximate memory that this list keeps in use, including the identities that it shares with other lists.
@@ -174,15 +180,12 @@ impl Eq for AccessList {}
 
 impl Hash for AccessList {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.entries.hash(state);
-        self.group.hash(state);
+        self.hash.hash(state);
     }
 }
 
 impl Group {
     pub fn new(members: Vec<Principal>) -> Self {
-        /// The hasher has a random seed, so that clients cannot choose identities whose hashes collide.
-        static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::default);
         Self { hash: HASHER.hash_one(&members), members: members.into() }
     }
 

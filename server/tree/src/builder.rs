@@ -1,5 +1,6 @@
 //! Builds a state node by node, from the files of another server.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use zke_wire::{Acl, SessionId, Zxid};
@@ -26,6 +27,9 @@ pub struct StateBuilder {
     state: State,
     /// The paths of the stats nodes of quotas.
     quotas: Vec<String>,
+    /// The converted access control lists, by the address of the original. The original is kept, so that no other list
+    /// gets its address.
+    lists: BTreeMap<usize, (Arc<[Acl]>, Arc<AccessList>)>,
 }
 
 /// Why a node cannot be part of a state.
@@ -64,7 +68,11 @@ impl StateBuilder {
         if !is_valid || (is_fresh(stored.path) && owner != Owner::Nobody) {
             return Err(InvalidNode::Owner { path: path(), owner: stored.owner });
         }
-        let acl = Arc::new(list(stored)?);
+        let address = stored.acl.as_ptr().addr();
+        let acl = match self.lists.get(&address) {
+            Some((_, converted)) => Arc::clone(converted),
+            None => Arc::new(list(stored)?),
+        };
         let tree = &mut self.state.tree;
         let place = match tree.find(stored.path) {
             Some(place) if is_fresh(stored.path) => place,
@@ -84,6 +92,8 @@ impl StateBuilder {
             tree.node(place).written_at(stored.version, stored.data, stored.mzxid.0, stored.mtime_ms);
         tree.replace_written(place, written);
         tree.replace_acl(place, acl, stored.aversion);
+        // Keep the tree's own copy, which the tree finds without comparing the entries.
+        self.lists.insert(address, (Arc::clone(stored.acl), Arc::clone(tree.acl(place))));
         let (pzxid, cversion) = (stored.pzxid.0, stored.cversion);
         let Extra { pzxid: usual_pzxid, cversion: usual_cversion, .. } = tree.extra(place.slot);
         if (pzxid, cversion) != (usual_pzxid, usual_cversion) {
@@ -145,7 +155,11 @@ fn list(stored: &StoredNode<'_>) -> Result<AccessList, InvalidNode> {
 mod tests {
     use super::*;
 
-    fn node<'a>(path: &'a str, owner: i64, acl: &'a [Acl]) -> StoredNode<'a> {
+    fn open() -> Arc<[Acl]> {
+        Arc::from([Acl::open()])
+    }
+
+    fn node<'a>(path: &'a str, owner: i64, acl: &'a Arc<[Acl]>) -> StoredNode<'a> {
         let (czxid, mzxid, pzxid) = (Zxid(3), Zxid(4), Zxid(5));
         let (ctime_ms, mtime_ms, version, cversion, aversion) = (30, 40, 1, 7, 2);
         let data = Some(&b"12"[..]);
@@ -168,7 +182,7 @@ mod tests {
     #[test]
     fn a_built_state_contains_the_nodes_as_they_were_added() {
         let mut builder = StateBuilder::default();
-        let open = [Acl::open()];
+        let open = open();
         builder.add_session(SessionId(7), [1; 16], 4_000);
         let quota = "/zookeeper/quota/a";
         let texts = [quota, &format!("{quota}/zookeeper_limits"), &format!("{quota}/zookeeper_stats")];
@@ -203,7 +217,7 @@ mod tests {
     #[test]
     fn sequence_numbers_continue_after_an_overflow_in_zookeeper() {
         let next = |cversion: i64, children: &[&str]| {
-            let (mut builder, open) = (StateBuilder::default(), [Acl::open()]);
+            let (mut builder, open) = (StateBuilder::default(), open());
             builder.add_node(&StoredNode { cversion, ..node("", 0, &open) }).expect("the root");
             children.iter().for_each(|path| builder.add_node(&node(path, 0, &open)).expect(path));
             let tree = builder.finish(Zxid(9)).tree;
@@ -219,7 +233,7 @@ mod tests {
     #[test]
     fn nodes_with_an_invalid_path_scheme_or_owner_are_refused() {
         let refusal = |path: &str, owner: i64, scheme: &str| {
-            let acl = [Acl { perms: 1, id: zke_wire::Id::new(scheme, "anyone") }];
+            let acl: Arc<[Acl]> = Arc::from([Acl { perms: 1, id: zke_wire::Id::new(scheme, "anyone") }]);
             StateBuilder::default().add_node(&node(path, owner, &acl)).expect_err(path)
         };
         for path in ["a", "/a/b", "/", "/a/", "/a\0b"] {

@@ -1,5 +1,8 @@
 //! Znodes in the form that ZooKeeper's files contain.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use zke_wire::{Acl, Zxid};
 
 use crate::node::Stamps;
@@ -11,7 +14,8 @@ pub struct StoredNode<'a> {
     /// The path of the node. It is empty for the root.
     pub path: &'a str,
     pub data: Option<&'a [u8]>,
-    pub acl: &'a [Acl],
+    /// Nodes with the same list should share it, so that it is converted only once.
+    pub acl: &'a Arc<[Acl]>,
     pub czxid: Zxid,
     pub mzxid: Zxid,
     pub pzxid: Zxid,
@@ -29,14 +33,16 @@ impl State {
     /// Calls `show` for every node, parents before their children.
     pub fn each_stored_node(&self, show: &mut dyn FnMut(&StoredNode<'_>)) {
         let tree = &self.tree;
+        let mut lists = BTreeMap::new();
         let mut waiting = vec![(tree.root(), String::new())];
         while let Some((place, path)) = waiting.pop() {
             let (node, extra) = (tree.node(place), tree.extra(place.slot));
             let Stamps { czxid, mzxid, ctime_ms, mtime_ms, version } = node.stamps();
+            let acl = lists.entry(node.acl).or_insert_with(|| Arc::<[Acl]>::from(tree.acl(place).to_vec()));
             show(&StoredNode {
                 path: &path,
                 data: node.data(),
-                acl: &tree.acl(place).to_vec(),
+                acl,
                 czxid: Zxid(czxid),
                 mzxid: Zxid(mzxid),
                 pzxid: Zxid(extra.pzxid),

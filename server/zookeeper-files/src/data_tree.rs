@@ -43,8 +43,15 @@ pub struct Node {
     pub stat: Stat,
 }
 
+impl Node {
+    /// The address of the access control list. It identifies a shared list without reading its entries.
+    pub(crate) fn acl_address(&self) -> Option<usize> {
+        self.acl.as_deref().map(|list| list.as_ptr().addr())
+    }
+}
+
 /// The state of a server.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub struct DataTree {
     /// All nodes by path. The path of the root is empty, and parents come before their children.
     nodes: BTreeMap<String, Node>,
@@ -256,6 +263,21 @@ impl DataTree {
     }
 }
 
+/// Compares each pair of access control lists only once, because many nodes may share a long list.
+impl PartialEq for DataTree {
+    fn eq(&self, other: &Self) -> bool {
+        let mut compared = BTreeSet::new();
+        self.sessions == other.sessions
+            && self.nodes.keys().eq(other.nodes.keys())
+            && self.nodes.values().zip(other.nodes.values()).all(|(ours, theirs)| {
+                let is_new = compared.insert((ours.acl_address(), theirs.acl_address()));
+                ours.data == theirs.data && ours.stat == theirs.stat && (!is_new || ours.acl == theirs.acl)
+            })
+    }
+}
+
+impl Eq for DataTree {}
+
 /// Returns the key of a node. The root is `/` in transactions, but its key is empty.
 fn at(path: &str) -> &str {
     if path == "/" { "" } else { path }
@@ -366,6 +388,20 @@ mod tests {
         tree.end_sessions(9, may_be);
         let owners: Vec<i64> = tree.nodes().map(|(_, node)| node.stat.ephemeral_owner).collect();
         assert_eq!(owners, [0, session, TTL | 500, 0]);
+    }
+
+    #[test]
+    fn trees_differ_if_one_node_has_another_list() {
+        let with = |last: Arc<[Acl]>| {
+            let (mut tree, shared) = (root(), acl());
+            for (path, list) in [("/a", Arc::clone(&shared)), ("/b", shared), ("/c", last)] {
+                tree.add_node(path.to_owned(), Node { data: None, acl: Some(list), stat: Stat::default() })
+                    .unwrap();
+            }
+            tree
+        };
+        assert_eq!(with(acl()), with(acl()));
+        assert_ne!(with(acl()), with(Arc::from([])));
     }
 
     #[test]

@@ -96,7 +96,16 @@ impl Snapshot {
                 to.int(timeout_ms);
             })?;
         }
-        let lists = self.lists();
+        // Each different list gets a number. The entries of a shared list are compared only for its first node.
+        let mut lists: BTreeMap<&[Acl], i64> = BTreeMap::new();
+        let mut numbers = BTreeMap::new();
+        for (path, node) in self.tree.nodes() {
+            let list = node.acl.as_deref();
+            let list =
+                list.ok_or_else(|| io::Error::other(format!("{path:?} has no access control list")))?;
+            let next = lists.len() as i64 + 1;
+            numbers.entry(node.acl_address()).or_insert_with(|| *lists.entry(list).or_insert(next));
+        }
         to.fields(|to| to.int(lists.len() as i32))?;
         for (list, number) in &lists {
             to.fields(|to| {
@@ -105,13 +114,10 @@ impl Snapshot {
             })?;
         }
         for (path, node) in self.tree.nodes() {
-            let list = node.acl.as_deref().and_then(|list| lists.get(list));
-            let list =
-                list.ok_or_else(|| io::Error::other(format!("{path:?} has no access control list")))?;
             to.fields(|to| {
                 to.string(path);
                 to.buffer(node.data.as_deref());
-                to.long(*list);
+                to.long(numbers[&node.acl_address()]);
                 write_stat(&node.stat, to);
             })?;
         }
@@ -129,16 +135,6 @@ impl Snapshot {
             to.seal()?;
         }
         to.to.flush()
-    }
-
-    /// Assigns a number to each different access control list.
-    fn lists(&self) -> BTreeMap<&[Acl], i64> {
-        let mut lists = BTreeMap::new();
-        for list in self.tree.nodes().filter_map(|(_, node)| node.acl.as_deref()) {
-            let next = lists.len() as i64 + 1;
-            lists.entry(list).or_insert(next);
-        }
-        lists
     }
 }
 

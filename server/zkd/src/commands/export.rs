@@ -3,7 +3,6 @@
 //! The member's disk is read and never changed. Data that ZooKeeper cannot hold, or only with a certain setting, is
 //! reported before anything is written.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,7 +10,7 @@ use std::sync::Arc;
 use clap::Args;
 use zke_storage::{DiskState, Identity, ReadOnlyDisk, StorageError};
 use zke_tree::{CONFIG_PATH, LogIndex, State, StoredNode, is_session_id};
-use zke_wire::{Acl, SessionId, Zxid};
+use zke_wire::{SessionId, Zxid};
 use zke_zookeeper_files::{
     DataTree, Directory, Node, Snapshot, Stat, TreeDigest, session_password, write_directory,
 };
@@ -188,14 +187,13 @@ fn into_tree(state: &State, zxid: Zxid) -> Outcome<(DataTree, Losses)> {
         }
     }
     losses.ttl_nodes = state.ttl_nodes();
-    let mut lists = BTreeSet::new();
     let mut outcome = Ok(());
     state.each_stored_node(&mut |stored| {
         let data_bytes = stored.data.map_or(0, <[u8]>::len);
         losses.large_nodes += usize::from(data_bytes > DATA_BYTES_MAX);
         losses.largest_bytes = losses.largest_bytes.max(data_bytes);
         losses.counted_out += usize::from(i32::try_from(stored.cversion).is_err());
-        let added = tree.add_node(stored.path.to_owned(), into_node(stored, &mut lists));
+        let added = tree.add_node(stored.path.to_owned(), into_node(stored));
         if let Err(what) = added {
             outcome = Err(Failure::new(Reason::Corrupt, format!("{:?}: {what}", stored.path)));
         }
@@ -205,10 +203,7 @@ fn into_tree(state: &State, zxid: Zxid) -> Outcome<(DataTree, Losses)> {
     Ok((tree, losses))
 }
 
-/// Converts a node. Equal access control lists are stored only once.
-fn into_node(stored: &StoredNode<'_>, lists: &mut BTreeSet<Arc<[Acl]>>) -> Node {
-    let acl = lists.get(stored.acl).cloned().unwrap_or_else(|| Arc::from(stored.acl));
-    lists.insert(Arc::clone(&acl));
+fn into_node(stored: &StoredNode<'_>) -> Node {
     let stat = Stat {
         czxid: stored.czxid.0,
         mzxid: stored.mzxid.0,
@@ -222,5 +217,5 @@ fn into_node(stored: &StoredNode<'_>, lists: &mut BTreeSet<Arc<[Acl]>>) -> Node 
     };
     // ZooKeeper writes its own servers to this node.
     let data = if stored.path == CONFIG_PATH { Some(&b""[..]) } else { stored.data };
-    Node { data: data.map(Box::from), acl: Some(acl), stat }
+    Node { data: data.map(Box::from), acl: Some(Arc::clone(stored.acl)), stat }
 }

@@ -324,11 +324,11 @@ fn into_state(tree: DataTree, zxid: i64) -> Outcome<State> {
         builder.add_session(SessionId(id), session_password(id), timeout_ms);
     }
     for (path, node) in tree.into_nodes() {
-        let stat = node.stat;
+        let (stat, acl) = (node.stat, node.acl.unwrap_or_default());
         let stored = StoredNode {
             path: &path,
             data: node.data.as_deref(),
-            acl: node.acl.as_deref().unwrap_or_default(),
+            acl: &acl,
             czxid: Zxid(stat.czxid),
             mzxid: Zxid(stat.mzxid),
             pzxid: Zxid(stat.pzxid),

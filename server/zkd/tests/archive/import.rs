@@ -7,14 +7,14 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tempfile::TempDir;
 use zke_client::raw::{self, Raw};
 use zke_kit::document;
 use zke_kit::server::Server;
-use zke_wire::{Acl, ConnectRequest, ErrorCode, Response, SessionId, Zxid};
+use zke_wire::{Acl, ConnectRequest, ErrorCode, Id, Response, SessionId, Zxid};
 use zke_zookeeper_files::{
     DataTree, Directory, Node, Snapshot, Stat, TreeDigest, session_password, write_directory,
 };
@@ -148,6 +148,25 @@ fn import_reports_damage_and_offers_to_import_the_intact_data() {
     fs::create_dir(&nothing).unwrap();
     zkd(&["import", "--from", text(&nothing), "--data-dir", text(&data.with_extension("2"))])
         .failed("NotFound", "version-2");
+}
+
+#[test]
+fn a_long_acl_of_many_nodes_does_not_slow_down_import_and_export() {
+    let _turn = turn();
+    let temp = TempDir::new().unwrap();
+    let [old, data, back] = ["old", "data", "back"].map(|name| temp.path().join(name));
+    let entry = |user: u32| Acl { perms: 1, id: Id::new("digest", format!("{user}:x")) };
+    let acl: Arc<[Acl]> = (0..50_000).map(entry).collect();
+    let node = Node { data: None, acl: Some(acl), stat: Stat::default() };
+    let mut tree = DataTree::default();
+    tree.add_node(String::new(), node.clone()).unwrap();
+    (0..20_000).for_each(|number| tree.add_node(format!("/{number}"), node.clone()).unwrap());
+    let started = Instant::now();
+    write_directory(&old, &Snapshot { tree, digest: None }, ZXID).unwrap();
+    zkd(&["import", "--from", text(&old), "--data-dir", text(&data)]).succeeded_without_artifact();
+    zkd(&["export", "--data-dir", text(&data), "--to", text(&back)]).succeeded_without_artifact();
+    // A billion entries take minutes if each node reads its list.
+    assert!(started.elapsed() < Duration::from_secs(30), "{:?}", started.elapsed());
 }
 
 #[test]
