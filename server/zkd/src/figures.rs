@@ -75,7 +75,7 @@ pub fn all(view: &ServerView, stats: &Stats, version: &str) -> Vec<Figure> {
     let mut figures = Figures(Vec::with_capacity(64));
     figures.server(view, stats, version);
     figures.leader(view);
-    figures.counters(stats);
+    figures.counters(view, stats);
     figures.summaries(stats);
     figures.0
 }
@@ -174,7 +174,7 @@ impl Figures {
         self.gauge("leader_uptime", "Time since this member became the leader, in ms", leader.uptime_ms);
     }
 
-    fn counters(&mut self, stats: &Stats) {
+    fn counters(&mut self, view: &ServerView, stats: &Stats) {
         let counters = [
             ("bytes_received_count", "Bytes received from clients", &stats.bytes_received),
             ("response_bytes", "Bytes sent to clients", &stats.bytes_sent),
@@ -193,6 +193,8 @@ impl Figures {
         for (name, help, counter) in counters {
             self.push(name, help, Value::Counter(counter.get()));
         }
+        let help = "Differences between the members' states, found while this member was the leader";
+        self.push("digest_mismatches_count", help, Value::Counter(view.disagreements));
     }
 
     fn summaries(&mut self, stats: &Stats) {

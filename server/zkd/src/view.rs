@@ -74,6 +74,8 @@ pub struct ServerView {
     /// Number of voters; `None` for a standalone server.
     pub quorum_size: Option<u64>,
     pub pending_syncs: u64,
+    /// Differences between the members' states, found while this member was the leader.
+    pub disagreements: u64,
     pub open_files: u64,
     pub max_open_files: u64,
     pub data_dir_bytes: u64,
@@ -192,6 +194,7 @@ pub async fn server(daemon: &Daemon) -> ServerView {
         global_sessions: state.session_count() as u64,
         quorum_size: (!alone).then(|| voters(&status)),
         pending_syncs: clients.barriers.waiting() as u64,
+        disagreements: status.disagreements,
         open_files,
         max_open_files: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
         data_dir_bytes,

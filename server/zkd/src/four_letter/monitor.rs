@@ -112,7 +112,7 @@ zk_sum_app_write_per_namespace	20
 
     #[test]
     fn mntr_of_a_leader() {
-        let member = ServerView { quorum_size: Some(3), ..view(leader()) };
+        let member = ServerView { quorum_size: Some(3), disagreements: 2, ..view(leader()) };
         let text = mntr(&member, &Stats::default());
         let of_leader = "zk_quorum_size	3
 zk_learners	2
@@ -124,6 +124,7 @@ zk_leader_uptime	4000
 ";
         assert!(text.contains("zk_server_state\tleader\nzk_peer_state\tleading - broadcast\n"), "{text}");
         assert!(text.contains(of_leader), "{text}");
+        assert!(text.contains("\nzk_digest_mismatches_count\t2\n"), "{text}");
     }
 
     #[test]

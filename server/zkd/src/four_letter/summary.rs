@@ -90,6 +90,7 @@ pub mod tests {
             global_sessions: 4,
             quorum_size: None,
             pending_syncs: 0,
+            disagreements: 0,
             open_files: 60,
             max_open_files: 1024,
             data_dir_bytes: 100,
