@@ -50,7 +50,7 @@ pub struct Summary {
     pub problem: Option<String>,
     pub client_address: Option<String>,
     pub uptime_ms: Option<u64>,
-    /// A counter that rises with each start of the process.
+    /// A number that rises with each start of the process.
     pub incarnation: u64,
     pub term: u64,
     pub zxid: i64,

@@ -147,8 +147,8 @@ impl Proposer {
     pub fn applied(&mut self, sequence: u64) {
         assert!(
             sequence < self.next_sequence,
-            "applied a sequence that was never proposed: the disk was cloned, or is an older copy. Replace it \
-             like a lost disk"
+            "applied a sequence that was never proposed: this process was cloned, or resumed from a snapshot of \
+             its memory. Start it again"
         );
         while self.batches.front().is_some_and(|batch| batch.last_sequence <= sequence) {
             self.batches.pop_front();

@@ -54,7 +54,8 @@ pub struct Setup<D: Disk> {
     pub name: String,
     /// Whether a blank disk joins an ensemble whose membership contains its id. True if there is no operator.
     pub joins_by_itself: bool,
-    /// A random number except 0. It becomes the id of the disk, if the disk has none yet.
+    /// A random number except 0, drawn for each start. It becomes the id of the disk, if the disk has none yet, and
+    /// determines the next incarnation.
     pub fresh_member_id: u64,
     pub options: Options,
     pub drivers: Drivers,
@@ -190,10 +191,11 @@ fn open_disk<D: Disk>(
         DiskState::Blank => store.discard_staged()?,
         _ => {}
     }
-    match identity.begin_incarnation(disk) {
+    let random = fresh_member_id as u32;
+    match identity.begin_incarnation(disk, random) {
         Err(error) if error.is_full() => {
             make_room(&store, log_disk.clone(), segment_bytes)?;
-            identity.begin_incarnation(disk)?;
+            identity.begin_incarnation(disk, random)?;
         }
         begun => begun?,
     }

@@ -21,7 +21,7 @@ pub struct Identity {
     /// The ensemble that the disk belongs to, if any.
     pub ensemble: Option<EnsembleId>,
     pub member: MemberId,
-    /// The number of processes that have started on this disk.
+    /// The number of the last process that has started on this disk: see [`Identity::begin_incarnation`].
     pub incarnation: u64,
     pub state: DiskState,
 }
@@ -103,10 +103,14 @@ impl Identity {
         replace_file(disk, FILE, &content)
     }
 
-    /// Increments the incarnation and makes it durable. Call this once in each process before it uses the disk, so that
+    /// Raises the incarnation and makes it durable. Call this once in each process before it uses the disk, so that
     /// the numbers it assigns are distinct from those of earlier processes.
-    pub fn begin_incarnation(&mut self, disk: &impl Disk) -> Result<(), StorageError> {
-        self.incarnation += 1;
+    ///
+    /// The step is random, because the disk may be an older copy that lacks the incarnations of later processes. With
+    /// one of those, this process would take their results for its own, and its writes would be skipped as duplicates.
+    /// The chance of that is 1 in 2^32 for each of them, and the number lasts for 2^32 starts.
+    pub fn begin_incarnation(&mut self, disk: &impl Disk, random: u32) -> Result<(), StorageError> {
+        self.incarnation += 1 + u64::from(random);
         self.save(disk)
     }
 
@@ -185,10 +189,20 @@ mod tests {
         let mut disk = SimDisk::new(1);
         for expected in 1..20 {
             let mut identity = Identity::load_or_create(&disk, || 5).unwrap();
-            identity.begin_incarnation(&disk).unwrap();
+            identity.begin_incarnation(&disk, 0).unwrap();
             assert_eq!(identity.incarnation, expected);
             disk = disk.crash();
         }
+    }
+
+    #[test]
+    fn two_starts_from_the_same_copy_get_different_incarnations() {
+        let [first, second] = [7, u32::MAX].map(|random| {
+            let mut copy = member();
+            copy.begin_incarnation(&SimDisk::new(1), random).unwrap();
+            copy.incarnation
+        });
+        assert_ne!(first, second);
     }
 
     #[test]
@@ -199,7 +213,7 @@ mod tests {
                 member().save(&disk).unwrap();
                 let mut next = member();
                 disk.inject(disk.operations() + at, Fault::PowerLoss);
-                assert!(next.begin_incarnation(&disk).is_err());
+                assert!(next.begin_incarnation(&disk, 0).is_err());
                 let found = Identity::load(&disk.crash()).unwrap().unwrap();
                 assert!(found == member() || found == next, "{found:?}");
             }

@@ -97,7 +97,7 @@ impl Inspect {
 fn print_identity(out: &mut impl Write, identity: &Identity) -> io::Result<()> {
     let Identity { ensemble, member, incarnation, state } = identity;
     let ensemble = ensemble.map_or_else(|| "none".to_owned(), |ensemble| ensemble.to_string());
-    writeln!(out, "identity: member {member}, ensemble {ensemble}, {state:?}, started {incarnation} times")
+    writeln!(out, "identity: member {member}, ensemble {ensemble}, {state:?}, incarnation {incarnation}")
 }
 
 /// Reads each snapshot to its end, and returns the last entry of the newest.

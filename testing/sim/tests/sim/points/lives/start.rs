@@ -165,7 +165,7 @@ fn start(disk: &SimDisk, fresh: u64, told: &mut Told) -> Result<(), StorageError
         DiskState::Blank => store.discard_staged()?,
         _ => {}
     }
-    identity.begin_incarnation(disk)?;
+    identity.begin_incarnation(disk, 0)?;
     *told = Some(identity.clone());
     Log::open(disk.clone(), options(&identity))?;
     Ok(())
