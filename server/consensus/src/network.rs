@@ -1,6 +1,6 @@
 //! Sends the messages of openraft to other members, over a [`Transport`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AsyncRuntime, Instant as _};
@@ -64,11 +64,12 @@ pub struct Network<R> {
     member: Arc<Member>,
     addresses: Arc<Addresses<R>>,
     unreachable_members: Arc<UnreachableMembers>,
+    acknowledged: Arc<Acknowledged>,
 }
 
 impl<R> Network<R> {
     pub fn new(member: Arc<Member>, addresses: Arc<Addresses<R>>) -> Network<R> {
-        Network { member, addresses, unreachable_members: Arc::default() }
+        Network { member, addresses, unreachable_members: Arc::default(), acknowledged: Arc::default() }
     }
 }
 
@@ -76,10 +77,13 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network<R> {
     type Network = PeerClient<R>;
 
     async fn new_client(&mut self, target: u64, node: &PeerNode) -> PeerClient<R> {
+        // Each term has new clients. Another leader may have replaced the entries of an earlier term.
+        self.acknowledged.0.lock().remove(&MemberId(target));
         PeerClient {
             member: self.member.clone(),
             addresses: self.addresses.clone(),
             unreachable_members: self.unreachable_members.clone(),
+            acknowledged: self.acknowledged.clone(),
             target: MemberId(target),
             node: node.clone(),
             appends: Arc::default(),
@@ -92,6 +96,7 @@ pub struct PeerClient<R> {
     member: Arc<Member>,
     addresses: Arc<Addresses<R>>,
     unreachable_members: Arc<UnreachableMembers>,
+    acknowledged: Arc<Acknowledged>,
     target: MemberId,
     node: PeerNode,
     /// The append stream, which stays open between heartbeats. openraft uses it for one operation at a time, so the
@@ -118,6 +123,39 @@ impl UnreachableMembers {
             }
             None if unreachable_members.remove(&member) => {
                 tracing::info!(to = places(), "reached a member again")
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The last index that each member has acknowledged to this leader.
+#[derive(Default)]
+struct Acknowledged(Mutex<BTreeMap<MemberId, u64>>);
+
+impl Acknowledged {
+    /// Records the result of an append, and logs once if the member lacks an entry that it has acknowledged.
+    fn note<R: AsyncRuntime>(
+        &self,
+        member: MemberId,
+        name: &str,
+        result: &StreamAppendResult<TypeConfig<R>>,
+    ) {
+        let mut indexes = self.0.lock();
+        match result {
+            Ok(Some(matching)) => {
+                let index = indexes.entry(member).or_default();
+                *index = matching.index.max(*index);
+            }
+            Err(StreamAppendError::Conflict(missing))
+                if indexes.get(&member).is_some_and(|index| missing.index <= *index) =>
+            {
+                indexes.remove(&member);
+                tracing::warn!(
+                    member = name,
+                    "a member has lost writes that it acknowledged: sending them again. If it was not started from an \
+                     older copy of its disk, that disk loses synced data: replace it"
+                );
             }
             _ => {}
         }
@@ -240,7 +278,16 @@ impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for PeerClient<R> {
                 stream,
                 idle,
             };
-            Ok(stream::unfold(Some(appending), |appending| async { appending?.next_result().await }).boxed())
+            let results =
+                stream::unfold(Some(appending), |appending| async { appending?.next_result().await });
+            let (acknowledged, target, name) =
+                (self.acknowledged.clone(), self.target, self.node.name.clone());
+            let results = results.inspect(move |result| {
+                if let Ok(result) = result {
+                    acknowledged.note::<R>(target, &name, result);
+                }
+            });
+            Ok(results.boxed())
         })
     }
 }

@@ -1,5 +1,6 @@
-//! `zkd recover`, as docs/repair.md describes it for servers with a zoo.cfg.
+//! `zkd recover`, as docs/repair.md describes it for servers with a zoo.cfg, and a start from an older copy of a disk.
 
+use std::fs;
 use std::process::Command;
 
 use zke_client::raw::{self, Raw};
@@ -41,4 +42,33 @@ fn one_server_of_three_is_recovered_and_an_old_one_that_returns_stays_out() {
     assert_eq!(members[2].mode(), None, "a server of the old ensemble serves");
     let mut files = members[1].data().read_dir().unwrap();
     assert!(files.any(|file| file.unwrap().file_name().to_string_lossy().starts_with("set-aside-")));
+}
+
+#[test]
+fn a_member_that_starts_from_an_older_copy_of_its_disk_catches_up() {
+    let mut members = Members::start();
+    let leader = members.leader().unwrap();
+    let restored = (leader + 1) % 3;
+    let data = members[restored].data().to_owned();
+    let copy = data.with_extension("copy");
+    members[restored].kill().unwrap();
+    assert!(Command::new("cp").arg("-a").arg(&data).arg(&copy).status().unwrap().success());
+
+    // The copy lacks these entries, and the incarnation that proposes them.
+    members[restored].start().unwrap();
+    let (mut client, granted) = Raw::connect(members.client(restored));
+    client.call(raw::create("/n", "", 0)).unwrap();
+    for _ in 0..20 {
+        client.call(raw::set("/n", "before")).unwrap();
+    }
+    members[restored].kill().unwrap();
+    fs::remove_dir_all(&data).unwrap();
+    assert!(Command::new("mv").arg(&copy).arg(&data).status().unwrap().success());
+
+    members[restored].launch().unwrap();
+    let mut client = members.resume_session(restored, &granted);
+    assert_eq!(raw::data_of(client.call(raw::get("/n"))).0, "before");
+    assert_eq!(raw::stat_of(client.call(raw::set("/n", "after"))).version, 21);
+    let said = members[leader].log();
+    assert!(said.contains("a member has lost writes that it acknowledged"), "{said}");
 }
