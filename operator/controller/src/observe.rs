@@ -5,6 +5,7 @@
 
 mod backoff;
 mod backups;
+pub mod labels;
 mod plan_input;
 mod volumes;
 pub mod warnings;
@@ -45,6 +46,8 @@ pub struct Observation {
     pub stateful_set: Option<StatefulSet>,
     pub budget: Option<PodDisruptionBudget>,
     pub pods: BTreeMap<u32, Pod>,
+    /// A message for each member whose pod is not in `pods` because it lacks labels.
+    pub unlabelled: BTreeMap<u32, String>,
     pub claims: BTreeMap<u32, PersistentVolumeClaim>,
     /// Claims that do not belong to us but have the names of present or next members' claims. A StatefulSet uses them.
     pub taken: BTreeMap<u32, ObjectMeta>,
@@ -87,7 +90,7 @@ impl Observation {
 
         let sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
         let budgets: Api<PodDisruptionBudget> = Api::namespaced(client.clone(), namespace);
-        let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
+        let pod_api: Api<Pod> = Api::namespaced(client.clone(), namespace);
         let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
         let (set_name, budget_name) = (names.stateful_set(), names.budget());
         let named = ListParams::default().labels(&format!("{NAME_LABEL}={}", names.name));
@@ -101,7 +104,7 @@ impl Observation {
                     .await
                     .map_err(Error::kubernetes("reading the PodDisruptionBudget"))
             },
-            async { pods.list(&ours).await.map_err(Error::kubernetes("listing the pods")) },
+            async { pod_api.list(&ours).await.map_err(Error::kubernetes("listing the pods")) },
             async { claims.list(&named).await.map_err(Error::kubernetes("listing the claims")) },
         )?;
         let stateful_set = own(ensemble, "StatefulSet", stateful_set)?;
@@ -130,6 +133,7 @@ impl Observation {
             stateful_set,
             budget,
             pods,
+            unlabelled: BTreeMap::new(),
             claims,
             taken,
             members,
@@ -145,6 +149,7 @@ impl Observation {
             policies: Policies::default(),
             is_next_set_refused: false,
         };
+        observation.unlabelled = labels::read(&pod_api, names, observation.ordinals_without_pod()).await;
         observation.volumes = Volumes::read(client, ensemble, &observation).await;
         observation.ask_leader(ensemble).await;
         if observation.leader.is_none() {
@@ -177,6 +182,12 @@ impl Observation {
         let spec = self.stateful_set.as_ref()?.spec.as_ref()?;
         // For Kubernetes, a missing `replicas` means 1.
         Some(u32::try_from(spec.replicas.unwrap_or(1)).unwrap_or(0))
+    }
+
+    /// Returns the members of the StatefulSet whose pods were not found. A healthy ensemble has none.
+    fn ordinals_without_pod(&self) -> Vec<u32> {
+        let members = self.replicas().unwrap_or(0).min(MEMBERS_MAX);
+        (0..members).filter(|ordinal| !self.pods.contains_key(ordinal)).collect()
     }
 
     /// The claims that the pods of the StatefulSet use.

@@ -305,6 +305,11 @@ impl Report<'_> {
             Reason::PodsPending { ordinals } if ordinals.iter().all(|ordinal| self.is_cut_off(*ordinal)) => {
                 return (UNREACHABLE, self.explain_unreachable());
             }
+            Reason::PodsPending { ordinals }
+                if ordinals.iter().all(|ordinal| self.observation.unlabelled.contains_key(ordinal)) =>
+            {
+                return ("PodLabelsMissing", self.explain_unreachable());
+            }
             Reason::NoLeader if !self.cut_off.is_empty() => return (UNREACHABLE, self.explain_unreachable()),
             Reason::Faulty { ordinal, .. } => Some(format!(
                 "{}To replace it now: {}",

@@ -80,6 +80,9 @@ pub(super) fn of_member(observation: &Observation, ordinal: u32, now: Timestamp)
         };
         return Some(shortened(&said));
     }
+    if let Some(said) = observation.unlabelled.get(&ordinal) {
+        return Some(said.clone());
+    }
     let Some(pod) = observation.pods.get(&ordinal) else {
         let refused = observation.warnings.pods.as_ref();
         return refused.map(|said| shortened(&format!("there is no pod: {said}")));

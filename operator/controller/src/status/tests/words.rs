@@ -3,6 +3,7 @@
 use zke_api::MemberState;
 
 use super::*;
+use crate::observe::labels::describe_missing;
 
 fn said(status: &ZkEnsembleStatus) -> String {
     let shown = ["Available", "Degraded", "Ready", "Reconciling", "Stalled"];
@@ -44,6 +45,25 @@ fn claims_without_a_volume_are_reported_with_the_reason() {
              Reconciling=True Bootstrapping: Bootstrap to 3 members: waiting for members 0, 1, 2 to start. {why}\n"
         )
     );
+}
+
+#[test]
+fn a_label_that_was_removed_from_a_pod_is_named() {
+    let names = ensemble().names;
+    let mut running: Pod = serde_saphyr::from_str("{metadata: {name: shop-2}}").unwrap();
+    let mut labels = names.selector();
+    running.metadata.labels = Some(labels.clone());
+    assert_eq!(describe_missing(&names, &running), None);
+    labels.remove(zke_api::NAME_LABEL);
+    running.metadata.labels = Some(labels);
+
+    let mut seen = observation(&[0, 1]);
+    seen.pods.remove(&2);
+    seen.unlabelled.insert(2, describe_missing(&names, &running).unwrap());
+    let status = next(&ensemble(), &seen, &Decision::Wait(Reason::PodsPending { ordinals: vec![2] }), now());
+    let text = said(&status);
+    assert!(text.contains("Ready=False PodLabelsMissing: shop-2: the pod lacks labels"), "{text}");
+    assert!(text.contains("pod shop-2 --namespace retail --overwrite zkensemble.dev/name=shop`"), "{text}");
 }
 
 #[test]
