@@ -6,6 +6,7 @@ pub mod diagnosis;
 mod failure;
 mod latch;
 mod members;
+mod template_edits;
 mod upgrade;
 
 use jiff::Timestamp;

@@ -12,7 +12,7 @@ use crate::ensemble::Ensemble;
 use crate::observe::Observation;
 use crate::status::diagnosis::{group_by_cause, shortened};
 use crate::status::members::accepts_clients;
-use crate::status::pluralize;
+use crate::status::{pluralize, template_edits};
 
 /// The operator cannot reach members whose pods are Ready.
 const UNREACHABLE: &str = "MembersUnreachable";
@@ -181,16 +181,7 @@ impl Report<'_> {
                     .to_owned(),
             ),
             _ if self.is_hibernated() => (Reason::Hibernated.name(), Reason::Hibernated.to_string()),
-            _ if ready => match self.observation.claims_in_use().find_map(claims::unmet_request) {
-                Some(request) => (
-                    "ExpansionPending",
-                    format!(
-                        "the ensemble serves, but {request}. Quotas count the request. If the volume does not grow, replace its member: annotate the claim with {}=true",
-                        zke_api::REPLACE_ANNOTATION
-                    ),
-                ),
-                None => ("AsSpecified", "every member is a voter and accepts clients".to_owned()),
-            },
+            _ if ready => self.explain_ready(),
             (Some(reason), _) => self.explain(&reason, status),
             (None, Some(operation)) => (kind_reason(operation), describe_operation(operation)),
             (None, None) if *self.decision == Decision::Done => {
@@ -203,6 +194,21 @@ impl Report<'_> {
             }
         };
         self.write(status, condition::READY, holds, reason, &message);
+    }
+
+    /// The reason and message of `Ready=True`. They name a difference from the spec that the operator cannot remove.
+    fn explain_ready(&self) -> (&'static str, String) {
+        if let Some(edits) = self.observation.stateful_set.as_ref().and_then(template_edits::describe) {
+            return ("TemplateEdited", format!("the ensemble serves, but {edits}"));
+        }
+        if let Some(request) = self.observation.claims_in_use().find_map(claims::unmet_request) {
+            let message = format!(
+                "the ensemble serves, but {request}. Quotas count the request. If the volume does not grow, replace its member: annotate the claim with {}=true",
+                zke_api::REPLACE_ANNOTATION
+            );
+            return ("ExpansionPending", message);
+        }
+        ("AsSpecified", "every member is a voter and accepts clients".to_owned())
     }
 
     /// Sets `Reconciling` and `Stalled` for kstatus. Never sets both, because kstatus only uses the first that it

@@ -1,5 +1,6 @@
 //! Tests for the text that a user reads in `kubectl describe`, for each state.
 
+use serde_json::{Value, json};
 use zke_api::MemberState;
 
 use super::*;
@@ -64,6 +65,36 @@ fn a_label_that_was_removed_from_a_pod_is_named() {
     let text = said(&status);
     assert!(text.contains("Ready=False PodLabelsMissing: shop-2: the pod lacks labels"), "{text}");
     assert!(text.contains("pod shop-2 --namespace retail --overwrite zkensemble.dev/name=shop`"), "{text}");
+}
+
+#[test]
+fn additions_to_the_pod_template_are_reported_with_their_field_manager() {
+    let restart = "f:kubectl.kubernetes.io/restartedAt";
+    let server = |fields: Value| json!({"f:containers": {r#"k:{"name":"zkd"}"#: fields}});
+    let variable = |name: &str| server(json!({"f:env": {format!(r#"k:{{"name":"{name}"}}"#): {".": {}}}}));
+    let text = |theirs: Value| {
+        let ours = json!({"f:metadata": {"f:annotations": {restart: {}}}, "f:spec": variable("RUST_LOG")});
+        let set = json!({"metadata": {"name": "shop", "managedFields": [
+            {"manager": "zke-operator", "operation": "Apply", "fieldsV1": {"f:spec": {"f:template": ours}}},
+            {"manager": "kubectl-set", "operation": "Update", "fieldsV1": {"f:spec": theirs}},
+        ]}});
+        let mut seen = observation(&[0, 1, 2]);
+        seen.stateful_set = Some(serde_json::from_value(set).unwrap());
+        said(&next(&ensemble(), &seen, &Decision::Done, now()))
+    };
+    let edited = text(json!({"f:template": {"f:spec": variable("ZKD_SKIP_ACL")}}));
+    assert!(
+        edited.contains("Ready=True TemplateEdited") && edited.contains("set by kubectl-set"),
+        "{edited}"
+    );
+    // `kubectl scale`, `kubectl rollout restart`, and a restore of the set from a backup.
+    for theirs in [
+        json!({"f:replicas": {}}),
+        json!({"f:template": {"f:metadata": {"f:annotations": {".": {}, restart: {}}}}}),
+        json!({"f:selector": {}, "f:template": {"f:spec": {"f:dnsPolicy": {}}}}),
+    ] {
+        assert!(text(theirs.clone()).contains("Ready=True AsSpecified"), "{theirs}");
+    }
 }
 
 #[test]
