@@ -228,7 +228,10 @@ pub const KEYS: &[(&str, Effect)] = &[
     ("sslQuorum", Differs("plain text between different machines needs an explicit false")),
     ("sslQuorumReloadCertFiles", NotNeeded("changed certificates are always read again")),
     ("portUnification", NotServed("servers use either TLS or plain text, not both")),
-    ("fips-mode", NotNeeded("certificates are always verified in the same way")),
+    (
+        "fips-mode",
+        NotServed("false does not make a server check the host names of servers that connect to it"),
+    ),
     // Monitoring.
     ("audit.enable", Honoured),
     ("audit.impl.class", NotServed(PLUGIN)),
@@ -363,6 +366,7 @@ mod tests {
         assert!(matches!(effect("connection_throttle_drop_increase"), Some(NotServed(_))));
         assert_eq!(effect("ssl.quorum.keyStore.location"), Some(Honoured));
         assert!(matches!(effect("ssl.quorum.closeHandshake"), Some(NotServed(_))));
+        assert!(matches!(effect("fips-mode"), Some(NotServed(_))));
         assert_eq!(effect("tickTyme"), None);
         // A prefix alone is not a key.
         assert_eq!(effect("ssl"), None);
