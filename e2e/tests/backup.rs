@@ -207,7 +207,7 @@ fn a_schedule_makes_backups_and_keeps_the_last_two() -> Result<()> {
         "metadata": {"name": "minutely"},
         "spec": {
             "ensembleRef": {"name": "zk"}, "schedule": "* * * * *", "timeZone": "Europe/Berlin", "immediate": true,
-            "retention": {"keepLast": 2},
+            "retention": {"keepLast": 2, "whenDeleted": "Delete"},
             "template": {"destination": {"persistentVolumeClaim": {"claimName": CLAIM}}},
         },
     }))?;
@@ -236,7 +236,9 @@ fn a_schedule_makes_backups_and_keeps_the_last_two() -> Result<()> {
     println!("{}", scenario.run("get zkbs,zkb")?.trim());
     let oldest: Vec<_> = seen.iter().take(2).map(|(_, name)| name.clone()).collect();
     ensure!(!kept.iter().any(|name| oldest.contains(name)), "{kept:?} of {seen:?}");
-    scenario.run("delete zkbs minutely")?;
+    let retain = json!({"spec": {"retention": {"whenDeleted": "Retain"}}});
+    scenario.run(&format!("patch zkbs minutely --type=merge --patch={retain}"))?;
+    scenario.run("delete zkbs minutely --cascade=foreground")?;
     let files = on_claim(
         &scenario,
         "files",

@@ -112,14 +112,27 @@ fn an_ensemble_recreated_on_retained_volumes_has_the_same_data() -> Result<()> {
     writer.wait_for_writes(80)?;
     let journal = writer.finish()?;
     let identity = ensemble.object()?["status"]["ensembleID"].clone();
-    for replicas in [3, 1, 3] {
-        scenario.run("delete zke zk --timeout=120s")?;
+    let when_deleted =
+        |policy: &str| ensemble.patch(&json!({"spec": {"storage": {"retention": {"whenDeleted": policy}}}}));
+    for (replicas, policy, cascade) in
+        [(3, "Retain", "background"), (1, "Retain", "foreground"), (3, "Delete", "orphan")]
+    {
+        when_deleted("Delete")?;
+        ensemble.wait_until_ready()?;
+        when_deleted(policy)?;
+        scenario.run(&format!("delete zke zk --cascade={cascade} --timeout=120s"))?;
+        scenario.run("delete statefulset zk --ignore-not-found")?;
         wait_for("the end of the pods", READY_LIMIT, || Ok(ensemble.pods()?.is_empty().then_some(())))?;
         Ensemble::create(&scenario, "zk", replicas)?;
         println!("with {replicas}: {}", ensemble.verify("/load", &journal)?.trim());
         assert_eq!(ensemble.object()?["status"]["ensembleID"], identity);
     }
-    Ok(())
+    when_deleted("Delete")?;
+    ensemble.wait_until_ready()?;
+    scenario.run("delete zke zk --timeout=120s")?;
+    wait_for("the deletion of the claims", READY_LIMIT, || {
+        Ok(scenario.run("get pvc --output=name")?.trim().is_empty().then_some(()))
+    })
 }
 
 #[test]

@@ -1164,7 +1164,7 @@ spec:
                         default: Retain
                         description: |-
                           Policy for the claims when the ensemble is deleted. With Retain, an ensemble that is created again reuses the
-                          data. After a change to Retain, wait until the claims have no owner reference before you delete the ensemble.
+                          data. With Delete, the ZkEnsemble has a finalizer, so its deletion needs the operator.
                         enum:
                         - Retain
                         - Delete

@@ -22,15 +22,16 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 
 {{/* The rights of the operator in the namespaces of its ensembles. Every verb is used; there is no wildcard. */}}
 {{- define "zke-operator.rules" -}}
+# The patch writes the finalizer for whenDeleted: Delete.
 - apiGroups: [zkensemble.dev]
-  resources: [zkensembles]
-  verbs: [get, list, watch]
+  resources: [zkensembles, zkbackupschedules]
+  verbs: [get, list, watch, patch]
 # Schedules create and delete backups. Finalizers are written with a patch.
 - apiGroups: [zkensemble.dev]
   resources: [zkbackups]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [zkensemble.dev]
-  resources: [zkbackupschedules, zkrecoveries, zkusers]
+  resources: [zkrecoveries, zkusers]
   verbs: [get, list, watch]
 # The patch is for objects that this version of the operator cannot fully parse.
 - apiGroups: [zkensemble.dev]

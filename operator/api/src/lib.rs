@@ -102,3 +102,6 @@ pub const SCHEDULE_UID_LABEL: &str = "zkensemble.dev/schedule-uid";
 
 /// The finalizer on a ZkBackup whose archive file is deleted with it.
 pub const ARTIFACT_FINALIZER: &str = "zkensemble.dev/artifact";
+
+/// The finalizer on a ZkEnsemble or ZkBackupSchedule with `whenDeleted: Delete`.
+pub const WHEN_DELETED_FINALIZER: &str = "zkensemble.dev/when-deleted";

@@ -84,7 +84,7 @@ fn size_schema(_: &mut SchemaGenerator) -> Schema {
 #[serde(rename_all = "camelCase")]
 pub struct Retention {
     /// Policy for the claims when the ensemble is deleted. With Retain, an ensemble that is created again reuses the
-    /// data. After a change to Retain, wait until the claims have no owner reference before you delete the ensemble.
+    /// data. With Delete, the ZkEnsemble has a finalizer, so its deletion needs the operator.
     #[serde(default)]
     pub when_deleted: RetentionPolicy,
     /// Policy for the claims of members that were removed by scaling down, and for the volumes of members that were

@@ -14,7 +14,6 @@ use kube::{Api, Client, Resource, ResourceExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
-use zke_api::{ENSEMBLE_ID_ANNOTATION, RetentionPolicy};
 
 use crate::apply::in_place::{is_in_place, with_digest, without_digest};
 use crate::build::{config_map, controller_revision, discovery, service_account, services};
@@ -73,7 +72,7 @@ pub fn patch_params() -> PatchParams {
     PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() }
 }
 
-/// Makes sure that the claims are kept or deleted with the ZkEnsemble, as the spec asks now.
+/// Makes sure that neither the garbage collector nor Argo CD deletes the claims.
 pub async fn patch_claim_owners(
     client: &Client,
     ensemble: &Ensemble,
@@ -90,7 +89,7 @@ pub async fn patch_claim_owners(
             Err(kube::Error::Api(status)) if status.is_conflict() => {}
             tied => tied
                 .map(drop)
-                .map_err(Error::kubernetes(format!("setting the owner of PersistentVolumeClaim {name}")))?,
+                .map_err(Error::kubernetes(format!("removing the owner of PersistentVolumeClaim {name}")))?,
         }
     }
     Ok(())
@@ -116,24 +115,11 @@ fn claim_correction(ensemble: &Ensemble, claim: &PersistentVolumeClaim) -> Optio
     Some(json!({"metadata": metadata}))
 }
 
-/// Returns the owners that a claim should have, if they differ from the present ones. With `whenDeleted: Delete` the
-/// ZkEnsemble owns it. The StatefulSet never does, because the data would be deleted with it. While the ensemble is
-/// suspended, an owner is only removed, never added: removing an owner cannot delete data.
+/// Returns the owners that a claim should have, if they differ from the present ones. Earlier releases made the
+/// ZkEnsemble an owner for `whenDeleted: Delete`. It is also removed while the ensemble is suspended.
 fn claim_owners(ensemble: &Ensemble, claim: &PersistentVolumeClaim) -> Option<Vec<OwnerReference>> {
-    // A claim with the data of an earlier ensemble is kept, unless this ensemble has continued with that data.
-    let is_foreign = claim.annotations().contains_key(ENSEMBLE_ID_ANNOTATION) && !ensemble.has_marked(claim);
-    let is_deleted = ensemble.spec.storage.retention.when_deleted == RetentionPolicy::Delete && !is_foreign;
-    if is_owned(ensemble, Some(claim)) == is_deleted || is_deleted && ensemble.spec.suspend {
-        return None;
-    }
-    let mut owners = claim.owner_references().to_vec();
-    owners.retain(|owner| owner.uid != ensemble.uid);
-    if is_deleted {
-        let ours = ensemble.metadata(claim.name_any()).owner_references.unwrap_or_default();
-        // An object has at most one controller, which may still be the StatefulSet of an earlier release.
-        owners.extend(ours.into_iter().map(|owner| OwnerReference { controller: None, ..owner }));
-    }
-    Some(owners)
+    let others = claim.owner_references().iter().filter(|owner| owner.uid != ensemble.uid);
+    is_owned(ensemble, Some(claim)).then(|| others.cloned().collect())
 }
 
 /// Stores the pod templates in use, each with its configuration. They never change, so they are applied only when they
@@ -328,39 +314,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn claims_are_deleted_with_their_ensemble_only_with_retention_policy_delete() {
-        let ensemble = |policy: &str| {
-            let manifest = "{apiVersion: zkensemble.dev/v1alpha1, kind: ZkEnsemble, \
-                            metadata: {name: shop, namespace: retail, uid: u}, \
-                            spec: {replicas: 3, storage: {size: 5Gi, retention: {whenDeleted: POLICY}}}}";
-            Ensemble::resolve(serde_saphyr::from_str(&manifest.replace("POLICY", policy)).unwrap())
-        };
-        let mut claim = PersistentVolumeClaim::default();
-        assert_eq!(claim_owners(&ensemble("Retain"), &claim), None);
-        claim.metadata.owner_references = claim_owners(&ensemble("Delete"), &claim);
-        assert_eq!(claim.owner_references()[0].uid, "u");
-        assert_eq!(claim_owners(&ensemble("Delete"), &claim), None);
-        assert_eq!(claim_owners(&ensemble("Retain"), &claim), Some(Vec::new()));
-
-        let suspended = |policy: &str| {
-            let mut ensemble = ensemble(policy);
-            ensemble.spec.suspend = true;
-            ensemble
-        };
-        assert_eq!(claim_owners(&suspended("Retain"), &claim), Some(Vec::new()), "kept also while suspended");
-        assert_eq!(claim_owners(&suspended("Delete"), &PersistentVolumeClaim::default()), None);
-    }
-
-    #[test]
-    fn a_claim_of_an_earlier_ensemble_is_not_deleted_with_an_ensemble_that_never_used_it() {
+    fn the_ensemble_owns_no_claim_even_with_retention_policy_delete() {
         let manifest = "{apiVersion: zkensemble.dev/v1alpha1, kind: ZkEnsemble, metadata: {name: shop, uid: u}, \
                         spec: {replicas: 3, storage: {size: 5Gi, retention: {whenDeleted: Delete}}}}";
-        let mut ensemble = Ensemble::resolve(serde_saphyr::from_str(manifest).unwrap());
+        let ensemble = Ensemble::resolve(serde_saphyr::from_str(manifest).unwrap());
         let mut claim = PersistentVolumeClaim::default();
-        claim.annotations_mut().insert(ENSEMBLE_ID_ANNOTATION.to_owned(), "earlier".to_owned());
         assert_eq!(claim_owners(&ensemble, &claim), None);
-        ensemble.status.ensemble_id = Some("earlier".to_owned());
-        assert_eq!(claim_owners(&ensemble, &claim).unwrap()[0].uid, "u");
+        claim.metadata.owner_references = ensemble.metadata(String::new()).owner_references;
+        assert_eq!(claim_owners(&ensemble, &claim), Some(Vec::new()));
     }
 
     #[test]

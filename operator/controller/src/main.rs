@@ -20,6 +20,7 @@ mod error;
 mod events;
 #[cfg(test)]
 mod fields;
+mod finalizers;
 mod http;
 mod job;
 mod leadership;
@@ -53,6 +54,7 @@ mod template;
 mod update_gate;
 mod user;
 mod watches;
+mod when_deleted;
 
 use clap::Parser;
 

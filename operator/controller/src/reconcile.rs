@@ -4,6 +4,7 @@
 //! The order is essential for safety: the status is read before the observation, and is written before the step, with
 //! resourceVersion as the precondition.
 
+mod deletion;
 mod failures;
 mod round;
 
@@ -11,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
-use kube::api::PostParams;
+use kube::api::{ObjectMeta, PostParams};
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 use kube::runtime::events::Recorder;
@@ -26,13 +27,14 @@ use crate::error::Error;
 use crate::leadership::Leadership;
 use crate::lease::LeaseValidity;
 use crate::memory::Memory;
+use crate::metadata::inherit;
 use crate::metrics::Metrics;
 use crate::observe::{Backups, Observation};
 use crate::pod_ids::PodIds;
 use crate::template::{Template, WantedTemplate};
 use crate::update_gate::UpdateSlots;
 use crate::watches::Watches;
-use crate::{events, malformed};
+use crate::{events, malformed, when_deleted};
 
 /// The pause between the steps of an operation, so that the next observation sees the result of the last step.
 const AFTER_STEP: Duration = Duration::from_millis(200);
@@ -68,20 +70,27 @@ pub async fn reconcile(
     if let Err(invalid) = &object.0 {
         let error = Error::Invalid(Box::new(invalid.clone()));
         malformed::report_error(&context, &object, &error).await;
+        if object.meta().deletion_timestamp.is_some() {
+            when_deleted::release(&context.client, &*object).await?;
+        }
         return Err(error);
     }
     let namespace = object.namespace().unwrap_or_default();
     let api: Api<ZkEnsemble> = Api::namespaced(context.client.clone(), &namespace);
     // The object is not read from a cache, because a step must not follow from an outdated latch.
     let read = api.get_opt(&object.name_any()).await.map_err(Error::kubernetes("reading the ZkEnsemble"))?;
-    let Some(object) = read.filter(|object| object.metadata.deletion_timestamp.is_none()) else {
-        return Ok(Action::await_change());
-    };
+    let Some(mut object) = read else { return Ok(Action::await_change()) };
+    if object.metadata.deletion_timestamp.is_some() {
+        return deletion::finalize(&context, &object).await.map(|()| Action::await_change());
+    }
     let ensemble = Ensemble::resolve(object.clone());
+    let policy = ensemble.spec.storage.retention.when_deleted;
+    let inherited = inherit(Some(&ensemble), ObjectMeta::default());
+    let finalizer = when_deleted::follow(&context.client, &mut object, policy, inherited).await;
     let mut run = Run { context: &context, api: &api, object, ensemble };
     let reconciled = async {
         run.resolve_pods().await?;
-        run.once().await
+        run.once(finalizer).await
     };
     match reconciled.await {
         Ok(interval) => Ok(Action::requeue(interval)),
@@ -89,7 +98,7 @@ pub async fn reconcile(
     }
 }
 
-/// Returns when to try again if the ZkEnsemble itself could not be read.
+/// Returns when to try again if the ZkEnsemble itself could not be read, or its deletion failed.
 pub fn after_error(
     object: Arc<DeserializeGuard<ZkEnsemble>>,
     error: &Error,

@@ -42,6 +42,7 @@ use crate::schedule::observe::Observation;
 use crate::schedule::ownership::{follows_template, is_linked};
 use crate::status::Failure;
 use crate::watches::{self, changes};
+use crate::when_deleted;
 
 /// Annotation on a backup: the scheduled time that it was created for.
 const SCHEDULED_AT_ANNOTATION: &str = "zkensemble.dev/scheduled-at";
@@ -81,18 +82,25 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
     if let Err(invalid) = &object.0 {
         let error = Error::Invalid(Box::new(invalid.clone()));
         malformed::report_error(&context, &object, &error).await;
+        if object.meta().deletion_timestamp.is_some() {
+            when_deleted::release(&context.client, &*object).await?;
+        }
         return Err(error);
     }
     let namespace = object.namespace().unwrap_or_default();
     let schedules: Api<ZkBackupSchedule> = Api::namespaced(context.client.clone(), &namespace);
     let read =
         schedules.get_opt(&object.name_any()).await.map_err(Error::kubernetes("reading the schedule"))?;
-    let Some(schedule) = read.filter(|schedule| schedule.metadata.deletion_timestamp.is_none()) else {
-        return Ok(Action::await_change());
-    };
+    let Some(schedule) = read else { return Ok(Action::await_change()) };
     let backups = Api::namespaced(context.client.clone(), &namespace);
-    let uid = schedule.uid().unwrap_or_default();
-    let run = Run { context: &context, schedules: &schedules, backups, schedule };
+    let (uid, policy) = (schedule.uid().unwrap_or_default(), schedule.spec.retention.when_deleted);
+    let mut run = Run { context: &context, schedules: &schedules, backups, schedule };
+    if run.schedule.metadata.deletion_timestamp.is_some() {
+        return run.finalize().await.map(|()| Action::await_change());
+    }
+    // A failure to write the finalizer must not stop the backups, so it is returned after them.
+    let finalizer =
+        when_deleted::follow(&context.client, &mut run.schedule, policy, ObjectMeta::default()).await;
     match run.once().await {
         Err(error) if error.is_transient() => {
             tracing::info!(
@@ -121,7 +129,7 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
         }
         Ok(action) => {
             context.memory.of(&uid, |known| known.failure = None);
-            Ok(action)
+            finalizer.map(|()| action)
         }
     }
 }
@@ -179,6 +187,21 @@ impl Run<'_> {
         Ok(Action::requeue(requeue_after(&asked, turn, now)))
     }
 
+    /// Deletes the backups of a deleted schedule if its spec asks for that, and removes the finalizer.
+    async fn finalize(&self) -> Result<(), Error> {
+        let (client, schedule) = (&self.context.client, &self.schedule);
+        if when_deleted::is_due(client, schedule, schedule.spec.retention.when_deleted).await? {
+            let observation = Observation::take(client, schedule).await?;
+            // `template.deletionPolicy` may have changed to `Retain` just before the deletion.
+            self.patch_backups(&observation).await?;
+            let uid = schedule.uid().unwrap_or_default();
+            for backup in observation.backups.iter().chain(&observation.others) {
+                when_deleted::delete(self.context, backup, &uid).await?;
+            }
+        }
+        when_deleted::release(client, schedule).await.map(drop)
+    }
+
     /// Creates the backup of a slot, or finds it if it exists. `None` if a backup that is not ours has its name.
     async fn start(&self, slot: Timestamp) -> Result<Option<ZkBackup>, Error> {
         if !self.context.held.is_held() {
@@ -210,7 +233,7 @@ impl Run<'_> {
         }
     }
 
-    /// Makes sure that the backups and their files are kept or deleted as the spec asks now.
+    /// Makes sure that the garbage collector deletes no backup, and that files are kept if the spec asks for that now.
     async fn patch_backups(&self, observation: &Observation) -> Result<(), Error> {
         let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
         for backup in observation.backups.iter().chain(&observation.others) {
@@ -218,7 +241,7 @@ impl Run<'_> {
             self.backups
                 .patch(&backup.name_any(), &params, &Patch::Merge(patch))
                 .await
-                .map_err(Error::kubernetes("setting the owner and the deletion policy of a backup"))?;
+                .map_err(Error::kubernetes("correcting the owners and the deletion policy of a backup"))?;
         }
         Ok(())
     }
@@ -345,7 +368,6 @@ fn backup_of(schedule: &ZkBackupSchedule, slot: Timestamp) -> ZkBackup {
             namespace: schedule.namespace(),
             labels: Some(ownership::labels(schedule)),
             annotations: Some(BTreeMap::from([(SCHEDULED_AT_ANNOTATION.to_owned(), slot.to_string())])),
-            owner_references: ownership::owner(schedule).map(|owner| vec![owner]),
             ..ObjectMeta::default()
         },
         spec,

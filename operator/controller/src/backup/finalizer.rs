@@ -2,11 +2,10 @@
 
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
-use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions, PropagationPolicy};
+use kube::api::{DeleteParams, PostParams, Preconditions, PropagationPolicy};
 use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
-use kube::{Api, Client, Resource, ResourceExt};
-use serde_json::json;
+use kube::{Api, Client, ResourceExt};
 use zke_api::{ARTIFACT_FINALIZER, DeletionPolicy, ENSEMBLE_ID_ANNOTATION, ZkBackup};
 use zke_plan::backup::JobState;
 use zke_plan::removal::{
@@ -17,6 +16,7 @@ use crate::backup::request::Request;
 use crate::backup::{AGAIN, AT_ONCE, Run, in_use, job, observe, status};
 use crate::error::Error;
 use crate::events::{event, publish};
+use crate::finalizers::{self, Finalized};
 use crate::job::outcome::{self, JobFailure};
 use crate::names::FIELD_MANAGER;
 use crate::pod_ids::PodIds;
@@ -108,45 +108,17 @@ pub fn changed_policy(object: &ZkBackup) -> Option<DeletionPolicy> {
 }
 
 fn has_finalizer(object: &ZkBackup) -> bool {
-    object.finalizers().iter().any(|finalizer| finalizer == ARTIFACT_FINALIZER)
+    finalizers::has(object, ARTIFACT_FINALIZER)
 }
 
 /// Adds the finalizer, so that the archive is removed even if the backup is deleted early.
 pub async fn add_finalizer(client: &Client, object: &ZkBackup) -> Result<(), Error> {
-    if has_finalizer(object) {
-        return Ok(());
-    }
-    let mut finalizers = object.finalizers().to_vec();
-    finalizers.push(ARTIFACT_FINALIZER.to_owned());
-    write_finalizers(client, object, finalizers).await
+    finalizers::add(client, object, ARTIFACT_FINALIZER).await.map(drop)
 }
 
 /// Removes the finalizer of an object, even if the rest of the object is invalid.
-pub async fn remove_finalizer<K>(client: &Client, object: &K) -> Result<(), Error>
-where
-    K: Resource<DynamicType = ()>,
-{
-    let left = object.finalizers().iter().filter(|finalizer| *finalizer != ARTIFACT_FINALIZER).cloned();
-    write_finalizers(client, object, left.collect()).await
-}
-
-async fn write_finalizers<K>(client: &Client, object: &K, finalizers: Vec<String>) -> Result<(), Error>
-where
-    K: Resource<DynamicType = ()>,
-{
-    let backups: Api<ZkBackup> = Api::namespaced(client.clone(), &object.namespace().unwrap_or_default());
-    let patch = json!({"metadata": {
-        "uid": object.uid(),
-        "resourceVersion": object.resource_version(),
-        "finalizers": finalizers,
-    }});
-    let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
-    // Only metadata is read from the answer, so that this also works for an object that cannot be parsed.
-    backups
-        .patch_metadata(&object.name_any(), &params, &Patch::Merge(patch))
-        .await
-        .map(drop)
-        .map_err(Error::kubernetes("writing the finalizer"))
+pub async fn remove_finalizer<K: Finalized>(client: &Client, object: &K) -> Result<(), Error> {
+    finalizers::remove(client, object, ARTIFACT_FINALIZER).await.map(drop)
 }
 
 pub async fn delete_job(client: &Client, job: &Job, propagation: PropagationPolicy) -> Result<(), Error> {

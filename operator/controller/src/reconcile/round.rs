@@ -42,7 +42,7 @@ struct Results {
     access: Result<Option<access::Report>, Error>,
     /// The objects that pods need.
     passive: Result<(), Error>,
-    /// The pod template of the spec, the owners of claims, and the NetworkPolicy.
+    /// The pod template of the spec, the finalizer, the owners of claims, and the NetworkPolicy.
     spec: Result<(), Error>,
     /// The dry run of a new StatefulSet.
     renewable: Result<(), Error>,
@@ -68,9 +68,10 @@ impl Round {
 }
 
 impl Run<'_> {
-    /// Returns when to reconcile again.
-    pub(super) async fn once(&self) -> Result<Duration, Error> {
-        let (round, results) = self.plan().await?;
+    /// Returns when to reconcile again. A failure to write the finalizer is only a problem.
+    pub(super) async fn once(&self, finalizer: Result<(), Error>) -> Result<Duration, Error> {
+        let (round, mut results) = self.plan().await?;
+        results.spec = results.spec.and(finalizer);
         let preparation = self.prepare(&round, results).await;
         self.conclude(round, preparation).await
     }
@@ -90,7 +91,7 @@ impl Run<'_> {
             Err(error) if !ensemble.has_begun() => return Err(error),
             guarded => guarded,
         };
-        // Setting the owners of claims protects data, so it must not depend on the other calls. If the API server
+        // Removing the owners of claims protects data, so it must not depend on the other calls. If the API server
         // refuses it, the other calls are still made.
         let owners = patch_claim_owners(client, ensemble, &observation).await;
         let passive = apply_passive(client, ensemble, &template, &revisions, &observation).await;

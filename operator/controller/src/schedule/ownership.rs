@@ -1,17 +1,14 @@
-//! The connection between a backup and the schedule that created it: a label with the schedule's uid. The schedule is
-//! also the owner, for Kubernetes' garbage collector, but only if its backups are to be deleted with it. Pure.
+//! The connection between a backup and the schedule that created it: a label with the schedule's uid. Earlier releases
+//! made the schedule an owner, which is removed: see [`crate::when_deleted`]. Pure.
 //!
 //! Everybody who creates a ZkBackup can write its labels and owners, and a copy of a manifest has them too. So the name
 //! must also fit the schedule's status, which only the operator writes.
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use kube::{Resource, ResourceExt};
+use kube::ResourceExt;
 use serde_json::json;
-use zke_api::{
-    DeletionPolicy, RetentionPolicy, SCHEDULE_LABEL, SCHEDULE_UID_LABEL, ZkBackup, ZkBackupSchedule,
-};
+use zke_api::{DeletionPolicy, SCHEDULE_LABEL, SCHEDULE_UID_LABEL, ZkBackup, ZkBackupSchedule};
 use zke_plan::schedule::{backup_name, slot_of};
 
 /// Whether the backup belongs to this schedule: it is linked to the schedule, and its name contains a scheduled time
@@ -42,25 +39,18 @@ pub fn labels(schedule: &ZkBackupSchedule) -> BTreeMap<String, String> {
         .into()
 }
 
-/// Returns the owner for a new backup, if the backups are to be deleted with the schedule.
-pub fn owner(schedule: &ZkBackupSchedule) -> Option<OwnerReference> {
-    let deletes = schedule.spec.retention.when_deleted == RetentionPolicy::Delete;
-    schedule.controller_owner_ref(&()).filter(|_| deletes)
-}
-
-/// Returns the merge patch that makes a backup follow `retention.whenDeleted`, and `Retain` in the template. `None` if
-/// it already does. `Delete` is never copied to an existing backup, because a user may have chosen to keep its file.
+/// Returns the merge patch that replaces the owner by labels, and applies `Retain` in the template. `None` if
+/// nothing changes. `Delete` is never copied to an existing backup, because a user may have chosen to keep its file.
 pub fn correction(backup: &ZkBackup, schedule: &ZkBackupSchedule) -> Option<serde_json::Value> {
-    let owner = owner(schedule);
     let labels = labels(schedule);
     let labelled = labels.iter().all(|(key, value)| backup.labels().get(key) == Some(value));
     let must_retain = schedule.spec.template.deletion_policy == DeletionPolicy::Retain
         && backup.spec.deletion_policy == DeletionPolicy::Delete;
-    if labelled && owned_by(backup, schedule) == owner.is_some() && !must_retain {
+    if labelled && !owned_by(backup, schedule) && !must_retain {
         return None;
     }
     let others = backup.owner_references().iter().filter(|known| Some(&known.uid) != schedule.uid().as_ref());
-    let owners: Vec<_> = others.cloned().chain(owner).collect();
+    let owners: Vec<_> = others.collect();
     let mut patch = json!({"metadata": {
         "uid": backup.uid(),
         "resourceVersion": backup.resource_version(),
@@ -130,7 +120,7 @@ spec:
     }
 
     #[test]
-    fn backups_outlive_their_schedule_unless_the_policy_is_delete() {
+    fn the_schedule_owns_no_backup_even_with_retention_policy_delete() {
         let (keeps, deletes) = (schedule("s", "{}"), schedule("s", "{whenDeleted: Delete}"));
         let made_before = owned("s");
         assert!(is_own(&made_before, &keeps));
@@ -138,10 +128,8 @@ spec:
         let owners: Vec<_> = freed.owner_references().iter().map(|owner| owner.name.as_str()).collect();
         assert_eq!(owners, ["other"]);
         assert_eq!(correction(&freed, &keeps), None);
-
-        let tied = corrected(&freed, &deletes);
-        assert!(owned_by(&tied, &deletes));
-        assert_eq!(correction(&tied, &deletes), None);
+        assert_eq!(correction(&freed, &deletes), None);
+        assert!(!owned_by(&corrected(&made_before, &deletes), &deletes));
     }
 
     #[test]

@@ -1,0 +1,60 @@
+//! Completes the deletion of a ZkEnsemble. It calls only the API server, and never a member.
+
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::api::ListParams;
+use kube::{Api, ResourceExt};
+use zke_api::{ENSEMBLE_ID_ANNOTATION, NAME_LABEL, ZkEnsemble};
+
+use super::Context;
+use crate::ensemble::Ensemble;
+use crate::error::Error;
+use crate::ownership::Ownership;
+use crate::when_deleted;
+
+/// Deletes the claims if the spec asks for that, and removes the finalizer. Kubernetes keeps each claim until its pod
+/// is gone.
+pub async fn finalize(context: &Context, object: &ZkEnsemble) -> Result<(), Error> {
+    let client = &context.client;
+    if when_deleted::is_due(client, object, object.spec.storage.retention.when_deleted).await? {
+        let ensemble = Ensemble::resolve(object.clone());
+        let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &ensemble.names.namespace);
+        let named = ListParams::default().labels(&format!("{NAME_LABEL}={}", ensemble.names.name));
+        let mut claims = api.list(&named).await.map_err(Error::kubernetes("listing the claims"))?.items;
+        claims.retain(|claim| is_own(&ensemble, claim));
+        for claim in &claims {
+            when_deleted::delete(context, claim, &ensemble.uid).await?;
+        }
+    }
+    when_deleted::release(client, object).await.map(drop)
+}
+
+/// Whether this is the claim of a member. A claim with the data of an earlier ensemble is not, unless this ensemble has
+/// continued with that data.
+fn is_own(ensemble: &Ensemble, claim: &PersistentVolumeClaim) -> bool {
+    ensemble.names.claim_ordinal(&claim.name_any()).is_some()
+        && ensemble.ownership(&claim.metadata, None) == Ownership::Ours
+        && (ensemble.has_marked(claim) || !claim.annotations().contains_key(ENSEMBLE_ID_ANNOTATION))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_claim_of_an_earlier_ensemble_is_not_deleted_with_an_ensemble_that_never_used_it() {
+        let manifest = "{apiVersion: zkensemble.dev/v1alpha1, kind: ZkEnsemble, metadata: {name: shop, uid: u}, \
+                        spec: {replicas: 3, storage: {size: 5Gi, retention: {whenDeleted: Delete}}}}";
+        let mut ensemble = Ensemble::resolve(serde_saphyr::from_str(manifest).unwrap());
+        let mut claim = PersistentVolumeClaim::default();
+        claim.metadata.name = Some(ensemble.names.claim(0));
+        assert!(!is_own(&ensemble, &claim), "it does not have the labels");
+        claim.metadata.labels = Some(ensemble.names.labels());
+        assert!(is_own(&ensemble, &claim));
+        claim.annotations_mut().insert(ENSEMBLE_ID_ANNOTATION.to_owned(), "earlier".to_owned());
+        assert!(!is_own(&ensemble, &claim));
+        ensemble.status.ensemble_id = Some("earlier".to_owned());
+        assert!(is_own(&ensemble, &claim));
+        claim.metadata.name = Some("copy".to_owned());
+        assert!(!is_own(&ensemble, &claim));
+    }
+}

@@ -1,0 +1,148 @@
+//! `whenDeleted: Delete`, for the claims of a ZkEnsemble and the backups of a ZkBackupSchedule.
+//!
+//! The operator deletes these dependents in a finalizer, so the spec at the time of the deletion decides. They have no
+//! owner reference: the garbage collector would follow an outdated one, and with `--cascade=foreground` no finalizer
+//! delays that. Without the operator or the finalizer, the data is kept. The finalizer waits only for the API server,
+//! and an object with `Retain` has none.
+//!
+//! `--cascade=orphan` keeps the dependents. Kubernetes may remove its finalizer `orphan` before the operator has seen
+//! it. The object therefore owns an empty ConfigMap, the *marker*: only such a deletion leaves it without an owner.
+
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::api::{DeleteParams, ObjectMeta, PostParams};
+use kube::{Api, Client, Resource, ResourceExt};
+use zke_api::{RetentionPolicy, WHEN_DELETED_FINALIZER};
+
+use crate::apply;
+use crate::error::Error;
+use crate::finalizers::{self, Finalized};
+use crate::names::FIELD_MANAGER;
+use crate::reconcile::Context;
+
+/// The finalizer that Kubernetes adds for `--cascade=orphan`.
+const ORPHAN_FINALIZER: &str = "orphan";
+
+/// Adds or removes the finalizer of an object that is not being deleted, and updates the metadata of `object`. A new
+/// marker gets the labels and annotations of `inherited`.
+pub async fn follow<K: Finalized>(
+    client: &Client,
+    object: &mut K,
+    policy: RetentionPolicy,
+    inherited: ObjectMeta,
+) -> Result<(), Error> {
+    let metadata = match policy {
+        RetentionPolicy::Retain => release(client, &*object).await?,
+        RetentionPolicy::Delete => {
+            create_marker(client, &*object, inherited).await?;
+            finalizers::add(client, &*object, WHEN_DELETED_FINALIZER).await?
+        }
+    };
+    *object.meta_mut() = metadata;
+    Ok(())
+}
+
+/// Whether the dependents of an object that is being deleted must be deleted now.
+pub async fn is_due<K: Finalized>(
+    client: &Client,
+    object: &K,
+    policy: RetentionPolicy,
+) -> Result<bool, Error> {
+    // The marker is read after the object, because Kubernetes removes the marker's owner before the finalizer `orphan`.
+    Ok(deletes(object, policy, read_marker(client, object).await?.as_ref()))
+}
+
+/// Deletes a dependent, unless another object owns it. Does not wait until it is gone.
+pub async fn delete<K: Finalized>(context: &Context, dependent: &K, owner_uid: &str) -> Result<(), Error> {
+    let is_shared = dependent.owner_references().iter().any(|owner| owner.uid != owner_uid);
+    if is_shared || dependent.meta().deletion_timestamp.is_some() {
+        return Ok(());
+    }
+    if !context.held.is_held() {
+        return Err(Error::LeaseLost { step: "DeleteDependent" });
+    }
+    apply::delete(&context.client, dependent, "deleting a claim or backup for whenDeleted: Delete").await?;
+    let (kind, name) = (K::kind(&()).into_owned(), dependent.name_any());
+    tracing::info!(kind, name, "deleted an object because of whenDeleted: Delete");
+    Ok(())
+}
+
+/// Removes the finalizer, and then the marker. Returns the metadata after that.
+pub async fn release<K: Finalized>(client: &Client, object: &K) -> Result<ObjectMeta, Error> {
+    if !finalizers::has(object, WHEN_DELETED_FINALIZER) {
+        return Ok(object.meta().clone());
+    }
+    let metadata = finalizers::remove(client, object, WHEN_DELETED_FINALIZER).await?;
+    match config_maps(client, object).delete(&marker_name(object), &DeleteParams::default()).await {
+        Err(kube::Error::Api(status)) if status.is_not_found() => Ok(metadata),
+        deleted => {
+            deleted.map(|_| metadata).map_err(Error::kubernetes("deleting the ConfigMap for whenDeleted"))
+        }
+    }
+}
+
+/// Decides for an object that is being deleted. The marker is missing after `--cascade=foreground`.
+fn deletes<K: Resource>(object: &K, policy: RetentionPolicy, marker: Option<&ConfigMap>) -> bool {
+    let is_orphaning = finalizers::has(object, ORPHAN_FINALIZER)
+        || marker.is_some_and(|marker| marker.owner_references().is_empty());
+    policy == RetentionPolicy::Delete && finalizers::has(object, WHEN_DELETED_FINALIZER) && !is_orphaning
+}
+
+async fn create_marker<K: Finalized>(
+    client: &Client,
+    object: &K,
+    inherited: ObjectMeta,
+) -> Result<(), Error> {
+    if read_marker(client, object).await?.is_some() {
+        return Ok(());
+    }
+    let metadata = ObjectMeta {
+        name: Some(marker_name(object)),
+        owner_references: object.controller_owner_ref(&()).map(|owner| vec![owner]),
+        ..inherited
+    };
+    let marker = ConfigMap { metadata, ..ConfigMap::default() };
+    let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
+    let created = config_maps(client, object).create(&params, &marker).await;
+    created.map(drop).map_err(Error::kubernetes("creating the ConfigMap for whenDeleted: Delete"))
+}
+
+async fn read_marker<K: Resource>(client: &Client, object: &K) -> Result<Option<ConfigMap>, Error> {
+    let found = config_maps(client, object).get_opt(&marker_name(object)).await;
+    found.map_err(Error::kubernetes("reading the ConfigMap for whenDeleted"))
+}
+
+fn config_maps<K: Resource>(client: &Client, object: &K) -> Api<ConfigMap> {
+    Api::namespaced(client.clone(), &object.namespace().unwrap_or_default())
+}
+
+/// Returns a name with the uid, so that a later object with the same name has its own marker.
+fn marker_name<K: Resource>(object: &K) -> String {
+    format!("zke-when-deleted-{}", object.uid().unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+    use zke_api::RetentionPolicy::{Delete, Retain};
+
+    use super::*;
+
+    #[test]
+    fn the_last_spec_decides_about_dependents_and_orphans_are_kept() {
+        let object = |names: &[&str]| {
+            let mut object = ConfigMap::default();
+            object.finalizers_mut().extend(names.iter().map(|name| (*name).to_owned()));
+            object
+        };
+        let (held, orphaned) = (object(&[WHEN_DELETED_FINALIZER]), ConfigMap::default());
+        let mut owned = ConfigMap::default();
+        owned.owner_references_mut().push(OwnerReference::default());
+        for marker in [Some(&owned), None] {
+            assert!(deletes(&held, Delete, marker));
+            assert!(!deletes(&held, Retain, marker));
+            assert!(!deletes(&object(&[WHEN_DELETED_FINALIZER, ORPHAN_FINALIZER]), Delete, marker));
+            assert!(!deletes(&object(&["other"]), Delete, marker), "the finalizer was removed");
+        }
+        assert!(!deletes(&held, Delete, Some(&orphaned)), "Kubernetes has finished --cascade=orphan");
+    }
+}
