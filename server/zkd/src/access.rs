@@ -2,14 +2,14 @@
 //! change.
 //!
 //! The files are read again at regular intervals. Connections keep their identities; later authentications use the new
-//! files.
+//! files. An unusable file keeps its previous content, and does not block changes of the other files with users.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use rustls_pki_types::CertificateDer;
 use tokio::time::sleep;
 use zke_admin::users::{SuperUser, UserCertificates, UsersFile};
@@ -17,7 +17,7 @@ use zke_front::auth_config::{Accounts, AuthConfig, SharedCredentials, Users};
 use zke_front::secret::Secret;
 use zke_front::token::Tokens;
 
-use crate::config::{Security, is_digest};
+use crate::config::{Sasl, Security, is_digest};
 use crate::followed_files::FollowedFiles;
 use crate::jaas::{self, JaasError};
 use crate::tls::{ClientTls, TlsError};
@@ -30,7 +30,7 @@ pub struct Access {
     pub tls: Option<ClientTls>,
     pub known: Arc<SharedCredentials>,
     user_certificates: RwLock<Option<UserCertificates>>,
-    files: FollowedFiles<Contents>,
+    sources: Mutex<Sources>,
 }
 
 /// An error in the files with certificates or users. The server then does not start, or keeps its previous users.
@@ -58,14 +58,13 @@ impl Access {
     /// # Errors
     /// [`AccessError`], which names the file.
     pub fn load(security: &Security) -> Result<Self, AccessError> {
-        let contents = Contents::read(security)?;
-        let known = contents.known(security)?;
+        let sources = Sources::load(security)?;
         Ok(Self {
             security: security.clone(),
             tls: security.tls.as_ref().map(ClientTls::load).transpose()?,
-            known: Arc::new(SharedCredentials::new(Arc::new(known))),
-            user_certificates: RwLock::new(contents.user_certificates()),
-            files: FollowedFiles::new("users and super digests", contents),
+            known: Arc::new(SharedCredentials::new(Arc::new(sources.known(security)))),
+            user_certificates: RwLock::new(sources.user_certificates()),
+            sources: Mutex::new(sources),
         })
     }
 
@@ -85,17 +84,16 @@ impl Access {
     pub fn reload(&self) {
         // The revision of the users also covers the certificates. So the order is: read the users, reload the
         // certificates, apply the users.
-        let contents = Contents::read(&self.security);
+        let mut sources = self.sources.lock();
+        let is_changed = sources.reload();
         if let Some(tls) = &self.tls {
             tls.reload();
         }
-        let read = || contents;
-        self.files.reload(read, |contents| {
-            let known = contents.known(&self.security)?;
-            *self.user_certificates.write() = contents.user_certificates();
+        if is_changed {
+            *self.user_certificates.write() = sources.user_certificates();
+            let known = sources.known(&self.security);
             *self.known.write() = Arc::new(known);
-            Ok(())
-        });
+        }
     }
 
     /// Whether a client's verified chain belongs to a ZkUser that was deleted or has a different key now.
@@ -105,59 +103,104 @@ impl Access {
     }
 }
 
-#[derive(PartialEq)]
-struct Contents {
-    users: Option<UsersFile>,
-    jaas: Option<String>,
-    super_digest: Option<String>,
+/// The configured files with users.
+struct Sources {
+    users: Option<Source<UsersFile>>,
+    jaas: Option<Source<Option<Users>>>,
+    super_digest: Option<Source<Secret>>,
 }
 
-impl Contents {
-    fn read(security: &Security) -> Result<Self, AccessError> {
+impl Sources {
+    fn load(security: &Security) -> Result<Self, AccessError> {
+        let users = security.users_file.as_deref().map(|path| Source::load("users", path, parse_users));
+        let jaas = security.sasl.clone().map(|Sasl { jaas: path, section }| {
+            let is_required = security.required_schemes == ["sasl"];
+            Source::load("SASL users", &path, move |path, text| match jaas::users(text, &section) {
+                Ok(None) if is_required => {
+                    Err(AccessError::NoUsers { path: path.to_owned(), section: section.clone() })
+                }
+                users => users.map_err(|source| AccessError::Jaas { path: path.to_owned(), source }),
+            })
+        });
+        let super_digest = security
+            .super_digest_file
+            .as_deref()
+            .map(|path| Source::load("super digests", path, parse_digest));
         Ok(Self {
-            users: security.users_file.as_deref().map(read_users).transpose()?,
-            jaas: security.sasl.as_ref().map(|sasl| read(&sasl.jaas)).transpose()?,
-            super_digest: security.super_digest_file.as_deref().map(read).transpose()?,
+            users: users.transpose()?,
+            jaas: jaas.transpose()?,
+            super_digest: super_digest.transpose()?,
         })
     }
 
-    fn known(&self, security: &Security) -> Result<AuthConfig, AccessError> {
-        let mut super_digests = Vec::from_iter(security.super_digest.clone());
-        if let Some((path, text)) = security.super_digest_file.as_ref().zip(self.super_digest.as_ref()) {
-            let digest = text.trim();
-            if !is_digest(digest) || digest.contains(char::is_whitespace) {
-                return Err(AccessError::SuperDigest { path: path.clone() });
-            }
-            super_digests.push(Secret::new(digest));
-        }
+    /// Reads all files again. Returns whether one of them has new, usable content.
+    fn reload(&mut self) -> bool {
+        let changed = [
+            self.users.as_mut().is_some_and(Source::reload),
+            self.jaas.as_mut().is_some_and(Source::reload),
+            self.super_digest.as_mut().is_some_and(Source::reload),
+        ];
+        changed.contains(&true)
+    }
+
+    fn known(&self, security: &Security) -> AuthConfig {
+        let from_file = self.super_digest.as_ref().map(|source| &source.content);
         let known = AuthConfig {
             digest: security.digest,
             digest_algorithm: security.digest_algorithm,
             ensembles: security.ensembles.clone(),
             has_key_scheme: security.has_key_scheme,
-            super_digests,
+            super_digests: security.super_digest.iter().chain(from_file).cloned().collect(),
             x509_super_user: security.x509_super_user.clone(),
-            sasl_users: self.sasl_users(security)?,
+            sasl_users: self.jaas.as_ref().and_then(|source| source.content.clone()),
             skips_acl: security.skips_acl,
             accounts: None,
             tokens: None,
         };
-        Ok(self.users.iter().fold(known, with_accounts))
+        self.users.iter().map(|source| &source.content).fold(known, with_accounts)
     }
 
     fn user_certificates(&self) -> Option<UserCertificates> {
-        self.users.as_ref()?.certificates.clone()
+        self.users.as_ref()?.content.certificates.clone()
+    }
+}
+
+type Parse<T> = Box<dyn Fn(&Path, &str) -> Result<T, AccessError> + Send>;
+
+/// A file, and its last usable content.
+struct Source<T> {
+    path: PathBuf,
+    parse: Parse<T>,
+    file: FollowedFiles<String>,
+    content: T,
+}
+
+impl<T> Source<T> {
+    fn load(
+        name: &'static str,
+        path: &Path,
+        parse: impl Fn(&Path, &str) -> Result<T, AccessError> + Send + 'static,
+    ) -> Result<Self, AccessError> {
+        let text = read(path)?;
+        let content = parse(path, &text)?;
+        Ok(Self {
+            path: path.to_owned(),
+            parse: Box::new(parse),
+            file: FollowedFiles::new(name, text),
+            content,
+        })
     }
 
-    fn sasl_users(&self, security: &Security) -> Result<Option<Users>, AccessError> {
-        let Some((sasl, text)) = security.sasl.as_ref().zip(self.jaas.as_ref()) else { return Ok(None) };
-        let (path, section) = (sasl.jaas.clone(), sasl.section.clone());
-        let users =
-            jaas::users(text, &section).map_err(|source| AccessError::Jaas { path: path.clone(), source })?;
-        match users {
-            None if security.required_schemes == ["sasl"] => Err(AccessError::NoUsers { path, section }),
-            users => Ok(users),
-        }
+    /// Reads the file again. Returns whether it has new, usable content.
+    fn reload(&mut self) -> bool {
+        let mut is_changed = false;
+        let read_text = || read(&self.path);
+        self.file.reload(read_text, |text| {
+            self.content = (self.parse)(&self.path, text)?;
+            is_changed = true;
+            Ok(())
+        });
+        is_changed
     }
 }
 
@@ -179,9 +222,17 @@ fn with_accounts(mut known: AuthConfig, file: &UsersFile) -> AuthConfig {
     }
 }
 
-fn read_users(path: &Path) -> Result<UsersFile, AccessError> {
-    serde_json::from_str(&read(path)?)
+fn parse_users(path: &Path, text: &str) -> Result<UsersFile, AccessError> {
+    serde_json::from_str(text)
         .map_err(|error| AccessError::UsersFile { path: path.to_owned(), line: error.line() })
+}
+
+fn parse_digest(path: &Path, text: &str) -> Result<Secret, AccessError> {
+    let digest = text.trim();
+    if !is_digest(digest) || digest.contains(char::is_whitespace) {
+        return Err(AccessError::SuperDigest { path: path.to_owned() });
+    }
+    Ok(Secret::new(digest))
 }
 
 fn read(path: &Path) -> Result<String, AccessError> {
@@ -193,7 +244,6 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::config::Sasl;
 
     const JAAS: &str = "Server { a.DigestLoginModule required user_al=\"pass\"; };";
 
@@ -232,12 +282,17 @@ mod tests {
             (vec!["bo".into()], vec!["root:zero=".into(), "super:two=".into()])
         );
 
+        // An unusable file does not block a change of the other one.
         fs::write(&jaas, "Server { half").unwrap();
+        fs::write(&digest, "super:three=").unwrap();
         access.reload();
         assert_eq!(users(&access), ["bo"]);
+        assert_eq!(supers(&access), ["root:zero=", "super:three="]);
+        fs::write(&jaas, JAAS).unwrap();
         fs::remove_file(&digest).unwrap();
         access.reload();
-        assert_eq!(supers(&access).len(), 2);
+        assert_eq!(users(&access), ["al"]);
+        assert_eq!(supers(&access), ["root:zero=", "super:three="]);
         fs::write(&digest, "no digest").unwrap();
         assert!(Access::load(&security).is_err());
     }
