@@ -168,15 +168,7 @@ async fn accept(daemon: &Daemon, stream: TcpStream, protocol: PortProtocol) -> i
         PortProtocol::Unified => tls::starts_with_tls(&stream).await?,
     };
     match daemon.access.tls.as_ref().filter(|_| is_encrypted) {
-        Some(tls) => {
-            let stream = Box::new(tls.accept(stream).await?);
-            let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-            if daemon.access.is_revoked(chain) {
-                let reason = "its certificate is revoked, because its ZkUser or its Secret was deleted";
-                return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
-            }
-            Ok(Accepted::Tls(stream))
-        }
+        Some(tls) => Ok(Accepted::Tls(Box::new(tls.accept(stream).await?))),
         None if protocol == PortProtocol::Tls => Err(io::ErrorKind::Unsupported.into()),
         None => Ok(Accepted::Plain(stream)),
     }

@@ -9,8 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use parking_lot::{Mutex, RwLock};
-use rustls_pki_types::CertificateDer;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 use zke_admin::users::{SuperUser, UserCertificates, UsersFile};
 use zke_front::auth_config::{Accounts, AuthConfig, SharedCredentials, Users};
@@ -29,7 +28,6 @@ pub struct Access {
     security: Security,
     pub tls: Option<ClientTls>,
     pub known: Arc<SharedCredentials>,
-    user_certificates: RwLock<Option<UserCertificates>>,
     sources: Mutex<Sources>,
 }
 
@@ -59,11 +57,11 @@ impl Access {
     /// [`AccessError`], which names the file.
     pub fn load(security: &Security) -> Result<Self, AccessError> {
         let sources = Sources::load(security)?;
+        let tls = security.tls.as_ref().map(|tls| ClientTls::load(tls, sources.user_certificates()));
         Ok(Self {
             security: security.clone(),
-            tls: security.tls.as_ref().map(ClientTls::load).transpose()?,
+            tls: tls.transpose()?,
             known: Arc::new(SharedCredentials::new(Arc::new(sources.known(security)))),
-            user_certificates: RwLock::new(sources.user_certificates()),
             sources: Mutex::new(sources),
         })
     }
@@ -87,19 +85,12 @@ impl Access {
         let mut sources = self.sources.lock();
         let is_changed = sources.reload();
         if let Some(tls) = &self.tls {
-            tls.reload();
+            tls.reload(sources.user_certificates());
         }
         if is_changed {
-            *self.user_certificates.write() = sources.user_certificates();
             let known = sources.known(&self.security);
             *self.known.write() = Arc::new(known);
         }
-    }
-
-    /// Whether a client's verified chain belongs to a ZkUser that was deleted or has a different key now.
-    pub fn is_revoked(&self, chain: &[CertificateDer<'_>]) -> bool {
-        let users = self.user_certificates.read();
-        users.as_ref().zip(chain.first()).is_some_and(|(users, leaf)| users.is_revoked(leaf))
     }
 }
 

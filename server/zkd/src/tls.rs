@@ -5,6 +5,9 @@
 //! between the writes of two of them, the previous ones stay in use and a warning is logged. TLS sessions are not
 //! resumed: each connection shows its certificate again, and the current CA has to accept it.
 //!
+//! A client's certificate is admitted by the CAs and the revocations that are in use when its handshake ends, and only
+//! if these belong together.
+//!
 //! The caller limits the duration of handshakes, and this module their number. No host name is ever looked up or
 //! compared.
 
@@ -29,12 +32,14 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ServerConfig, SupportedProtocolVersion};
 use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
+use zke_admin::users::UserCertificates;
 use zke_front::secret::Secret;
 
 use crate::config::{ClientAuth, Password, Store, Tls, Versions};
@@ -57,9 +62,18 @@ const TURN: Duration = Duration::from_millis(100);
 /// The TLS side of a server.
 pub struct ClientTls {
     settings: Tls,
-    current: RwLock<Arc<ServerConfig>>,
+    current: RwLock<Arc<Trust>>,
     files: FollowedFiles<Contents>,
     handshakes: Semaphore,
+}
+
+/// One version of everything that admits a client.
+#[derive(Clone)]
+struct Trust {
+    config: Arc<ServerConfig>,
+    /// The certificates with which `config` verifies clients.
+    anchors: Vec<CertificateDer<'static>>,
+    users: Option<UserCertificates>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -85,9 +99,9 @@ impl ClientTls {
     ///
     /// # Errors
     /// [`TlsError`], which names the file.
-    pub fn load(settings: &Tls) -> Result<Self, TlsError> {
+    pub fn load(settings: &Tls, users: Option<UserCertificates>) -> Result<Self, TlsError> {
         let contents = Contents::read(settings)?;
-        let current = contents.server_config(settings)?;
+        let current = Arc::new(contents.trust(settings, users)?);
         let handshakes = Semaphore::new(settings.handshakes_max.min(Semaphore::MAX_PERMITS));
         Ok(Self {
             settings: settings.clone(),
@@ -97,30 +111,63 @@ impl ClientTls {
         })
     }
 
-    /// Reloads the certificates and the key.
-    pub fn reload(&self) {
+    /// Reloads the certificates and the key, and starts to use them together with `users`. If the files are unusable,
+    /// `users` still take effect.
+    pub fn reload(&self, users: Option<UserCertificates>) {
+        let mut next = Trust { users, ..Trust::clone(&self.current()) };
         let read = || Contents::read(&self.settings);
         self.files.reload(read, |contents| {
-            *self.current.write() = contents.server_config(&self.settings)?;
+            next = contents.trust(&self.settings, next.users.clone())?;
             Ok(())
         });
+        *self.current.write() = Arc::new(next);
     }
 
     /// Performs the handshake on a new connection. After the client's hello, the handshake waits for a permit and holds
     /// it for at most [`TURN`]. So silent or stalled clients cannot block others.
     ///
     /// # Errors
-    /// The client does not use TLS, shows no trusted certificate, or takes longer than [`HANDSHAKE_TIMEOUT`].
+    /// The client does not use TLS, shows no trusted certificate or a revoked one, or takes longer than
+    /// [`HANDSHAKE_TIMEOUT`].
     pub async fn accept(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         let greeted = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
         let turn = self.handshakes.acquire().await.map_err(io::Error::other)?;
-        let config = Arc::clone(&self.current.read());
-        let mut handshake = pin!(timeout(HANDSHAKE_TIMEOUT, greeted.into_stream(config)));
-        if let Ok(done) = timeout(TURN, &mut handshake).await {
-            return done?;
-        }
+        let used = self.current();
+        let mut handshake = pin!(timeout(HANDSHAKE_TIMEOUT, greeted.into_stream(Arc::clone(&used.config))));
+        let early = timeout(TURN, &mut handshake).await;
         drop(turn);
-        handshake.await?
+        let stream = match early {
+            Ok(done) => done??,
+            Err(_) => handshake.await??,
+        };
+        let leaf = stream.get_ref().1.peer_certificates().unwrap_or_default().first();
+        match leaf.and_then(|leaf| self.current().refusal(leaf, &used)) {
+            Some(reason) => Err(io::Error::new(io::ErrorKind::InvalidData, reason)),
+            None => Ok(stream),
+        }
+    }
+
+    fn current(&self) -> Arc<Trust> {
+        Arc::clone(&self.current.read())
+    }
+}
+
+impl Trust {
+    /// Returns why a certificate is refused now, although the version `used` has verified it.
+    fn refusal(&self, leaf: &CertificateDer<'_>, used: &Trust) -> Option<&'static str> {
+        if self.anchors != used.anchors {
+            return Some("the trusted CAs changed during its handshake: the client must connect again");
+        }
+        let users = self.users.as_ref()?;
+        // The users revoke only certificates of their own CA. With the trust store of another CA, they revoke nothing.
+        if !CertificateDer::from_pem_slice(users.ca.as_bytes()).is_ok_and(|ca| self.anchors.contains(&ca)) {
+            return Some(
+                "cannot check whether its certificate is revoked: the trust store in use lacks the CA of zke.usersFile",
+            );
+        }
+        users
+            .is_revoked(leaf)
+            .then_some("its certificate is revoked, because its ZkUser or its Secret was deleted")
     }
 }
 
@@ -159,6 +206,13 @@ impl Contents {
             trust_store: trust_store.map(|store| read(&store.path)).transpose()?,
             trust_password: trust_store.map(password).transpose()?.flatten(),
         })
+    }
+
+    fn trust(&self, settings: &Tls, users: Option<UserCertificates>) -> Result<Trust, TlsError> {
+        let config = self.server_config(settings)?;
+        let anchors =
+            if settings.client_auth == ClientAuth::None { Vec::new() } else { self.anchors(settings)? };
+        Ok(Trust { config, anchors, users })
     }
 
     fn server_config(&self, settings: &Tls) -> Result<Arc<ServerConfig>, TlsError> {

@@ -177,8 +177,11 @@ fn session(
     identity: Option<&str>,
     version: &'static SupportedProtocolVersion,
 ) -> Option<Raw> {
+    session_over(dial_with(server, identity, version).ok()?)
+}
+
+fn session_over(mut stream: StreamOwned<ClientConnection, TcpStream>) -> Option<Raw> {
     // In TLS 1.3, the client finishes before the server has checked its certificate.
-    let mut stream = dial_with(server, identity, version).ok()?;
     let mut out = bytes::BytesMut::new();
     raw::new_session().encode(&mut out);
     std::io::Write::write_all(&mut stream, &out).ok()?;
@@ -414,6 +417,46 @@ fn renewed_certificates_are_for_new_connections_and_drop_no_session() {
     assert!(session(secure.secure(), Some(&identity), &version::TLS13).is_none());
     assert!(session(secure.secure(), Some(&successor.leaf("client")), &version::TLS13).is_some());
     assert!(old.call(raw::get("/")).is_ok());
+}
+
+#[test]
+fn a_revoked_certificate_stays_refused_while_its_ca_is_replaced() {
+    let users = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&users, "{}").unwrap();
+    let secure = Secure::start(&[("zookeeper.zke.usersFile", users.path().to_str().unwrap())]);
+    let reload = |ca: &Authority, valid: &str| {
+        let holder = zke_admin::users::holder(&CertificateDer::from_pem_slice(valid.as_bytes()).unwrap());
+        let file = serde_json::json!({"certificates": {"ca": ca.pem(), "holders": [holder]}});
+        fs::write(&users, file.to_string()).unwrap();
+        secure.server.daemon.access.reload();
+    };
+    // Begins a handshake, and pauses it when the server has answered the hello.
+    let paused = |identity: &str| {
+        let mut stream =
+            StreamOwned::new(client(Some(identity), &version::TLS13), raw::dial(secure.secure()));
+        stream.conn.write_tls(&mut stream.sock).unwrap();
+        assert_eq!(stream.sock.peek(&mut [0]).unwrap(), 1);
+        stream
+    };
+    let (valid, revoked) = (secure.authority.leaf("valid"), secure.authority.leaf("revoked"));
+
+    // A renewal of the server's certificate does not fail a handshake.
+    let begun = [paused(&valid), paused(&revoked)];
+    secure.write("server.pem", &secure.authority.leaf("localhost"));
+    reload(&secure.authority, &valid);
+    assert_eq!(begun.map(|stream| session_over(stream).is_some()), [true, false]);
+
+    // The users have the new CA, but the trust store does not have it yet.
+    let successor = Authority::new();
+    let valid = successor.leaf("valid");
+    reload(&successor, &valid);
+    assert!(session_over(paused(&revoked)).is_none());
+
+    let begun = paused(&revoked);
+    secure.write("ca.pem", &successor.pem());
+    reload(&successor, &valid);
+    assert!(session_over(begun).is_none());
+    assert!(session_over(paused(&valid)).is_some());
 }
 
 #[test]
