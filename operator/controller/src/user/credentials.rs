@@ -32,11 +32,18 @@ pub enum Credential {
 }
 
 impl Credential {
-    /// Reads the credential from a ZkUser's Secret. `None` if the Secret has none.
+    /// Reads the credential from a ZkUser's Secret. `None` if the Secret has none for this user.
     pub fn read(user: &ZkUser, data: &Data) -> Option<Self> {
         match user.spec.authentication {
             Authentication::Certificate => {
-                Some(Self::Certificate { holder: holder(&der(&data.get("tls.crt")?.0)?)? })
+                let certificate = der(&data.get("tls.crt")?.0)?;
+                let (_, parsed) = x509_parser::parse_x509_certificate(&certificate).ok()?;
+                let name = parsed.subject().iter_common_name().next()?.as_str().ok()?;
+                // The right to write this Secret must not be enough to admit the revoked certificate of another user.
+                if name != user.name_any() {
+                    return None;
+                }
+                Some(Self::Certificate { holder: holder(&certificate)? })
             }
             Authentication::Password => match sources::password(data, "password") {
                 Ok(password) => Some(Self::Password { user: user.name_any(), password }),
@@ -98,4 +105,22 @@ pub fn add_address(data: &mut Data, ensemble: &Ensemble, files: &Files) {
 
 pub fn expiry(data: &Data) -> Option<Time> {
     not_after(&data.get("tls.crt")?.0).map(Time)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::certificates::new_ca;
+
+    #[test]
+    fn the_secret_of_a_user_cannot_admit_the_certificate_of_another() {
+        let [app, old] = ["app", "old"].map(|name| {
+            let manifest = format!("{{metadata: {{name: {name}}}, spec: {{ensembleRef: {{name: zk}}}}}}");
+            serde_saphyr::from_str::<ZkUser>(&manifest).unwrap()
+        });
+        let now = Timestamp::now();
+        let data = with_certificate(&old, &Data::new(), &new_ca("ca", now).unwrap(), now).unwrap();
+        assert!(Credential::read(&old, &data).is_some());
+        assert!(Credential::read(&app, &data).is_none());
+    }
 }
