@@ -110,7 +110,7 @@ impl Reader<'_> {
             self.read_tokens(auth.service_accounts.as_ref(), &mut users.tokens),
             user::credentials_of_all(self.client, self.ensemble),
         );
-        // The super user's Secret may be deleted with its ZkUser, and that must revoke the super user.
+        // The deletion of the super user's Secret, or of its ZkUser, must revoke the super user.
         if let Err(Error::Source { .. }) = super_user {
             users.super_user = None;
         }
@@ -180,7 +180,16 @@ impl Reader<'_> {
         read: impl FnOnce(&Data) -> Result<T, String>,
     ) -> Result<Option<T>, Error> {
         let Some(SecretRef { name }) = reference else { return Ok(None) };
-        let content = match secrets::read(self.client, &self.ensemble.names.namespace, name).await? {
+        let found = secrets::read(self.client, &self.ensemble.names.namespace, name).await?;
+        let is_revoked = match &found {
+            Some(secret) => user::is_revoked(self.client, secret).await?,
+            None => false,
+        };
+        let content = match found {
+            Some(_) if is_revoked => {
+                Err("its ZkUser was deleted: delete the Secret too, and create it or the ZkUser again"
+                    .to_owned())
+            }
             Some(Secret { data, .. }) => read(&data.unwrap_or_default()),
             None => Err("it does not exist".to_owned()),
         };

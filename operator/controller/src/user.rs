@@ -70,6 +70,14 @@ pub async fn credentials_of_all(client: &Client, ensemble: &Ensemble) -> Result<
     Ok(reads.try_collect::<Vec<_>>().await?.into_iter().flatten().collect())
 }
 
+/// Whether the Secret was written for a ZkUser that is deleted. `--cascade=orphan` keeps such a Secret.
+pub async fn is_revoked(client: &Client, secret: &Secret) -> Result<bool, Error> {
+    let Some(name) = secret.labels().get(USER_LABEL) else { return Ok(false) };
+    let api: Api<Guarded> = Api::namespaced(client.clone(), &secret.namespace().unwrap_or_default());
+    let found = api.get_opt(name).await.map_err(Error::kubernetes("reading the ZkUser of a Secret"))?;
+    Ok(!found.and_then(|user| user.0.ok()).is_some_and(|user| uses(&user, &secret.metadata)))
+}
+
 async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action, Error> {
     let user = match &object.0 {
         Ok(user) if user.metadata.deletion_timestamp.is_some() => return Ok(Action::await_change()),
@@ -169,6 +177,11 @@ fn owns(user: &ZkUser, secret: &ObjectMeta) -> bool {
     }
 }
 
+/// Whether the Secret has the current credentials of the ZkUser.
+fn uses(user: &ZkUser, secret: &ObjectMeta) -> bool {
+    user.metadata.deletion_timestamp.is_none() && secret.name == Some(secret_name(user)) && owns(user, secret)
+}
+
 fn after_error(object: Arc<Guarded>, error: &Error, context: Arc<Context>) -> Action {
     context.metrics.errors.with_label_values(&[error.reason()]).inc();
     tracing::warn!(
@@ -177,4 +190,25 @@ fn after_error(object: Arc<Guarded>, error: &Error, context: Arc<Context>) -> Ac
         "the reconciliation failed; retrying later"
     );
     Action::requeue(AFTER_ERROR)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_orphaned_secret_counts_only_while_a_user_of_its_name_uses_it() {
+        let user = |metadata: &str, secret: &str| {
+            let spec = format!("{{ensembleRef: {{name: zk}}, secretName: {secret}}}");
+            serde_saphyr::from_str::<ZkUser>(&format!("{{metadata: {{{metadata}}}, spec: {spec}}}")).unwrap()
+        };
+        let admin = user("name: admin, uid: u", "root");
+        let orphaned = ObjectMeta { owner_references: None, ..metadata(&admin) };
+        assert!(uses(&admin, &metadata(&admin)) && uses(&admin, &orphaned));
+        assert!(!uses(
+            &user("name: admin, uid: u, deletionTimestamp: '2026-01-01T00:00:00Z'", "root"),
+            &orphaned
+        ));
+        assert!(!uses(&user("name: admin, uid: v", "other"), &orphaned));
+    }
 }
