@@ -29,18 +29,19 @@ type Labels = BTreeMap<String, String>;
 pub struct Policies(pub Vec<NetworkPolicy>);
 
 impl Policies {
-    /// Lists the policies with two calls, because one list of all policies would grow with the number of ensembles in
+    /// Lists the policies with three calls, because one list of all policies would grow with the number of ensembles in
     /// the namespace.
     async fn list(client: &Client, ensemble: &Ensemble) -> Result<Self, Error> {
         let api: Api<NetworkPolicy> = Api::namespaced(client.clone(), &ensemble.names.namespace);
-        let [others, own] = [
+        let [others, nameless, own] = [
             format!("{MANAGED_BY_LABEL}!={FIELD_MANAGER}"),
+            format!("{MANAGED_BY_LABEL}={FIELD_MANAGER},!{NAME_LABEL}"),
             format!("{MANAGED_BY_LABEL}={FIELD_MANAGER},{NAME_LABEL}={}", ensemble.names.name),
         ]
         .map(|labels| ListParams::default().labels(&labels));
-        let listed = tokio::try_join!(api.list(&others), api.list(&own));
-        let (others, own) = listed.map_err(Error::kubernetes("listing the NetworkPolicies"))?;
-        Ok(Self(others.into_iter().chain(own).collect()))
+        let listed = tokio::try_join!(api.list(&others), api.list(&nameless), api.list(&own));
+        let (others, nameless, own) = listed.map_err(Error::kubernetes("listing the NetworkPolicies"))?;
+        Ok(Self(others.into_iter().chain(nameless).chain(own).collect()))
     }
 
     /// Returns the names of the policies that select a pod with these labels, for ingress or egress.
@@ -99,7 +100,8 @@ pub async fn ensure(
 /// Whether a change of this policy must trigger a reconciliation of the ensemble.
 pub fn concerns(policy: &impl ResourceExt, ensemble: &impl ResourceExt, operator: &OperatorPods) -> bool {
     let labels = policy.labels();
-    let is_foreign = labels.get(MANAGED_BY_LABEL).is_none_or(|manager| manager != FIELD_MANAGER);
+    let is_foreign = !labels.contains_key(NAME_LABEL)
+        || labels.get(MANAGED_BY_LABEL).is_none_or(|manager| manager != FIELD_MANAGER);
     // Two operators that are installed by mistake would otherwise overwrite each other's policy endlessly.
     let admits_us = || policy.annotations().get(OPERATOR_ANNOTATION).is_none_or(|id| *id == operator.id());
     policy.meta().namespace == ensemble.meta().namespace
@@ -186,6 +188,9 @@ mod tests {
         let triggered =
             |policy: NetworkPolicy| ensembles.each_ref().map(|ensemble| concerns(&policy, ensemble, &we));
         assert_eq!(triggered(foreign("deny", "Ingress", "")), [true, true, false]);
+        let mut labelled = foreign("deny", "Ingress", "");
+        labelled.labels_mut().insert(MANAGED_BY_LABEL.to_owned(), FIELD_MANAGER.to_owned());
+        assert_eq!(triggered(labelled), [true, true, false]);
         assert_eq!(triggered(network_policy(&shop, &we, &[])), [true, false, false]);
         let second = OperatorPods { pod_namespace: "second".to_owned(), ..we.clone() };
         assert_eq!(triggered(network_policy(&shop, &second, &[])), [false; 3]);
