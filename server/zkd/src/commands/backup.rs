@@ -20,7 +20,7 @@ use zke_wire::Zxid;
 
 use super::ReportTo;
 use super::file::Verified;
-use super::folder::{Folder, storage};
+use super::folder::{Folder, resolve_inside, storage};
 use super::member::{MemberTarget, runtime, status, within};
 use super::report::{Failure, Outcome, Reason, Report};
 
@@ -79,9 +79,7 @@ impl Backup {
             )
         })?;
         let path = self.to.join(ensemble.to_string());
-        let disk = RealDisk::open(&path).map_err(|error| storage(&error))?;
-        sweep(&path);
-        let folder = Folder::new(disk);
+        let folder = open_folder(&self.to, &path)?;
         if let Some(kept) = folder.kept(&self.name)? {
             if self.reuse {
                 return Ok((kept, true));
@@ -180,6 +178,14 @@ fn forget_cached(path: &Path) {
     }
 }
 
+/// Opens or creates the folder of an ensemble in `dir`, and deletes its old unfinished files.
+fn open_folder(dir: &Path, path: &Path) -> Outcome<Folder<RealDisk>> {
+    let path = resolve_inside(dir, path)?.unwrap_or_else(|| path.to_owned());
+    let disk = RealDisk::open(&path).map_err(|error| storage(&error))?;
+    sweep(&path);
+    Ok(Folder::new(disk))
+}
+
 /// Deletes the unfinished files of earlier runs. Best effort: they only use space.
 fn sweep(folder: &Path) {
     let Ok(entries) = fs::read_dir(folder) else { return };
@@ -213,6 +219,17 @@ mod tests {
         for bad in ["", ".", "..", ".hidden", "a/b", "../a", "a b", "ä", &"x".repeat(201)] {
             assert!(!is_name(bad), "{bad}");
         }
+    }
+
+    #[test]
+    fn a_link_in_place_of_the_folder_of_the_ensemble_is_refused() {
+        let (temp, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let dir = temp.path().join("archives");
+        assert!(open_folder(&dir, &dir.join("e5")).is_ok());
+        std::os::unix::fs::symlink(outside.path(), dir.join("e6")).unwrap();
+        let refused = open_folder(&dir, &dir.join("e6")).err();
+        assert_eq!(refused.map(|failure| failure.reason), Some(Reason::InvalidRequest));
+        assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 0);
     }
 
     #[test]

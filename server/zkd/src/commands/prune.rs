@@ -10,6 +10,7 @@ use clap::Args;
 use zke_storage::archive::EXTENSION;
 
 use super::ReportTo;
+use super::folder::resolve_inside;
 use super::report::{Failure, Outcome, Reason, Report};
 
 #[derive(Debug, Clone, Args)]
@@ -59,15 +60,7 @@ fn remove(dir: &Path, path: &Path) -> Outcome<bool> {
     };
     let dir = fs::canonicalize(dir).map_err(failed("find the folder of"))?;
     let archive = dir.join(path);
-    let parent = archive.parent().unwrap_or(&dir);
-    let parent = match fs::canonicalize(parent) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-        parent => parent.map_err(failed("find the folder of"))?,
-    };
-    if !parent.starts_with(&dir) {
-        let message = format!("{} is outside of the folder, because of a symbolic link", path.display());
-        return Err(Failure::new(Reason::InvalidRequest, message));
-    }
+    let Some(parent) = resolve_inside(&dir, archive.parent().unwrap_or(&dir))? else { return Ok(false) };
     // Delete the manifest first, because an archive without a manifest is ignored.
     let manifest = archive.with_extension("json");
     let had_manifest = remove_file(&manifest).map_err(failed("remove the manifest of"))?;
