@@ -129,7 +129,16 @@ fn an_ensemble_recreated_on_retained_volumes_has_the_same_data() -> Result<()> {
     }
     when_deleted("Delete")?;
     ensemble.wait_until_ready()?;
-    scenario.run("delete zke zk --timeout=120s")?;
+    let held = json!(["example.com/hold"]);
+    let add = json!([{"op": "add", "path": "/metadata/finalizers/-", "value": held[0]}]);
+    scenario.run(&format!("patch zke zk --type=json --patch={add}"))?;
+    scenario.run("delete zke zk --wait=false")?;
+    wait_for("the removal of the operator's finalizer", READY_LIMIT, || {
+        Ok((ensemble.object()?["metadata"]["finalizers"] == held).then_some(()))
+    })?;
+    let deleted = scenario.run("get pvc --output=jsonpath={..deletionTimestamp}")?;
+    ensure!(deleted.trim().is_empty(), "claims were deleted while another finalizer held the ensemble");
+    ensemble.patch(&json!({"metadata": {"finalizers": null}}))?;
     wait_for("the deletion of the claims", READY_LIMIT, || {
         Ok(scenario.run("get pvc --output=name")?.trim().is_empty().then_some(()))
     })

@@ -16,6 +16,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::join_all;
 use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{DeleteParams, ObjectMeta, Patch, PatchParams, PostParams, Preconditions};
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::{Action, Config, Controller};
@@ -160,7 +161,7 @@ impl Run<'_> {
         let now = Timestamp::now();
         // The backups are observed before the spec is validated, because an invalid schedule can be deleted too.
         let mut observation = Observation::take(&self.context.client, schedule).await?;
-        self.patch_backups(&observation).await?;
+        self.patch_backups(&observation, None).await?;
         let asked = match timetable(&schedule.spec) {
             Ok(timetable) => timetable,
             Err(message) => {
@@ -187,17 +188,13 @@ impl Run<'_> {
         Ok(Action::requeue(requeue_after(&asked, turn, now)))
     }
 
-    /// Deletes the backups of a deleted schedule if its spec asks for that, and removes the finalizer.
+    /// Makes a deleted schedule an owner of its backups if its spec asks for their deletion, and removes the finalizer.
     async fn finalize(&self) -> Result<(), Error> {
         let (client, schedule) = (&self.context.client, &self.schedule);
-        if when_deleted::is_due(client, schedule, schedule.spec.retention.when_deleted).await? {
+        let policy = schedule.spec.retention.when_deleted;
+        if let Some(owner) = when_deleted::due_owner(client, schedule, policy).await? {
             let observation = Observation::take(client, schedule).await?;
-            // `template.deletionPolicy` may have changed to `Retain` just before the deletion.
-            self.patch_backups(&observation).await?;
-            let uid = schedule.uid().unwrap_or_default();
-            for backup in observation.backups.iter().chain(&observation.others) {
-                when_deleted::delete(self.context, backup, &uid).await?;
-            }
+            self.patch_backups(&observation, Some(&owner)).await?;
         }
         when_deleted::release(client, schedule).await.map(drop)
     }
@@ -233,11 +230,15 @@ impl Run<'_> {
         }
     }
 
-    /// Makes sure that the garbage collector deletes no backup, and that files are kept if the spec asks for that now.
-    async fn patch_backups(&self, observation: &Observation) -> Result<(), Error> {
+    /// Applies [`ownership::correction`] to all backups.
+    async fn patch_backups(
+        &self,
+        observation: &Observation,
+        owner: Option<&OwnerReference>,
+    ) -> Result<(), Error> {
         let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
         for backup in observation.backups.iter().chain(&observation.others) {
-            let Some(patch) = ownership::correction(backup, &self.schedule) else { continue };
+            let Some(patch) = ownership::correction(backup, &self.schedule, owner) else { continue };
             self.backups
                 .patch(&backup.name_any(), &params, &Patch::Merge(patch))
                 .await

@@ -1,23 +1,22 @@
 //! `whenDeleted: Delete`, for the claims of a ZkEnsemble and the backups of a ZkBackupSchedule.
 //!
-//! The operator deletes these dependents in a finalizer, so the spec at the time of the deletion decides. They have no
-//! owner reference: the garbage collector would follow an outdated one, and with `--cascade=foreground` no finalizer
-//! delays that. Without the operator or the finalizer, the data is kept. The finalizer waits only for the API server,
-//! and an object with `Retain` has none.
+//! These dependents get their owner reference only in a finalizer, so the spec at the time of the deletion decides. The
+//! garbage collector would follow an outdated reference, and with `--cascade=foreground` no finalizer delays that. It
+//! deletes the dependents by its usual rules, so it waits for other finalizers and other owners. Without the operator
+//! or the finalizer, the data is kept. The finalizer never waits for members, and an object with `Retain` has none.
 //!
 //! `--cascade=orphan` keeps the dependents. Kubernetes may remove its finalizer `orphan` before the operator has seen
 //! it. The object therefore owns an empty ConfigMap, the *marker*: only such a deletion leaves it without an owner.
 
 use k8s_openapi::api::core::v1::ConfigMap;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{DeleteParams, ObjectMeta, PostParams};
 use kube::{Api, Client, Resource, ResourceExt};
 use zke_api::{RetentionPolicy, WHEN_DELETED_FINALIZER};
 
-use crate::apply;
 use crate::error::Error;
 use crate::finalizers::{self, Finalized};
 use crate::names::FIELD_MANAGER;
-use crate::reconcile::Context;
 
 /// The finalizer that Kubernetes adds for `--cascade=orphan`.
 const ORPHAN_FINALIZER: &str = "orphan";
@@ -41,29 +40,15 @@ pub async fn follow<K: Finalized>(
     Ok(())
 }
 
-/// Whether the dependents of an object that is being deleted must be deleted now.
-pub async fn is_due<K: Finalized>(
+/// Returns the owner to add to the dependents of an object that is being deleted. `None` if they are kept.
+pub async fn due_owner<K: Finalized>(
     client: &Client,
     object: &K,
     policy: RetentionPolicy,
-) -> Result<bool, Error> {
+) -> Result<Option<OwnerReference>, Error> {
     // The marker is read after the object, because Kubernetes removes the marker's owner before the finalizer `orphan`.
-    Ok(deletes(object, policy, read_marker(client, object).await?.as_ref()))
-}
-
-/// Deletes a dependent, unless another object owns it. Does not wait until it is gone.
-pub async fn delete<K: Finalized>(context: &Context, dependent: &K, owner_uid: &str) -> Result<(), Error> {
-    let is_shared = dependent.owner_references().iter().any(|owner| owner.uid != owner_uid);
-    if is_shared || dependent.meta().deletion_timestamp.is_some() {
-        return Ok(());
-    }
-    if !context.held.is_held() {
-        return Err(Error::LeaseLost { step: "DeleteDependent" });
-    }
-    apply::delete(&context.client, dependent, "deleting a claim or backup for whenDeleted: Delete").await?;
-    let (kind, name) = (K::kind(&()).into_owned(), dependent.name_any());
-    tracing::info!(kind, name, "deleted an object because of whenDeleted: Delete");
-    Ok(())
+    let marker = read_marker(client, object).await?;
+    Ok(object.owner_ref(&()).filter(|_| deletes(object, policy, marker.as_ref())))
 }
 
 /// Removes the finalizer, and then the marker. Returns the metadata after that.
@@ -122,7 +107,6 @@ fn marker_name<K: Resource>(object: &K) -> String {
 
 #[cfg(test)]
 mod tests {
-    use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
     use zke_api::RetentionPolicy::{Delete, Retain};
 
     use super::*;

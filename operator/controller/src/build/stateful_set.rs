@@ -58,7 +58,7 @@ pub fn stateful_set(
             }),
             persistent_volume_claim_retention_policy: Some(StatefulSetPersistentVolumeClaimRetentionPolicy {
                 // A user may delete the StatefulSet, and it is created again on the same volumes: see
-                // `apply::claim_owners`.
+                // `crate::when_deleted`.
                 when_deleted: Some("Retain".to_owned()),
                 // Only the operator deletes claims of members, because only it knows the membership.
                 when_scaled: Some("Retain".to_owned()),

@@ -1,31 +1,51 @@
 //! Completes the deletion of a ZkEnsemble. It calls only the API server, and never a member.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use kube::api::ListParams;
-use kube::{Api, ResourceExt};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube::api::{ListParams, Patch};
+use kube::{Api, Client, ResourceExt};
+use serde_json::{Value, json};
 use zke_api::{ENSEMBLE_ID_ANNOTATION, NAME_LABEL, ZkEnsemble};
 
-use super::Context;
+use crate::apply::patch_params;
 use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::ownership::Ownership;
 use crate::when_deleted;
 
-/// Deletes the claims if the spec asks for that, and removes the finalizer. Kubernetes keeps each claim until its pod
-/// is gone.
-pub async fn finalize(context: &Context, object: &ZkEnsemble) -> Result<(), Error> {
-    let client = &context.client;
-    if when_deleted::is_due(client, object, object.spec.storage.retention.when_deleted).await? {
+/// Makes the ensemble an owner of its claims if the spec asks for their deletion, and removes the finalizer.
+pub async fn finalize(client: &Client, object: &ZkEnsemble) -> Result<(), Error> {
+    let policy = object.spec.storage.retention.when_deleted;
+    if let Some(owner) = when_deleted::due_owner(client, object, policy).await? {
         let ensemble = Ensemble::resolve(object.clone());
         let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &ensemble.names.namespace);
         let named = ListParams::default().labels(&format!("{NAME_LABEL}={}", ensemble.names.name));
         let mut claims = api.list(&named).await.map_err(Error::kubernetes("listing the claims"))?.items;
         claims.retain(|claim| is_own(&ensemble, claim));
         for claim in &claims {
-            when_deleted::delete(context, claim, &ensemble.uid).await?;
+            let Some(patch) = with_owner(claim, &owner) else { continue };
+            let name = claim.name_any();
+            let patched = api.patch(&name, &patch_params(), &Patch::Merge(patch)).await;
+            patched
+                .map_err(Error::kubernetes(format!("setting the owner of PersistentVolumeClaim {name}")))?;
+            tracing::info!(claim = name, "the claim will be deleted with its ensemble");
         }
     }
     when_deleted::release(client, object).await.map(drop)
+}
+
+/// Returns the merge patch that adds the owner. `None` if the claim has it.
+fn with_owner(claim: &PersistentVolumeClaim, owner: &OwnerReference) -> Option<Value> {
+    let known = claim.owner_references();
+    if known.iter().any(|known| known.uid == owner.uid) {
+        return None;
+    }
+    let owners: Vec<_> = known.iter().chain([owner]).collect();
+    Some(json!({"metadata": {
+        "uid": claim.uid(),
+        "resourceVersion": claim.resource_version(),
+        "ownerReferences": owners,
+    }}))
 }
 
 /// Whether this is the claim of a member. A claim with the data of an earlier ensemble is not, unless this ensemble has

@@ -1,11 +1,12 @@
-//! The connection between a backup and the schedule that created it: a label with the schedule's uid. Earlier releases
-//! made the schedule an owner, which is removed: see [`crate::when_deleted`]. Pure.
+//! The connection between a backup and the schedule that created it: a label with the schedule's uid. The schedule is
+//! an owner only while it is being deleted: see [`crate::when_deleted`]. Pure.
 //!
 //! Everybody who creates a ZkBackup can write its labels and owners, and a copy of a manifest has them too. So the name
 //! must also fit the schedule's status, which only the operator writes.
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt;
 use serde_json::json;
 use zke_api::{DeletionPolicy, SCHEDULE_LABEL, SCHEDULE_UID_LABEL, ZkBackup, ZkBackupSchedule};
@@ -39,18 +40,23 @@ pub fn labels(schedule: &ZkBackupSchedule) -> BTreeMap<String, String> {
         .into()
 }
 
-/// Returns the merge patch that replaces the owner by labels, and applies `Retain` in the template. `None` if
-/// nothing changes. `Delete` is never copied to an existing backup, because a user may have chosen to keep its file.
-pub fn correction(backup: &ZkBackup, schedule: &ZkBackupSchedule) -> Option<serde_json::Value> {
+/// Returns the merge patch that sets the labels, and applies `Retain` in the template. `None` if nothing changes.
+/// `Delete` is never copied to an existing backup, because a user may have chosen to keep its file. `owner` replaces
+/// the reference to the schedule, which earlier releases set from the start.
+pub fn correction(
+    backup: &ZkBackup,
+    schedule: &ZkBackupSchedule,
+    owner: Option<&OwnerReference>,
+) -> Option<serde_json::Value> {
     let labels = labels(schedule);
     let labelled = labels.iter().all(|(key, value)| backup.labels().get(key) == Some(value));
     let must_retain = schedule.spec.template.deletion_policy == DeletionPolicy::Retain
         && backup.spec.deletion_policy == DeletionPolicy::Delete;
-    if labelled && !owned_by(backup, schedule) && !must_retain {
+    if labelled && owned_by(backup, schedule) == owner.is_some() && !must_retain {
         return None;
     }
     let others = backup.owner_references().iter().filter(|known| Some(&known.uid) != schedule.uid().as_ref());
-    let owners: Vec<_> = others.collect();
+    let owners: Vec<_> = others.chain(owner).collect();
     let mut patch = json!({"metadata": {
         "uid": backup.uid(),
         "resourceVersion": backup.resource_version(),
@@ -109,7 +115,7 @@ spec:
     }
 
     fn corrected(backup: &ZkBackup, schedule: &ZkBackupSchedule) -> ZkBackup {
-        let patch = correction(backup, schedule).expect("something to correct");
+        let patch = correction(backup, schedule, None).expect("something to correct");
         let mut next = backup.clone();
         next.metadata.owner_references =
             serde_json::from_value(patch["metadata"]["ownerReferences"].clone()).unwrap();
@@ -127,9 +133,20 @@ spec:
         let freed = corrected(&made_before, &keeps);
         let owners: Vec<_> = freed.owner_references().iter().map(|owner| owner.name.as_str()).collect();
         assert_eq!(owners, ["other"]);
-        assert_eq!(correction(&freed, &keeps), None);
-        assert_eq!(correction(&freed, &deletes), None);
+        assert_eq!(correction(&freed, &keeps, None), None);
+        assert_eq!(correction(&freed, &deletes, None), None);
         assert!(!owned_by(&corrected(&made_before, &deletes), &deletes));
+    }
+
+    #[test]
+    fn a_deleted_schedule_becomes_an_owner_and_stays_one_when_the_finalizer_runs_again() {
+        let (schedule, tied) = (schedule("s", "{whenDeleted: Delete}"), owned("s"));
+        let owner = tied.owner_references().last();
+        let mut backup = corrected(&tied, &schedule);
+        let patch = correction(&backup, &schedule, owner).unwrap();
+        assert_eq!(patch["metadata"]["ownerReferences"], json!(tied.owner_references()));
+        backup.metadata.owner_references.clone_from(&tied.metadata.owner_references);
+        assert_eq!(correction(&backup, &schedule, owner), None);
     }
 
     #[test]
@@ -138,11 +155,14 @@ spec:
         let mut backup = corrected(&owned("s"), &schedule);
         backup.spec.deletion_policy = DeletionPolicy::Retain;
         schedule.spec.template.deletion_policy = DeletionPolicy::Delete;
-        assert_eq!(correction(&backup, &schedule), None);
+        assert_eq!(correction(&backup, &schedule, None), None);
         schedule.spec.template.deletion_policy = DeletionPolicy::Retain;
-        assert_eq!(correction(&backup, &schedule), None);
+        assert_eq!(correction(&backup, &schedule, None), None);
         backup.spec.deletion_policy = DeletionPolicy::Delete;
-        assert_eq!(correction(&backup, &schedule).unwrap()["spec"], json!({"deletionPolicy": "Retain"}));
+        assert_eq!(
+            correction(&backup, &schedule, None).unwrap()["spec"],
+            json!({"deletionPolicy": "Retain"})
+        );
     }
 
     #[test]
