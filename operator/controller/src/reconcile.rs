@@ -81,7 +81,7 @@ pub async fn reconcile(
     let read = api.get_opt(&object.name_any()).await.map_err(Error::kubernetes("reading the ZkEnsemble"))?;
     let Some(mut object) = read else { return Ok(Action::await_change()) };
     if object.metadata.deletion_timestamp.is_some() {
-        return deletion::finalize(&context.client, &object).await.map(|()| Action::await_change());
+        return deletion::finalize(&context.client, &object).await;
     }
     let ensemble = Ensemble::resolve(object.clone());
     let policy = ensemble.spec.storage.retention.when_deleted;
