@@ -56,6 +56,8 @@ const LONGEST_REST: Duration = Duration::from_secs(600);
 /// The pause while a slot waits for the previous backup. A watch reports the end of that backup, but not that the
 /// slot's deadline has passed.
 const WHILE_HELD: Duration = Duration::from_secs(10);
+/// The longest pause while the ensemble hibernates. No watch reports that it has woken, which takes about this long.
+const WHILE_HIBERNATING: Duration = Duration::from_secs(30);
 
 type Guarded = DeserializeGuard<ZkBackupSchedule>;
 
@@ -185,7 +187,7 @@ impl Run<'_> {
         let next = next_slot(&timetable, now);
         self.write(&status::next(schedule, &observation, turn, next, now)).await?;
         self.prune(&asked, &observation, now).await?;
-        Ok(Action::requeue(requeue_after(&asked, turn, now)))
+        Ok(Action::requeue(requeue_after(&asked, turn, &observation, now)))
     }
 
     /// Makes a deleted schedule an owner of its backups if its spec asks for their deletion, and removes the finalizer.
@@ -377,11 +379,17 @@ fn backup_of(schedule: &ZkBackupSchedule, slot: Timestamp) -> ZkBackup {
 }
 
 /// Returns the time until the next reconciliation. `asked` is the timetable of the spec, also while the ensemble
-/// hibernates: no watch reports that the ensemble has woken, so this is checked at each slot.
-fn requeue_after(asked: &Timetable, turn: ScheduleAction, now: Timestamp) -> Duration {
+/// hibernates, because it may wake before the next slot.
+fn requeue_after(
+    asked: &Timetable,
+    turn: ScheduleAction,
+    observation: &Observation,
+    now: Timestamp,
+) -> Duration {
+    let longest = if observation.hibernates { WHILE_HIBERNATING } else { LONGEST_REST };
     match turn {
         ScheduleAction::Hold(_) => WHILE_HELD,
-        _ => next_slot(asked, now).map_or(LONGEST_REST, |next| until(next).min(LONGEST_REST)),
+        _ => next_slot(asked, now).map_or(longest, |next| until(next).min(longest)),
     }
 }
 
@@ -455,9 +463,19 @@ spec:
     fn the_schedule_is_reconciled_in_time_for_the_slot_after_a_skipped_slot() {
         let (now, mut asked) = (Timestamp::now(), timetable(&schedule("").spec).unwrap());
         asked.cron = "* * * * *".parse().unwrap();
-        assert!(requeue_after(&asked, ScheduleAction::Pass(now), now) <= Duration::from_secs(61));
+        let rest = |asked: &Timetable, hibernates: bool| {
+            let observation = Observation {
+                backups: Vec::new(),
+                others: Vec::new(),
+                referenced: Default::default(),
+                hibernates,
+            };
+            requeue_after(asked, ScheduleAction::Pass(now), &observation, now)
+        };
+        assert!(rest(&asked, false) <= Duration::from_secs(61));
         asked.suspend = true;
-        assert_eq!(requeue_after(&asked, ScheduleAction::Pass(now), now), LONGEST_REST);
+        assert_eq!(rest(&asked, false), LONGEST_REST);
+        assert_eq!(rest(&asked, true), WHILE_HIBERNATING, "the status must show that the ensemble has woken");
     }
 
     #[test]
