@@ -202,6 +202,7 @@ fn a_schedule_makes_backups_and_keeps_the_last_two() -> Result<()> {
     let ensemble = Ensemble::create(&scenario, "zk", 1)?;
     let mut writer = ensemble.start_writer("/load")?;
     writer.wait_for_writes(40)?;
+    ensemble.patch(&json!({"spec": {"inheritedMetadata": {"labels": {"team": "orders"}}}}))?;
     scenario.apply(&json!({
         "apiVersion": "zkensemble.dev/v1alpha1", "kind": "ZkBackupSchedule",
         "metadata": {"name": "minutely"},
@@ -236,6 +237,8 @@ fn a_schedule_makes_backups_and_keeps_the_last_two() -> Result<()> {
     println!("{}", scenario.run("get zkbs,zkb")?.trim());
     let oldest: Vec<_> = seen.iter().take(2).map(|(_, name)| name.clone()).collect();
     ensure!(!kept.iter().any(|name| oldest.contains(name)), "{kept:?} of {seen:?}");
+    let labelled = scenario.run("get configmaps --selector=team=orders --output=name")?;
+    ensure!(labelled.contains("zke-when-deleted-"), "the schedule's ConfigMap is not among {labelled}");
     let retain = json!({"spec": {"retention": {"whenDeleted": "Retain"}}});
     scenario.run(&format!("patch zkbs minutely --type=merge --patch={retain}"))?;
     scenario.run("delete zkbs minutely --cascade=foreground")?;

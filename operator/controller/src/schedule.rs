@@ -25,6 +25,7 @@ use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Resource, ResourceExt};
 use zke_api::{
     SCHEDULE_LABEL, ZkBackup, ZkBackupSchedule, ZkBackupScheduleSpec, ZkBackupScheduleStatus, ZkBackupSpec,
+    ZkEnsemble,
 };
 use zke_plan::retention::{Retention, expired_backups};
 use zke_plan::schedule::{
@@ -32,9 +33,11 @@ use zke_plan::schedule::{
 };
 use zke_plan::{Cron, time_zone};
 
+use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::events::{event, publish};
 use crate::malformed;
+use crate::metadata::inherit;
 use crate::metrics::schedules::GAUGES;
 use crate::names::FIELD_MANAGER;
 use crate::reconcile::Context;
@@ -101,9 +104,9 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
     if run.schedule.metadata.deletion_timestamp.is_some() {
         return run.finalize().await.map(|()| Action::await_change());
     }
+    let inherited = run.inherited().await;
     // A failure to write the finalizer must not stop the backups, so it is returned after them.
-    let finalizer =
-        when_deleted::follow(&context.client, &mut run.schedule, policy, ObjectMeta::default()).await;
+    let finalizer = when_deleted::follow(&context.client, &mut run.schedule, policy, inherited).await;
     match run.once().await {
         Err(error) if error.is_transient() => {
             tracing::info!(
@@ -188,6 +191,15 @@ impl Run<'_> {
         self.write(&status::next(schedule, &observation, turn, next, now)).await?;
         self.prune(&asked, &observation, now).await?;
         Ok(Action::requeue(requeue_after(&asked, turn, &observation, now)))
+    }
+
+    /// Returns the `inheritedMetadata` of the ensemble, or nothing if it cannot be read. The schedule's own labels are
+    /// not used: deployment tools delete unknown objects that have their tracking labels.
+    async fn inherited(&self) -> ObjectMeta {
+        let namespace = self.schedule.namespace().unwrap_or_default();
+        let ensembles: Api<ZkEnsemble> = Api::namespaced(self.context.client.clone(), &namespace);
+        let found = ensembles.get(&self.schedule.spec.ensemble_ref.name).await;
+        inherit(found.ok().map(Ensemble::resolve).as_ref(), ObjectMeta::default())
     }
 
     /// Makes a deleted schedule an owner of its backups if its spec asks for their deletion, and removes the finalizer.
