@@ -114,15 +114,23 @@ fn an_ensemble_recreated_on_retained_volumes_has_the_same_data() -> Result<()> {
     let identity = ensemble.object()?["status"]["ensembleID"].clone();
     let when_deleted =
         |policy: &str| ensemble.patch(&json!({"spec": {"storage": {"retention": {"whenDeleted": policy}}}}));
+    let dependents = || scenario.run("get services,secrets,serviceaccounts --output=name");
     for (replicas, policy, cascade) in
         [(3, "Retain", "background"), (1, "Retain", "foreground"), (3, "Delete", "orphan")]
     {
         when_deleted("Delete")?;
         ensemble.wait_until_ready()?;
-        when_deleted(policy)?;
+        let before = dependents()?;
+        // The reconciliation of this change still runs during the deletion.
+        let storage = json!({"retention": {"whenDeleted": policy}});
+        ensemble.patch(&json!({"spec": {"progressDeadlineSeconds": 70, "storage": storage}}))?;
         scenario.run(&format!("delete zke zk --cascade={cascade} --timeout=120s"))?;
-        scenario.run("delete statefulset zk --ignore-not-found")?;
+        let deleted = scenario.run("delete statefulset zk --ignore-not-found")?;
         wait_for("the end of the pods", READY_LIMIT, || Ok(ensemble.pods()?.is_empty().then_some(())))?;
+        if cascade == "orphan" {
+            ensure!(deleted.contains("deleted"), "--cascade=orphan deleted the StatefulSet");
+            assert_eq!(dependents()?, before, "--cascade=orphan deleted objects");
+        }
         Ensemble::create(&scenario, "zk", replicas)?;
         println!("with {replicas}: {}", ensemble.verify("/load", &journal)?.trim());
         assert_eq!(ensemble.object()?["status"]["ensembleID"], identity);

@@ -14,7 +14,9 @@ use kube::{Api, Client, Resource, ResourceExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
+use zke_api::ZkEnsemble;
 
+use crate::adoption::recheck_owner;
 use crate::apply::in_place::{is_in_place, with_digest, without_digest};
 use crate::build::{config_map, controller_revision, discovery, service_account, services};
 use crate::ensemble::Ensemble;
@@ -183,7 +185,8 @@ where
 /// Creates or changes one object of the ensemble, unless it is up to date. Fails if an object that does not belong to
 /// the ensemble has its name.
 pub async fn apply<K: Object>(client: &Client, ensemble: &Ensemble, object: &K) -> Result<K, Error> {
-    apply_checked(client, object, |found| ensemble.must_own(&K::kind(&()), found, None)).await
+    apply_checked::<ZkEnsemble, K>(client, object, |found| ensemble.must_own(&K::kind(&()), found, None))
+        .await
 }
 
 /// A namespaced Kubernetes object.
@@ -201,12 +204,12 @@ impl<K> Object for K where
 {
 }
 
-/// Creates an object, or changes it if `must_own` accepts the existing one.
+/// Creates an object, or changes it if `must_own` accepts the existing one. `O` is the kind of its owner.
 ///
 /// A missing object is created, not applied. An existing object is changed only at the version that was read, so an
 /// object that another client creates or takes over in between is not changed. The caller may require an earlier
 /// version.
-pub async fn apply_checked<K: Object>(
+pub async fn apply_checked<O: Object, K: Object>(
     client: &Client,
     object: &K,
     must_own: impl FnOnce(&ObjectMeta) -> Result<(), Error>,
@@ -225,6 +228,7 @@ pub async fn apply_checked<K: Object>(
     if is_in_place(&wanted, &found) {
         return Ok(found);
     }
+    recheck_owner::<O>(client, wanted.meta(), found.meta()).await?;
     let mut live = std::mem::take(found.meta_mut());
     // If the caller requires the version that was read, the version after our own patch below replaces it.
     if wanted.meta().resource_version == live.resource_version {

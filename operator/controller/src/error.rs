@@ -21,6 +21,8 @@ pub enum Error {
         "{object} is being deleted, or belongs to a deleted ZkEnsemble of this name: waiting until Kubernetes has deleted it"
     )]
     Predecessor { object: String },
+    #[error("{owner} has just been deleted: the objects that it no longer owns are not changed")]
+    OwnerDeleted { owner: String },
     #[error(
         "{object} exists already and does not belong to ZkEnsemble {ensemble}, which needs that name: nothing was changed. Delete it, or give the ZkEnsemble another name"
     )]
@@ -107,6 +109,7 @@ impl Error {
             Self::Invalid(_) => "Invalid",
             Self::Spec(_) => "SpecUnusable",
             Self::Predecessor { .. } => "WaitingForDeletion",
+            Self::OwnerDeleted { .. } => "OwnerDeleted",
             Self::NameTaken { .. } | Self::ForeignClaim { .. } | Self::SecretTaken { .. } => "NameTaken",
             Self::Source { .. } => "AccessSourceUnusable",
             Self::NoCertificate(_) => "WaitingForCertificate",
@@ -126,6 +129,7 @@ impl Error {
         match self {
             Self::Kubernetes { source, .. } => kind_of(source),
             Self::Predecessor { .. }
+            | Self::OwnerDeleted { .. }
             | Self::Refused { .. }
             | Self::Silent { .. }
             | Self::NoCertificate(_)
@@ -160,6 +164,7 @@ impl Error {
                 matches!(source.as_ref(), kube::Error::Api(status) if status.is_conflict() || status.is_already_exists())
             }
             Self::Predecessor { .. }
+            | Self::OwnerDeleted { .. }
             | Self::Budget { .. }
             | Self::ArchiveGone { .. }
             | Self::LeaseLost { .. } => true,

@@ -3,6 +3,7 @@
 mod access;
 mod act;
 mod admin;
+mod adoption;
 mod apply;
 #[cfg(test)]
 mod argo_cd;

@@ -7,9 +7,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::Patch;
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
+use zke_api::ZkEnsemble;
 
+use crate::adoption::recheck_owner;
 use crate::apply::{Object, patch_params};
 use crate::ensemble::Ensemble;
+use crate::error::Error;
 use crate::ownership::Ownership;
 
 /// Adds the labels and annotations of `spec.inheritedMetadata`. Keys that are already set keep their values.
@@ -36,10 +39,23 @@ pub async fn complete<K: Object>(client: &Client, ensemble: &Ensemble, found: Op
     let found = found?;
     let Some(patch) = missing(ensemble, found.meta()) else { return Some(found) };
     let (api, name) = (Api::<K>::namespaced(client.clone(), &ensemble.names.namespace), found.name_any());
-    match api.patch(&name, &patch_params(), &Patch::Merge(patch)).await {
+    let patched =
+        match recheck_owner::<ZkEnsemble>(client, &ensemble.metadata(String::new()), found.meta()).await {
+            Ok(()) => api
+                .patch(&name, &patch_params(), &Patch::Merge(patch))
+                .await
+                .map_err(Error::kubernetes("patching the object")),
+            Err(error) => Err(error),
+        };
+    match patched {
         Ok(patched) => Some(patched),
+        Err(Error::OwnerDeleted { .. }) => Some(found),
         Err(error) => {
-            tracing::warn!(%error, object = name, "cannot complete the metadata; retrying later");
+            tracing::warn!(
+                error = error.chain(),
+                object = name,
+                "cannot complete the metadata; retrying later"
+            );
             Some(found)
         }
     }

@@ -147,8 +147,8 @@ async fn provide(
     let metadata =
         ObjectMeta { resource_version: found.and_then(|it| it.resource_version()), ..metadata(user) };
     let metadata = inherit(Some(&ensemble), metadata);
-    apply_checked(client, &Secret { metadata, data: Some(data.clone()), ..Secret::default() }, must_own)
-        .await?;
+    let secret = Secret { metadata, data: Some(data.clone()), ..Secret::default() };
+    apply_checked::<ZkUser, Secret>(client, &secret, must_own).await?;
     status.not_after = credentials::expiry(&data);
     Ok(State::of(user, Credential::read(user, &data), &files.users, &ensemble.status))
 }
