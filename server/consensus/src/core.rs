@@ -16,6 +16,7 @@ use crate::checks::Checks;
 use crate::clock::Clock;
 use crate::member::Member;
 use crate::options::Options;
+use crate::pacing::SharedFollowers;
 use crate::proposals::Proposals;
 use crate::replica::Replica;
 use crate::state_machine::StateMachine;
@@ -31,6 +32,7 @@ pub(crate) struct Core<R: AsyncRuntime> {
     pub(crate) member: Arc<Member>,
     pub(crate) replica: Arc<Replica>,
     pub(crate) proposals: Arc<Proposals>,
+    pub(crate) followers: SharedFollowers<R>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) checks: Checks<R>,
     pub(crate) options: Options,
@@ -45,6 +47,7 @@ impl<R: AsyncRuntime> Core<R> {
         member: Arc<Member>,
         replica: Arc<Replica>,
         proposals: Arc<Proposals>,
+        followers: SharedFollowers<R>,
         clock: Arc<dyn Clock>,
         options: Options,
     ) -> Core<R> {
@@ -53,6 +56,7 @@ impl<R: AsyncRuntime> Core<R> {
             member,
             replica,
             proposals,
+            followers,
             clock,
             checks: Checks::from_now(),
             options,

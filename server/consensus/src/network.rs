@@ -1,6 +1,6 @@
 //! Sends the messages of openraft to other members, over a [`Transport`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +28,7 @@ use crate::checks::HEARTBEAT_INTERVAL_MS;
 use crate::codec;
 use crate::core::detach;
 use crate::member::Member;
+use crate::pacing::{SharedFollowers, pace};
 use crate::peer::{self, FrameStream, Hello, StreamKind, Transport as _};
 use crate::snapshots::SnapshotHandle;
 use crate::transfer;
@@ -60,16 +61,20 @@ const BYTES_PER_MS_MIN: u64 = 256;
 const REPEAT_INTERVAL: Duration = Duration::from_millis(HEARTBEAT_INTERVAL_MS);
 
 /// Makes one [`PeerClient`] for each other member.
-pub struct Network<R> {
+pub struct Network<R: AsyncRuntime> {
     member: Arc<Member>,
     addresses: Arc<Addresses<R>>,
     unreachable_members: Arc<UnreachableMembers>,
-    acknowledged: Arc<Acknowledged>,
+    followers: SharedFollowers<R>,
 }
 
-impl<R> Network<R> {
-    pub fn new(member: Arc<Member>, addresses: Arc<Addresses<R>>) -> Network<R> {
-        Network { member, addresses, unreachable_members: Arc::default(), acknowledged: Arc::default() }
+impl<R: AsyncRuntime> Network<R> {
+    pub(crate) fn new(
+        member: Arc<Member>,
+        addresses: Arc<Addresses<R>>,
+        followers: SharedFollowers<R>,
+    ) -> Network<R> {
+        Network { member, addresses, unreachable_members: Arc::default(), followers }
     }
 }
 
@@ -77,13 +82,13 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network<R> {
     type Network = PeerClient<R>;
 
     async fn new_client(&mut self, target: u64, node: &PeerNode) -> PeerClient<R> {
-        // Each term has new clients. Another leader may have replaced the entries of an earlier term.
-        self.acknowledged.0.lock().remove(&MemberId(target));
+        // Each term has new clients.
+        self.followers.lock().forget(MemberId(target));
         PeerClient {
             member: self.member.clone(),
             addresses: self.addresses.clone(),
             unreachable_members: self.unreachable_members.clone(),
-            acknowledged: self.acknowledged.clone(),
+            followers: self.followers.clone(),
             target: MemberId(target),
             node: node.clone(),
             appends: Arc::default(),
@@ -92,11 +97,11 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network<R> {
 }
 
 /// Calls one other member.
-pub struct PeerClient<R> {
+pub struct PeerClient<R: AsyncRuntime> {
     member: Arc<Member>,
     addresses: Arc<Addresses<R>>,
     unreachable_members: Arc<UnreachableMembers>,
-    acknowledged: Arc<Acknowledged>,
+    followers: SharedFollowers<R>,
     target: MemberId,
     node: PeerNode,
     /// The append stream, which stays open between heartbeats. openraft uses it for one operation at a time, so the
@@ -129,39 +134,6 @@ impl UnreachableMembers {
     }
 }
 
-/// The last index that each member has acknowledged to this leader.
-#[derive(Default)]
-struct Acknowledged(Mutex<BTreeMap<MemberId, u64>>);
-
-impl Acknowledged {
-    /// Records the result of an append, and logs once if the member lacks an entry that it has acknowledged.
-    fn note<R: AsyncRuntime>(
-        &self,
-        member: MemberId,
-        name: &str,
-        result: &StreamAppendResult<TypeConfig<R>>,
-    ) {
-        let mut indexes = self.0.lock();
-        match result {
-            Ok(Some(matching)) => {
-                let index = indexes.entry(member).or_default();
-                *index = matching.index.max(*index);
-            }
-            Err(StreamAppendError::Conflict(missing))
-                if indexes.get(&member).is_some_and(|index| missing.index <= *index) =>
-            {
-                indexes.remove(&member);
-                tracing::warn!(
-                    member = name,
-                    "a member has lost writes that it acknowledged: sending them again. If it was not started from an \
-                     older copy of its disk, that disk loses synced data: replace it"
-                );
-            }
-            _ => {}
-        }
-    }
-}
-
 impl<R: AsyncRuntime> PeerClient<R> {
     fn hello(&self, kind: StreamKind) -> io::Result<Hello> {
         self.member.hello(kind, self.target)
@@ -177,6 +149,22 @@ impl<R: AsyncRuntime> PeerClient<R> {
         let opened = self.addresses.open(self.node.clone(), self.hello(kind)?).await;
         self.unreachable_members.note(self.target, || self.places(), opened.as_ref().err());
         opened.inspect_err(|error| self.member.on_refusal(error))
+    }
+
+    /// Records the result of an append, and logs once if the member lacks an entry that it has acknowledged.
+    fn on_append_result(&self, result: &StreamAppendResult<TypeConfig<R>>) {
+        let mut followers = self.followers.lock();
+        match result {
+            Ok(Some(matching)) => followers.on_acknowledged(self.target, matching.index),
+            Err(StreamAppendError::Conflict(missing)) if followers.on_missing(self.target, missing.index) => {
+                tracing::warn!(
+                    member = self.node.name,
+                    "a member has lost writes that it acknowledged: sending them again. If it was not started from an \
+                     older copy of its disk, that disk loses synced data: replace it"
+                );
+            }
+            _ => {}
+        }
     }
 
     /// Sends one request and returns its answer, within the deadline that openraft sets.
@@ -248,7 +236,7 @@ impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for PeerClient<R> {
         S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
-            let mut input = Some(input);
+            let mut input = Some(pace::<R>(input, self.target, self.followers.clone()));
             let mut idle = self.appends.clone().lock_owned().await;
             let mut next = None;
             let Idle { stream, surplus, is_new } = match idle.take() {
@@ -280,13 +268,8 @@ impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for PeerClient<R> {
             };
             let results =
                 stream::unfold(Some(appending), |appending| async { appending?.next_result().await });
-            let (acknowledged, target, name) =
-                (self.acknowledged.clone(), self.target, self.node.name.clone());
-            let results = results.inspect(move |result| {
-                if let Ok(result) = result {
-                    acknowledged.note::<R>(target, &name, result);
-                }
-            });
+            let results =
+                results.inspect(move |result| result.iter().for_each(|result| self.on_append_result(result)));
             Ok(results.boxed())
         })
     }

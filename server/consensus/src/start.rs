@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use openraft::{AsyncRuntime, Raft};
+use parking_lot::Mutex;
 use zke_storage::{
     Disk, DiskState, Identity, Log, LogId, LogInline, LogOptions, LogThread, Pace, Reserve, SnapshotStore,
     StorageError,
@@ -15,6 +16,7 @@ use crate::age_clock::AgeClock;
 use crate::clock::Clock;
 use crate::core::Core;
 use crate::flush_watch::{Flushes, IsFull};
+use crate::followers::Followers;
 use crate::log_room::LogRoom;
 use crate::log_store::LogStore;
 use crate::member::Member;
@@ -127,7 +129,8 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
     let apply = worker(&drivers, "apply")?;
 
     let addresses = Arc::new(Addresses::<R>::new(setup.transport, &options.configured));
-    let network = Network::new(member.clone(), addresses.clone());
+    let followers = Arc::new(Mutex::new(Followers::new()));
+    let network = Network::new(member.clone(), addresses.clone(), followers.clone());
     let config = Arc::new(options.raft_config().map_err(|error| StartError::Raft(Box::new(error)))?);
     let log_options = LogOptions { must_exist, segment_bytes, ..LogOptions::new(origin.member) };
     let (log, recovered) = Log::open(log_disk.clone(), log_options)?;
@@ -164,7 +167,7 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
         }
     };
     let raft = raft.map_err(|error| StartError::Raft(Box::new(error)))?;
-    let core = Arc::new(Core::new(raft, member, replica, proposals, setup.clock, options));
+    let core = Arc::new(Core::new(raft, member, replica, proposals, followers, setup.clock, options));
     Ok(MemberParts { core, addresses, promises, snapshots, sole_member, volume_watch, is_full })
 }
 

@@ -86,7 +86,11 @@ impl<R: AsyncRuntime> Leadership<R> {
                 // The member was removed and gets no further entries. It receives the reason when it connects again.
                 return Ok(());
             }
-            match ToLeader::decode(frame).map_err(io::Error::other)? {
+            let message = ToLeader::decode(frame).map_err(io::Error::other)?;
+            if matches!(message, ToLeader::Propose { .. } | ToLeader::Barrier { .. }) {
+                self.core.followers.lock().on_request(origin.member, R::Instant::now());
+            }
+            match message {
                 ToLeader::Propose { first_sequence, last_sequence, encoded } => {
                     let next = self.append(term, origin, (first_sequence, last_sequence), encoded).await?;
                     if let Some(next_sequence) = next {

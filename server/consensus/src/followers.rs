@@ -1,0 +1,108 @@
+//! What a leader knows about each other member: its last acknowledged entry, and whether anything waits for it.
+//!
+//! This decides only when a message is sent (see `pacing.rs`), never what is committed. A wrong decision delays a
+//! request by one pause. Pure: the caller passes the time.
+
+use std::collections::BTreeMap;
+use std::ops::Add;
+use std::time::Duration;
+
+use zke_tree::MemberId;
+
+/// The time for which a member gets every message at once after it has sent a write or a sync. Its client waits for
+/// that request, and often sends the next one soon.
+const WAITS_AFTER_REQUEST: Duration = Duration::from_millis(100);
+
+/// The other members. `I` is a point in time. An entry stays for each member that this process has led.
+pub(crate) struct Followers<I>(BTreeMap<MemberId, Follower<I>>);
+
+struct Follower<I> {
+    acknowledged: Option<u64>,
+    client_waits_until: Option<I>,
+    paused_until: Option<I>,
+}
+
+impl<I: Copy + Ord + Add<Duration, Output = I>> Followers<I> {
+    pub(crate) fn new() -> Followers<I> {
+        Followers(BTreeMap::new())
+    }
+
+    /// Forgets a member, because another leader may have replaced the entries that it acknowledged.
+    pub(crate) fn forget(&mut self, member: MemberId) {
+        self.0.remove(&member);
+    }
+
+    pub(crate) fn on_acknowledged(&mut self, member: MemberId, index: u64) {
+        let follower = self.get(member);
+        follower.acknowledged = follower.acknowledged.max(Some(index));
+    }
+
+    /// Records that a member lacks the entry at `index`. Returns true, once, if it had acknowledged that entry.
+    pub(crate) fn on_missing(&mut self, member: MemberId, index: u64) -> bool {
+        self.get(member).acknowledged.take_if(|acknowledged| index <= *acknowledged).is_some()
+    }
+
+    /// Records that a member has sent a write or a sync.
+    pub(crate) fn on_request(&mut self, member: MemberId, now: I) {
+        self.get(member).client_waits_until = Some(now + WAITS_AFTER_REQUEST);
+    }
+
+    /// Whether a client of this member may be waiting for an entry or its commit.
+    pub(crate) fn has_waiting_client(&self, member: MemberId, now: I) -> bool {
+        self.0.get(&member).is_some_and(|follower| follower.client_waits_until > Some(now))
+    }
+
+    /// Pauses the replication to a member if `committed` was reached without it and without any paused member. The
+    /// members that are not paused are therefore always a quorum. Returns whether the member is paused.
+    pub(crate) fn try_pause(&mut self, member: MemberId, committed: Option<u64>, now: I, until: I) -> bool {
+        let acknowledged = self.get(member).acknowledged;
+        let is_paused_and_ahead =
+            |other: &Follower<I>| other.paused_until > Some(now) && other.acknowledged > acknowledged;
+        let pauses = committed > acknowledged && !self.0.values().any(is_paused_and_ahead);
+        self.get(member).paused_until = pauses.then_some(until);
+        pauses
+    }
+
+    fn get(&mut self, member: MemberId) -> &mut Follower<I> {
+        let unknown = Follower { acknowledged: None, client_waits_until: None, paused_until: None };
+        self.0.entry(member).or_insert(unknown)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const NOW: Duration = Duration::ZERO;
+    const LATER: Duration = Duration::from_millis(1);
+
+    #[test]
+    fn only_an_acknowledged_entry_is_reported_as_lost_and_only_once() {
+        let mut followers = Followers::<Duration>::new();
+        followers.on_acknowledged(MemberId(2), 10);
+        assert_eq!([11, 10, 9].map(|index| followers.on_missing(MemberId(2), index)), [false, true, false]);
+    }
+
+    proptest! {
+        #[test]
+        fn two_of_four_followers_are_never_paused(steps in prop::collection::vec((0..4_usize, 0..3_u64), 0..60)) {
+            let mut followers = Followers::new();
+            let (mut acknowledged, mut paused) = ([0; 4], [false; 4]);
+            (0..4).for_each(|member| followers.on_acknowledged(MemberId(member), 0));
+            for (member, more) in steps {
+                let id = MemberId(member as u64);
+                acknowledged[member] += more;
+                followers.on_acknowledged(id, acknowledged[member]);
+                // The leader and the two fastest followers commit.
+                let mut sorted = acknowledged;
+                sorted.sort_unstable();
+                if more == 0 {
+                    paused[member] = followers.try_pause(id, Some(sorted[2]), NOW, LATER);
+                }
+                prop_assert!(paused.iter().filter(|paused| **paused).count() <= 2);
+            }
+        }
+    }
+}
