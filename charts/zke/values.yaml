@@ -54,11 +54,13 @@ auth:
   client:
     # SASL DIGEST-MD5.
     enabled: false
-    # Separated by commas. Random passwords are created if there are none. Other clients are refused.
+    # Separated by commas. Other clients are refused. Without serverPasswords, each user keeps its password, and a new
+    # user gets a random one.
     serverUsers: ""
     serverPasswords: ""
     # The only user if serverUsers is empty.
     clientUser: ""
+    # The password of clientUser. The members use serverPasswords instead if both lists are set.
     clientPassword: ""
     # A Secret with the key server-password. It is read at each helm install and helm upgrade.
     existingSecret: ""

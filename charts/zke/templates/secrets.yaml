@@ -3,18 +3,38 @@
 {{- $name := include "zke.fullname" . }}
 {{- $secret := tpl ($auth.existingSecret | default (print $name "-client-auth")) . }}
 {{- $found := (lookup "v1" "Secret" (include "zke.namespace" .) $secret).data | default dict }}
-{{- $ofServer := get $found "server-password" | b64dec }}
-{{- $ofClient := get $found "client-password" | b64dec }}
+{{- if and $auth.existingSecret (not $found) }}
+  {{- fail (print "cannot read Secret " $secret ", which auth.client.existingSecret names: create it first. helm template and Argo CD read no Secrets: there, set ensemble.spec.auth.usersSecretRef.name") }}
+{{- end }}
+{{- range $key, $value := pick $auth "clientPassword" "serverPasswords" }}
+  {{- if kindIs "float64" $value }}{{ $_ := set $auth $key (toJson $value) }}{{ end }}
+{{- end }}
 {{- $separated := "[^,;\\s]+" }}
 {{- $users := regexFindAll $separated (join "," ($auth.serverUsers | default $auth.clientUser)) -1 }}
+{{- $ofClient := get $found "client-password" | b64dec }}
+{{- $listed := empty $auth.serverUsers | ternary (compact (list $ofClient)) (regexFindAll $separated (get $found "server-password" | b64dec) -1) }}
+{{- $isListInValues := and $auth.serverUsers $auth.serverPasswords }}
 {{- if not $auth.existingSecret }}
-  {{- range $key, $value := pick $auth "clientPassword" "serverPasswords" }}
-    {{- if kindIs "float64" $value }}{{ $_ := set $auth $key (toJson $value) }}{{ end }}
+  {{- /* The stored list has no names, so it is used only after Bitnami's chart, which has no Secret with names. */}}
+  {{- $known := (lookup "v1" "Secret" (include "zke.namespace" .) (print $name "-passwords")).data | default dict }}
+  {{- if $isListInValues }}
+    {{- $listed = regexFindAll $separated (join "," $auth.serverPasswords) -1 }}
+  {{- else if or $known (not $listed) }}
+    {{- $listed = list }}
+    {{- range $users }}{{ $listed = append $listed (get $known . | b64dec | default (randAlphaNum 24)) }}{{ end }}
   {{- end }}
-  {{- $ofClient = coalesce $auth.clientPassword $ofClient (randAlphaNum 24) }}
-  {{- $random := list }}
-  {{- range $users }}{{ $random = append $random (eq . (toString $auth.clientUser) | ternary $ofClient (randAlphaNum 24)) }}{{ end }}
-  {{- $ofServer = coalesce $auth.serverPasswords $ofServer $random | join "," }}
+{{- end }}
+{{- if or (not $users) (ne (len $users) (len $listed)) }}
+  {{- fail (printf "auth.client has %d users and %d passwords: set serverUsers, and one password for each in serverPasswords" (len $users) (len $listed)) }}
+{{- end }}
+{{- $passwords := dict }}
+{{- range $position, $user := $users }}{{ $_ := set $passwords $user (index $listed $position) }}{{ end }}
+{{- if not $auth.existingSecret }}
+  {{- $client := toString $auth.clientUser }}
+  {{- $ofClient = coalesce $auth.clientPassword (get $passwords $client) $ofClient (randAlphaNum 24) | toString }}
+  {{- if and (hasKey $passwords $client) (not $isListInValues) }}{{ $_ := set $passwords $client $ofClient }}{{ end }}
+  {{- $ofServer := list }}
+  {{- range $users }}{{ $ofServer = append $ofServer (get $passwords .) }}{{ end }}
 ---
 # Applications read their password from here.
 apiVersion: v1
@@ -22,20 +42,14 @@ kind: Secret
 metadata: {{- include "zke.metadata" (list . $secret dict) | nindent 2 }}
 data:
   client-password: {{ b64enc $ofClient | quote }}
-  server-password: {{ b64enc $ofServer | quote }}
-{{- else if not $found }}
-  {{- fail (print "cannot read Secret " $secret ", which auth.client.existingSecret names: create it first. helm template and Argo CD read no Secrets: there, set ensemble.spec.auth.usersSecretRef.name") }}
-{{- end }}
-{{- $passwords := empty $auth.serverUsers | ternary (compact (list $ofClient)) (regexFindAll $separated $ofServer -1) }}
-{{- if ne (len $users) (len $passwords) }}
-  {{- fail (printf "auth.client has %d users and %d passwords: set serverUsers, and one password for each in serverPasswords" (len $users) (len $passwords)) }}
+  server-password: {{ $auth.serverPasswords | default $ofServer | join "," | b64enc | quote }}
 {{- end }}
 ---
 apiVersion: v1
 kind: Secret
 metadata: {{- include "zke.metadata" (list . (print $name "-passwords") dict) | nindent 2 }}
 data:
-  {{- range $position, $user := $users }}
-  {{ quote $user }}: {{ index $passwords $position | b64enc | quote }}
+  {{- range $user, $password := $passwords }}
+  {{ quote $user }}: {{ b64enc $password | quote }}
   {{- end }}
 {{- end }}

@@ -153,3 +153,30 @@ fn applications_of_bitnamis_chart_connect_unchanged() -> Result<()> {
     ]);
     scenario.run_pod("application", application).map(drop)
 }
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test"]
+fn passwords_of_the_chart_stay_with_their_users() -> Result<()> {
+    let scenario = Scenario::open("chart-users")?;
+    let upgrade = |users: &str, client: &str| -> Result<(Value, Value)> {
+        let helm = "helm upgrade --install --namespace chart-users shop charts/zke --set replicaCount=0";
+        let auth = format!("auth.client.enabled=true,auth.client.serverUsers={users},auth.client.{client}");
+        typed(&scenario, &format!("{helm} --set '{auth}'"))?;
+        let of_members = scenario.json("get secret shop-zookeeper-passwords")?;
+        let of_clients = scenario.json("get secret shop-zookeeper-client-auth")?;
+        Ok((of_members["data"].clone(), of_clients["data"]["client-password"].clone()))
+    };
+    let (first, of_client) = upgrade("a;b", "clientUser=a")?;
+    assert_eq!(of_client, first["a"]);
+
+    let (second, of_client) = upgrade("b;c;d", "clientUser=b")?;
+    assert_eq!(second["b"], first["b"]);
+    assert_eq!(of_client, first["b"]);
+    ensure!(second["a"].is_null() && second["c"] != first["a"] && second["c"] != first["b"], "{second}");
+
+    let (third, of_client) = upgrade("b;c;d", "clientUser=b,auth.client.clientPassword=new")?;
+    // "new" in Base64.
+    assert_eq!(of_client, "bmV3");
+    assert_eq!(third, json!({"b": "bmV3", "c": second["c"], "d": second["d"]}));
+    Ok(())
+}
