@@ -98,6 +98,11 @@ persistence.enabled is false, but members need volumes: claims are created, and 
       {{- fail (print "the ZkEnsemble " $served " would be replaced by one with the older data of ensemble.spec.bootstrap. Set ensemble.name to " $served ", or delete that ZkEnsemble first") }}
     {{- end }}
   {{- end }}
+  {{- with and $isNewRestore ($restore.backupRef).name }}
+    {{- if ne (lookup "zkensemble.dev/v1alpha1" "ZkBackup" $namespace (toString .) | dig "status" "phase" "") "Succeeded" }}
+      {{- fail (print "cannot replace the ZkEnsemble " $served ": the ZkBackup " . " does not exist or has not succeeded. Choose one from `kubectl --namespace " $namespace " get zkb`") }}
+    {{- end }}
+  {{- end }}
 {{- end }}
 {{- end }}
 

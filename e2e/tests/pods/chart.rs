@@ -142,8 +142,10 @@ fn applications_of_bitnamis_chart_connect_unchanged() -> Result<()> {
     };
     let said = format!("{:?}", rename("import.servers=1"));
     ensure!(said.contains("kafka-zookeeper would be replaced"), "{said}");
-    // The chart allows a new restore. Helm then refuses it here, because the old ensemble has the name of a Service.
-    let said = format!("{:?}", rename("restore.backupRef.name=first"));
+    let said = format!("{:?}", rename("restore.backupRef.name=mistyped"));
+    ensure!(said.contains("the ZkBackup mistyped does not exist"), "{said}");
+    let restore = "restore.persistentVolumeClaim.claimName=vault,ensemble.spec.bootstrap.restore.persistentVolumeClaim.path=a";
+    let said = format!("{:?}", rename(restore));
     ensure!(said.contains("cannot be imported into the current release"), "{said}");
     wait_for_answer(&ensembles[0].member_addresses()?, "conf", "maxClientCnxns=0")?;
     let mut application = python_pod_spec(&["-c", APPLICATION]);
