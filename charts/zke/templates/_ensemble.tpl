@@ -103,6 +103,11 @@ persistence.enabled is false, but members need volumes: claims are created, and 
       {{- fail (print "cannot replace the ZkEnsemble " $served ": the ZkBackup " . " does not exist or has not succeeded. Choose one from `kubectl --namespace " $namespace " get zkb`") }}
     {{- end }}
   {{- end }}
+  {{- /* Helm cannot take this Service over: the garbage collector would delete it with the old ZkEnsemble. */}}
+  {{- $headless := include "zke.headless" .root }}
+  {{- if and (eq $headless (print $served "-headless")) (lookup "v1" "Service" $namespace $headless) }}
+    {{- fail (print "cannot replace the ZkEnsemble " $served " in one step, because it owns the Service " $headless ", which the release needs. Run `kubectl --namespace " $namespace " delete --ignore-not-found zke/" $served " service/" $headless "`, which stops its members, and then this command again") }}
+  {{- end }}
 {{- end }}
 {{- end }}
 

@@ -146,7 +146,7 @@ fn applications_of_bitnamis_chart_connect_unchanged() -> Result<()> {
     ensure!(said.contains("the ZkBackup mistyped does not exist"), "{said}");
     let restore = "restore.persistentVolumeClaim.claimName=vault,ensemble.spec.bootstrap.restore.persistentVolumeClaim.path=a";
     let said = format!("{:?}", rename(restore));
-    ensure!(said.contains("cannot be imported into the current release"), "{said}");
+    ensure!(said.contains("zke/kafka-zookeeper service/kafka-zookeeper-headless"), "{said}");
     wait_for_answer(&ensembles[0].member_addresses()?, "conf", "maxClientCnxns=0")?;
     let mut application = python_pod_spec(&["-c", APPLICATION]);
     application["containers"][0]["env"] = json!([
