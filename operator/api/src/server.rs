@@ -30,7 +30,8 @@ pub struct Server {
     pub limits: Limits,
 
     /// Additional keys of zoo.cfg, for example snapCount: "50000". Unknown keys are refused, and so are keys that the
-    /// operator manages: directories, addresses, ports, TLS and access control.
+    /// operator manages: directories, addresses, ports, TLS, skipACL and enforce.auth.*. Other keys for access control,
+    /// such as superUser, are accepted.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "extra_config::schema")]
     pub extra_config: BTreeMap<String, String>,
