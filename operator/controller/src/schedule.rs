@@ -105,9 +105,9 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
         return run.finalize().await.map(|()| Action::await_change());
     }
     let inherited = run.inherited().await;
-    // A failure to write the finalizer must not stop the backups, so it is returned after them.
+    // A failure to write the finalizer must not stop the backups, so it is reported with them.
     let finalizer = when_deleted::follow(&context.client, &mut run.schedule, policy, inherited).await;
-    match run.once().await {
+    match run.once(finalizer.as_ref().err().filter(|error| !error.is_transient())).await {
         Err(error) if error.is_transient() => {
             tracing::info!(
                 schedule = run.schedule.name_any(),
@@ -161,7 +161,7 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    async fn once(&self) -> Result<Action, Error> {
+    async fn once(&self, finalizer_error: Option<&Error>) -> Result<Action, Error> {
         let schedule = &self.schedule;
         let now = Timestamp::now();
         // The backups are observed before the spec is validated, because an invalid schedule can be deleted too.
@@ -188,7 +188,7 @@ impl Run<'_> {
             }
         }
         let next = next_slot(&timetable, now);
-        self.write(&status::next(schedule, &observation, turn, next, now)).await?;
+        self.write(&status::next(schedule, &observation, turn, next, finalizer_error, now)).await?;
         self.prune(&asked, &observation, now).await?;
         Ok(Action::requeue(requeue_after(&asked, turn, &observation, now)))
     }

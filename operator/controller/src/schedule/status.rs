@@ -19,6 +19,7 @@ pub fn next(
     observation: &Observation,
     turn: ScheduleAction,
     next: Option<Timestamp>,
+    finalizer_error: Option<&Error>,
     now: Timestamp,
 ) -> ZkBackupScheduleStatus {
     let mut status = schedule.status.clone().unwrap_or_default();
@@ -51,7 +52,10 @@ pub fn next(
     } else {
         ("Scheduled", "backups are made as scheduled")
     };
-    report.set(condition::READY, true, reason, message.to_owned());
+    match finalizer_error {
+        Some(error) => report.set(condition::READY, false, error.reason(), error.chain()),
+        None => report.set(condition::READY, true, reason, message.to_owned()),
+    }
     condition::clear(&mut report.status.conditions, condition::STALLED);
     report.status
 }
@@ -208,7 +212,7 @@ status:
         let mut schedule = schedule();
         let step = |schedule: &mut ZkBackupSchedule, backups, turn, now| {
             let before = schedule.status.clone().unwrap_or_default();
-            let after = next(schedule, &observation(backups), turn, None, at(now));
+            let after = next(schedule, &observation(backups), turn, None, None, at(now));
             schedule.status = Some(after.clone());
             let news: Vec<_> =
                 events_for_change(&before, &after).into_iter().map(|event| event.reason).collect();
@@ -237,12 +241,32 @@ status:
     #[test]
     fn a_started_slot_is_settled_and_the_status_shows_the_active_backup() {
         let running = backup("nightly-1", "Running", 0);
-        let status =
-            next(&schedule(), &observation(vec![running]), ScheduleAction::Start(at(5)), Some(at(99)), at(6));
+        let status = next(
+            &schedule(),
+            &observation(vec![running]),
+            ScheduleAction::Start(at(5)),
+            Some(at(99)),
+            None,
+            at(6),
+        );
         assert_eq!(status.active.unwrap().name, "nightly-1");
         assert_eq!(status.settled_time, Some(Time(at(5))));
         assert_eq!(status.next_schedule_time, Some(Time(at(99))));
         assert_eq!(status.observed_generation, Some(2));
+    }
+
+    #[test]
+    fn a_schedule_is_not_ready_while_its_finalizer_cannot_be_written() {
+        let (mut schedule, seen) = (schedule(), observation(Vec::new()));
+        let error = Error::LeaseLost { step: "any" };
+        let failed = next(&schedule, &seen, ScheduleAction::Rest, None, Some(&error), at(1));
+        assert!(!condition::is_true(&failed.conditions, condition::READY));
+        assert_eq!(events_for_change(&ZkBackupScheduleStatus::default(), &failed)[0].reason, error.reason());
+        schedule.status = Some(failed.clone());
+        // A changed status would start the next reconciliation at once.
+        assert_eq!(next(&schedule, &seen, ScheduleAction::Rest, None, Some(&error), at(2)), failed);
+        let status = next(&schedule, &seen, ScheduleAction::Rest, None, None, at(3));
+        assert!(condition::is_true(&status.conditions, condition::READY));
     }
 
     #[test]
@@ -252,7 +276,7 @@ status:
         assert!(condition::is_true(&status.conditions, condition::STALLED));
         assert!(!condition::is_true(&status.conditions, condition::READY));
         schedule.status = Some(status);
-        let status = next(&schedule, &observation(Vec::new()), ScheduleAction::Rest, None, at(2));
+        let status = next(&schedule, &observation(Vec::new()), ScheduleAction::Rest, None, None, at(2));
         assert!(condition::is_true(&status.conditions, condition::READY));
         assert!(!condition::is_true(&status.conditions, condition::STALLED));
     }
