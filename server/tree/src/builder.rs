@@ -18,6 +18,9 @@ use crate::tree::{NewNode, Place, Tree};
 
 /// The length of the number at the end of a sequential node's name.
 const SEQUENCE_DIGITS: usize = 10;
+/// The highest number that counts as a sequence number. Higher ones are usually the last digits of a timestamp or an id,
+/// and leave too few numbers of ten digits.
+const SEQUENCE_MAX: i64 = 1 << 32;
 
 /// Builds a state from the nodes and sessions of another server.
 ///
@@ -126,7 +129,7 @@ impl StateBuilder {
 fn count_past(tree: &mut Tree, parent: Place, child: &str) {
     let digits = child.len().checked_sub(SEQUENCE_DIGITS).and_then(|start| child.get(start..));
     let Some(number) = digits.and_then(|digits| digits.parse::<i64>().ok()) else { return };
-    if (i64::from(i32::MAX)..=number).contains(&tree.extra(parent.slot).cversion) {
+    if number <= SEQUENCE_MAX && (i64::from(i32::MAX)..=number).contains(&tree.extra(parent.slot).cversion) {
         tree.change_extra(parent, |extra| extra.cversion = number + 1);
     }
 }
@@ -228,6 +231,7 @@ mod tests {
         assert_eq!(next(max, &["/a-2147483650", "/b-2147483648"]), max + 4);
         assert_eq!(next(max, &["/n-2147483646", "/other"]), max);
         assert_eq!(next(7, &["/n-2147483647"]), 7);
+        assert_eq!(next(max, &["/job-1766764109123", "/job-9999999999", "/n-2147483647"]), max + 1);
     }
 
     #[test]
