@@ -80,10 +80,21 @@ impl<R: AsyncRuntime> Reconciler<R> {
             let known = self.core.replica.summary();
             (known.serving, known.control_epoch)
         };
-        if self.core.options.serve_at_once && !serving && self.has_majority_of_file() {
+        if self.core.options.serve_at_once
+            && !serving
+            && !self.has_other_name()
+            && self.has_majority_of_file()
+        {
             // If the proposal is refused because the backlog is full, clients are already being served.
             let _ = self.core.proposals.propose(Command::SetServing { control_epoch, serving: true });
         }
+    }
+
+    /// Whether the membership has another name for this disk than this process. The file then does not describe the
+    /// ensemble of the disk, and must not be applied to it.
+    fn has_other_name(&self) -> bool {
+        let member = &self.core.member;
+        self.core.membership().get_node(&member.id().0).is_some_and(|node| node.name != member.name())
     }
 
     /// Whether a majority of the participants in this server's file has a vote. An ensemble with imported
@@ -101,6 +112,9 @@ impl<R: AsyncRuntime> Reconciler<R> {
     }
 
     async fn follow_clients(&self, first: &[Server]) -> Result<(), AdminError> {
+        if self.has_other_name() {
+            return Ok(());
+        }
         // Try on every check, because other servers may have joined since the last one.
         self.start_serving_if_wanted();
         let Some(configuration) = self.core.replica.peek::<R, _>(State::configuration).await else {

@@ -15,7 +15,7 @@ use futures::future::join_all;
 use openraft::AsyncRuntime;
 use openraft::async_runtime::Instant;
 use zke_storage::DiskState;
-use zke_tree::{EnsembleId, MemberId};
+use zke_tree::{EnsembleId, MemberId, State};
 
 use crate::admin_error::{AdminError, failed, precondition};
 use crate::founding::{
@@ -26,6 +26,8 @@ use crate::types::PeerNode;
 
 /// The time between two checks of the other servers.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The time between two checks whether the log is applied. The other servers get no answer until then.
+const LOADED_POLL: Duration = Duration::from_millis(20);
 /// The number of checks between two queries to the other servers, while this server is outside an ensemble or cannot
 /// find its own. In that state it can only log the reason.
 const CHECKS_PER_QUESTION: u32 = 10;
@@ -107,6 +109,31 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             // Log a reason only if it lasts for two checks, because most reasons are temporary.
             if why == before && why != told {
                 tracing::warn!(reason = why, "waiting to become a member");
+                told.clone_from(&why);
+            }
+            before = why;
+            R::sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Returns whether the tree differs from that of a new server, after the log is applied. Only for a member that is
+    /// its own quorum.
+    pub async fn has_data(&self) -> bool {
+        while !self.parts.serving.has_caught_up() {
+            R::sleep(LOADED_POLL).await;
+        }
+        !self.parts.core.replica.peek::<R, _>(State::is_empty).await
+    }
+
+    /// Returns when this standalone disk may begin the ensemble of the file. Until then, it logs the reason.
+    pub async fn wait_for_conversion(&self, listed: &[InitialServer]) -> Result<(), AdminError> {
+        let (mut told, mut before) = (String::new(), String::new());
+        loop {
+            let answers = self.ask_all(listed, &FoundingRequest::Status).await?;
+            let me = self.parts.core.member.name();
+            let Some(why) = founding::conversion_obstacle(listed, me, &answers) else { return Ok(()) };
+            if why == before && why != told {
+                tracing::warn!(reason = why, "cannot begin an ensemble with the data of this server yet");
                 told.clone_from(&why);
             }
             before = why;

@@ -8,6 +8,9 @@
 //! No ensemble is created if a server already has one, or if a blank disk has seen one and servers are missing. The
 //! promises on a lost disk are lost too. The loss of a majority of the disks cannot be distinguished from a first
 //! start.
+//!
+//! The disk of a standalone server answers as the member of an ensemble, so blank servers create no other one. It
+//! begins the ensemble of the file only after all of them have recorded that: see [`conversion_obstacle`].
 
 mod frame;
 
@@ -187,12 +190,8 @@ pub(crate) fn decide(
     }
     let own = present.iter().find(|(server, _)| server.node.name == me);
     let Some((_, own)) = own else { return wait("observers wait until the ensemble is created".to_owned()) };
-    if let Some((other, answer)) = present.iter().find(|(_, answer)| answer.participants != own.participants)
-    {
-        return wait(format!(
-            "the participants differ: {} lists {:?}, but {me} lists {:?}; use the same server.N lines on all servers",
-            other.node.name, answer.participants, own.participants
-        ));
+    if let Some(why) = present.iter().find_map(|(_, answer)| other_participants(own, answer)) {
+        return wait(why);
     }
     if present.len() < participants {
         let missing = missing(listed, answers);
@@ -210,6 +209,52 @@ pub(crate) fn decide(
         }
     }
     Decision::Found { turn: present.iter().take_while(|(server, _)| server.node.name != me).count() }
+}
+
+/// Returns why the server `me` may not yet begin the ensemble of its file with the data of its standalone disk.
+/// `answers` are as for [`decide`].
+///
+/// Every other server must be blank, and must have recorded the ensemble id of this disk. Such a server has no attempt in
+/// progress, and makes none while `me` restarts. There is no time limit, because a missing server may have data.
+pub(crate) fn conversion_obstacle(
+    listed: &[InitialServer],
+    me: &str,
+    answers: &[Result<Answer, String>],
+) -> Option<String> {
+    let servers = || listed.iter().map(|server| &server.node).zip(answers);
+    let Some((_, Ok(own))) = servers().find(|(node, _)| node.name == me) else {
+        return Some(format!("the file has no line for {me}"));
+    };
+    let others = || answers.iter().flatten().filter(|answer| answer.disk.name != me);
+    if let Some(other) = others().find(|answer| answer.disk.ensemble.is_some()) {
+        return Some(format!(
+            "{} has data too, or belongs to an ensemble. To keep the data of {me}, stop the other servers and start \
+             them with empty directories. To keep their data, do that with {me}",
+            other.disk.name
+        ));
+    }
+    let missing = servers().filter_map(|(node, answer)| Some(format!("{node} ({})", answer.as_ref().err()?)));
+    let missing: Vec<_> = missing.collect();
+    if !missing.is_empty() {
+        return Some(format!(
+            "servers are missing: {}; start them with empty directories",
+            missing.join(", ")
+        ));
+    }
+    others().find_map(|answer| other_participants(own, answer)).or_else(|| {
+        let other = others().find(|answer| answer.record.met != own.disk.ensemble)?;
+        Some(format!("{} has not reached {me} yet: check the line of {me} in its file", other.disk.name))
+    })
+}
+
+/// The message for two servers whose files list different participants.
+fn other_participants(own: &Answer, other: &Answer) -> Option<String> {
+    (other.participants != own.participants).then(|| {
+        format!(
+            "the participants differ: {} lists {:?}, but {} lists {:?}; use the same server.N lines on all servers",
+            other.disk.name, other.participants, own.disk.name, own.participants
+        )
+    })
 }
 
 fn missing(listed: &[InitialServer], answers: &[Result<Answer, String>]) -> String {
@@ -233,7 +278,8 @@ fn outside(me: &str, own: Option<MemberId>, name: &str, known: Option<MemberId>)
         ),
         None => format!(
             "this disk is blank, and {name} is in an ensemble that does not know {me} yet: its leader adds {me} if \
-             /zookeeper/config lists it; if not, run `reconfig -add` with its line"
+             /zookeeper/config lists it; if not, run `reconfig -add` with its line. If {name} serves no clients, \
+             see its log"
         ),
     }
 }

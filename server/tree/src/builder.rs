@@ -218,6 +218,21 @@ mod tests {
     }
 
     #[test]
+    fn a_tree_is_empty_only_with_the_nodes_data_and_lists_of_a_new_server() {
+        let is_empty = |stored: StoredNode<'_>| {
+            let mut builder = StateBuilder::default();
+            builder.add_node(&stored).expect("a valid node");
+            builder.finish(Zxid(9)).is_empty()
+        };
+        let (open, read_only) = (open(), Arc::from([Acl { perms: 1, ..Acl::open() }]));
+        let root = StoredNode { data: None, ..node("", 0, &open) };
+        assert!(is_empty(root));
+        assert!(!is_empty(StoredNode { path: "/a", ..root }));
+        assert!(!is_empty(StoredNode { data: Some(b"data"), ..root }));
+        assert!(!is_empty(StoredNode { acl: &read_only, ..root }));
+    }
+
+    #[test]
     fn sequence_numbers_continue_after_an_overflow_in_zookeeper() {
         let next = |cversion: i64, children: &[&str]| {
             let (mut builder, open) = (StateBuilder::default(), open());

@@ -30,6 +30,22 @@ pub struct StoredNode<'a> {
 }
 
 impl State {
+    /// Whether the tree has only the nodes of a new server, with their first data and access control lists.
+    pub fn is_empty(&self) -> bool {
+        let content = |state: &State| {
+            let mut nodes = BTreeMap::new();
+            state.each_stored_node(&mut |node| {
+                nodes.insert(
+                    node.path.to_owned(),
+                    (node.data.unwrap_or_default().to_vec(), Arc::clone(node.acl)),
+                );
+            });
+            nodes
+        };
+        let new = State::new();
+        self.node_count() == new.node_count() && content(self) == content(&new)
+    }
+
     /// Calls `show` for every node, parents before their children.
     pub fn each_stored_node(&self, show: &mut dyn FnMut(&StoredNode<'_>)) {
         let tree = &self.tree;

@@ -12,6 +12,7 @@ mod admin;
 mod checksum;
 pub mod commands;
 pub mod config;
+mod conversion;
 pub mod daemon;
 pub mod figures;
 mod followed_files;

@@ -38,7 +38,7 @@ use crate::config::{
 use crate::daemon::Daemon;
 use crate::tls::{TlsError, member};
 use crate::workers::{self, Workers};
-use crate::{http, listener, old_data, peer_port, reconfig_ports, shutdown};
+use crate::{conversion, http, listener, old_data, peer_port, reconfig_ports, shutdown};
 
 /// The number of threads for Raft. On one thread, tasks wake each other without a system call. With two threads, a
 /// single write on three members took a tenth more CPU, and was answered in 0.49 ms instead of 0.46. Long tasks run on
@@ -147,13 +147,21 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<StopReason> {
         Err(error) => return Err(error).context("cannot start this server"),
     };
     let (disk_member, known) = (member.status().identity.member, member.members().await);
-    if members.is_ensemble_on_standalone_disk(disk_member, &known) {
-        return convert_standalone_disk(&member, &disk).await;
+    let answer_peers = || {
+        if let Some(peers) = peers {
+            raft.spawn(grpc::serve(peers, security.clone(), member.clone()));
+        }
+    };
+    match (&members, known.get(&disk_member).map(|node| node.name.as_str())) {
+        (Membership::Servers { .. }, Some(ALONE_NAME)) => {
+            return conversion::to_ensemble(&member, &disk, &members.listed(), answer_peers).await;
+        }
+        (Membership::Alone, Some(name)) if known.len() == 1 && name.starts_with("server.") => {
+            return conversion::to_standalone(&member, &disk).await;
+        }
+        _ => members.expect_own_disk(disk_member, &known)?,
     }
-    members.expect_own_disk(disk_member, &known)?;
-    if let Some(peers) = peers {
-        raft.spawn(grpc::serve(peers, security.clone(), member.clone()));
-    }
+    answer_peers();
     let wait_max_ms = i64::from(config.client_options.tick_ms) * i64::from(config.init_limit_ticks);
     let wait_max = Duration::from_millis(wait_max_ms.unsigned_abs());
     raft.spawn(first_start(member.clone(), members.clone(), wait_max));
@@ -227,22 +235,6 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<StopReason> {
     administration.abort();
     reset.map_or(Ok(()), |reset| reset.record(&disk))?;
     outcome
-}
-
-/// Prepares the disk of a standalone server to begin an ensemble, as `zkd recover` does. The new ensemble serves only
-/// after a majority of the file has joined it. It has new ids, so copies of one directory cannot be confused.
-async fn convert_standalone_disk(member: &MemberHandle, disk: &RealDisk) -> anyhow::Result<StopReason> {
-    tracing::warn!(
-        "this disk has the data of a standalone server: restarting to begin an ensemble with it. The other servers \
-         need empty directories"
-    );
-    let identity = member.status().identity;
-    member.shutdown().await;
-    let ensemble = EnsembleId(rand::random::<u128>().max(1).to_be_bytes());
-    identity
-        .begin_recovery(disk, ensemble)
-        .context("cannot begin an ensemble with the data of this server")?;
-    Ok(StopReason::Restart)
 }
 
 /// Opens the ports for clients.
@@ -351,17 +343,10 @@ fn setup(
 
 /// Brings a blank disk into its ensemble when there is no operator, and logs differences from the configuration file.
 async fn first_start(member: MemberHandle, members: Membership, wait_max: Duration) {
-    let listed: Vec<InitialServer> = match &members {
-        Membership::Managed(_) => return,
-        Membership::Alone => vec![InitialServer { node: members.own_node(), votes: true }],
-        Membership::Servers { servers, .. } => {
-            let listed = |server: &Server| InitialServer {
-                node: PeerNode::of(&server.without_zones()),
-                votes: server.role == Role::Participant,
-            };
-            servers.iter().map(listed).collect()
-        }
-    };
+    if members.managed().is_some() {
+        return;
+    }
+    let listed = members.listed();
     let random = EnsembleId(rand::random::<u128>().max(1).to_be_bytes());
     if let Err(error) = member.first_start(random, &listed, wait_max).await {
         tracing::error!(error = &error as &dyn std::error::Error, "cannot add this disk to its ensemble");
@@ -434,10 +419,17 @@ impl Membership {
         }
     }
 
-    /// Whether the configuration has `server.N` lines, but the disk was written by a standalone server.
-    fn is_ensemble_on_standalone_disk(&self, disk: MemberId, known: &BTreeMap<MemberId, PeerNode>) -> bool {
-        matches!(self, Membership::Servers { .. })
-            && known.get(&disk).is_some_and(|node| node.name == ALONE_NAME)
+    /// The servers that create an ensemble without an operator.
+    fn listed(&self) -> Vec<InitialServer> {
+        let listed = |server: &Server| InitialServer {
+            node: PeerNode::of(&server.without_zones()),
+            votes: server.role == Role::Participant,
+        };
+        match self {
+            Membership::Managed(_) => Vec::new(),
+            Membership::Alone => vec![InitialServer { node: self.own_node(), votes: true }],
+            Membership::Servers { servers, .. } => servers.iter().map(listed).collect(),
+        }
     }
 
     /// Refuses a disk that the configuration does not describe, because the server would never find a quorum. `known`

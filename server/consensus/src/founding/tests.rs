@@ -44,13 +44,14 @@ fn questions_survive_their_encoding() {
     }
 }
 
-/// The decision of server 1 of five. For each server: `b` is blank, `m` is blank and has seen an ensemble,
-/// `e` has an ensemble, `-` is missing.
-fn decided(servers: &str, has_waited: bool) -> String {
+/// The servers of a file, and their answers. For each server: `b` is blank, `m` is blank and has seen an ensemble, `e` has
+/// that ensemble, `-` is missing. `M` and `E` are the same for another ensemble.
+fn answered(servers: &str) -> (Vec<InitialServer>, Vec<Result<Answer, String>>) {
     let participants: Vec<String> = (1..=servers.len()).map(|server| node(server).name).collect();
     let answer = |(server, kind): (usize, char)| {
-        let ensemble = (kind == 'e').then_some(RANDOM);
-        let met = (kind == 'm').then_some(RANDOM);
+        let id = if kind.is_lowercase() { RANDOM } else { EnsembleId([8; 16]) };
+        let ensemble = matches!(kind, 'e' | 'E').then_some(id);
+        let met = matches!(kind, 'm' | 'M').then_some(id);
         let answer = Answer {
             disk: ProbeAnswer { member: member(server), ensemble, name: node(server).name },
             participants: participants.clone(),
@@ -61,7 +62,12 @@ fn decided(servers: &str, has_waited: bool) -> String {
     };
     let listed: Vec<_> =
         (1..=servers.len()).map(|server| InitialServer { node: node(server), votes: true }).collect();
-    let answers: Vec<_> = (1..).zip(servers.chars()).map(answer).collect();
+    (listed, (1..).zip(servers.chars()).map(answer).collect())
+}
+
+/// The decision of server 1: see [`answered`].
+fn decided(servers: &str, has_waited: bool) -> String {
+    let (listed, answers) = answered(servers);
     match decide(&listed, "server.1", &answers, has_waited) {
         Decision::Found { turn } => format!("found, turn {turn}"),
         Decision::Outside { why, .. } | Decision::Wait { why } => why,
@@ -83,6 +89,36 @@ fn a_blank_server_founds_an_ensemble_only_if_none_exists() {
     assert!(decided("b-bb-", false).starts_with("servers are missing"));
     assert!(decided("b-bb-", false).contains("initLimit"));
     assert_eq!(decided("b-bb-", true), "found, turn 0");
+}
+
+#[test]
+fn a_standalone_disk_is_converted_only_after_all_other_servers_are_blank_and_have_seen_it() {
+    for (servers, expected) in [
+        ("e", "none"),
+        ("emm", "none"),
+        ("em-", "servers are missing: server.3"),
+        // A running ensemble, or another standalone server.
+        ("emE", "server.3 has data too"),
+        ("e-E", "server.3 has data too"),
+        // A copy of the same directory.
+        ("eem", "server.2 has data too"),
+        // These servers may be creating an ensemble.
+        ("emb", "server.3 has not reached server.1"),
+        ("eMm", "server.2 has not reached server.1"),
+    ] {
+        for last_votes in [true, false] {
+            let (mut listed, answers) = answered(servers);
+            listed[servers.len() - 1].votes = last_votes;
+            let obstacle = conversion_obstacle(&listed, "server.1", &answers);
+            assert!(obstacle.as_deref().unwrap_or("none").starts_with(expected), "{servers}: {obstacle:?}");
+        }
+    }
+    let (listed, mut answers) = answered("emm");
+    answers[2].as_mut().expect("it has answered").participants.pop();
+    let obstacle = conversion_obstacle(&listed, "server.1", &answers);
+    assert!(obstacle.is_some_and(|why| why.starts_with("the participants differ: server.3")));
+    // The others create no ensemble while the converted server restarts.
+    assert!(decided("mm-", true).starts_with("server.1 has seen an existing ensemble"));
 }
 
 /// Disks, and messages between servers. A message can be late, lost or duplicated.

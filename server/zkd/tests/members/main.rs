@@ -5,6 +5,7 @@ mod addresses;
 mod agreement;
 mod audit;
 mod backup;
+mod conversion;
 mod encryption;
 #[path = "../client/fetch.rs"]
 #[allow(dead_code, reason = "shared with the tests of one server")]

@@ -40,7 +40,7 @@ fn mode(members: &Members, member: usize) -> String {
     members[member].mode().unwrap_or_else(|| "none".to_owned())
 }
 
-fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !holds() {
         assert!(begun.elapsed() < Duration::from_secs(30), "in vain: {what}");
@@ -136,30 +136,6 @@ fn an_ensemble_of_one_grows_and_its_disk_starts_only_as_that_server() {
     let data = members[0].data().display().to_string();
     members[0].edit(|_| format!("{first}dataLogDir={data}/moved/..\n")).unwrap();
     members[0].start().unwrap();
-}
-
-#[test]
-fn a_standalone_server_that_gets_three_server_lines_brings_its_data_into_the_ensemble() {
-    let mut members = Members::configure(3, "");
-    let three = fs::read_to_string(members[2].config()).unwrap();
-    let alone: Vec<_> = three.lines().filter(|line| !line.starts_with("server.")).collect();
-    members[2].edit(|_| alone.join("\n")).unwrap();
-    members[2].start().unwrap();
-    let (mut client, _) = Raw::connect(members.client(2));
-    client.call(raw::create("/kept", "data", 0)).unwrap();
-    let before = raw::stat_of(client.call(raw::set("/kept", "last"))).mzxid;
-    members[2].kill().unwrap();
-
-    members[2].edit(|_| three).unwrap();
-    members[2].launch().unwrap();
-    wait_until("it has started again", || members[2].log().matches("waiting for clients").count() == 2);
-    assert_eq!(members[2].mode(), None, "one of three servers serves");
-    members.start_all().unwrap();
-    for member in 0..3 {
-        let (mut client, _) = Raw::connect(members.client(member));
-        assert_eq!(raw::data_of(client.call(raw::get("/kept"))).0, "last");
-        assert!(raw::stat_of(client.call(raw::set("/kept", "last"))).mzxid > before);
-    }
 }
 
 #[test]

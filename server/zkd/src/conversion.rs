@@ -1,0 +1,62 @@
+//! Converts the disk of a standalone server to the first disk of an ensemble, and back.
+//!
+//! A conversion is a recovery, as with `zkd recover`: the data stays, the sessions end, and all ids are new. Copies of the
+//! old directory therefore cannot be confused with it. No client is served before the process has restarted.
+
+use anyhow::{Context, bail};
+use zke_consensus::{InitialServer, MemberHandle};
+use zke_storage::{Identity, RealDisk};
+use zke_tree::EnsembleId;
+
+use crate::shutdown;
+use crate::start::StopReason;
+
+/// Makes a standalone disk without data blank. A disk with data begins the ensemble, after all other `listed` servers
+/// have answered that they are blank. `answer_peers` begins to answer their requests.
+pub(crate) async fn to_ensemble(
+    member: &MemberHandle,
+    disk: &RealDisk,
+    listed: &[InitialServer],
+    answer_peers: impl FnOnce(),
+) -> anyhow::Result<StopReason> {
+    let waiting = async {
+        // A disk without data does not answer, because the others would record that an ensemble exists.
+        if !member.has_data().await {
+            return anyhow::Ok(false);
+        }
+        answer_peers();
+        tracing::warn!("this disk has the data of a standalone server: waiting for all other servers");
+        member.wait_for_conversion(listed).await.context("cannot check the other servers")?;
+        Ok(true)
+    };
+    let has_data = tokio::select! {
+        signal = shutdown::requested() => {
+            return signal.map(|_| StopReason::Stopped).context("cannot wait for signals");
+        }
+        reason = member.failed() => bail!("this server must stop: {reason}"),
+        has_data = waiting => has_data?,
+    };
+    if has_data {
+        tracing::warn!("restarting to begin an ensemble with the data of this server");
+        return recover(member, disk).await;
+    }
+    tracing::warn!("this disk is from a standalone server without data: restarting with a blank disk");
+    member.shutdown().await;
+    Identity::begin_renewal(disk).context("cannot set aside the files of the standalone server")?;
+    Ok(StopReason::Restart)
+}
+
+/// Makes the only disk of an ensemble a standalone disk. Otherwise it would serve alone if the file gets `server.N` lines
+/// again.
+pub(crate) async fn to_standalone(member: &MemberHandle, disk: &RealDisk) -> anyhow::Result<StopReason> {
+    tracing::warn!("this disk is from an ensemble of one: restarting as a standalone server with its data");
+    recover(member, disk).await
+}
+
+async fn recover(member: &MemberHandle, disk: &RealDisk) -> anyhow::Result<StopReason> {
+    let identity = member.status().identity;
+    member.shutdown().await;
+    let ensemble = EnsembleId(rand::random::<u128>().max(1).to_be_bytes());
+    identity.begin_recovery(disk, ensemble).context("cannot convert the data directory")?;
+    Ok(StopReason::Restart)
+}
