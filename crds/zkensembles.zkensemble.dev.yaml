@@ -929,7 +929,8 @@ spec:
                       type: string
                     description: |-
                       Additional keys of zoo.cfg, for example snapCount: "50000". Unknown keys are refused, and so are keys that the
-                      operator manages: directories, addresses, ports, TLS and access control.
+                      operator manages: directories, addresses, ports, TLS, skipACL and enforce.auth.*. Other keys for access control,
+                      such as superUser, are accepted.
                     maxProperties: 64
                     type: object
                     x-kubernetes-validations:
