@@ -1,0 +1,247 @@
+//! Sends entries and heartbeats to one member, on a stream that stays open, and returns the results in order.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::stream::{self, BoxStream, Stream, StreamExt};
+use openraft::errors::RPCError;
+use openraft::network::{NetStreamAppend, RPCOption};
+use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::{AsyncRuntime, Instant as _, OptionalSend};
+use tokio::sync::OwnedMutexGuard;
+
+use super::{PeerClient, Rpc, garbled, unreachable};
+use crate::checks::HEARTBEAT_INTERVAL_MS;
+use crate::codec;
+use crate::pacing::pace;
+use crate::peer::{self, FrameStream, StreamKind};
+use crate::types::TypeConfig;
+
+/// The longest time for opening a stream. A member that takes longer may have moved to another address.
+const OPEN_DEADLINE: Duration = Duration::from_millis(500);
+/// Time limit for a member to send the result of an append, or the next result. Raft does not purge entries that are
+/// being sent to a member, so the log of a small volume stays full for this long when a member stops. The limit is
+/// longer than a slow flush, and shorter than the write stall after which a leader hands over.
+const RESULT_DEADLINE: Duration = Duration::from_secs(1);
+/// The slowest connection to a member that still works, about 2 Mbit/s. The first entries on a new stream get the time
+/// that they need at this rate, in addition to [`RESULT_DEADLINE`]: the member has just answered, so it has not stopped.
+/// Otherwise a long entry on a slow network would be sent again forever. The price: a member whose disk hangs can delay
+/// a purge by five seconds instead of one.
+const BYTES_PER_MS_MIN: u64 = 256;
+/// The time after which an unanswered heartbeat is repeated. Members answer when their disk has finished the flush in
+/// progress, and ask for votes if they receive nothing meanwhile.
+const REPEAT_INTERVAL: Duration = Duration::from_millis(HEARTBEAT_INTERVAL_MS);
+
+type AppendResults<'s, R> = BoxStream<'s, Rpc<R, StreamAppendResult<TypeConfig<R>>>>;
+
+impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for PeerClient<R> {
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        _option: RPCOption,
+    ) -> BoxFuture<'s, Rpc<R, AppendResults<'s, R>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + OptionalSend + Unpin + 'static,
+    {
+        Box::pin(async move {
+            let mut input = Some(pace::<R>(input, self.target, self.followers.clone()));
+            let mut idle = self.appends.clone().lock_owned().await;
+            let mut next = None;
+            let Idle { stream, surplus, is_new } = match idle.take() {
+                Some(idle) => idle,
+                None => {
+                    // After a failure, openraft pauses before it makes a request, but not before it opens a stream.
+                    // Without waiting for a request here, an unreachable member would be called a thousand times a
+                    // second.
+                    next = next_of(&mut input).await.map(|request| Request::of(&request));
+                    if next.is_none() {
+                        return Ok(stream::empty().boxed());
+                    }
+                    let opened = R::timeout(OPEN_DEADLINE, self.open(StreamKind::Append)).await;
+                    let opened = opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+                    Idle { stream: opened.map_err(unreachable::<R>)?, surplus: 0, is_new: true }
+                }
+            };
+            let appending = AppendPipeline::<_, R> {
+                input,
+                next,
+                in_flight: 0,
+                heartbeat: None,
+                repeated: 0,
+                surplus,
+                is_new,
+                progress: R::Instant::now(),
+                stream,
+                idle,
+            };
+            let results =
+                stream::unfold(Some(appending), |appending| async { appending?.next_result().await });
+            let results =
+                results.inspect(move |result| result.iter().for_each(|result| self.on_append_result(result)));
+            Ok(results.boxed())
+        })
+    }
+}
+
+impl<R: AsyncRuntime> PeerClient<R> {
+    /// Records the result of an append, and logs once if the member lacks an entry that it has acknowledged.
+    fn on_append_result(&self, result: &StreamAppendResult<TypeConfig<R>>) {
+        let mut followers = self.followers.lock();
+        match result {
+            Ok(Some(matching)) => followers.on_acknowledged(self.target, matching.index),
+            Err(StreamAppendError::Conflict(missing)) if followers.on_missing(self.target, missing.index) => {
+                tracing::warn!(
+                    member = self.node.name,
+                    "a member has lost writes that it acknowledged: sending them again. If it was not started from an \
+                     older copy of its disk, that disk loses synced data: replace it"
+                );
+            }
+            _ => {}
+        }
+    }
+}
+
+/// An encoded append request.
+struct Request {
+    frame: Bytes,
+    /// Whether the request has no entries.
+    is_heartbeat: bool,
+}
+
+impl Request {
+    fn of<R: AsyncRuntime>(request: &AppendEntriesRequest<TypeConfig<R>>) -> Request {
+        Request { frame: codec::encode_append(request), is_heartbeat: request.entries.is_empty() }
+    }
+}
+
+/// An idle stream. It is kept because opening a stream costs many times more than a heartbeat.
+pub(super) struct Idle {
+    stream: FrameStream,
+    /// The number of outstanding results of repeated heartbeats. They arrive before all other results.
+    surplus: usize,
+    /// Whether no entries were sent on this stream yet.
+    is_new: bool,
+}
+
+/// Requests that are being sent over one stream, and their results.
+struct AppendPipeline<S, R: AsyncRuntime> {
+    /// The requests to send. `None` after the last one.
+    input: Option<S>,
+    /// The next request, which waits for room in the stream's queue.
+    next: Option<Request>,
+    in_flight: usize,
+    /// The last request, if it is a heartbeat.
+    heartbeat: Option<Bytes>,
+    /// The number of times that the heartbeat was repeated. The results of the repetitions arrive after that of the
+    /// original.
+    repeated: usize,
+    /// The number of results that are still to arrive for heartbeats that were repeated in an earlier use of the
+    /// stream.
+    surplus: usize,
+    /// Whether no entries were sent on this stream yet.
+    is_new: bool,
+    /// When the last result arrived, or a request was sent while no other was in progress. It is in the future while the
+    /// first entries may still be in transfer.
+    progress: R::Instant,
+    stream: FrameStream,
+    /// Keeps the stream for the next use.
+    idle: OwnedMutexGuard<Option<Idle>>,
+}
+
+type NextResult<R, S> = Option<(Rpc<R, StreamAppendResult<TypeConfig<R>>>, Option<AppendPipeline<S, R>>)>;
+
+impl<S, R: AsyncRuntime> AppendPipeline<S, R> {
+    /// Sends the available requests and returns the next result. Also returns `self`, unless that was the last result
+    /// on this stream.
+    async fn next_result(mut self) -> NextResult<R, S>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Unpin,
+    {
+        loop {
+            let AppendPipeline {
+                input,
+                next,
+                in_flight,
+                heartbeat,
+                repeated,
+                surplus,
+                is_new,
+                progress,
+                stream,
+                ..
+            } = &mut self;
+            if input.is_none() && next.is_none() && *in_flight == 0 {
+                *self.idle = Some(Idle {
+                    stream: self.stream,
+                    surplus: self.surplus + self.repeated,
+                    is_new: self.is_new,
+                });
+                return None;
+            }
+            let may_repeat = input.is_none() && next.is_none() && heartbeat.is_some();
+            let result = tokio::select! {
+                biased;
+                result = R::timeout_at(*progress + RESULT_DEADLINE, stream.incoming.recv()), if *in_flight > 0 => {
+                    *progress = R::Instant::now().max(*progress);
+                    match result {
+                        Ok(Some(_)) if *surplus > 0 => {
+                            *surplus -= 1;
+                            continue;
+                        }
+                        Ok(frame) => {
+                            *in_flight -= 1;
+                            let decode = |frame| codec::decode_append_result::<R>(frame).map_err(garbled::<R>);
+                            frame.ok_or_else(closed::<R>).and_then(decode)
+                        }
+                        Err(_) => Err(unreachable::<R>(io::ErrorKind::TimedOut.into())),
+                    }
+                }
+                permit = stream.outgoing.reserve(), if next.is_some() => match permit {
+                    Ok(permit) => {
+                        if let Some(Request { frame, is_heartbeat }) = next.take() {
+                            *heartbeat = is_heartbeat.then(|| frame.clone());
+                            if *in_flight == 0 {
+                                *progress = R::Instant::now();
+                            }
+                            if !is_heartbeat && std::mem::take(is_new) {
+                                *progress += Duration::from_millis(frame.len() as u64 / BYTES_PER_MS_MIN);
+                            }
+                            permit.send(frame);
+                            *in_flight += 1;
+                        }
+                        continue;
+                    }
+                    Err(_) => Err(closed::<R>()),
+                },
+                request = next_of(input), if next.is_none() && input.is_some() => {
+                    *next = request.map(|request| Request::of(&request));
+                    if next.is_none() {
+                        *input = None;
+                    }
+                    continue;
+                }
+                () = R::sleep(REPEAT_INTERVAL), if may_repeat => {
+                    if let Some(frame) = heartbeat {
+                        *repeated += usize::from(stream.outgoing.try_send(frame.clone()).is_ok());
+                    }
+                    continue;
+                }
+            };
+            if matches!(result, Ok(Ok(_))) {
+                return Some((result, Some(self)));
+            }
+            // The other member closes the stream after a refusal.
+            return Some((result, None));
+        }
+    }
+}
+
+fn closed<R: AsyncRuntime>() -> RPCError<TypeConfig<R>> {
+    unreachable::<R>(peer::closed())
+}
+
+async fn next_of<S: Stream + Unpin>(input: &mut Option<S>) -> Option<S::Item> {
+    input.as_mut()?.next().await
+}
