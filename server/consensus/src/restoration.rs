@@ -108,7 +108,7 @@ pub fn import_offline<D: Disk>(
     asked: Restoration,
     mut state: State,
 ) -> Result<MemberId, AdminError> {
-    begin(&mut state, &asked).map_err(failed)?;
+    begin(&mut state, asked.sessions, asked.epoch_above).map_err(failed)?;
     let digest = state.digest();
     let member = begin_offline(disk, log_disk, segment_bytes_max, name, fresh_member_id, asked, state)?;
     let store = SnapshotStore::open(disk.clone(), snapshots::KEEP).map_err(failed)?;
@@ -121,15 +121,16 @@ pub fn import_offline<D: Disk>(
     Err(failed(io::Error::other(format!("{problem}; delete the directory and import again"))))
 }
 
-/// Stages `state`, without its sessions, as the first snapshot of an ensemble whose only member is `member`: see
+/// Stages `state` as the first snapshot of an ensemble whose only member is `member`: see
 /// [`Identity::finish_recovery`].
 pub fn stage_recovery(
     disk: &impl Disk,
     mut state: State,
     member: MemberId,
     node: PeerNode,
+    sessions: OldSessions,
 ) -> Result<(), AdminError> {
-    state.begin_new_ensemble(0).map_err(failed)?;
+    begin(&mut state, sessions, 0).map_err(failed)?;
     let store = SnapshotStore::open(disk.clone(), snapshots::KEEP).map_err(failed)?;
     store.make_room(space::snapshot_bytes(&state)).map_err(failed)?;
     stage(&Snapshots::new(store, Worker::Inline, Worker::Inline), state, member, node)
@@ -187,14 +188,15 @@ fn stage(snapshots: &Snapshots, state: State, member: MemberId, node: PeerNode) 
 /// The first state of an ensemble with the data of an archive.
 fn read_to_begin(archive: impl Read, asked: &Restoration) -> Result<State, AdminError> {
     let mut state = read(archive).map_err(AdminError::Archive)?;
-    begin(&mut state, asked).map_err(|error| AdminError::Archive(io::Error::other(error)))?;
+    begin(&mut state, asked.sessions, asked.epoch_above)
+        .map_err(|error| AdminError::Archive(io::Error::other(error)))?;
     Ok(state)
 }
 
-fn begin(state: &mut State, asked: &Restoration) -> Result<(), NewEnsembleError> {
-    match asked.sessions {
-        OldSessions::End => state.begin_new_ensemble(asked.epoch_above),
-        OldSessions::Keep => state.begin_with_sessions(asked.epoch_above),
+fn begin(state: &mut State, sessions: OldSessions, epoch_above: u64) -> Result<(), NewEnsembleError> {
+    match sessions {
+        OldSessions::End => state.begin_new_ensemble(epoch_above),
+        OldSessions::Keep => state.begin_with_sessions(epoch_above),
     }
 }
 

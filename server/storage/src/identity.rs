@@ -48,6 +48,9 @@ pub enum DiskState {
     /// The disk's old ensemble has lost its majority. At its next start, the disk uses its own data to start the new
     /// ensemble that the identity names.
     Recovering,
+    /// Like `Recovering`, for a standalone server that becomes an ensemble, or the reverse. No write is lost, so the
+    /// sessions continue.
+    Converting,
 }
 
 impl Identity {
@@ -145,12 +148,15 @@ impl DiskState {
             DiskState::Restoring => 5,
             DiskState::Diverged => 6,
             DiskState::Recovering => 7,
+            DiskState::Converting => 8,
         }
     }
 
     fn from_code(code: u8) -> Option<DiskState> {
-        use DiskState::{Blank, Diverged, Joining, Member, Recovering, Renewing, Restoring, Retired};
-        let all = [Blank, Joining, Member, Retired, Renewing, Restoring, Diverged, Recovering];
+        use DiskState::{
+            Blank, Converting, Diverged, Joining, Member, Recovering, Renewing, Restoring, Retired,
+        };
+        let all = [Blank, Joining, Member, Retired, Renewing, Restoring, Diverged, Recovering, Converting];
         all.into_iter().find(|state| state.code() == code)
     }
 }

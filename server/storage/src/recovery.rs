@@ -12,20 +12,29 @@ impl Identity {
     /// Marks `disk` for recovery at its next start. `ensemble` is the new id and must be random. The change is durable
     /// when this function returns.
     pub fn begin_recovery(&self, disk: &impl Disk, ensemble: EnsembleId) -> Result<(), StorageError> {
-        SnapshotStore::open_read_only(disk.clone()).discard_staged()?;
-        disk.sync_dir().map_err(|e| StorageError::io("sync", "the data directory", e))?;
-        Identity { ensemble: Some(ensemble), state: DiskState::Recovering, ..self.clone() }.save(disk)
+        self.begin(disk, ensemble, DiskState::Recovering)
     }
 
-    /// Brings a disk from [`DiskState::Recovering`] to [`DiskState::Restoring`]. `stage` reads the old files and stages
-    /// the first snapshot for the new member id. It is not called again after it has succeeded.
+    /// Like [`Identity::begin_recovery`], with the state [`DiskState::Converting`].
+    pub fn begin_conversion(&self, disk: &impl Disk, ensemble: EnsembleId) -> Result<(), StorageError> {
+        self.begin(disk, ensemble, DiskState::Converting)
+    }
+
+    fn begin(&self, disk: &impl Disk, ensemble: EnsembleId, state: DiskState) -> Result<(), StorageError> {
+        SnapshotStore::open_read_only(disk.clone()).discard_staged()?;
+        disk.sync_dir().map_err(|e| StorageError::io("sync", "the data directory", e))?;
+        Identity { ensemble: Some(ensemble), state, ..self.clone() }.save(disk)
+    }
+
+    /// Brings a disk from [`DiskState::Recovering`] or [`DiskState::Converting`] to [`DiskState::Restoring`]. `stage` reads
+    /// the old files and stages the first snapshot for the new member id. It is not called again after it has succeeded.
     pub fn finish_recovery<D: Disk, E: From<StorageError>>(
         &self,
         disk: &D,
         log_disk: &D,
         stage: impl FnOnce(MemberId) -> Result<(), E>,
     ) -> Result<(), E> {
-        assert!(self.state == DiskState::Recovering, "only a disk in state Recovering can be recovered");
+        assert!(matches!(self.state, DiskState::Recovering | DiskState::Converting), "no recovery has begun");
         // The member id is derived from the ensemble id, so it is random but the same after a crash. The staged
         // snapshot contains it.
         let member = MemberId(self.ensemble.map_or(0, |id| u128::from_be_bytes(id.0) as u64).max(1));

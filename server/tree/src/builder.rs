@@ -225,11 +225,12 @@ mod tests {
             builder.finish(Zxid(9)).is_empty()
         };
         let (open, read_only) = (open(), Arc::from([Acl { perms: 1, ..Acl::open() }]));
-        let root = StoredNode { data: None, ..node("", 0, &open) };
+        let root = StoredNode { data: None, pzxid: Zxid(0), ..node("", 0, &open) };
         assert!(is_empty(root));
         assert!(!is_empty(StoredNode { path: "/a", ..root }));
         assert!(!is_empty(StoredNode { data: Some(b"data"), ..root }));
         assert!(!is_empty(StoredNode { acl: &read_only, ..root }));
+        assert!(!is_empty(StoredNode { pzxid: Zxid(5), ..root }), "the root had a child");
     }
 
     #[test]

@@ -30,14 +30,14 @@ pub struct StoredNode<'a> {
 }
 
 impl State {
-    /// Whether the tree has only the nodes of a new server, with their first data and access control lists.
+    /// Whether the tree has never had other nodes than those of a new server, with their first data and access control lists.
     pub fn is_empty(&self) -> bool {
         let content = |state: &State| {
             let mut nodes = BTreeMap::new();
             state.each_stored_node(&mut |node| {
                 nodes.insert(
                     node.path.to_owned(),
-                    (node.data.unwrap_or_default().to_vec(), Arc::clone(node.acl)),
+                    (node.data.unwrap_or_default().to_vec(), Arc::clone(node.acl), node.pzxid),
                 );
             });
             nodes

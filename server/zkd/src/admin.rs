@@ -226,7 +226,8 @@ fn disk_state(status: &MemberStatus) -> api::DiskState {
         | DiskState::Joining
         | DiskState::Member
         | DiskState::Restoring
-        | DiskState::Recovering => api::DiskState::Joining,
+        | DiskState::Recovering
+        | DiskState::Converting => api::DiskState::Joining,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Converts the disk of a standalone server to the first disk of an ensemble, and back.
 //!
-//! A conversion is a recovery, as with `zkd recover`: the data stays, the sessions end, and all ids are new. Copies of the
-//! old directory therefore cannot be confused with it. No client is served before the process has restarted.
+//! As with `zkd recover`, the data stays and all ids are new, but the sessions continue. Copies of the old directory
+//! therefore cannot be confused with it. No client is served before the process has restarted.
 
 use anyhow::{Context, bail};
 use zke_consensus::{InitialServer, MemberHandle};
@@ -38,7 +38,7 @@ pub(crate) async fn to_ensemble(
     };
     if has_data {
         tracing::warn!("restarting to begin an ensemble with the data of this server");
-        return recover(member, disk).await;
+        return convert(member, disk).await;
     }
     tracing::warn!("this disk is from a standalone server without data: restarting with a blank disk");
     member.shutdown().await;
@@ -50,13 +50,13 @@ pub(crate) async fn to_ensemble(
 /// again.
 pub(crate) async fn to_standalone(member: &MemberHandle, disk: &RealDisk) -> anyhow::Result<StopReason> {
     tracing::warn!("this disk is from an ensemble of one: restarting as a standalone server with its data");
-    recover(member, disk).await
+    convert(member, disk).await
 }
 
-async fn recover(member: &MemberHandle, disk: &RealDisk) -> anyhow::Result<StopReason> {
+async fn convert(member: &MemberHandle, disk: &RealDisk) -> anyhow::Result<StopReason> {
     let identity = member.status().identity;
     member.shutdown().await;
     let ensemble = EnsembleId(rand::random::<u128>().max(1).to_be_bytes());
-    identity.begin_recovery(disk, ensemble).context("cannot convert the data directory")?;
+    identity.begin_conversion(disk, ensemble).context("cannot convert the data directory")?;
     Ok(StopReason::Restart)
 }

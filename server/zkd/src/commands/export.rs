@@ -127,7 +127,11 @@ fn expect_exportable(data_dir: &Path, state: DiskState) -> Outcome<()> {
             );
             Ok(())
         }
-        DiskState::Blank | DiskState::Joining | DiskState::Member | DiskState::Recovering => Ok(()),
+        DiskState::Blank
+        | DiskState::Joining
+        | DiskState::Member
+        | DiskState::Recovering
+        | DiskState::Converting => Ok(()),
     }
 }
 

@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use zke_consensus::{PeerNode, StartError, stage_recovery};
+use zke_consensus::{OldSessions, PeerNode, StartError, stage_recovery};
 use zke_storage::{DiskState, Identity, RealDisk};
 use zke_tree::EnsembleId;
 
@@ -81,16 +81,19 @@ pub(crate) fn finish_recovery(
     log_disk: &RealDisk,
     node: PeerNode,
 ) -> Result<(), StartError> {
-    let Some(old) = Identity::load(disk)?.filter(|old| old.state == DiskState::Recovering) else {
-        return Ok(());
+    let Some(old) = Identity::load(disk)? else { return Ok(()) };
+    let sessions = match old.state {
+        DiskState::Recovering => OldSessions::End,
+        DiskState::Converting => OldSessions::Keep,
+        _ => return Ok(()),
     };
     old.finish_recovery(disk, log_disk, |member| {
         let state = replayed(disk, log_disk, &old).map_err(|flaw| match flaw {
             InspectError::Storage(error) => StartError::Storage(error),
             flaw => StartError::Recovery(io::Error::other(flaw)),
         })?;
-        tracing::warn!(zxid = %state.last_zxid(), "beginning a new ensemble with the data up to this zxid, without the old sessions");
-        stage_recovery(disk, state, member, node)
+        tracing::warn!(zxid = %state.last_zxid(), ?sessions, "beginning a new ensemble with the data up to this zxid");
+        stage_recovery(disk, state, member, node, sessions)
             .map_err(|error| StartError::Recovery(io::Error::other(error)))
     })
 }

@@ -11,13 +11,16 @@ use crate::reconfig::wait_until;
 /// Runs a stopped server without its `server.N` lines and with `extra` lines. Then stops it and restores its file.
 fn run_alone<T>(server: &mut Server, extra: &str, work: impl FnOnce(&mut Raw) -> T) -> T {
     let whole = fs::read_to_string(server.config()).unwrap();
-    let alone: Vec<_> = whole.lines().filter(|line| !line.starts_with("server.")).collect();
-    server.edit(|_| format!("{}\n{extra}\n", alone.join("\n"))).unwrap();
+    server.edit(|_| format!("{}{extra}\n", without_servers(&whole))).unwrap();
     server.start().unwrap();
     let result = work(&mut Raw::connect(server.address).0);
     server.kill().unwrap();
     server.edit(|_| whole).unwrap();
     result
+}
+
+fn without_servers(file: &str) -> String {
+    file.split_inclusive('\n').filter(|line| !line.starts_with("server.")).collect::<String>() + "\n"
 }
 
 fn launch_until(server: &mut Server, logged: &str) {
@@ -45,6 +48,21 @@ fn a_standalone_server_that_gets_three_server_lines_brings_its_data_into_the_ens
         assert_eq!(read(&mut client, "/kept"), "last");
         assert!(raw::stat_of(client.call(raw::set("/kept", "last"))).mzxid > before);
     }
+}
+
+#[test]
+fn sessions_continue_when_a_standalone_server_becomes_an_ensemble() {
+    let mut members = Members::configure(3, "");
+    let line = members.lines[0].clone();
+    members[0].edit(|text| without_servers(&text)).unwrap();
+    members[0].start().unwrap();
+    let (mut client, granted) = Raw::connect(members.client(0));
+    client.call(raw::create("/lock", "held", 1)).unwrap();
+    members[0].kill().unwrap();
+
+    members[0].edit(|text| format!("{text}standaloneEnabled=false\n{line}\n")).unwrap();
+    launch_until(&mut members[0], "restarting to begin an ensemble");
+    assert_eq!(read(&mut members.resume_session(0, &granted), "/lock"), "held");
 }
 
 #[test]
