@@ -48,6 +48,8 @@ spec:
         env:
         - name: ZKD_BACKUP_REUSE
           value: "true"
+        - name: ZKD_BACKUP_VOLUME
+          value: /backup
         image: ghcr.io/zkensemble/zkd:9.8.7
         imagePullPolicy: Always
         name: zkd

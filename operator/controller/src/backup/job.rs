@@ -46,11 +46,15 @@ pub fn backup(request: &Request, ensemble: &Ensemble, member: &str, now: Timesta
         annotations.insert(ENSEMBLE_ID_ANNOTATION.to_owned(), id.clone());
     }
     let mut pod = job::pod(Some(ensemble), ensemble.image(), command.collect(), archives(request));
-    // A retry must report the archive of an earlier attempt. This is a variable instead of `--reuse`, because older
-    // servers always reuse the archive and do not know that flag.
-    let reuse =
-        EnvVar { name: "ZKD_BACKUP_REUSE".to_owned(), value: Some("true".to_owned()), value_from: None };
-    pod.containers[0].env = Some(vec![reuse]);
+    // A retry must report the archive of an earlier attempt, and a link in `subPath` must not lead out of the claim.
+    // These are variables, because older servers do not know the flags. They always reuse the archive.
+    let variables =
+        [("ZKD_BACKUP_REUSE", "true"), ("ZKD_BACKUP_VOLUME", ARCHIVES_PATH)].map(|(name, value)| EnvVar {
+            name: name.to_owned(),
+            value: Some(value.to_owned()),
+            value_from: None,
+        });
+    pod.containers[0].env = Some(variables.into());
     let pod = job::with_certificate(pod, names.backup_tls_secret());
     let own = ObjectMeta {
         annotations: Some(annotations),

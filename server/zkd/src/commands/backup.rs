@@ -42,6 +42,9 @@ pub struct Backup {
     /// The folder for archives. Each ensemble has its own folder in it
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
+    /// Fail if --to is not in this directory after symbolic links are resolved. For volumes that others can write to
+    #[arg(long, value_name = "DIR", env = "ZKD_BACKUP_VOLUME")]
+    volume: Option<PathBuf>,
     /// Succeed without a new backup if an intact archive has this name. For retries of the same backup
     #[arg(long, env = "ZKD_BACKUP_REUSE")]
     reuse: bool,
@@ -79,7 +82,7 @@ impl Backup {
             )
         })?;
         let path = self.to.join(ensemble.to_string());
-        let folder = open_folder(&self.to, &path)?;
+        let folder = open_folder(self.volume.as_deref(), &self.to, &path)?;
         if let Some(kept) = folder.kept(&self.name)? {
             if self.reuse {
                 return Ok((kept, true));
@@ -179,7 +182,10 @@ fn forget_cached(path: &Path) {
 }
 
 /// Opens or creates the folder of an ensemble in `dir`, and deletes its old unfinished files.
-fn open_folder(dir: &Path, path: &Path) -> Outcome<Folder<RealDisk>> {
+fn open_folder(volume: Option<&Path>, dir: &Path, path: &Path) -> Outcome<Folder<RealDisk>> {
+    if let Some(volume) = volume {
+        resolve_inside(volume, dir)?;
+    }
     let path = resolve_inside(dir, path)?.unwrap_or_else(|| path.to_owned());
     let disk = RealDisk::open(&path).map_err(|error| storage(&error))?;
     sweep(&path);
@@ -225,10 +231,25 @@ mod tests {
     fn a_link_in_place_of_the_folder_of_the_ensemble_is_refused() {
         let (temp, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let dir = temp.path().join("archives");
-        assert!(open_folder(&dir, &dir.join("e5")).is_ok());
+        assert!(open_folder(None, &dir, &dir.join("e5")).is_ok());
         std::os::unix::fs::symlink(outside.path(), dir.join("e6")).unwrap();
-        let refused = open_folder(&dir, &dir.join("e6")).err();
+        let refused = open_folder(None, &dir, &dir.join("e6")).err();
         assert_eq!(refused.map(|failure| failure.reason), Some(Reason::InvalidRequest));
+        assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn a_destination_that_a_link_leads_out_of_the_volume_is_refused() {
+        let (volume, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        std::os::unix::fs::symlink(outside.path(), volume.path().join("link")).unwrap();
+        let refusal = |sub_path: &str| {
+            let dir = volume.path().join(sub_path);
+            open_folder(Some(volume.path()), &dir, &dir.join("e5")).err().map(|failure| failure.reason)
+        };
+        assert_eq!(["", "team/zk"].map(refusal), [None, None]);
+        for sub_path in ["link", "link/team/zk"] {
+            assert_eq!(refusal(sub_path), Some(Reason::InvalidRequest), "{sub_path}");
+        }
         assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 0);
     }
 

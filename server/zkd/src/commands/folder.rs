@@ -97,11 +97,16 @@ impl<D: Disk> Folder<D> {
 }
 
 /// Returns the real path of `folder`, or `None` if it does not exist. Fails if a symbolic link leads out of `dir`: others
-/// may be able to create links on a shared volume.
+/// may be able to create links on a shared volume. For a missing folder, its parents in `dir` are checked.
 pub(super) fn resolve_inside(dir: &Path, folder: &Path) -> Outcome<Option<PathBuf>> {
     let failed = |error: io::Error| Failure::io(format_args!("find {}", folder.display()), &error);
     let real = match fs::canonicalize(folder) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            if let Some(parent) = folder.parent().filter(|parent| parent.starts_with(dir)) {
+                resolve_inside(dir, parent)?;
+            }
+            return Ok(None);
+        }
         real => real.map_err(failed)?,
     };
     if real.starts_with(fs::canonicalize(dir).map_err(failed)?) {
