@@ -4,6 +4,7 @@
 mod credentials;
 mod status;
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +14,9 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ListParams, ObjectMeta, PostParams};
 use kube::core::DeserializeGuard;
-use kube::runtime::controller::{Action, Config};
+use kube::runtime::controller::{Action, Config, Controller};
+use kube::runtime::reflector::ObjectRef;
+use kube::runtime::{PredicateConfig, WatchStreamExt};
 use kube::{Api, Client, Resource, ResourceExt};
 use zke_api::{Authentication, ZkEnsemble, ZkUser, ZkUserStatus, condition};
 
@@ -39,14 +42,12 @@ const AFTER_ERROR: Duration = Duration::from_secs(5);
 const USER_LABEL: &str = "zkensemble.dev/user";
 
 pub type Guarded = DeserializeGuard<ZkUser>;
+type GuardedEnsemble = DeserializeGuard<ZkEnsemble>;
 
 /// Reconciles the users of these namespaces until the future is dropped. A single `None` means all namespaces.
 pub async fn watch(namespaces: &[Option<&str>], context: &Arc<Context>) {
     let runs = namespaces.iter().map(|namespace| {
-        watches::controller(&context.watches, *namespace)
-            .with_config(Config::default().concurrency(CALLS_AT_A_TIME))
-            .run(reconcile, after_error, context.clone())
-            .for_each(async |_| {})
+        controller(context, *namespace).run(reconcile, after_error, context.clone()).for_each(async |_| {})
     });
     join_all(runs).await;
 }
@@ -76,6 +77,35 @@ pub async fn is_revoked(client: &Client, secret: &Secret) -> Result<bool, Error>
     let api: Api<Guarded> = Api::namespaced(client.clone(), &secret.namespace().unwrap_or_default());
     let found = api.get_opt(name).await.map_err(Error::kubernetes("reading the ZkUser of a Secret"))?;
     Ok(!found.and_then(|user| user.0.ok()).is_some_and(|user| uses(&user, &secret.metadata)))
+}
+
+/// A new revision of an ensemble's access triggers the reconciliation of its users, because a CA may have changed.
+fn controller(context: &Context, namespace: Option<&str>) -> Controller<Guarded> {
+    let revised = watches::objects::<GuardedEnsemble>(&context.watches, namespace, "")
+        .predicate_filter(access_revision, PredicateConfig::default());
+    let controller = watches::controller::<Guarded>(&context.watches, namespace);
+    let users = controller.store();
+    controller.with_config(Config::default().concurrency(CALLS_AT_A_TIME)).watches_stream(
+        revised,
+        move |ensemble: GuardedEnsemble| {
+            let mut concerned = users.state();
+            concerned.retain(|user| user.0.as_ref().is_ok_and(|user| is_user_of(user, ensemble.meta())));
+            concerned.into_iter().map(|user| ObjectRef::from_obj(user.as_ref()))
+        },
+    )
+}
+
+/// Returns a hash of `status.access.revision`. Never `None`, for which the filter would pass every change.
+fn access_revision(ensemble: &GuardedEnsemble) -> Option<u64> {
+    let status = ensemble.0.as_ref().ok().and_then(|ensemble| ensemble.status.as_ref());
+    let mut hasher = DefaultHasher::new();
+    status.and_then(|status| status.access.as_ref()).map(|access| &access.revision).hash(&mut hasher);
+    Some(hasher.finish())
+}
+
+fn is_user_of(user: &ZkUser, ensemble: &ObjectMeta) -> bool {
+    user.metadata.namespace == ensemble.namespace
+        && ensemble.name.as_ref() == Some(&user.spec.ensemble_ref.name)
 }
 
 async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action, Error> {
@@ -195,6 +225,26 @@ fn after_error(object: Arc<Guarded>, error: &Error, context: Arc<Context>) -> Ac
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_new_access_revision_triggers_the_users_of_an_ensemble() {
+        let ensemble = |access: &str| -> GuardedEnsemble {
+            let spec = "{replicas: 3, storage: {size: 1Gi}}";
+            let manifest = format!(
+                "{{metadata: {{name: zk, namespace: a}}, spec: {spec}, status: {{access: {access}}}}}"
+            );
+            DeserializeGuard(Ok(serde_saphyr::from_str(&manifest).unwrap()))
+        };
+        let first = ensemble("{revision: a}");
+        assert_eq!(access_revision(&first), access_revision(&ensemble("{revision: a, waitingFor: [zk-1]}")));
+        assert_ne!(access_revision(&first), access_revision(&ensemble("{revision: b}")));
+        for (namespace, name, expected) in [("a", "zk", true), ("b", "zk", false), ("a", "other", false)] {
+            let manifest =
+                format!("{{metadata: {{namespace: {namespace}}}, spec: {{ensembleRef: {{name: {name}}}}}}}");
+            let user: ZkUser = serde_saphyr::from_str(&manifest).unwrap();
+            assert_eq!(is_user_of(&user, first.meta()), expected, "{manifest}");
+        }
+    }
 
     #[test]
     fn an_orphaned_secret_counts_only_while_a_user_of_its_name_uses_it() {
