@@ -83,6 +83,12 @@ pub fn authorities(pem: &str) -> Vec<Authority> {
     parts.filter_map(|part| Some(Authority(format!("{}\n", &part[part.find(BEGIN)?..])))).collect()
 }
 
+/// Joins two PEM texts. The second begins on a new line, also if the first has no final line break.
+pub fn join_pem(first: &str, second: &str) -> String {
+    let separator = if first.ends_with('\n') { "" } else { "\n" };
+    [first, second].join(separator)
+}
+
 /// Returns the CA that has signed the first certificate of a PEM file.
 pub fn signer_of<'a>(
     certificate_pem: &[u8],

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use zke_admin::users::UsersFile;
 
-use crate::certificates::Pair;
+use crate::certificates::{Pair, join_pem};
 use crate::secrets::{Data, bytes, pair, text};
 
 pub const USERS: &str = "users.json";
@@ -48,7 +48,7 @@ impl Files {
     pub fn data(&self) -> Data {
         let users = serde_json::to_string(&self.users).expect("users are plain data");
         let (pair, foreign) = (self.server.as_ref().map(|server| &server.pair), self.foreign_cas.as_deref());
-        let all = self.users.certificates.as_ref().map(|own| own.ca.clone() + foreign.unwrap_or_default());
+        let all = self.users.certificates.as_ref().map(|own| join_pem(&own.ca, foreign.unwrap_or_default()));
         let files = [
             (USERS, Some(&*users)),
             ("tls.crt", pair.map(|pair| &*pair.certificate)),
@@ -101,6 +101,16 @@ fn names(file: &UsersFile) -> BTreeSet<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_cas_of_clients_are_separated_by_one_line_break() {
+        for own in ["own", "own\n"] {
+            let users = serde_json::json!({"certificates": {"ca": own, "holders": []}});
+            let users = serde_json::from_value(users).unwrap();
+            let files = Files { users, server: None, foreign_cas: Some("foreign\n".to_owned()) };
+            assert_eq!(text(&files.data(), CLIENT_CAS).as_deref(), Some("own\nforeign\n"));
+        }
+    }
 
     #[test]
     fn a_user_is_listed_as_removed_until_it_exists_again() {

@@ -9,7 +9,7 @@ use zke_api::{Authentication, TlsMode, ZkUser};
 use crate::access::files::Files;
 use crate::access::{sources, users_ca};
 use crate::build::discovery;
-use crate::certificates::{Pair, der, not_after};
+use crate::certificates::{Pair, der, join_pem, not_after};
 use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::names::{CLIENT_PORT, SECURE_CLIENT_PORT};
@@ -71,7 +71,7 @@ pub fn admit(credentials: Vec<Credential>, file: &mut UsersFile) {
 pub fn with_certificate(user: &ZkUser, known: &Data, ca: &Pair, now: Timestamp) -> Result<Data, Error> {
     let pair = users_ca::for_user(ca, pair(known, "tls").as_ref(), &user.name_any(), now)?;
     // Java's client reads the key and the certificate from one file.
-    let mut data = Data::from([("keystore.pem".to_owned(), bytes(&(pair.key.clone() + &pair.certificate)))]);
+    let mut data = Data::from([("keystore.pem".to_owned(), bytes(&join_pem(&pair.key, &pair.certificate)))]);
     insert(&mut data, "tls", pair);
     Ok(data)
 }
