@@ -186,10 +186,11 @@ impl Reader<'_> {
             None => false,
         };
         let content = match found {
-            Some(_) if is_revoked => {
-                Err("its ZkUser was deleted: delete the Secret too, and create it or the ZkUser again"
-                    .to_owned())
-            }
+            Some(_) if is_revoked => Err(format!(
+                "its label {} names a ZkUser that was deleted or uses another Secret: if the Secret is a copy, \
+                 remove the label; otherwise delete the Secret, and create it or the ZkUser again",
+                user::USER_LABEL
+            )),
             Some(Secret { data, .. }) => read(&data.unwrap_or_default()),
             None => Err("it does not exist".to_owned()),
         };

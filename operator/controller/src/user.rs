@@ -39,7 +39,7 @@ const USERS_MAX: usize = 200;
 const CALLS_AT_A_TIME: u16 = 8;
 const AFTER_ERROR: Duration = Duration::from_secs(5);
 /// Label on the Secret of a ZkUser: the name of the ZkUser.
-const USER_LABEL: &str = "zkensemble.dev/user";
+pub const USER_LABEL: &str = "zkensemble.dev/user";
 
 pub type Guarded = DeserializeGuard<ZkUser>;
 type GuardedEnsemble = DeserializeGuard<ZkEnsemble>;
