@@ -85,6 +85,12 @@ persistence.enabled is false, but members need volumes: claims are created, and 
   {{- end }}
 {{- end }}
 {{- $served := lookup "v1" "Service" $namespace $fullname | dig "spec" "selector" "zkensemble.dev/name" "" }}
+{{- if and .root.Release.IsUpgrade (not $served) }}
+  {{- /* After a change of the full name, the Service still has the previous name. */}}
+  {{- range (lookup "v1" "Service" $namespace "").items }}
+    {{- if include "zke.isOwn" (list $.root .) }}{{ $served = dig "spec" "selector" "zkensemble.dev/name" $served . }}{{ end }}
+  {{- end }}
+{{- end }}
 {{- if and $served (ne $served (include "zke.ensemble" .root)) }}
   {{- if not .own.bootstrap }}
     {{- fail (print "the ZkEnsemble " $served " would be replaced by an empty one. Set ensemble.name to " $served) }}

@@ -33,7 +33,21 @@
 name: {{ index . 1 | quote }}
 namespace: {{ include "zke.namespace" $root | quote }}
 labels: {{- merge $labels $values.commonLabels | toYaml | nindent 2 }}
-{{- with merge dict (last . | default dict) $values.commonAnnotations }}
-annotations: {{- toYaml . | nindent 2 }}
+annotations: {{- merge (dict "zkensemble.dev/chart" (dir $root.Template.BasePath)) (last . | default dict) $values.commonAnnotations | toYaml | nindent 2 }}
+{{- end }}
+
+{{/*
+Prints "true" if this chart has created a live object in this release. The chart's path tells the aliases of a subchart
+apart. Objects of earlier charts have only the label. Arguments: the root, the object.
+*/}}
+{{- define "zke.isOwn" -}}
+{{- $root := first . }}
+{{- $annotations := dig "metadata" "annotations" dict (last .) }}
+{{- if and (eq (get $annotations "meta.helm.sh/release-name") $root.Release.Name) (eq (get $annotations "meta.helm.sh/release-namespace") $root.Release.Namespace) }}
+  {{- with get $annotations "zkensemble.dev/chart" }}
+    {{- if eq . (dir $root.Template.BasePath) }}true{{ end }}
+  {{- else }}
+    {{- if eq (dig "metadata" "labels" "app.kubernetes.io/name" "" (last .)) (include "zke.name" $root) }}true{{ end }}
+  {{- end }}
 {{- end }}
 {{- end }}

@@ -133,13 +133,17 @@ fn applications_of_bitnamis_chart_connect_unchanged() -> Result<()> {
     let ensembles =
         releases.map(|(release, _)| Ensemble::existing(&scenario, &format!("{release}-zookeeper")));
     ensembles.iter().try_for_each(Ensemble::wait_until_ready)?;
-    let rename = |bootstrap: &str| {
-        let values = format!("--reuse-values --set ensemble.name=other,ensemble.spec.bootstrap.{bootstrap}");
-        typed(
-            &scenario,
-            &format!("helm upgrade --namespace bitnami --dry-run=server {values} kafka charts/zke"),
-        )
+    let upgrade = |values: &str| {
+        let helm = "helm upgrade --namespace bitnami --dry-run=server --reuse-values";
+        typed(&scenario, &format!("{helm} --set {values} kafka charts/zke"))
     };
+    for value in ["fullnameOverride=other", "nameOverride=other"] {
+        let said = format!("{:?}", upgrade(value));
+        ensure!(said.contains("kafka-zookeeper would be replaced"), "{said}");
+        upgrade(&format!("{value},ensemble.name=kafka-zookeeper"))?;
+    }
+    let rename =
+        |bootstrap: &str| upgrade(&format!("ensemble.name=other,ensemble.spec.bootstrap.{bootstrap}"));
     let said = format!("{:?}", rename("import.servers=1"));
     ensure!(said.contains("kafka-zookeeper would be replaced"), "{said}");
     let said = format!("{:?}", rename("restore.backupRef.name=mistyped"));
