@@ -39,7 +39,7 @@ const VERSION_CAN_RUN: &str = "!has(self.spec.version) || !has(self.status) || !
     validation = Rule::new("has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(self.status) || !has(self.status.ensembleID) || has(self.status.replicas)")
         .message("the data that bootstrap names is being copied: remove bootstrap once the ensemble is Ready, or delete this ZkEnsemble"),
     validation = Rule::new(SIZE_GROWS)
-        .message("storage.size cannot be smaller than the volumes are (status.storageSize): back up, and restore into a new ZkEnsemble with smaller volumes"),
+        .message("storage.size cannot be smaller than the volumes are: keep the present size (status.storageSize). For smaller volumes, back up, and restore into a new ZkEnsemble"),
     validation = Rule::new(VERSION_CAN_RUN)
         .message("this version is too old for the data, because the ensemble began with a newer one or updatePolicy.finalizeAfter has passed: use status.oldestVersion or later, or restore an older backup into a new ZkEnsemble"),
     validation = Rule::new(METADATA_STAYS)

@@ -84,7 +84,7 @@ fn storage_changes_are_unrestricted_only_until_the_ensemble_is_bootstrapped() {
         (json!({"size": "2Gi"}), json!({"size": "2048Mi"}), None),
         (json!({"size": "2Gi"}), json!({"size": 2_147_483_648_u64}), None),
         (json!({"size": "2Gi"}), json!({"size": "20Gi"}), None),
-        (json!({"size": 2_147_483_648_u64}), json!({"size": "1Gi"}), Some("storage.size cannot be smaller")),
+        (json!({"size": 2_147_483_648_u64}), json!({"size": "1Gi"}), Some("keep the present size")),
         (json!({"size": "2Gi"}), json!({"size": "2Gi", "storageClassName": "fast"}), None),
         (
             json!({"size": "2Gi", "claimMetadata": {}}),
