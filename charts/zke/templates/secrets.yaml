@@ -2,7 +2,12 @@
 {{- if and ($auth).enabled (not (((.Values.ensemble).spec).auth).usersSecretRef) }}
 {{- $name := include "zke.fullname" . }}
 {{- $secret := tpl ($auth.existingSecret | default (print $name "-client-auth")) . }}
-{{- $found := (lookup "v1" "Secret" (include "zke.namespace" .) $secret).data | default dict }}
+{{- $live := lookup "v1" "Secret" (include "zke.namespace" .) $secret }}
+{{- $found := $live.data | default dict }}
+{{- $isKept := eq (dig "metadata" "annotations" "helm.sh/resource-policy" "" $live) "keep" }}
+{{- if and $auth.existingSecret (hasSuffix "-client-auth" $secret) (include "zke.isOwn" (list . $live)) (not $isKept) }}
+  {{- fail (print "cannot use Secret " $secret " as auth.client.existingSecret: the chart has created it, so Helm would delete it. Run `kubectl --namespace " (include "zke.namespace" .) " annotate secret " $secret " helm.sh/resource-policy=keep`, and then this command again") }}
+{{- end }}
 {{- if and $auth.existingSecret (not $found) }}
   {{- fail (print "cannot read Secret " $secret ", which auth.client.existingSecret names: create it first. helm template and Argo CD read no Secrets: there, set ensemble.spec.auth.usersSecretRef.name") }}
 {{- end }}

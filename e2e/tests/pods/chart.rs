@@ -184,5 +184,12 @@ fn passwords_of_the_chart_stay_with_their_users() -> Result<()> {
     // "new" in Base64.
     assert_eq!(of_client, "bmV3");
     assert_eq!(third, json!({"b": "bmV3", "c": second["c"], "d": second["d"]}));
+
+    let own = "clientUser=b,auth.client.existingSecret=shop-zookeeper-client-auth";
+    let said = format!("{:?}", upgrade("b;c;d", own));
+    ensure!(said.contains("Helm would delete it"), "{said}");
+    let keep = "annotate secret shop-zookeeper-client-auth helm.sh/resource-policy=keep";
+    typed(&scenario, &format!("kubectl --namespace chart-users {keep}"))?;
+    assert_eq!(upgrade("b;c;d", own)?, (third, of_client));
     Ok(())
 }
