@@ -13,6 +13,12 @@
 {{- range concat $maps (list "global" "image" "auth" "service" "persistence" "networkPolicy" "metrics") }}
   {{- $_ := set $values . (get $values . | default dict) }}
 {{- end }}
+{{- /* Kubernetes accepts only strings here. toString would write a large number with an exponent. */}}
+{{- range $entries := pick $values "commonLabels" "commonAnnotations" "podLabels" "podAnnotations" }}
+  {{- range $key, $value := $entries }}
+    {{- if has (kindOf $value) (list "bool" "float64") }}{{ $_ := set $entries $key (toJson $value) }}{{ end }}
+  {{- end }}
+{{- end }}
 {{- if $values.auth.enabled }}{{ $_ := set $values.auth "client" (omit $values.auth "client") }}{{ end }}
 {{- $service := $values.service }}
 {{- $_ := set $service "ports" (dict "client" (coalesce $service.port ($service.ports).client 2181) "tls" (coalesce $service.tlsClientPort ($service.ports).tls 3181)) }}

@@ -36,7 +36,7 @@ secure.sendall(b'ruok')
 assert secure.recv(4) == b'imok'";
 
 /// Test cases: an argument of `--set`, a path in the spec, and the expected value there.
-const TRANSLATIONS: [(&str, &str, &str); 21] = [
+const TRANSLATIONS: [(&str, &str, &str); 23] = [
     ("replicaCount=2", "/replicas", "3"),
     ("replicaCount=0", "/hibernate", "true"),
     (
@@ -44,6 +44,8 @@ const TRANSLATIONS: [(&str, &str, &str); 21] = [
         "/inheritedMetadata",
         r#"{"labels":{"team":"a"}}"#,
     ),
+    ("podAnnotations.inject=false", "/podTemplate/metadata/annotations/inject", r#""false""#),
+    ("podLabels.build=20250101", "/podTemplate/metadata/labels/build", r#""20250101""#),
     ("global.imageRegistry=r.example", "/image/repository", r#""r.example/zkensemble/zkd""#),
     ("global.imageRegistry=docker.io", "/image/repository", r#""ghcr.io/zkensemble/zkd""#),
     ("auth.client.enabled=true,auth.client.serverUsers=a", "/auth/requireAuthentication", "true"),
