@@ -2076,7 +2076,7 @@ spec:
           rule: >-
             has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(self.status)
             || !has(self.status.ensembleID) || has(self.status.replicas)
-        - message: "storage.size cannot be smaller than the volumes are (status.storageSize): back up, and restore into a new ZkEnsemble with smaller volumes"
+        - message: "storage.size cannot be smaller than the volumes are: keep the present size (status.storageSize). For smaller volumes, back up, and restore into a new ZkEnsemble"
           rule: "!has(self.status) || !has(self.status.ensembleID) || (has(self.status.operation) && self.status.operation.type == 'Bootstrap' && !has(self.status.operation.seedMemberID)) || !isQuantity(string(self.spec.storage.size)) || !isQuantity(string(oldSelf.spec.storage.size)) || quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size))) >= 0 || (has(self.status.storageSize) && quantity(string(self.spec.storage.size)).compareTo(quantity(self.status.storageSize)) >= 0)"
         - message: "this version is too old for the data, because the ensemble began with a newer one or updatePolicy.finalizeAfter has passed: use status.oldestVersion or later, or restore an older backup into a new ZkEnsemble"
           rule: "!has(self.spec.version) || !has(self.status) || !has(self.status.oldestVersion) || (has(oldSelf.spec.version) && self.spec.version == oldSelf.spec.version) || int(self.spec.version.split('.')[0]) * 1000000 + int(self.spec.version.split('.')[1]) >= int(self.status.oldestVersion.split('.')[0]) * 1000000 + int(self.status.oldestVersion.split('.')[1])"
