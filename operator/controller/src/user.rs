@@ -71,7 +71,8 @@ pub async fn credentials_of_all(client: &Client, ensemble: &Ensemble) -> Result<
     Ok(reads.try_collect::<Vec<_>>().await?.into_iter().flatten().collect())
 }
 
-/// Whether the Secret was written for a ZkUser that is deleted. `--cascade=orphan` keeps such a Secret.
+/// Whether the Secret was written for a ZkUser that is deleted, cannot be parsed, or uses another Secret.
+/// `--cascade=orphan` keeps the Secret of a deleted ZkUser.
 pub async fn is_revoked(client: &Client, secret: &Secret) -> Result<bool, Error> {
     let Some(name) = secret.labels().get(USER_LABEL) else { return Ok(false) };
     let api: Api<Guarded> = Api::namespaced(client.clone(), &secret.namespace().unwrap_or_default());

@@ -1,4 +1,5 @@
 //! Recovery after an ensemble has lost its majority: one member's disk starts a new ensemble with the same data.
+//! The conversion of a standalone server takes the same steps.
 //!
 //! The new first snapshot is staged before the old files are set aside, so the disk has all data after a crash at any
 //! point. The ensemble id changes, so members of the old ensemble are refused if they return.

@@ -1,7 +1,7 @@
 //! Converts the disk of a standalone server to the first disk of an ensemble, and back.
 //!
-//! As with `zkd recover`, the data stays and all ids are new, but the sessions continue. Copies of the old directory
-//! therefore cannot be confused with it. No client is served before the process has restarted.
+//! As with `zkd recover`, the data stays and all ids are new, so a copy of the old directory cannot be confused with
+//! the converted one. The sessions continue. No client is served before the process has restarted.
 
 use anyhow::{Context, bail};
 use zke_consensus::{InitialServer, MemberHandle};

@@ -17,7 +17,8 @@ use crate::schedule::ownership::{is_linked, is_own};
 pub struct Observation {
     /// The backups that this schedule (by uid) has created, except those that are being deleted.
     pub backups: Vec<ZkBackup>,
-    /// Other backups with the schedule's label or owner reference, such as copies. The retention rules ignore them.
+    /// Other backups with the schedule's label or owner reference, such as copies. The retention rules ignore them, but
+    /// `whenDeleted: Delete` deletes them.
     pub others: Vec<ZkBackup>,
     /// Names of backups that an ensemble's spec refers to.
     pub referenced: BTreeSet<String>,

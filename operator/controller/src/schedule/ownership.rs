@@ -2,7 +2,7 @@
 //! an owner only while it is being deleted: see [`crate::when_deleted`]. Pure.
 //!
 //! Everybody who creates a ZkBackup can write its labels and owners, and a copy of a manifest has them too. So the name
-//! must also fit the schedule's status, which only the operator writes.
+//! must also fit the schedule's status, which only the operator writes. Only `whenDeleted: Delete` ignores the name.
 
 use std::collections::BTreeMap;
 

@@ -74,8 +74,8 @@ fn open(dir: &Path) -> Outcome<RealDisk> {
     RealDisk::open(dir).map_err(|error| storage(&error))
 }
 
-/// Carries out the recovery that the disk was prepared for, if any. A server calls this before it starts as `node`, so
-/// that only one copy of the tree is in memory at a time.
+/// Carries out the recovery or conversion that the disk was prepared for, if any. A server calls this before it starts
+/// as `node`, so that only one copy of the tree is in memory at a time.
 pub(crate) fn finish_recovery(
     disk: &RealDisk,
     log_disk: &RealDisk,
