@@ -9,8 +9,8 @@ use kube::{Api, Client};
 use crate::apply::Object;
 use crate::error::Error;
 
-/// Fails if `wanted` adds an owner to `found`, and that owner is deleted or being deleted. `O` is the kind of the owner.
-/// Makes no call if `found` has its owner already.
+/// Fails if `wanted` adds an owner to `found`, and that owner is deleted or being deleted. `O` is the kind of the
+/// owner. Makes no call if `found` has its owner already.
 ///
 /// The caller must write only to the version of `found`: the garbage collector may remove the owner after this check.
 pub async fn recheck_owner<O: Object>(

@@ -118,7 +118,7 @@ fn claim_correction(ensemble: &Ensemble, claim: &PersistentVolumeClaim) -> Optio
 }
 
 /// Returns the owners that a claim should have, if they differ from the present ones. Earlier releases made the
-/// ZkEnsemble an owner for `whenDeleted: Delete`. It is also removed while the ensemble is suspended.
+/// ZkEnsemble an owner for `whenDeleted: Delete`. That reference is removed even while the ensemble is suspended.
 fn claim_owners(ensemble: &Ensemble, claim: &PersistentVolumeClaim) -> Option<Vec<OwnerReference>> {
     let others = claim.owner_references().iter().filter(|owner| owner.uid != ensemble.uid);
     is_owned(ensemble, Some(claim)).then(|| others.cloned().collect())

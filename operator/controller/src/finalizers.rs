@@ -1,4 +1,4 @@
-//! Adds and removes a finalizer. Each write requires the version of the object that was read, so it never follows from
+//! Adds and removes a finalizer. Each write requires the version of the object that was read, so it is never based on
 //! an outdated spec, and never drops the finalizer of another controller.
 
 use std::fmt::Debug;

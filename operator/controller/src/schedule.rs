@@ -59,7 +59,7 @@ const LONGEST_REST: Duration = Duration::from_secs(600);
 /// The pause while a slot waits for the previous backup. A watch reports the end of that backup, but not that the
 /// slot's deadline has passed.
 const WHILE_HELD: Duration = Duration::from_secs(10);
-/// The longest pause while the ensemble hibernates. No watch reports that it has woken, which takes about this long.
+/// The longest pause while the ensemble hibernates. Waking takes about this long, and no watch reports it.
 const WHILE_HIBERNATING: Duration = Duration::from_secs(30);
 
 type Guarded = DeserializeGuard<ZkBackupSchedule>;

@@ -65,7 +65,7 @@ pub async fn release<K: Finalized>(client: &Client, object: &K) -> Result<Object
     }
 }
 
-/// Decides for an object that is being deleted. The marker is missing after `--cascade=foreground`.
+/// Whether the dependents are deleted with this object. The marker is missing after `--cascade=foreground`.
 fn deletes<K: Resource>(object: &K, policy: RetentionPolicy, marker: Option<&ConfigMap>) -> bool {
     let is_orphaning = finalizers::has(object, ORPHAN_FINALIZER)
         || marker.is_some_and(|marker| marker.owner_references().is_empty());

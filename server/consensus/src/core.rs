@@ -24,7 +24,8 @@ use crate::sync_tracker::SILENCE;
 use crate::types::{RaftLogId, RaftStoredMembership, TypeConfig};
 
 /// The time that a barrier waits for a quorum before it is retried. By default openraft waits for 200 ms, and no
-/// barrier succeeds while members answer later than that. `network/appends.rs` gives up a heartbeat after the same time.
+/// barrier succeeds while members answer later than that. `network/appends.rs` gives up a heartbeat after the same
+/// time.
 const BARRIER_WAIT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Core<R: AsyncRuntime> {

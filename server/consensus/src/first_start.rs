@@ -125,7 +125,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         !self.parts.core.replica.peek::<R, _>(State::is_empty).await
     }
 
-    /// Returns when this standalone disk may begin the ensemble of the file. Until then, it logs the reason.
+    /// Waits until this standalone disk may begin the ensemble of the file, and logs the reason for the wait.
     pub async fn wait_for_conversion(&self, listed: &[InitialServer]) -> Result<(), AdminError> {
         let (mut told, mut before) = (String::new(), String::new());
         loop {

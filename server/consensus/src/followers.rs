@@ -1,4 +1,4 @@
-//! What a leader knows about each other member: its last acknowledged entry, and whether anything waits for it.
+//! The leader's record of each other member: its last acknowledged entry, and whether one of its clients is waiting.
 //!
 //! This decides only when a message is sent (see `pacing.rs`), never what is committed. A wrong decision delays a
 //! request by one pause. Pure: the caller passes the time.

@@ -214,8 +214,8 @@ pub(crate) fn decide(
 /// Returns why the server `me` may not yet begin the ensemble of its file with the data of its standalone disk.
 /// `answers` are as for [`decide`].
 ///
-/// Every other server must be blank, and must have recorded the ensemble id of this disk. Such a server has no attempt in
-/// progress, and makes none while `me` restarts. There is no time limit, because a missing server may have data.
+/// Every other server must be blank, and must have recorded the ensemble id of this disk. Such a server has no attempt
+/// in progress, and makes none while `me` restarts. There is no time limit, because a missing server may have data.
 pub(crate) fn conversion_obstacle(
     listed: &[InitialServer],
     me: &str,

@@ -115,8 +115,9 @@ impl Options {
             removed_leader_step_down: StepDownPolicy::After(REMOVED_LEADER_STAYS_MS),
             enable_pre_vote: Some(true),
             reset_backoff_on_transfer_leader: Some(true),
-            // A member that starts from an older copy of its disk has lost entries that it acknowledged. It votes in any
-            // case, and the next leader would send it these entries. The sooner it has them again, the safer they are.
+            // A member that starts from an older copy of its disk has lost entries that it acknowledged. It votes in
+            // any case, and the next leader would send it these entries. Sending them at once shortens the time in
+            // which they can be lost.
             allow_log_reversion: Some(true),
             // Restoring the leader is unsafe: a leader that was restarted with its whole ensemble continued in its old
             // term, and its read barrier returned index 1 after 201 acknowledged writes, in 15 of 15 runs.

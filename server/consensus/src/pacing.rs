@@ -1,4 +1,4 @@
-//! Combines the replication messages for which nothing waits, while writes follow each other closely.
+//! Combines the replication messages for which no client waits, while writes follow each other closely.
 //!
 //! For a single write, openraft sends each member the entry, and then its commit. A message costs more CPU time than
 //! the write itself, and the client waits for only some of them:
@@ -21,14 +21,14 @@ use zke_tree::MemberId;
 use crate::followers::Followers;
 use crate::types::TypeConfig;
 
-/// The time between two messages for which nothing waits. The timers of tokio add up to a millisecond.
+/// The time between two messages for which no client waits. The timers of tokio add up to a millisecond.
 const PAUSE: Duration = Duration::from_millis(1);
 
 pub(crate) type SharedFollowers<R> = Arc<Mutex<Followers<<R as AsyncRuntime>::Instant>>>;
 type Request<R> = AppendEntriesRequest<TypeConfig<R>>;
 
 /// Returns the requests to send to `member`. openraft builds each request when it is taken from `input`, so a request
-/// after a pause has all entries of that time.
+/// after a pause has all entries that were appended during it.
 pub(crate) fn pace<R: AsyncRuntime>(
     input: impl Stream<Item = Request<R>> + Send + Unpin,
     member: MemberId,

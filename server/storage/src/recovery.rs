@@ -27,8 +27,9 @@ impl Identity {
         Identity { ensemble: Some(ensemble), state, ..self.clone() }.save(disk)
     }
 
-    /// Brings a disk from [`DiskState::Recovering`] or [`DiskState::Converting`] to [`DiskState::Restoring`]. `stage` reads
-    /// the old files and stages the first snapshot for the new member id. It is not called again after it has succeeded.
+    /// Brings a disk from [`DiskState::Recovering`] or [`DiskState::Converting`] to [`DiskState::Restoring`]. `stage`
+    /// reads the old files and stages the first snapshot for the new member id. It is not called again after it has
+    /// succeeded.
     pub fn finish_recovery<D: Disk, E: From<StorageError>>(
         &self,
         disk: &D,

@@ -18,8 +18,8 @@ use crate::tree::{NewNode, Place, Tree};
 
 /// The length of the number at the end of a sequential node's name.
 const SEQUENCE_DIGITS: usize = 10;
-/// The highest number that counts as a sequence number. Higher ones are usually the last digits of a timestamp or an id,
-/// and leave too few numbers of ten digits.
+/// The highest number that counts as a sequence number. Higher ones are usually the last digits of a timestamp or an
+/// id, and leave too few numbers of ten digits.
 const SEQUENCE_MAX: i64 = 1 << 32;
 
 /// Builds a state from the nodes and sessions of another server.
@@ -124,8 +124,8 @@ impl StateBuilder {
 
 /// Raises the parent's next sequence number above that of a child, if ZooKeeper could not count it.
 ///
-/// The counter of ZooKeeper 3.9 stops at `i32::MAX`, also after it has used that number. An export stores the same value
-/// for all higher numbers.
+/// The counter of ZooKeeper 3.9 stops at `i32::MAX`, also after it has used that number. An export stores the same
+/// value for all higher numbers.
 fn count_past(tree: &mut Tree, parent: Place, child: &str) {
     let digits = child.len().checked_sub(SEQUENCE_DIGITS).and_then(|start| child.get(start..));
     let Some(number) = digits.and_then(|digits| digits.parse::<i64>().ok()) else { return };

@@ -57,7 +57,8 @@ pub enum Command {
     /// Removes the marks of a member's earlier incarnations. Commands of these incarnations are
     /// skipped from then on.
     ///
-    /// No member proposes this: one that starts from an older copy of its disk may get a lower incarnation.
+    /// No member proposes this command, because a member that starts from an older copy of its disk may get a lower
+    /// incarnation.
     ForgetMarks { member: MemberId, below_incarnation: u64 },
     /// Raises the epoch of the zxid to at least `to`. `BadArguments` above [`RAISE_EPOCH_MAX`].
     RaiseEpoch { to: u32 },

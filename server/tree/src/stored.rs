@@ -30,7 +30,7 @@ pub struct StoredNode<'a> {
 }
 
 impl State {
-    /// Whether the tree has never had other nodes than those of a new server, with their first data and access control lists.
+    /// Whether the tree has only ever had the nodes of a new server, with unchanged data and access control lists.
     pub fn is_empty(&self) -> bool {
         let content = |state: &State| {
             let mut nodes = BTreeMap::new();

@@ -11,8 +11,8 @@ use zke_tree::EnsembleId;
 use crate::shutdown;
 use crate::start::StopReason;
 
-/// Makes a standalone disk without data blank. A disk with data begins the ensemble, after all other `listed` servers
-/// have answered that they are blank. `answer_peers` begins to answer their requests.
+/// Converts a standalone disk. A disk without data becomes blank. A disk with data begins the ensemble after all other
+/// `listed` servers have answered that they are blank. `answer_peers` begins to answer their requests.
 pub(crate) async fn to_ensemble(
     member: &MemberHandle,
     disk: &RealDisk,
@@ -46,8 +46,8 @@ pub(crate) async fn to_ensemble(
     Ok(StopReason::Restart)
 }
 
-/// Makes the only disk of an ensemble a standalone disk. Otherwise it would serve alone if the file gets `server.N` lines
-/// again.
+/// Makes the only disk of an ensemble a standalone disk. Otherwise it would serve alone if the file gets `server.N`
+/// lines again.
 pub(crate) async fn to_standalone(member: &MemberHandle, disk: &RealDisk) -> anyhow::Result<StopReason> {
     tracing::warn!("this disk is from an ensemble of one: restarting as a standalone server with its data");
     convert(member, disk).await

@@ -6,7 +6,7 @@
 //! resumed: each connection shows its certificate again, and the current CA has to accept it.
 //!
 //! A client's certificate is admitted by the CAs and the revocations that are in use when its handshake ends, and only
-//! if these belong together.
+//! if these CAs include the one that the revocations are for.
 //!
 //! The caller limits the duration of handshakes, and this module their number. No host name is ever looked up or
 //! compared.
@@ -159,7 +159,7 @@ impl Trust {
             return Some("the trusted CAs changed during its handshake: the client must connect again");
         }
         let users = self.users.as_ref()?;
-        // The users revoke only certificates of their own CA. With the trust store of another CA, they revoke nothing.
+        // The users file revokes only certificates of its own CA, so it has no effect on a trust store without that CA.
         if !CertificateDer::from_pem_slice(users.ca.as_bytes()).is_ok_and(|ca| self.anchors.contains(&ca)) {
             return Some(
                 "cannot check whether its certificate is revoked: the trust store in use lacks the CA of zke.usersFile",

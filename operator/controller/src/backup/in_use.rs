@@ -1,7 +1,7 @@
 //! Finds an ensemble whose restore still needs the archive of a backup.
 //!
-//! A restore needs the archive until its ensemble has served clients: if the first disk is lost before that, the archive
-//! is copied again. A restore that has failed, or whose ensemble is being deleted, does not need it.
+//! A restore needs the archive until its ensemble has served clients: if the first disk is lost before that, the
+//! archive is copied again. A restore that has failed, or whose ensemble is being deleted, does not need it.
 
 use std::path::Path;
 

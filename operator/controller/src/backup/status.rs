@@ -75,7 +75,7 @@ pub fn of_deleted(request: &Request, restoring: Option<&str>, now: Timestamp) ->
     report.status
 }
 
-/// Returns the time at which the deletion last began or stopped to wait for a restore.
+/// Returns the time at which the deletion last began or stopped waiting for a restore.
 pub fn in_use_changed(status: &ZkBackupStatus) -> Option<&Time> {
     let in_use = status.conditions.iter().find(|condition| condition.type_ == condition::IN_USE);
     in_use.map(|condition| &condition.last_transition_time)

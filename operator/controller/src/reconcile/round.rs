@@ -68,7 +68,7 @@ impl Round {
 }
 
 impl Run<'_> {
-    /// Returns when to reconcile again. A failure to write the finalizer is only a problem.
+    /// Returns when to reconcile again. A failure to write the finalizer is reported, and does not block the step.
     pub(super) async fn once(&self, finalizer: Result<(), Error>) -> Result<Duration, Error> {
         let (round, mut results) = self.plan().await?;
         results.spec = results.spec.and(finalizer);

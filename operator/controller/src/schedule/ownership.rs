@@ -41,8 +41,8 @@ pub fn labels(schedule: &ZkBackupSchedule) -> BTreeMap<String, String> {
 }
 
 /// Returns the merge patch that sets the labels, and applies `Retain` in the template. `None` if nothing changes.
-/// `Delete` is never copied to an existing backup, because a user may have chosen to keep its file. `owner` replaces
-/// the reference to the schedule, which earlier releases set from the start.
+/// `Delete` is never copied to an existing backup, because a user may have chosen to keep its file. An existing
+/// reference to the schedule, which earlier releases set at creation, is removed if `owner` is `None`.
 pub fn correction(
     backup: &ZkBackup,
     schedule: &ZkBackupSchedule,

@@ -44,8 +44,8 @@ fn questions_survive_their_encoding() {
     }
 }
 
-/// The servers of a file, and their answers. For each server: `b` is blank, `m` is blank and has seen an ensemble, `e` has
-/// that ensemble, `-` is missing. `M` and `E` are the same for another ensemble.
+/// The servers of a file, and their answers. For each server: `b` is blank, `m` is blank and has seen an ensemble, `e`
+/// has that ensemble, `-` is missing. `M` and `E` are the same for another ensemble.
 fn answered(servers: &str) -> (Vec<InitialServer>, Vec<Result<Answer, String>>) {
     let participants: Vec<String> = (1..=servers.len()).map(|server| node(server).name).collect();
     let answer = |(server, kind): (usize, char)| {

@@ -26,9 +26,9 @@ const OPEN_DEADLINE: Duration = Duration::from_millis(500);
 /// longer than a slow flush, and shorter than the write stall after which a leader hands over.
 const RESULT_DEADLINE: Duration = Duration::from_secs(1);
 /// The slowest connection to a member that still works, about 2 Mbit/s. The first entries on a new stream get the time
-/// that they need at this rate, in addition to [`RESULT_DEADLINE`]: the member has just answered, so it has not stopped.
-/// Otherwise a long entry on a slow network would be sent again forever. The price: a member whose disk hangs can delay
-/// a purge by five seconds instead of one.
+/// that they need at this rate, in addition to [`RESULT_DEADLINE`]: the member has just answered, so it has not
+/// stopped. Otherwise a long entry on a slow network would be sent again forever. The price: a member whose disk hangs
+/// can delay a purge by five seconds instead of one.
 const BYTES_PER_MS_MIN: u64 = 256;
 /// The time after which an unanswered heartbeat is repeated. Members answer when their disk has finished the flush in
 /// progress, and ask for votes if they receive nothing meanwhile.
@@ -142,8 +142,8 @@ struct AppendPipeline<S, R: AsyncRuntime> {
     surplus: usize,
     /// Whether no entries were sent on this stream yet.
     is_new: bool,
-    /// When the last result arrived, or a request was sent while no other was in progress. It is in the future while the
-    /// first entries may still be in transfer.
+    /// When the last result arrived, or a request was sent while no other was in progress. It is in the future while
+    /// the first entries may still be in transfer.
     progress: R::Instant,
     stream: FrameStream,
     /// Keeps the stream for the next use.

@@ -96,8 +96,8 @@ impl<D: Disk> Folder<D> {
     }
 }
 
-/// Returns the real path of `folder`, or `None` if it does not exist. Fails if a symbolic link leads out of `dir`: others
-/// may be able to create links on a shared volume. For a missing folder, its parents in `dir` are checked.
+/// Returns the real path of `folder`, or `None` if it does not exist. Fails if a symbolic link leads out of `dir`:
+/// others may be able to create links on a shared volume. For a missing folder, its parents in `dir` are checked.
 pub(super) fn resolve_inside(dir: &Path, folder: &Path) -> Outcome<Option<PathBuf>> {
     let failed = |error: io::Error| Failure::io(format_args!("find {}", folder.display()), &error);
     let real = match fs::canonicalize(folder) {
