@@ -61,7 +61,7 @@ pub const KEYS: &[(&str, Effect)] = &[
     ("dynamicConfigFile", Differs("it is read once, and never written")),
     (
         "standaloneEnabled",
-        Differs("a standalone server that becomes part of an ensemble keeps its data, but not its sessions"),
+        Differs("a standalone server that becomes part of an ensemble keeps its data and its sessions"),
     ),
     ("reconfigEnabled", Honoured),
     ("peerType", NotNeeded("the server.N line contains the role")),
