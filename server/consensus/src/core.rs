@@ -126,8 +126,24 @@ impl<R: AsyncRuntime> Core<R> {
         let asked = asked.with_wait_timeout(BARRIER_WAIT);
         #[cfg(feature = "fault")]
         let asked = if zke_tree::fault::is_on("barrier-asked-once") { impatient } else { asked };
-        let linearizer = self.raft.get_read_linearizer(asked).await.ok()?;
-        Some(linearizer.read_log_id().index())
+        let begun = R::Instant::now();
+        while begun.elapsed() < BARRIER_WAIT {
+            let linearizer = self.raft.get_read_linearizer(asked.clone()).await.ok()?;
+            if self.quorum_confirmed() >= Some(begun) {
+                return Some(linearizer.read_log_id().index());
+            }
+        }
+        None
+    }
+
+    /// Returns the latest time after which a quorum still accepted this member as its leader.
+    ///
+    /// The time that openraft reports can be too late. It takes the acknowledgement of an entry also as the answer to a
+    /// later request without entries, although that request may never arrive.
+    pub(crate) fn quorum_confirmed(&self) -> Option<R::Instant> {
+        let membership = self.raft.server_metrics().borrow_watched().membership_config.clone();
+        let voter_sets = membership.membership().get_joint_config();
+        self.followers.lock().quorum_confirmed(voter_sets, self.member.id(), R::Instant::now())
     }
 }
 

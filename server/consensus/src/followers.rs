@@ -1,9 +1,9 @@
-//! The leader's record of each other member: its last acknowledged entry, and whether one of its clients is waiting.
+//! The leader's record of each other member: its last acknowledged entry, when it last confirmed this leader, and
+//! whether one of its clients is waiting. Pure: the caller passes the time.
 //!
-//! This decides only when a message is sent (see `pacing.rs`), never what is committed. A wrong decision delays a
-//! request by one pause. Pure: the caller passes the time.
+//! A wrong decision to pause a member (see `pacing.rs`) only delays a request by one pause.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Add;
 use std::time::Duration;
 
@@ -18,6 +18,8 @@ pub(crate) struct Followers<I>(BTreeMap<MemberId, Follower<I>>);
 
 struct Follower<I> {
     acknowledged: Option<u64>,
+    /// When the newest request was sent that the member has answered without naming a later leader.
+    confirmed: Option<I>,
     client_waits_until: Option<I>,
     paused_until: Option<I>,
 }
@@ -27,9 +29,32 @@ impl<I: Copy + Ord + Add<Duration, Output = I>> Followers<I> {
         Followers(BTreeMap::new())
     }
 
-    /// Forgets a member, because another leader may have replaced the entries that it acknowledged.
-    pub(crate) fn forget(&mut self, member: MemberId) {
-        self.0.remove(&member);
+    /// Forgets the entries that a member has acknowledged, because another leader may have replaced them.
+    pub(crate) fn forget_entries(&mut self, member: MemberId) {
+        self.get(member).acknowledged = None;
+    }
+
+    /// Records that a member still accepted this leader after `sent`.
+    pub(crate) fn on_confirmed(&mut self, member: MemberId, sent: I) {
+        let follower = self.get(member);
+        follower.confirmed = follower.confirmed.max(Some(sent));
+    }
+
+    /// Returns the latest time after which a majority of each of the `voter_sets` still accepted `leader`.
+    pub(crate) fn quorum_confirmed(
+        &self,
+        voter_sets: &[BTreeSet<u64>],
+        leader: MemberId,
+        now: I,
+    ) -> Option<I> {
+        let confirmed =
+            |id: &u64| if *id == leader.0 { Some(now) } else { self.0.get(&MemberId(*id))?.confirmed };
+        let of_majority = |voters: &BTreeSet<u64>| {
+            let mut times: Vec<_> = voters.iter().map(confirmed).collect();
+            times.sort_unstable();
+            times.into_iter().rev().nth(voters.len() / 2)?
+        };
+        voter_sets.iter().map(of_majority).min()?
     }
 
     pub(crate) fn on_acknowledged(&mut self, member: MemberId, index: u64) {
@@ -53,7 +78,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>> Followers<I> {
     }
 
     /// Pauses the replication to a member if `committed` was reached without it and without any paused member. The
-    /// members that are not paused are therefore always a quorum. Returns whether the member is paused.
+    /// members that are not paused are therefore a quorum, except for one pause after a change of the voters or the leader.
+    /// Returns whether the member is paused.
     pub(crate) fn try_pause(&mut self, member: MemberId, committed: Option<u64>, now: I, until: I) -> bool {
         let acknowledged = self.get(member).acknowledged;
         let is_paused_and_ahead =
@@ -64,7 +90,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>> Followers<I> {
     }
 
     fn get(&mut self, member: MemberId) -> &mut Follower<I> {
-        let unknown = Follower { acknowledged: None, client_waits_until: None, paused_until: None };
+        let unknown =
+            Follower { acknowledged: None, confirmed: None, client_waits_until: None, paused_until: None };
         self.0.entry(member).or_insert(unknown)
     }
 }
@@ -83,6 +110,23 @@ mod tests {
         let mut followers = Followers::<Duration>::new();
         followers.on_acknowledged(MemberId(2), 10);
         assert_eq!([11, 10, 9].map(|index| followers.on_missing(MemberId(2), index)), [false, true, false]);
+    }
+
+    #[test]
+    fn a_leader_is_confirmed_by_a_majority_of_each_voter_set() {
+        let mut followers = Followers::new();
+        for (member, sent_s) in [(2, 8), (3, 2), (4, 5)] {
+            followers.on_confirmed(MemberId(member), Duration::from_secs(sent_s));
+        }
+        let confirmed_s = |sets: &[&[u64]]| {
+            let sets: Vec<_> = sets.iter().map(|set| set.iter().copied().collect()).collect();
+            followers.quorum_confirmed(&sets, MemberId(1), Duration::from_secs(9)).map(|time| time.as_secs())
+        };
+        assert_eq!(confirmed_s(&[&[1]]), Some(9));
+        assert_eq!(confirmed_s(&[&[1, 2, 3]]), Some(8));
+        assert_eq!(confirmed_s(&[&[1, 2, 3, 4]]), Some(5));
+        assert_eq!(confirmed_s(&[&[1, 2, 3], &[3, 4, 5]]), Some(2));
+        assert_eq!(confirmed_s(&[&[1, 2, 3], &[4, 5, 6]]), None);
     }
 
     proptest! {

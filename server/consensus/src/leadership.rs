@@ -174,7 +174,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         let leader = self.core.raft.as_leader().ok().filter(|leader| leader.term() == term)?;
         let acked =
             if self.core.is_its_own_quorum() { R::Instant::now() } else { leader.last_quorum_acked()? };
-        Some(acked + Duration::from_millis(LEADER_LEASE_MS))
+        Some(acked.min(self.core.quorum_confirmed()?) + Duration::from_millis(LEADER_LEASE_MS))
     }
 
     /// Returns the clocks that are written into the log with an entry.

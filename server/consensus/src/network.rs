@@ -64,7 +64,7 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network<R> {
 
     async fn new_client(&mut self, target: u64, node: &PeerNode) -> PeerClient<R> {
         // Each term has new clients.
-        self.followers.lock().forget(MemberId(target));
+        self.followers.lock().forget_entries(MemberId(target));
         PeerClient {
             member: self.member.clone(),
             addresses: self.addresses.clone(),

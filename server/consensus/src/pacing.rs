@@ -7,7 +7,8 @@
 //! - A member that the quorum did not need gets the next entries after [`PAUSE`], in one message and with one flush.
 //!   The faster members thus form the quorum. If one of them becomes slow, the others are needed again.
 //!
-//! Nothing is delayed for a member whose own clients write, or after an isolated write.
+//! Nothing is delayed after an isolated write. After a member has sent a write or a sync, its messages are not delayed
+//! for 100 ms. Only a pause that has already begun continues.
 
 use std::sync::Arc;
 use std::time::Duration;

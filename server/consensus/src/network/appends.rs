@@ -1,5 +1,6 @@
 //! Sends entries and heartbeats to one member, on a stream that stays open, and returns the results in order.
 
+use std::collections::VecDeque;
 use std::io;
 use std::time::Duration;
 
@@ -65,9 +66,10 @@ impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for PeerClient<R> {
                 }
             };
             let appending = AppendPipeline::<_, R> {
+                client: self,
                 input,
                 next,
-                in_flight: 0,
+                in_flight: VecDeque::new(),
                 heartbeat: None,
                 repeated: 0,
                 surplus,
@@ -76,19 +78,19 @@ impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for PeerClient<R> {
                 stream,
                 idle,
             };
-            let results =
-                stream::unfold(Some(appending), |appending| async { appending?.next_result().await });
-            let results =
-                results.inspect(move |result| result.iter().for_each(|result| self.on_append_result(result)));
-            Ok(results.boxed())
+            Ok(stream::unfold(Some(appending), |appending| async { appending?.next_result().await }).boxed())
         })
     }
 }
 
 impl<R: AsyncRuntime> PeerClient<R> {
-    /// Records the result of an append, and logs once if the member lacks an entry that it has acknowledged.
-    fn on_append_result(&self, result: &StreamAppendResult<TypeConfig<R>>) {
+    /// Records the result of the request that was `sent` at this time. Logs once if the member lacks an entry that it has
+    /// acknowledged.
+    fn on_append_result(&self, sent: R::Instant, result: &StreamAppendResult<TypeConfig<R>>) {
         let mut followers = self.followers.lock();
+        if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+            followers.on_confirmed(self.target, sent);
+        }
         match result {
             Ok(Some(matching)) => followers.on_acknowledged(self.target, matching.index),
             Err(StreamAppendError::Conflict(missing)) if followers.on_missing(self.target, missing.index) => {
@@ -126,12 +128,14 @@ pub(super) struct Idle {
 }
 
 /// Requests that are being sent over one stream, and their results.
-struct AppendPipeline<S, R: AsyncRuntime> {
+struct AppendPipeline<'c, S, R: AsyncRuntime> {
+    client: &'c PeerClient<R>,
     /// The requests to send. `None` after the last one.
     input: Option<S>,
     /// The next request, which waits for room in the stream's queue.
     next: Option<Request>,
-    in_flight: usize,
+    /// When each unanswered request was sent. The queues of the stream limit their number.
+    in_flight: VecDeque<R::Instant>,
     /// The last request, if it is a heartbeat.
     heartbeat: Option<Bytes>,
     /// The number of times that the heartbeat was repeated. The results of the repetitions arrive after that of the
@@ -150,12 +154,13 @@ struct AppendPipeline<S, R: AsyncRuntime> {
     idle: OwnedMutexGuard<Option<Idle>>,
 }
 
-type NextResult<R, S> = Option<(Rpc<R, StreamAppendResult<TypeConfig<R>>>, Option<AppendPipeline<S, R>>)>;
+type NextResult<'c, R, S> =
+    Option<(Rpc<R, StreamAppendResult<TypeConfig<R>>>, Option<AppendPipeline<'c, S, R>>)>;
 
-impl<S, R: AsyncRuntime> AppendPipeline<S, R> {
+impl<'c, S, R: AsyncRuntime> AppendPipeline<'c, S, R> {
     /// Sends the available requests and returns the next result. Also returns `self`, unless that was the last result
     /// on this stream.
-    async fn next_result(mut self) -> NextResult<R, S>
+    async fn next_result(mut self) -> NextResult<'c, R, S>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Unpin,
     {
@@ -172,7 +177,7 @@ impl<S, R: AsyncRuntime> AppendPipeline<S, R> {
                 stream,
                 ..
             } = &mut self;
-            if input.is_none() && next.is_none() && *in_flight == 0 {
+            if input.is_none() && next.is_none() && in_flight.is_empty() {
                 *self.idle = Some(Idle {
                     stream: self.stream,
                     surplus: self.surplus + self.repeated,
@@ -183,7 +188,7 @@ impl<S, R: AsyncRuntime> AppendPipeline<S, R> {
             let may_repeat = input.is_none() && next.is_none() && heartbeat.is_some();
             let result = tokio::select! {
                 biased;
-                result = R::timeout_at(*progress + RESULT_DEADLINE, stream.incoming.recv()), if *in_flight > 0 => {
+                result = R::timeout_at(*progress + RESULT_DEADLINE, stream.incoming.recv()), if !in_flight.is_empty() => {
                     *progress = R::Instant::now().max(*progress);
                     match result {
                         Ok(Some(_)) if *surplus > 0 => {
@@ -191,7 +196,6 @@ impl<S, R: AsyncRuntime> AppendPipeline<S, R> {
                             continue;
                         }
                         Ok(frame) => {
-                            *in_flight -= 1;
                             let decode = |frame| codec::decode_append_result::<R>(frame).map_err(garbled::<R>);
                             frame.ok_or_else(closed::<R>).and_then(decode)
                         }
@@ -202,14 +206,14 @@ impl<S, R: AsyncRuntime> AppendPipeline<S, R> {
                     Ok(permit) => {
                         if let Some(Request { frame, is_heartbeat }) = next.take() {
                             *heartbeat = is_heartbeat.then(|| frame.clone());
-                            if *in_flight == 0 {
+                            if in_flight.is_empty() {
                                 *progress = R::Instant::now();
                             }
                             if !is_heartbeat && std::mem::take(is_new) {
                                 *progress += Duration::from_millis(frame.len() as u64 / BYTES_PER_MS_MIN);
                             }
                             permit.send(frame);
-                            *in_flight += 1;
+                            in_flight.push_back(R::Instant::now());
                         }
                         continue;
                     }
@@ -229,6 +233,9 @@ impl<S, R: AsyncRuntime> AppendPipeline<S, R> {
                     continue;
                 }
             };
+            if let (Ok(result), Some(sent)) = (&result, self.in_flight.pop_front()) {
+                self.client.on_append_result(sent, result);
+            }
             if matches!(result, Ok(Ok(_))) {
                 return Some((result, Some(self)));
             }

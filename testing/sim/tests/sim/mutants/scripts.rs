@@ -102,6 +102,38 @@ fn a_deposed_leader_answers_no_sync() {
     }
 }
 
+/// The acknowledgements of two entries reach a deposed leader after a `sync`. The first one commits an entry, which
+/// causes a new request. The second one must not count as the answer to that request.
+#[test]
+fn late_acknowledgements_confirm_no_sync() {
+    for seed in 0..10 {
+        world::run(seed, move |world| async move {
+            let deposed = world.start_with_session(3).await;
+            let others = [(deposed + 1) % 3, (deposed + 2) % 3];
+            world.network().cut(others.map(|other| (other, deposed)));
+            for path in ["/first", "/second"] {
+                world.propose(deposed, create(path));
+                world.sleep(Duration::from_millis(10)).await;
+            }
+            world.cut_off(deposed);
+            world.propose_and_wait(others[0], create("/newest")).await;
+            let (ensemble, answered) = (world.member(deposed), Arc::new(AtomicUsize::new(0)));
+            let answers = answered.clone();
+            world.spawn(async move {
+                answers.fetch_add(usize::from(ensemble.read_barrier().await.is_ok()), Relaxed);
+            });
+            world.sleep(Duration::from_millis(1)).await;
+            world.heal();
+            world.network().cut(others.map(|other| (deposed, other)));
+            world.sleep(Duration::from_secs(3)).await;
+            assert!(
+                answered.load(Relaxed) == 0,
+                "SEQ: seed {seed}: the deposed member {deposed} answered a sync"
+            );
+        });
+    }
+}
+
 /// A leader is disconnected, and the client of a session continues on another member. The leader gets no report of this
 /// activity, but without acknowledgements from a quorum it must not expire the session.
 #[test]
