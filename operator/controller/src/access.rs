@@ -187,7 +187,7 @@ impl Reader<'_> {
         };
         let content = match found {
             Some(_) if is_revoked => Err(format!(
-                "its label {} names a ZkUser that was deleted or uses another Secret: if the Secret is a copy, \
+                "its label {} names a ZkUser that was deleted, is invalid or uses another Secret: if the Secret is a copy, \
                  remove the label; otherwise delete the Secret, and create it or the ZkUser again",
                 user::USER_LABEL
             )),

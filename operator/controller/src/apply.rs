@@ -74,6 +74,10 @@ pub fn patch_params() -> PatchParams {
     PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() }
 }
 
+pub fn post_params() -> PostParams {
+    PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() }
+}
+
 /// Makes sure that neither the garbage collector nor Argo CD deletes the claims.
 pub async fn patch_claim_owners(
     client: &Client,
@@ -89,7 +93,7 @@ pub async fn patch_claim_owners(
             // The claim changed after it was read, for example because it was bound. The change triggers another
             // reconciliation.
             Err(kube::Error::Api(status)) if status.is_conflict() => {}
-            tied => tied
+            patched => patched
                 .map(drop)
                 .map_err(Error::kubernetes(format!("removing the owner of PersistentVolumeClaim {name}")))?,
         }
@@ -219,8 +223,8 @@ pub async fn apply_checked<O: Object, K: Object>(
     let failed = || Error::kubernetes(format!("applying {} {name}", K::kind(&())));
     let mut wanted = with_digest(object);
     let Some(mut found) = api.get_opt(&name).await.map_err(failed())? else {
-        let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
-        let request = kube::core::Request::new(api.resource_url()).create(&params, encode_as_go(&wanted));
+        let request =
+            kube::core::Request::new(api.resource_url()).create(&post_params(), encode_as_go(&wanted));
         let request = request.map_err(kube::Error::BuildRequest).map_err(failed())?;
         return client.request::<K>(request).await.map_err(failed());
     };

@@ -6,16 +6,16 @@
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::PostParams;
 use kube::{Api, Client, ResourceExt};
 use zke_api::CA_ROTATED_AT_ANNOTATION;
 use zke_plan::Certificates;
 
 use crate::apply::apply;
+use crate::apply::post_params;
 use crate::certificates::{Pair, Renew, authorities, is_due, new_ca};
 use crate::ensemble::Ensemble;
 use crate::error::Error;
-use crate::names::{FIELD_MANAGER, Names};
+use crate::names::Names;
 use crate::secrets::{bytes, secret, text};
 
 /// The reason why no certificate can be signed: this key of the Secret is missing or unusable.
@@ -106,8 +106,7 @@ fn is_replaced(
 async fn create(client: &Client, ensemble: &Ensemble, now: Timestamp) -> Result<Pair, Error> {
     let (ca, secret) = generate(ensemble, now)?;
     let api: Api<Secret> = Api::namespaced(client.clone(), &ensemble.names.namespace);
-    let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
-    api.create(&params, &secret).await.map_err(Error::kubernetes("creating the internal CA"))?;
+    api.create(&post_params(), &secret).await.map_err(Error::kubernetes("creating the internal CA"))?;
     tracing::info!(ensemble = ensemble.names.name, "created a CA");
     Ok(ca)
 }

@@ -17,7 +17,7 @@ use futures::StreamExt;
 use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use kube::api::{DeleteParams, ObjectMeta, Patch, PatchParams, PostParams, Preconditions};
+use kube::api::{DeleteParams, ObjectMeta, Patch, PostParams, Preconditions};
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::{Action, Config, Controller};
 use kube::runtime::events::EventType;
@@ -33,13 +33,13 @@ use zke_plan::schedule::{
 };
 use zke_plan::{Cron, time_zone};
 
+use crate::apply::{patch_params, post_params};
 use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::events::{event, publish};
 use crate::malformed;
 use crate::metadata::inherit;
 use crate::metrics::schedules::GAUGES;
-use crate::names::FIELD_MANAGER;
 use crate::reconcile::Context;
 use crate::run::CONCURRENCY;
 use crate::schedule::observe::Observation;
@@ -220,8 +220,7 @@ impl Run<'_> {
         }
         let backup = backup_of(&self.schedule, slot);
         let name = backup.name_any();
-        let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
-        match self.backups.create(&params, &backup).await {
+        match self.backups.create(&post_params(), &backup).await {
             Ok(made) => {
                 let note = format!("{name} was created for the scheduled time {slot}");
                 self.publish_event(EventType::Normal, "BackupCreated", note).await;
@@ -250,7 +249,7 @@ impl Run<'_> {
         observation: &Observation,
         owner: Option<&OwnerReference>,
     ) -> Result<(), Error> {
-        let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+        let params = patch_params();
         for backup in observation.backups.iter().chain(&observation.others) {
             let Some(patch) = ownership::correction(backup, &self.schedule, owner) else { continue };
             self.backups

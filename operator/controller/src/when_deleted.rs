@@ -10,13 +10,13 @@
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use kube::api::{DeleteParams, ObjectMeta, PostParams};
+use kube::api::{DeleteParams, ObjectMeta};
 use kube::{Api, Client, Resource, ResourceExt};
 use zke_api::{RetentionPolicy, WHEN_DELETED_FINALIZER};
 
+use crate::apply::post_params;
 use crate::error::Error;
 use crate::finalizers::{self, Finalized};
-use crate::names::FIELD_MANAGER;
 
 /// The finalizer that Kubernetes adds for `--cascade=orphan`.
 const ORPHAN_FINALIZER: &str = "orphan";
@@ -86,8 +86,7 @@ async fn create_marker<K: Finalized>(
         ..inherited
     };
     let marker = ConfigMap { metadata, ..ConfigMap::default() };
-    let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
-    let created = config_maps(client, object).create(&params, &marker).await;
+    let created = config_maps(client, object).create(&post_params(), &marker).await;
     created.map(drop).map_err(Error::kubernetes("creating the ConfigMap for whenDeleted: Delete"))
 }
 

@@ -6,10 +6,9 @@
 use anyhow::{Context, bail};
 use zke_consensus::{InitialServer, MemberHandle};
 use zke_storage::{Identity, RealDisk};
-use zke_tree::EnsembleId;
 
 use crate::shutdown;
-use crate::start::StopReason;
+use crate::start::{StopReason, random_ensemble_id};
 
 /// Converts a standalone disk. A disk without data becomes blank. A disk with data begins the ensemble after all other
 /// `listed` servers have answered that they are blank. `answer_peers` begins to answer their requests.
@@ -56,7 +55,7 @@ pub(crate) async fn to_standalone(member: &MemberHandle, disk: &RealDisk) -> any
 async fn convert(member: &MemberHandle, disk: &RealDisk) -> anyhow::Result<StopReason> {
     let identity = member.status().identity;
     member.shutdown().await;
-    let ensemble = EnsembleId(rand::random::<u128>().max(1).to_be_bytes());
+    let ensemble = random_ensemble_id();
     identity.begin_conversion(disk, ensemble).context("cannot convert the data directory")?;
     Ok(StopReason::Restart)
 }

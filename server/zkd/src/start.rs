@@ -341,13 +341,18 @@ fn setup(
     }
 }
 
+/// Returns the id of a new ensemble. It is never zero.
+pub(crate) fn random_ensemble_id() -> EnsembleId {
+    EnsembleId(rand::random::<u128>().max(1).to_be_bytes())
+}
+
 /// Brings a blank disk into its ensemble when there is no operator, and logs differences from the configuration file.
 async fn first_start(member: MemberHandle, members: Membership, wait_max: Duration) {
     if members.managed().is_some() {
         return;
     }
     let listed = members.listed();
-    let random = EnsembleId(rand::random::<u128>().max(1).to_be_bytes());
+    let random = random_ensemble_id();
     if let Err(error) = member.first_start(random, &listed, wait_max).await {
         tracing::error!(error = &error as &dyn std::error::Error, "cannot add this disk to its ensemble");
         return;

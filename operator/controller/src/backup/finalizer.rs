@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
-use kube::api::{DeleteParams, PostParams, Preconditions, PropagationPolicy};
+use kube::api::{DeleteParams, Preconditions, PropagationPolicy};
 use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
 use kube::{Api, Client, ResourceExt};
@@ -12,13 +12,13 @@ use zke_plan::removal::{
     ClaimState, DeletingBackup, OrphanReason, Removal, RemovalJob, RemovalOutcome, removal,
 };
 
+use crate::apply::post_params;
 use crate::backup::request::Request;
 use crate::backup::{AGAIN, AT_ONCE, Run, in_use, job, observe, status};
 use crate::error::Error;
 use crate::events::{event, publish};
 use crate::finalizers::{self, Finalized};
 use crate::job::outcome::{self, JobFailure};
-use crate::names::FIELD_MANAGER;
 use crate::pod_ids::PodIds;
 use crate::reconcile::Context;
 
@@ -171,8 +171,7 @@ async fn start(client: &Client, request: &Request, path: &str) -> Result<(), Err
 
 /// Creates a Job that may exist already. The next round checks whether the existing one is ours.
 pub async fn create(jobs: &Api<Job>, job: &Job, what: &'static str) -> Result<(), Error> {
-    let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
-    match jobs.create(&params, job).await {
+    match jobs.create(&post_params(), job).await {
         Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(()),
         created => created.map(drop).map_err(Error::kubernetes(what)),
     }

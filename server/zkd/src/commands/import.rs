@@ -24,7 +24,7 @@ use super::blank_member::{ArchiveParams, BlankMember, Chunks};
 use super::folder::storage;
 use super::report::{Failure, Outcome, Reason, Report, ZooKeeper};
 use super::restore::{because, expect_empty};
-use crate::start::{ALONE_NAME, LOG_SEGMENT_BYTES};
+use crate::start::{ALONE_NAME, LOG_SEGMENT_BYTES, random_ensemble_id};
 
 /// Bytes that are encoded before they are sent.
 const STEP_BYTES: usize = 256 << 10;
@@ -117,7 +117,7 @@ impl Import {
     /// Writes the data directory. Returns a message that says where the data is, and what to do next.
     fn fill_directory(&self, data_dir: &Path, state: State, epoch_above: u64) -> Outcome<String> {
         let asked = Restoration {
-            ensemble: EnsembleId(rand::random::<u128>().max(1).to_be_bytes()),
+            ensemble: random_ensemble_id(),
             address: String::new(),
             epoch_above,
             sessions: OldSessions::Keep,

@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use zke_consensus::{OldSessions, PeerNode, StartError, stage_recovery};
 use zke_storage::{DiskState, Identity, RealDisk};
-use zke_tree::EnsembleId;
 
 use super::ReportTo;
 use super::folder::storage;
 use super::inspect::InspectError;
 use super::replay::replayed;
 use super::report::{Failure, Outcome, Reason, Report};
+use crate::start::random_ensemble_id;
 
 #[derive(Debug, Clone, Args)]
 pub struct Recover {
@@ -59,7 +59,7 @@ impl Recover {
                  and add --accept-data-loss there"
             )));
         }
-        let ensemble = EnsembleId(rand::random::<u128>().max(1).to_be_bytes());
+        let ensemble = random_ensemble_id();
         identity.begin_recovery(&disk, ensemble).map_err(|error| storage(&error))?;
         Ok(Report::succeeded(format!("{found}. Later writes and all sessions are lost. {NEXT}")))
     }

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use clap::Args;
 use zke_consensus::{AdminError, OldSessions, Restoration, restore_offline};
 use zke_storage::RealDisk;
-use zke_tree::EnsembleId;
 
 use super::ReportTo;
 use super::blank_member::{ArchiveParams, BlankMember};
@@ -22,7 +21,7 @@ use super::folder::storage;
 use super::member::chain;
 use super::report::{Failure, Outcome, Reason, Report};
 use crate::checksum::{ChecksumMismatch, VerifyingReader};
-use crate::start::{ALONE_NAME, LOG_SEGMENT_BYTES};
+use crate::start::{ALONE_NAME, LOG_SEGMENT_BYTES, random_ensemble_id};
 
 /// The size of the read buffer: large enough to read a network volume at full speed.
 const BUFFER_BYTES: usize = 1 << 20;
@@ -76,7 +75,7 @@ impl Restore {
         expect_empty(data_dir)?;
         let disk = RealDisk::open(data_dir).map_err(|error| storage(&error))?;
         let asked = Restoration {
-            ensemble: EnsembleId(rand::random::<u128>().max(1).to_be_bytes()),
+            ensemble: random_ensemble_id(),
             address: String::new(),
             epoch_above: self.member.epoch_above,
             sessions: OldSessions::End,
