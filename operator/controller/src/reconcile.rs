@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
-use kube::api::{ObjectMeta, PostParams};
+use kube::api::PostParams;
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 use kube::runtime::events::Recorder;
@@ -27,7 +27,6 @@ use crate::error::Error;
 use crate::leadership::Leadership;
 use crate::lease::LeaseValidity;
 use crate::memory::Memory;
-use crate::metadata::inherit;
 use crate::metrics::Metrics;
 use crate::observe::{Backups, Observation};
 use crate::pod_ids::PodIds;
@@ -85,8 +84,7 @@ pub async fn reconcile(
     }
     let ensemble = Ensemble::resolve(object.clone());
     let policy = ensemble.spec.storage.retention.when_deleted;
-    let inherited = inherit(Some(&ensemble), ObjectMeta::default());
-    let finalizer = when_deleted::follow(&context.client, &mut object, policy, inherited).await;
+    let finalizer = when_deleted::follow(&context.client, &mut object, policy, &ensemble.names.name).await;
     let mut run = Run { context: &context, api: &api, object, ensemble };
     let reconciled = async {
         run.resolve_pods().await?;

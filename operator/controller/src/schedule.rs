@@ -25,7 +25,6 @@ use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Resource, ResourceExt};
 use zke_api::{
     SCHEDULE_LABEL, ZkBackup, ZkBackupSchedule, ZkBackupScheduleSpec, ZkBackupScheduleStatus, ZkBackupSpec,
-    ZkEnsemble,
 };
 use zke_plan::retention::{Retention, expired_backups};
 use zke_plan::schedule::{
@@ -34,11 +33,9 @@ use zke_plan::schedule::{
 use zke_plan::{Cron, time_zone};
 
 use crate::apply::{patch_params, post_params};
-use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::events::{event, publish};
 use crate::malformed;
-use crate::metadata::inherit;
 use crate::metrics::schedules::GAUGES;
 use crate::reconcile::Context;
 use crate::run::CONCURRENCY;
@@ -104,9 +101,9 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
     if run.schedule.metadata.deletion_timestamp.is_some() {
         return run.finalize().await.map(|()| Action::await_change());
     }
-    let inherited = run.inherited().await;
+    let ensemble_name = run.schedule.spec.ensemble_ref.name.clone();
     // A failure to write the finalizer must not stop the backups, so it is reported with them.
-    let finalizer = when_deleted::follow(&context.client, &mut run.schedule, policy, inherited).await;
+    let finalizer = when_deleted::follow(&context.client, &mut run.schedule, policy, &ensemble_name).await;
     match run.once(finalizer.as_ref().err().filter(|error| !error.is_transient())).await {
         Err(error) if error.is_transient() => {
             tracing::info!(
@@ -191,15 +188,6 @@ impl Run<'_> {
         self.write(&status::next(schedule, &observation, turn, next, finalizer_error, now)).await?;
         self.prune(&asked, &observation, now).await?;
         Ok(Action::requeue(requeue_after(&asked, turn, &observation, now)))
-    }
-
-    /// Returns the `inheritedMetadata` of the ensemble, or nothing if it cannot be read. The schedule's own labels are
-    /// not used: deployment tools delete unknown objects that have their tracking labels.
-    async fn inherited(&self) -> ObjectMeta {
-        let namespace = self.schedule.namespace().unwrap_or_default();
-        let ensembles: Api<ZkEnsemble> = Api::namespaced(self.context.client.clone(), &namespace);
-        let found = ensembles.get(&self.schedule.spec.ensemble_ref.name).await;
-        inherit(found.ok().map(Ensemble::resolve).as_ref(), ObjectMeta::default())
     }
 
     /// Makes a deleted schedule an owner of its backups if its spec asks for their deletion, and removes the finalizer.

@@ -12,27 +12,29 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{DeleteParams, ObjectMeta};
 use kube::{Api, Client, Resource, ResourceExt};
-use zke_api::{RetentionPolicy, WHEN_DELETED_FINALIZER};
+use zke_api::{RetentionPolicy, WHEN_DELETED_FINALIZER, ZkEnsemble};
 
 use crate::apply::post_params;
+use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::finalizers::{self, Finalized};
+use crate::metadata::inherit;
 
 /// The finalizer that Kubernetes adds for `--cascade=orphan`.
 const ORPHAN_FINALIZER: &str = "orphan";
 
 /// Adds or removes the finalizer of an object that is not being deleted, and updates the metadata of `object`. A new
-/// marker gets the labels and annotations of `inherited`.
+/// marker gets the `inheritedMetadata` of the named ensemble, if that exists.
 pub async fn follow<K: Finalized>(
     client: &Client,
     object: &mut K,
     policy: RetentionPolicy,
-    inherited: ObjectMeta,
+    ensemble_name: &str,
 ) -> Result<(), Error> {
     let metadata = match policy {
         RetentionPolicy::Retain => release(client, &*object).await?,
         RetentionPolicy::Delete => {
-            create_marker(client, &*object, inherited).await?;
+            create_marker(client, &*object, ensemble_name).await?;
             finalizers::add(client, &*object, WHEN_DELETED_FINALIZER).await?
         }
     };
@@ -72,14 +74,15 @@ fn deletes<K: Resource>(object: &K, policy: RetentionPolicy, marker: Option<&Con
     policy == RetentionPolicy::Delete && finalizers::has(object, WHEN_DELETED_FINALIZER) && !is_orphaning
 }
 
-async fn create_marker<K: Finalized>(
-    client: &Client,
-    object: &K,
-    inherited: ObjectMeta,
-) -> Result<(), Error> {
+async fn create_marker<K: Finalized>(client: &Client, object: &K, ensemble_name: &str) -> Result<(), Error> {
     if read_marker(client, object).await?.is_some() {
         return Ok(());
     }
+    let ensembles: Api<ZkEnsemble> = Api::namespaced(client.clone(), &object.namespace().unwrap_or_default());
+    let found =
+        ensembles.get_opt(ensemble_name).await.map_err(Error::kubernetes("reading the ZkEnsemble"))?;
+    // The labels of `object` are not copied: deployment tools delete unknown objects that have their tracking labels.
+    let inherited = inherit(found.map(Ensemble::resolve).as_ref(), ObjectMeta::default());
     let metadata = ObjectMeta {
         name: Some(marker_name(object)),
         owner_references: object.controller_owner_ref(&()).map(|owner| vec![owner]),
