@@ -48,9 +48,12 @@ pub async fn due_owner<K: Finalized>(
     object: &K,
     policy: RetentionPolicy,
 ) -> Result<Option<OwnerReference>, Error> {
+    if !deletes(object, policy) {
+        return Ok(None);
+    }
     // The marker is read after the object, because Kubernetes removes the marker's owner before the finalizer `orphan`.
     let marker = read_marker(client, object).await?;
-    Ok(object.owner_ref(&()).filter(|_| deletes(object, policy, marker.as_ref())))
+    Ok(object.owner_ref(&()).filter(|_| !is_orphaned(marker.as_ref())))
 }
 
 /// Removes the finalizer, and then the marker. Returns the metadata after that.
@@ -67,11 +70,16 @@ pub async fn release<K: Finalized>(client: &Client, object: &K) -> Result<Object
     }
 }
 
-/// Whether the dependents are deleted with this object. The marker is missing after `--cascade=foreground`.
-fn deletes<K: Resource>(object: &K, policy: RetentionPolicy, marker: Option<&ConfigMap>) -> bool {
-    let is_orphaning = finalizers::has(object, ORPHAN_FINALIZER)
-        || marker.is_some_and(|marker| marker.owner_references().is_empty());
-    policy == RetentionPolicy::Delete && finalizers::has(object, WHEN_DELETED_FINALIZER) && !is_orphaning
+/// Whether the policy and the finalizers of this object ask for the deletion of its dependents.
+fn deletes<K: Resource>(object: &K, policy: RetentionPolicy) -> bool {
+    policy == RetentionPolicy::Delete
+        && finalizers::has(object, WHEN_DELETED_FINALIZER)
+        && !finalizers::has(object, ORPHAN_FINALIZER)
+}
+
+/// Whether `--cascade=orphan` has removed the marker's owner. The marker is missing after `--cascade=foreground`.
+fn is_orphaned(marker: Option<&ConfigMap>) -> bool {
+    marker.is_some_and(|marker| marker.owner_references().is_empty())
 }
 
 async fn create_marker<K: Finalized>(client: &Client, object: &K, ensemble_name: &str) -> Result<(), Error> {
@@ -123,12 +131,11 @@ mod tests {
         let (held, orphaned) = (object(&[WHEN_DELETED_FINALIZER]), ConfigMap::default());
         let mut owned = ConfigMap::default();
         owned.owner_references_mut().push(OwnerReference::default());
-        for marker in [Some(&owned), None] {
-            assert!(deletes(&held, Delete, marker));
-            assert!(!deletes(&held, Retain, marker));
-            assert!(!deletes(&object(&[WHEN_DELETED_FINALIZER, ORPHAN_FINALIZER]), Delete, marker));
-            assert!(!deletes(&object(&["other"]), Delete, marker), "the finalizer was removed");
-        }
-        assert!(!deletes(&held, Delete, Some(&orphaned)), "Kubernetes has finished --cascade=orphan");
+        assert!(deletes(&held, Delete));
+        assert!(!deletes(&held, Retain));
+        assert!(!deletes(&object(&[WHEN_DELETED_FINALIZER, ORPHAN_FINALIZER]), Delete));
+        assert!(!deletes(&object(&["other"]), Delete), "the finalizer was removed");
+        assert!(!is_orphaned(Some(&owned)) && !is_orphaned(None));
+        assert!(is_orphaned(Some(&orphaned)), "Kubernetes has finished --cascade=orphan");
     }
 }
