@@ -96,7 +96,7 @@ impl StateBuilder {
         tree.replace_written(place, written);
         tree.replace_acl(place, acl, stored.aversion);
         // Keep the tree's own copy, which the tree finds without comparing the entries.
-        self.lists.insert(address, (Arc::clone(stored.acl), Arc::clone(tree.acl(place))));
+        self.lists.entry(address).or_insert_with(|| (Arc::clone(stored.acl), Arc::clone(tree.acl(place))));
         let (pzxid, cversion) = (stored.pzxid.0, stored.cversion);
         let Extra { pzxid: usual_pzxid, cversion: usual_cversion, .. } = tree.extra(place.slot);
         if (pzxid, cversion) != (usual_pzxid, usual_cversion) {
