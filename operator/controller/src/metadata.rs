@@ -39,15 +39,12 @@ pub async fn complete<K: Object>(client: &Client, ensemble: &Ensemble, found: Op
     let found = found?;
     let Some(patch) = missing(ensemble, found.meta()) else { return Some(found) };
     let (api, name) = (Api::<K>::namespaced(client.clone(), &ensemble.names.namespace), found.name_any());
-    let patched =
-        match recheck_owner::<ZkEnsemble>(client, &ensemble.metadata(String::new()), found.meta()).await {
-            Ok(()) => api
-                .patch(&name, &patch_params(), &Patch::Merge(patch))
-                .await
-                .map_err(Error::kubernetes("patching the object")),
-            Err(error) => Err(error),
-        };
-    match patched {
+    let patched = async {
+        recheck_owner::<ZkEnsemble>(client, &ensemble.metadata(String::new()), found.meta()).await?;
+        let answer = api.patch(&name, &patch_params(), &Patch::Merge(patch)).await;
+        answer.map_err(Error::kubernetes("patching the object"))
+    };
+    match patched.await {
         Ok(patched) => Some(patched),
         Err(Error::OwnerDeleted { .. }) => Some(found),
         Err(error) => {
