@@ -196,19 +196,23 @@ impl Report<'_> {
         self.write(status, condition::READY, holds, reason, &message);
     }
 
-    /// The reason and message of `Ready=True`. They name a difference from the spec that the operator cannot remove.
+    /// The reason and message of `Ready=True`. The message names each kind of difference from the spec that the operator
+    /// cannot remove, and the reason names the first.
     fn explain_ready(&self) -> (&'static str, String) {
-        if let Some(edits) = self.observation.stateful_set.as_ref().and_then(template_edits::describe) {
-            return ("TemplateEdited", format!("the ensemble serves, but {edits}"));
-        }
-        if let Some(request) = self.observation.claims_in_use().find_map(claims::unmet_request) {
-            let message = format!(
-                "the ensemble serves, but {request}. Quotas count the request. If the volume does not grow, replace its member: annotate the claim with {}=true",
+        let edits = self.observation.stateful_set.as_ref().and_then(template_edits::describe);
+        let request = self.observation.claims_in_use().find_map(claims::unmet_request).map(|request| {
+            format!(
+                "{request}. Quotas count the request. If the volume does not grow, replace its member: annotate the claim with {}=true",
                 zke_api::REPLACE_ANNOTATION
-            );
-            return ("ExpansionPending", message);
-        }
-        ("AsSpecified", "every member is a voter and accepts clients".to_owned())
+            )
+        });
+        let reason = match (&edits, &request) {
+            (Some(_), _) => "TemplateEdited",
+            (None, Some(_)) => "ExpansionPending",
+            (None, None) => return ("AsSpecified", "every member is a voter and accepts clients".to_owned()),
+        };
+        let differences: Vec<_> = [edits, request].into_iter().flatten().collect();
+        (reason, format!("the ensemble serves, but {}", differences.join(". Also, ")))
     }
 
     /// Sets `Reconciling` and `Stalled` for kstatus. Never sets both, because kstatus only uses the first that it

@@ -72,21 +72,27 @@ fn additions_to_the_pod_template_are_reported_with_their_field_manager() {
     let restart = "f:kubectl.kubernetes.io/restartedAt";
     let server = |fields: Value| json!({"f:containers": {r#"k:{"name":"zkd"}"#: fields}});
     let variable = |name: &str| server(json!({"f:env": {format!(r#"k:{{"name":"{name}"}}"#): {".": {}}}}));
-    let text = |theirs: Value| {
+    let observed = |theirs: Value| {
         let ours = json!({"f:metadata": {"f:annotations": {restart: {}}}, "f:spec": variable("RUST_LOG")});
-        let set = json!({"metadata": {"name": "shop", "managedFields": [
+        let set = json!({"spec": {"replicas": 3, "selector": {}, "template": {}}, "metadata": {"name": "shop", "managedFields": [
             {"manager": "zke-operator", "operation": "Apply", "fieldsV1": {"f:spec": {"f:template": ours}}},
             {"manager": "kubectl-set", "operation": "Update", "fieldsV1": {"f:spec": theirs}},
         ]}});
         let mut seen = observation(&[0, 1, 2]);
         seen.stateful_set = Some(serde_json::from_value(set).unwrap());
-        said(&next(&ensemble(), &seen, &Decision::Done, now()))
+        seen
     };
+    let text = |theirs: Value| said(&next(&ensemble(), &observed(theirs), &Decision::Done, now()));
     let edited = text(json!({"f:template": {"f:spec": variable("ZKD_SKIP_ACL")}}));
     assert!(
         edited.contains("Ready=True TemplateEdited") && edited.contains("set by kubectl-set"),
         "{edited}"
     );
+    let mut seen = observed(json!({"f:template": {"f:spec": variable("ZKD_SKIP_ACL")}}));
+    let claim = "{spec: {resources: {requests: {storage: 20Gi}}}, status: {capacity: {storage: 5Gi}}}";
+    seen.claims.insert(0, serde_saphyr::from_str(claim).unwrap());
+    let both = said(&next(&ensemble(), &seen, &Decision::Done, now()));
+    assert!(both.contains("set by kubectl-set") && both.contains("requests 20Gi and has 5Gi"), "{both}");
     // `kubectl scale`, `kubectl rollout restart`, and a restore of the set from a backup.
     for theirs in [
         json!({"f:replicas": {}}),
