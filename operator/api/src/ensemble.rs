@@ -140,7 +140,7 @@ pub struct ZkEnsembleSpec {
     /// Labels and annotations for the objects that the operator creates, except the members' pods and claims: for
     /// those, set podTemplate.metadata and storage.claimMetadata. A change does not restart the members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub inherited_metadata: Option<InheritedMetadata>,
+    pub inherited_metadata: Option<ExtraMetadata>,
 
     /// The cluster's DNS domain.
     #[serde(default = "cluster_domain")]
@@ -212,7 +212,7 @@ pub enum PullPolicy {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct InheritedMetadata {
+pub struct ExtraMetadata {
     /// Labels of each object. They are not part of any selector.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "label::labels")]

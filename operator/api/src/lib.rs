@@ -40,8 +40,8 @@ pub use client_tls::{CertManager, ClientTls, IssuerRef, TlsMode};
 pub use crd::{crds, render};
 pub use duration::Duration;
 pub use ensemble::{
-    AntiAffinity, ClientService, ClientServiceType, Image, InheritedMetadata, PodDisruptionBudget,
-    PullPolicy, Resources, Scheduling, Services, Spread, ZkEnsemble, ZkEnsembleSpec,
+    AntiAffinity, ClientService, ClientServiceType, ExtraMetadata, Image, PodDisruptionBudget, PullPolicy,
+    Resources, Scheduling, Services, Spread, ZkEnsemble, ZkEnsembleSpec,
 };
 pub use extra_config::is_reserved_key;
 pub use monitoring::{Monitoring, PodMonitor};
@@ -61,7 +61,7 @@ pub use status::{
     Endpoints, Expectation, LastBackup, MemberRole, MemberState, MemberStatus, OperationStatus,
     RejectedTemplate, RemovalStatus, TemplateStatus, UpgradeStatus, ZkEnsembleStatus,
 };
-pub use storage::{ClaimMetadata, Retention, RetentionPolicy, Storage};
+pub use storage::{Retention, RetentionPolicy, Storage};
 pub use tls::{CaPhase, InternalTls, InternalTlsStatus, SecretRef, Tls, TlsStatus};
 pub use user::{Authentication, ZkUser, ZkUserSpec, ZkUserStatus};
 

@@ -1,13 +1,10 @@
 //! The storage of a member, and what happens to it when it is no longer needed.
 
-use std::collections::BTreeMap;
-
 use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
-use crate::label::{NOT_THE_OPERATORS, THE_OPERATORS};
-use crate::{Quantity, label, quantity};
+use crate::{ExtraMetadata, Quantity, quantity};
 
 /// A rule that applies after the first voter of the ensemble was chosen. It belongs to the whole object, because it
 /// depends on the status.
@@ -50,26 +47,11 @@ pub struct Storage {
 
     /// Labels and annotations for the volume claims, for example for a backup tool. Cannot change after the ensemble has begun.
     #[serde(default)]
-    pub claim_metadata: ClaimMetadata,
+    pub claim_metadata: ExtraMetadata,
 
     /// Retention policy for volume claims that are no longer needed.
     #[serde(default)]
     pub retention: Retention,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct ClaimMetadata {
-    /// Labels of each claim.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(schema_with = "label::labels")]
-    #[x_kube(validation = Rule::new(NOT_THE_OPERATORS).message(THE_OPERATORS))]
-    pub labels: BTreeMap<String, String>,
-    /// Annotations of each claim.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(schema_with = "label::annotations")]
-    #[x_kube(validation = Rule::new(NOT_THE_OPERATORS).message(THE_OPERATORS))]
-    pub annotations: BTreeMap<String, String>,
 }
 
 /// The schema for the size, with the smallest volume on which a member works.
