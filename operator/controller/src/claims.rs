@@ -35,19 +35,12 @@ pub fn created_for(storage: &Storage) -> String {
 pub async fn adjust(client: &Client, ensemble: &Ensemble, observation: &Observation) -> Result<(), Error> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &ensemble.names.namespace);
     let storage = &ensemble.spec.storage;
-    let is_ours = |claim: &&PersistentVolumeClaim| ensemble.has_marked(*claim) && !ensemble.spec.suspend;
     let mut result = Ok(());
-    for claim in observation.claims_in_use().filter(is_ours) {
-        let name = claim.name_any();
+    for claim in adjustable(ensemble, observation) {
         let Some(patch) = stamp(ensemble, observation, claim).or_else(|| adjustment(storage, claim)) else {
-            // Kubernetes before 1.32 refuses this by default. The status reports the request that remains.
-            if let Some(patch) = lower_request(storage, claim)
-                && let Err(error) = api.patch(&name, &patch_params(), &Patch::Merge(patch)).await
-            {
-                tracing::debug!(claim = name, %error, "cannot lower the requested size; retrying later");
-            }
             continue;
         };
+        let name = claim.name_any();
         let is_adjustment = patch.get("spec").is_some();
         result = result.and(match api.patch(&name, &patch_params(), &Patch::Merge(patch)).await {
             Ok(patched) if is_adjustment && adjustment(storage, &patched).is_some() => Err(Error::Spec(
@@ -57,6 +50,33 @@ pub async fn adjust(client: &Client, ensemble: &Ensemble, observation: &Observat
         });
     }
     result
+}
+
+/// Applies [`lower_request`] to each claim, and returns the message of the first failure. A failure must not stall the
+/// ensemble, because Kubernetes before 1.32 refuses every decrease by default.
+pub async fn lower_requests(
+    client: &Client,
+    ensemble: &Ensemble,
+    observation: &Observation,
+) -> Option<String> {
+    let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &ensemble.names.namespace);
+    let mut failure = None;
+    for claim in adjustable(ensemble, observation) {
+        let Some(patch) = lower_request(&ensemble.spec.storage, claim) else { continue };
+        let name = claim.name_any();
+        let patched = api.patch(&name, &patch_params(), &Patch::Merge(patch)).await;
+        let error = patched.err().map(Error::kubernetes(format!("lowering the request of {name}")));
+        failure = failure.or(error.filter(|error| !error.is_transient()));
+    }
+    failure.as_ref().map(Error::chain)
+}
+
+/// Returns the claims that the operator may change.
+fn adjustable<'a>(ensemble: &Ensemble, observation: &'a Observation) -> Vec<&'a PersistentVolumeClaim> {
+    observation
+        .claims_in_use()
+        .filter(|claim| ensemble.has_marked(*claim) && !ensemble.spec.suspend)
+        .collect()
 }
 
 /// Annotates a claim of an earlier release with the class that its StatefulSet was created for. An upgrade of the

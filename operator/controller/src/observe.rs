@@ -66,6 +66,8 @@ pub struct Observation {
     pub consent: Option<Consent>,
     /// The pods that may get the wanted template in place. Empty until that template is chosen.
     pub resizes: BTreeMap<u32, Resize>,
+    /// The result of [`crate::claims::lower_requests`]: why a request was not lowered.
+    pub lowering_failure: Option<String>,
     /// The NetworkPolicies of the namespace. Empty until [`crate::network_policies::ensure`] has listed them.
     pub policies: Policies,
     /// Whether a new StatefulSet is due, but the API server refuses it or an object that its pods need, or a claim is
@@ -146,6 +148,7 @@ impl Observation {
             volumes: Volumes::default(),
             consent: None,
             resizes: BTreeMap::new(),
+            lowering_failure: None,
             policies: Policies::default(),
             is_next_set_refused: false,
         };

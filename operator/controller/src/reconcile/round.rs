@@ -94,6 +94,7 @@ impl Run<'_> {
         // Removing the owners of claims protects data, so it must not depend on the other calls. If the API server
         // refuses it, the other calls are still made.
         let owners = patch_claim_owners(client, ensemble, &observation).await;
+        observation.lowering_failure = claims::lower_requests(client, ensemble, &observation).await;
         let passive = apply_passive(client, ensemble, &template, &revisions, &observation).await;
         let renewable = set_renewal::check(client, ensemble, &template, &observation).await;
         observation.is_next_set_refused = set_renewal::is_due(ensemble, &observation)

@@ -201,8 +201,10 @@ impl Report<'_> {
     fn explain_ready(&self) -> (&'static str, String) {
         let edits = self.observation.stateful_set.as_ref().and_then(template_edits::describe);
         let request = self.observation.claims_in_use().find_map(claims::unmet_request).map(|request| {
+            let failure = self.observation.lowering_failure.as_deref();
+            let why = failure.map(|failure| format!(" ({})", shortened(failure))).unwrap_or_default();
             format!(
-                "{request}. Quotas count the request. If the volume does not grow, replace its member: annotate the claim with {}=true",
+                "{request}{why}. Quotas count the request. If the volume does not grow, replace its member: annotate the claim with {}=true",
                 zke_api::REPLACE_ANNOTATION
             )
         });

@@ -180,8 +180,12 @@ fn a_claim_that_requests_more_than_its_volume_has_is_reported() {
             "status": {"capacity": {"storage": "5Gi"}},
         });
         observation.claims.insert(0, serde_json::from_value(claim).unwrap());
+        observation.lowering_failure = Some("a decrease is forbidden".to_owned());
         let status = next(&ensemble(), &observation, &Decision::Done, now());
         assert!(conditions(&status).contains(&("Ready", "True", reason)), "{status:?}");
+        let is_explained =
+            status.conditions.iter().any(|condition| condition.message.contains("a decrease is forbidden"));
+        assert_eq!(is_explained, reason == "ExpansionPending", "{status:?}");
     }
 }
 
