@@ -6,8 +6,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The folder of ZooKeeper's files, in `dataDir` and in `dataLogDir`.
-const FOLDER: &str = "version-2";
+/// The folder of ZooKeeper's files, in `dataDir` and in `dataLogDir`. zkd has no such folder, but reports its
+/// directories with it, because monitoring tools append it to the values of `zoo.cfg` before they compare them.
+pub const FOLDER: &str = "version-2";
 /// The file that zkd writes first into a `dataDir`: see [`zke_storage::Identity`].
 const IDENTITY: &str = "identity";
 /// The file name prefix of our own snapshots. An import and a restore write a snapshot before the identity.

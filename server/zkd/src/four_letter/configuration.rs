@@ -5,6 +5,7 @@ use std::fmt::{self, Write as _};
 use zke_tree::Configuration;
 
 use crate::config::{Config, Ensemble, Listen, Role};
+use crate::old_data::FOLDER;
 use crate::view::ServerView;
 
 /// Returns the text of `conf`. `configuration` is what clients read in `/zookeeper/config`, if the ensemble has written
@@ -25,9 +26,9 @@ fn write_config(
     let port = |listen: &Option<Listen>| listen.as_ref().map_or(-1, |listen| i32::from(listen.port));
     writeln!(text, "clientPort={}", port(&config.clients))?;
     writeln!(text, "secureClientPort={}", port(&config.security.secure_clients))?;
-    writeln!(text, "dataDir={}", config.data_dir.display())?;
+    writeln!(text, "dataDir={}", config.data_dir.join(FOLDER).display())?;
     writeln!(text, "dataDirSize={}", view.data_dir_bytes)?;
-    writeln!(text, "dataLogDir={}", config.log_dir.display())?;
+    writeln!(text, "dataLogDir={}", config.log_dir.join(FOLDER).display())?;
     writeln!(text, "dataLogSize={}", view.log_dir_bytes)?;
     writeln!(text, "tickTime={}", config.client_options.tick_ms)?;
     writeln!(text, "maxClientCnxns={}", config.max_client_cnxns.map_or(0, u32::from))?;
@@ -74,9 +75,9 @@ mod tests {
 
     const CONF: &str = "clientPort=2181
 secureClientPort=-1
-dataDir=/data
+dataDir=/data/version-2
 dataDirSize=100
-dataLogDir=/data
+dataLogDir=/data/version-2
 dataLogSize=200
 tickTime=2000
 maxClientCnxns=60

@@ -17,6 +17,7 @@ use zke_tree::{Configuration, MemberId};
 use crate::config::{Config, Ensemble, Listen, Role, Server};
 use crate::figures::{self, ByNamespace, Figure, QUANTILES, Value as Figured};
 use crate::four_letter;
+use crate::old_data::FOLDER;
 use crate::view::lists::{Listing, Sessions, WatchSummary};
 use crate::view::{ClientView, Mode, ServerView};
 
@@ -35,8 +36,8 @@ pub fn configuration(config: &Config) -> Answer {
     let port = |listen: &Option<Listen>| listen.as_ref().map_or(-1, |listen| i32::from(listen.port));
     let mut answer = keys(json!({
         "client_port": port(&config.clients),
-        "data_dir": config.data_dir.display().to_string(),
-        "data_log_dir": config.log_dir.display().to_string(),
+        "data_dir": config.data_dir.join(FOLDER).display().to_string(),
+        "data_log_dir": config.log_dir.join(FOLDER).display().to_string(),
         "tick_time": config.client_options.tick_ms,
         "max_client_cnxns": config.max_client_cnxns.map_or(0, u32::from),
         "min_session_timeout": config.client_options.session_timeout.min_ms,

@@ -71,6 +71,18 @@ fn ruok_and_leader_report_an_error_while_a_member_does_not_serve() {
 }
 
 #[test]
+fn the_configuration_shows_the_directories_as_zookeeper_does() {
+    let server = Server::start();
+    let address = server.serve_http(http::admin(Arc::clone(&server.daemon)));
+    let (_, body) = get(address, "/commands/configuration");
+    let answer: serde_json::Value = serde_json::from_str(&body).unwrap();
+    let expected = format!("{}/version-2", server.daemon.config.data_dir.display());
+    for key in ["data_dir", "data_log_dir"] {
+        assert_eq!(answer[key].as_str(), Some(expected.as_str()), "{key}");
+    }
+}
+
+#[test]
 fn options_requests_and_the_command_index_are_answered() {
     let server = Server::start();
     let address = server.serve_http(http::admin(Arc::clone(&server.daemon)));
