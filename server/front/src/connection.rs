@@ -401,13 +401,18 @@ impl Connection {
         if zke_tree::fault::is_on("no-back-pressure") {
             return Some(true);
         }
-        let full = outstanding_max.is_some_and(|max| self.stats.outstanding.get() >= max.get().into())
-            || self.stats.outstanding_bytes.get() >= ALL_OUTSTANDING_MAX_BYTES;
+        let full = self.is_server_full(outstanding_max);
         let room = inner.fifo.len() < MAX_OUTSTANDING
             && inner.outstanding_bytes < OUTSTANDING_MAX_BYTES
             && inner.outbox.len() < OUTBOX_PAUSE_BYTES.min(self.outbox_max_bytes())
             && (!full || inner.fifo.is_empty());
         inner.room_unless_closing(room)
+    }
+
+    /// Whether the pending requests of all connections together have reached a limit.
+    pub(crate) fn is_server_full(&self, outstanding_max: Option<NonZeroU32>) -> bool {
+        outstanding_max.is_some_and(|max| self.stats.outstanding.get() >= max.get().into())
+            || self.stats.outstanding_bytes.get() >= ALL_OUTSTANDING_MAX_BYTES
     }
 
     /// Waits until a write may be proposed. Returns false if the connection is closing.

@@ -61,6 +61,7 @@ pub async fn attach<R: AsyncRuntime>(
     match R::timeout(clients.options.sessionless_timeout, begin(clients, connection, request)).await {
         Ok(attached) => attached,
         Err(_) => {
+            clients.stats.sessionless_expired.add(1);
             connection.end(CloseStage::Cut);
             false
         }

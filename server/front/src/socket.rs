@@ -22,10 +22,12 @@ use crate::clients::Clients;
 use crate::connection::{Arrival, Blocked, CloseStage, Connection, NoRoom, Outbox};
 use crate::endings::{Cause, CloseReason};
 use crate::handshake;
+use crate::identity::AuthError;
 use crate::options::Options;
 use crate::partial_request::PartialRequest;
 use crate::refusal_log::Reason;
 use crate::requests::{self, Action, Read};
+use crate::stats::Stats;
 
 /// Time limit for sending the last bytes of a connection, and then again for the peer to disconnect.
 pub const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -189,7 +191,7 @@ async fn requests<R: AsyncRuntime>(
         }
         partial_request.set(buffer, frames > 0);
         if !partial_request.has_room().await {
-            return too_slow(connection);
+            return too_slow(&clients.stats, connection);
         }
         let received = {
             let received = pin!(receive(from, buffer, want));
@@ -202,7 +204,7 @@ async fn requests<R: AsyncRuntime>(
                     connection.end(CloseStage::Draining);
                     return Stop::NoMore;
                 }
-                () = overdue => return too_slow(connection),
+                () = overdue => return too_slow(&clients.stats, connection),
             }
         };
         match received {
@@ -259,7 +261,8 @@ async fn receive(
     .await
 }
 
-fn too_slow(connection: &Connection) -> Stop {
+fn too_slow(stats: &Stats, connection: &Connection) -> Stop {
+    stats.large_requests_rejected.add(1);
     connection.record_cause(Cause::Member(CloseReason::PartialRequest));
     tracing::warn!(
         peer = %connection.peer(),
@@ -291,9 +294,15 @@ async fn wait_and_handle<R: AsyncRuntime>(
 ) -> Option<Stop> {
     loop {
         let goes_on = match wait {
-            Wait::Room => connection.has_room(clients.options.outstanding_max).await,
+            Wait::Room => {
+                if connection.is_server_full(clients.options.outstanding_max) {
+                    clients.stats.throttle_waits.add(1);
+                }
+                connection.has_room(clients.options.outstanding_max).await
+            }
             Wait::Reads => connection.takes_writes().await,
             Wait::Backlog => {
+                clients.stats.throttle_waits.add(1);
                 connection.output_follows();
                 clients.member.room().await;
                 true
@@ -481,6 +490,9 @@ fn authenticate<R: AsyncRuntime>(
     } else {
         connection.authenticate(xid, scheme, auth, &auth_config).err()?
     };
+    if error == AuthError::OtherEnsemble {
+        clients.stats.ensemble_auth_failures.add(1);
+    }
     let may_stay = connection.is_open();
     let reason = if may_stay { Reason::IgnoredPassword } else { Reason::Credentials(error) };
     clients.refusal_log.log(Some(connection.peer().ip()), &reason);

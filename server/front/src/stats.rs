@@ -49,6 +49,17 @@ pub struct Stats {
     /// Connect requests for an existing session.
     pub revalidations: Counter,
     pub auth_failures: Counter,
+    /// Clients that named an ensemble that is not in `ensembleAuthName`.
+    pub ensemble_auth_failures: Counter,
+    /// Connections that were closed because they had no session after `nio.sessionlessCnxnTimeout`.
+    pub sessionless_expired: Counter,
+    /// TLS handshakes of clients that are in progress.
+    pub tls_handshakes: Gauge,
+    pub tls_failures: Counter,
+    /// Waits of requests because of a limit for all connections together.
+    pub throttle_waits: Counter,
+    /// Long requests that were refused because the memory for incomplete requests was used up.
+    pub large_requests_rejected: Counter,
     /// Verdicts about ended sessions, in the order of [`Reason::ALL`].
     pub sessions_ended: [Counter; Reason::ALL.len()],
     /// Commands that were applied here, from any member.
@@ -106,6 +117,12 @@ impl Default for Stats {
             handshakes_closed: Counter::default(),
             revalidations: Counter::default(),
             auth_failures: Counter::default(),
+            ensemble_auth_failures: Counter::default(),
+            sessionless_expired: Counter::default(),
+            tls_handshakes: Gauge::default(),
+            tls_failures: Counter::default(),
+            throttle_waits: Counter::default(),
+            large_requests_rejected: Counter::default(),
             sessions_ended: Default::default(),
             commits: Counter::default(),
             elections: Counter::default(),

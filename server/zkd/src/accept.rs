@@ -144,6 +144,7 @@ async fn begin(
         }
         Err(_) => {
             tracing::debug!(%peer, "closing a connection: the TLS handshake took too long");
+            daemon.clients.stats.sessionless_expired.add(1);
             rejected.add(1);
             None
         }
@@ -168,7 +169,12 @@ async fn accept(daemon: &Daemon, stream: TcpStream, protocol: PortProtocol) -> i
         PortProtocol::Unified => tls::starts_with_tls(&stream).await?,
     };
     match daemon.access.tls.as_ref().filter(|_| is_encrypted) {
-        Some(tls) => Ok(Accepted::Tls(Box::new(tls.accept(stream).await?))),
+        Some(tls) => {
+            let stats = &daemon.clients.stats;
+            let _in_progress = stats.tls_handshakes.hold();
+            let stream = tls.accept(stream).await.inspect_err(|_| stats.tls_failures.add(1))?;
+            Ok(Accepted::Tls(Box::new(stream)))
+        }
         None if protocol == PortProtocol::Tls => Err(io::ErrorKind::Unsupported.into()),
         None => Ok(Accepted::Plain(stream)),
     }
@@ -184,7 +190,9 @@ async fn listen<S: Transport>(
 ) -> Option<(Box<Client<S>>, Box<FirstMessage>)> {
     let mut buffer = BytesMut::new();
     let first = tokio::select! {
-        first = timeout_at(until, handshake::first_bytes(&mut stream, &mut buffer)) => first.ok().flatten(),
+        first = timeout_at(until, handshake::first_bytes(&mut stream, &mut buffer)) => {
+            first.inspect_err(|_| daemon.clients.stats.sessionless_expired.add(1)).ok().flatten()
+        }
         () = resources.slot.closed() => return silent(client_origin.peer),
         () = daemon.clients.stop.cancelled() => None,
     };

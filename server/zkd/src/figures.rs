@@ -4,6 +4,8 @@
 //! Every figure is really counted or measured. ZooKeeper's figures for components that zkd does not have are omitted:
 //! docs/monitoring.md lists them with the reasons.
 
+use std::time::Instant;
+
 use zke_front::stats::{Amounts, Counter, Latency, Stats};
 
 use crate::view::{Mode, ServerView};
@@ -68,6 +70,12 @@ impl Summary {
             quantiles: Some(QUANTILES.map(|(part, _)| latency.quantile_ms(part))),
         }
     }
+}
+
+/// Returns the [`QUANTILES`] in ms of durations that are sorted, shortest first, or `None` if there are none.
+fn quantiles_ms(sorted_us: &[u32]) -> Option<[f64; 4]> {
+    let last = sorted_us.len().checked_sub(1)?;
+    Some(QUANTILES.map(|(part, _)| f64::from(sorted_us[(part * last as f64).round() as usize]) / 1e3))
 }
 
 /// Returns all current figures, in the order of `mntr`.
@@ -147,6 +155,7 @@ impl Figures {
         self.gauge("open_file_descriptor_count", "Open files of this process", view.open_files);
         self.gauge("max_file_descriptor_count", "Limit on open files", view.max_open_files);
         self.gauge("auth_failed_count", "Credentials refused", stats.auth_failures.get());
+        self.gauge("outstanding_tls_handshake", "TLS handshakes in progress", stats.tls_handshakes.get());
         let responses = stats.response_bytes.read();
         let size = |bytes: Option<u64>| {
             Value::Gauge(bytes.map_or(-1, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX)))
@@ -189,6 +198,23 @@ impl Figures {
             ("connection_drop_count", "Connections closed by this server", &stats.connections_dropped),
             ("commit_count", "Commands applied here", &stats.commits),
             ("looking_count", "Elections", &stats.elections),
+            (
+                "sessionless_connections_expired",
+                "Connections that got no session in time",
+                &stats.sessionless_expired,
+            ),
+            ("unsuccessful_handshake", "TLS handshakes that failed", &stats.tls_failures),
+            ("ensemble_auth_fail", "Clients that named another ensemble", &stats.ensemble_auth_failures),
+            (
+                "request_throttle_wait_count",
+                "Waits of requests because too many were pending",
+                &stats.throttle_waits,
+            ),
+            (
+                "large_requests_rejected",
+                "Long requests refused for lack of memory",
+                &stats.large_requests_rejected,
+            ),
         ];
         for (name, help, counter) in counters {
             self.push(name, help, Value::Counter(counter.get()));
@@ -213,13 +239,14 @@ impl Figures {
             self.push(name, help, Value::Summary(Summary::of_amounts(amounts)));
         }
         if let Some(flushes) = stats.flushes.get() {
+            let quantiles = quantiles_ms(&flushes.recent_us(Instant::now()));
             let flushes = flushes.read();
             let summary = Summary {
                 count: flushes.count,
                 sum: flushes.sum_us as f64 / 1e3,
                 min: flushes.min_us / 1_000,
                 max: flushes.max_us / 1_000,
-                quantiles: None,
+                quantiles,
             };
             self.push("fsynctime", "Duration of each flush of the log, in ms", Value::Summary(summary));
         }
@@ -230,5 +257,18 @@ impl Figures {
         for (name, help, latency) in latencies {
             self.push(name, help, Value::Summary(Summary::of_latency(latency)));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quantiles_are_durations_that_were_measured() {
+        assert_eq!(quantiles_ms(&[]), None);
+        assert_eq!(quantiles_ms(&[1_500]), Some([1.5; 4]));
+        let sorted_us: Vec<u32> = (0..=1_000).map(|ms| ms * 1_000).collect();
+        assert_eq!(quantiles_ms(&sorted_us), Some([500.0, 950.0, 990.0, 999.0]));
     }
 }

@@ -157,7 +157,7 @@ impl DiskFile for RealFile {
         super::crash::reached(super::Point::here());
         let begun = Instant::now();
         let synced = self.file.sync_data();
-        self.flushes.record(begun.elapsed());
+        self.flushes.record(begun, begun.elapsed());
         synced
     }
 

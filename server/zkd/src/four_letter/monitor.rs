@@ -73,6 +73,7 @@ zk_local_sessions	0
 zk_open_file_descriptor_count	60
 zk_max_file_descriptor_count	1024
 zk_auth_failed_count	0
+zk_outstanding_tls_handshake	0
 zk_last_client_response_size	-1
 zk_max_client_response_size	-1
 zk_min_client_response_size	-1

@@ -367,8 +367,12 @@ fn stalled_and_silent_handshakes_time_out() {
     // Read the server's answer to the hello, until the server closes the connection.
     let _ = stalled.read_to_end(&mut Vec::new());
     let of_stalled = begun.elapsed();
+    assert_eq!(secure.server.metric("sessionless_connections_expired"), 0.0);
+    assert!(secure.server.metric("outstanding_tls_handshake") >= 1.0);
     assert_eq!(silent.read(&mut [0; 1]).unwrap_or(0), 0);
     let of_silent = begun.elapsed();
+    assert_eq!(secure.server.metric("unsuccessful_handshake"), 1.0);
+    assert_eq!(secure.server.metric("outstanding_tls_handshake"), 0.0);
     assert!(of_stalled > Duration::from_secs(2), "{of_stalled:?}");
     assert!(of_silent > Duration::from_secs(8), "{of_silent:?}");
 }

@@ -9,6 +9,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Builder;
 use zkd::http;
 use zke_client::raw::{self, Raw};
+use zke_storage::{Disk as _, DiskFile as _, RealDisk};
 
 use crate::fetch::{ask, get};
 use crate::server::Server;
@@ -56,6 +57,28 @@ fn probes_metrics_and_commands_report_a_serving_server() {
     }
     assert!(get(address, "/commands/nosuch").1.contains("Unknown command: nosuch"));
     assert_eq!(get(address, "/nosuch").0, 404);
+}
+
+#[test]
+fn fsynctime_has_the_median_of_the_recent_flushes() {
+    let (server, dir) = (Server::start(), tempfile::tempdir().unwrap());
+    let disk = RealDisk::open(dir.path()).unwrap();
+    server.clients.stats.flushes.get_or_init(|| disk.flushes());
+    disk.create("one").unwrap().sync_data().unwrap();
+    assert_eq!(server.metric("fsynctime{quantile=\"0.5\"}"), server.metric("fsynctime_sum"));
+}
+
+#[test]
+fn clients_that_name_another_ensemble_are_counted() {
+    let provider = "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider";
+    let server =
+        Server::start_with(&[("zookeeper.authProvider.1", provider), ("zookeeper.ensembleAuthName", "a")]);
+    for (scheme, failures) in [("unknown", 0.0), ("ensemble", 1.0)] {
+        let (mut client, _) = Raw::connect(server.address);
+        client.send_all(&[(-4, raw::auth(scheme, "b"))]);
+        while client.try_frame().is_some() {}
+        assert_eq!(server.metric("ensemble_auth_fail"), failures, "{scheme}");
+    }
 }
 
 #[test]

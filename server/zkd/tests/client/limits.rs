@@ -42,6 +42,33 @@ fn connections_are_limited_in_rate() {
 fn a_connection_without_a_session_is_closed_after_the_timeout() {
     let server = Server::start_with(&[("zookeeper.nio.sessionlessCnxnTimeout", "50")]);
     assert!(Raw::dial(server.address).hung_up());
+    assert_eq!(server.metric("sessionless_connections_expired"), 1.0);
+}
+
+#[test]
+fn requests_that_wait_because_of_the_limit_of_the_server_are_counted() {
+    for (limit, waits) in [("1000", false), ("1", true)] {
+        let server = Server::start_with(&[("zookeeper.request_throttle_max_requests", limit)]);
+        let (mut client, _) = Raw::connect(server.address);
+        let requests: Vec<_> = (0..50).map(|xid| (xid, raw::create("/n-", "", 2))).collect();
+        client.send_all(&requests);
+        for (_, request) in &requests {
+            assert_eq!(client.reply(request.op()).0.err, None);
+        }
+        assert_eq!(server.metric("request_throttle_wait_count") > 0.0, waits, "{limit}");
+    }
+}
+
+#[test]
+fn a_long_request_that_gets_no_memory_is_counted_as_rejected() {
+    let server = Server::start();
+    let (mut client, _) = Raw::connect(server.address);
+    // As if other clients had reserved all memory for incomplete requests.
+    server.clients.stats.half_sent_bytes.add(1 << 30);
+    client.write(&1_000_000_i32.to_be_bytes());
+    client.write(&[0; 20_000]);
+    assert!(client.hung_up());
+    assert_eq!(server.metric("large_requests_rejected"), 1.0);
 }
 
 /// Connects with retries, because the slot of a closed connection is released with a short delay.

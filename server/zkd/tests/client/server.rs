@@ -89,6 +89,14 @@ impl Server {
         })
     }
 
+    /// Returns the value of one line of `/metrics`.
+    pub fn metric(&self, name: &str) -> f64 {
+        let address = self.serve_http(zkd::http::admin(Arc::clone(&self.daemon)));
+        let (_, text) = crate::fetch::get(address, "/metrics");
+        let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        value.unwrap_or_else(|| panic!("{name} is missing in\n{text}")).parse().unwrap()
+    }
+
     /// Stops the server as SIGTERM does: returns when every connection is drained.
     pub fn stop(&mut self) {
         self.clients.stop.cancel();
