@@ -9,8 +9,8 @@ pub mod outcome;
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
-    Affinity, Capabilities, Container, PersistentVolumeClaimVolumeSource, PodSecurityContext, PodSpec,
-    PodTemplateSpec, ResourceRequirements, SecretVolumeSource, SecurityContext, Volume, VolumeMount,
+    Affinity, Capabilities, Container, EnvVar, PersistentVolumeClaimVolumeSource, PodSecurityContext,
+    PodSpec, PodTemplateSpec, ResourceRequirements, SecretVolumeSource, SecurityContext, Volume, VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::api::ObjectMeta;
@@ -124,6 +124,11 @@ pub fn run_as(pod: &mut PodSpec, mut context: PodSecurityContext) {
     pod.security_context = Some(context);
 }
 
+/// Builds a setting for `zkd`. It is a variable, because older servers refuse a flag that they do not know.
+pub fn variable(name: &str, value: &str) -> EnvVar {
+    EnvVar { name: name.to_owned(), value: Some(value.to_owned()), value_from: None }
+}
+
 fn container(
     ensemble: Option<&Ensemble>,
     image: String,
@@ -140,6 +145,8 @@ fn container(
             .and_then(|ensemble| ensemble.spec.image.pull_policy)
             .map(|policy| format!("{policy:?}")),
         command: Some(command),
+        // Others may be able to create symbolic links on the claim.
+        env: Some(vec![variable("ZKD_BACKUP_VOLUME", archives.path)]),
         termination_message_path: Some(REPORT_PATH.to_owned()),
         // If the process ends without a report, its last log lines are used instead.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),

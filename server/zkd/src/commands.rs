@@ -17,6 +17,7 @@ mod replay;
 mod report;
 mod restore;
 mod status;
+mod volume;
 
 use std::error::Error as _;
 use std::io::{self, BufWriter, Write as _};
@@ -80,13 +81,15 @@ pub struct Verify {
     #[arg(long, value_name = "ZXID", require_equals = true, requires = "from", value_parser = import::parse_zxid)]
     accept_loss: Option<Zxid>,
     #[command(flatten)]
+    volume: volume::Volume,
+    #[command(flatten)]
     report: ReportTo,
 }
 
 impl Verify {
     fn run(&self) -> report::Outcome<Report> {
         match (&self.file, &self.from) {
-            (Some(file), _) => verify(file, self.sha256.as_deref()).map(Verified::into_report),
+            (Some(file), _) => verify(&self.volume, file, self.sha256.as_deref()).map(Verified::into_report),
             (None, Some(from)) => import::verify(from, self.accept_loss),
             (None, None) => {
                 Err(Failure::new(Reason::InvalidRequest, "name an archive, or a directory with --from"))

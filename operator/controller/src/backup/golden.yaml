@@ -133,6 +133,9 @@ spec:
         - --report
         - /dev/termination-log
         - 0000000000000000000000000000000a/before-sale-99999999.zks
+        env:
+        - name: ZKD_BACKUP_VOLUME
+          value: /backup
         image: ghcr.io/zkensemble/zkd:9.8.7
         imagePullPolicy: Always
         name: zkd
@@ -210,6 +213,9 @@ spec:
         - --report
         - /dev/termination-log
         - 0000000000000000000000000000000a/before-sale-99999999.zks
+        env:
+        - name: ZKD_BACKUP_VOLUME
+          value: /backup
         image: ghcr.io/zkensemble/zkd:9.8.7
         name: zkd
         resources:

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::{Job, JobSpec};
-use k8s_openapi::api::core::v1::{EnvVar, Pod, PodSpec};
+use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use zke_api::ENSEMBLE_ID_ANNOTATION;
 
@@ -46,15 +46,8 @@ pub fn backup(request: &Request, ensemble: &Ensemble, member: &str, now: Timesta
         annotations.insert(ENSEMBLE_ID_ANNOTATION.to_owned(), id.clone());
     }
     let mut pod = job::pod(Some(ensemble), ensemble.image(), command.collect(), archives(request));
-    // A retry must report the archive of an earlier attempt, and a link in `subPath` must not lead out of the claim.
-    // These are variables, because older servers do not know the flags. They always reuse the archive.
-    let variables =
-        [("ZKD_BACKUP_REUSE", "true"), ("ZKD_BACKUP_VOLUME", ARCHIVES_PATH)].map(|(name, value)| EnvVar {
-            name: name.to_owned(),
-            value: Some(value.to_owned()),
-            value_from: None,
-        });
-    pod.containers[0].env = Some(variables.into());
+    // A retry must report the archive of an earlier attempt. Older servers always do.
+    pod.containers[0].env.get_or_insert_default().insert(0, job::variable("ZKD_BACKUP_REUSE", "true"));
     let pod = job::with_certificate(pod, names.backup_tls_secret());
     let own = ObjectMeta {
         annotations: Some(annotations),

@@ -58,7 +58,7 @@ impl Disk for ReadOnlyDisk {
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        super::real::list(&self.path)
+        super::real::list(&File::open(&self.path)?)
     }
 
     fn remove(&self, _: &str) -> io::Result<()> {

@@ -1,17 +1,17 @@
 //! A directory of the operating system.
 //!
-//! Names that lead out of the directory are refused. Two processes never share a directory: an
-//! exclusive lock on the file `lock` is held until the last handle is closed, also if the process
-//! dies.
+//! No file outside of the directory is used: it is opened once, every name is relative to it, and no
+//! symbolic link in it is followed. Two processes never share a directory: an exclusive lock on the
+//! file `lock` is held until the last handle is closed, also if the process dies.
 
-use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
+use std::fs::{DirBuilder, File, TryLockError};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
-use rustix::fs::FallocateFlags;
+use rustix::fs::{AtFlags, Dir, FallocateFlags, FileType, Mode, OFlags, openat, renameat, statat, unlinkat};
 use rustix::io::Errno;
 
 use super::flushes::Flushes;
@@ -31,7 +31,7 @@ pub struct RealDisk {
 #[derive(Debug)]
 struct Directory {
     path: PathBuf,
-    /// The directory itself, kept open for `sync_dir`.
+    /// The directory itself. Its path may lead elsewhere by now.
     handle: File,
     /// Closing this file releases the lock.
     _lock: File,
@@ -44,26 +44,24 @@ impl RealDisk {
     /// Fails with [`StorageError::InUse`] if another process has locked it.
     pub fn open(path: &Path) -> Result<RealDisk, StorageError> {
         let shown = path.display().to_string();
-        let io = |attempt| {
-            let shown = shown.clone();
-            move |source| StorageError::io(attempt, &shown, source)
-        };
-        create_durably(path).map_err(io("create the directory"))?;
-        let handle = File::open(path).map_err(io("open the directory"))?;
-        let lock = OpenOptions::new()
-            .create(true)
-            .truncate(false)
-            .write(true)
-            .mode(0o600)
-            .open(path.join(LOCK))
-            .map_err(io("open the lock file in"))?;
+        create_durably(path).map_err(|source| StorageError::io("create the directory", &shown, source))?;
+        let handle =
+            File::open(path).map_err(|source| StorageError::io("open the directory", &shown, source))?;
+        RealDisk::lock(handle, path)
+    }
+
+    /// Like [`RealDisk::open`], for a directory that is open for reading. `path` is never opened.
+    pub fn lock(handle: File, path: &Path) -> Result<RealDisk, StorageError> {
+        let shown = path.display().to_string();
+        let lock = open_in(&handle, LOCK, OFlags::CREATE)
+            .map_err(|source| StorageError::io("open the lock file in", &shown, source))?;
         match lock.try_lock() {
             Ok(()) => {
                 let (path, flushes) = (path.to_owned(), Arc::default());
                 Ok(RealDisk { directory: Arc::new(Directory { path, handle, _lock: lock, flushes }) })
             }
             Err(TryLockError::WouldBlock) => Err(StorageError::InUse { directory: shown }),
-            Err(TryLockError::Error(source)) => Err(io("lock")(source)),
+            Err(TryLockError::Error(source)) => Err(StorageError::io("lock", &shown, source)),
         }
     }
 
@@ -80,11 +78,6 @@ impl RealDisk {
     fn real_file(&self, file: File) -> RealFile {
         RealFile { file, flushes: self.flushes() }
     }
-
-    fn file(&self, name: &str) -> io::Result<PathBuf> {
-        let plain = !name.is_empty() && name != "." && name != ".." && name != LOCK && !name.contains('/');
-        if plain { Ok(self.directory.path.join(name)) } else { Err(io::ErrorKind::InvalidInput.into()) }
-    }
 }
 
 impl Disk for RealDisk {
@@ -93,30 +86,30 @@ impl Disk for RealDisk {
     fn create(&self, name: &str) -> io::Result<RealFile> {
         #[cfg(feature = "fault")]
         super::crash::reached(super::Point::here());
-        let options = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).clone();
-        options.open(self.file(name)?).map(|file| self.real_file(file))
+        let file = open_in(&self.directory.handle, plain(name)?, OFlags::CREATE | OFlags::EXCL)?;
+        Ok(self.real_file(file))
     }
 
     fn open(&self, name: &str) -> io::Result<RealFile> {
-        let file = OpenOptions::new().read(true).write(true).open(self.file(name)?)?;
+        let file = open_in(&self.directory.handle, plain(name)?, OFlags::empty())?;
         Ok(self.real_file(file))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        list(&self.directory.path)
+        list(&self.directory.handle)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
         #[cfg(feature = "fault")]
         super::crash::reached(super::Point::here());
-        fs::remove_file(self.file(name)?)
+        Ok(unlinkat(&self.directory.handle, plain(name)?, AtFlags::empty())?)
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the disk trait; the caller syncs the directory")]
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         #[cfg(feature = "fault")]
         super::crash::reached(super::Point::here());
-        fs::rename(self.file(from)?, self.file(to)?)
+        let handle = &self.directory.handle;
+        Ok(renameat(handle, plain(from)?, handle, plain(to)?)?)
     }
 
     fn sync_dir(&self) -> io::Result<()> {
@@ -170,6 +163,18 @@ impl DiskFile for RealFile {
     }
 }
 
+/// Returns `name` if a file of a disk can have it.
+fn plain(name: &str) -> io::Result<&str> {
+    let is_plain = !name.is_empty() && name != "." && name != ".." && name != LOCK && !name.contains('/');
+    if is_plain { Ok(name) } else { Err(io::ErrorKind::InvalidInput.into()) }
+}
+
+/// Opens a file of `directory` for reading and writing.
+fn open_in(directory: &File, name: &str, flags: OFlags) -> io::Result<File> {
+    let flags = flags | OFlags::RDWR | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    Ok(File::from(openat(directory, name, flags, Mode::RUSR | Mode::WUSR)?))
+}
+
 /// The free space on the volume of `directory` for this user.
 pub(super) fn available_bytes(directory: &File) -> io::Result<u64> {
     let volume = rustix::fs::fstatvfs(directory)?;
@@ -191,16 +196,24 @@ pub(super) fn read_at(file: &File, offset: u64, buf: &mut [u8]) -> io::Result<us
 }
 
 /// The files of a directory, sorted, without the lock file.
-pub(super) fn list(directory: &Path) -> io::Result<Vec<String>> {
+pub(super) fn list(directory: &File) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
-    for entry in fs::read_dir(directory)? {
+    for entry in Dir::read_from(directory)? {
         let entry = entry?;
+        let kind = match entry.file_type() {
+            // Some file systems do not report the type in the entry.
+            FileType::Unknown => {
+                let stat = statat(directory, entry.file_name(), AtFlags::SYMLINK_NOFOLLOW)?;
+                FileType::from_raw_mode(stat.st_mode)
+            }
+            kind => kind,
+        };
         // Directories (such as lost+found) and names that are not UTF-8 are not files of this disk.
-        if entry.file_type()?.is_file()
-            && let Ok(name) = entry.file_name().into_string()
+        if kind == FileType::RegularFile
+            && let Ok(name) = entry.file_name().to_str()
             && name != LOCK
         {
-            names.push(name);
+            names.push(name.to_owned());
         }
     }
     names.sort();
@@ -227,6 +240,7 @@ fn create_durably(path: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;

@@ -3,26 +3,27 @@
 //! An archive that is reported as done is on the volume, was read back from it, and has a manifest. If a Job runs a
 //! second time, it finds the archive of the first run and reports that one.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use rustix::fs::{Advice, fadvise};
+use rustix::fs::{Advice, AtFlags, fadvise, statat, unlinkat};
 use tonic::Streaming;
 use tonic::transport::Channel;
 use zke_admin::v1::admin_client::AdminClient;
 use zke_admin::v1::snapshot_chunk::Part;
 use zke_admin::v1::{SnapshotChunk, SnapshotHeader, SnapshotRequest};
-use zke_storage::{ArchiveHeader, LogId, RealDisk};
+use zke_storage::{ArchiveHeader, Disk, LogId, RealDisk};
 use zke_tree::{EnsembleId, MemberId};
 use zke_wire::Zxid;
 
 use super::ReportTo;
 use super::file::Verified;
-use super::folder::{Folder, resolve_inside, storage};
+use super::folder::{Folder, storage};
 use super::member::{MemberTarget, runtime, status, within};
 use super::report::{Failure, Outcome, Reason, Report};
+use super::volume::{IfMissing, Volume, open_below, open_in};
 
 /// Time limit for the first message. The member writes its whole state to its disk before it sends anything.
 const FIRST_CHUNK_DEADLINE: Duration = Duration::from_secs(600);
@@ -42,9 +43,8 @@ pub struct Backup {
     /// The folder for archives. Each ensemble has its own folder in it
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
-    /// Fail if --to is not in this directory after symbolic links are resolved. For volumes that others can write to
-    #[arg(long, value_name = "DIR", env = "ZKD_BACKUP_VOLUME")]
-    volume: Option<PathBuf>,
+    #[command(flatten)]
+    volume: Volume,
     /// Succeed without a new backup if an intact archive has this name. For retries of the same backup
     #[arg(long, env = "ZKD_BACKUP_REUSE")]
     reuse: bool,
@@ -81,13 +81,12 @@ impl Backup {
                 "the member does not belong to an ensemble yet: there is nothing to back up",
             )
         })?;
-        let path = self.to.join(ensemble.to_string());
-        let folder = open_folder(self.volume.as_deref(), &self.to, &path)?;
+        let (folder, handle) = open_folder(&self.volume, &self.to, &ensemble.to_string())?;
         if let Some(kept) = folder.kept(&self.name)? {
             if self.reuse {
                 return Ok((kept, true));
             }
-            let file = path.join(kept.path);
+            let file = self.to.join(ensemble.to_string()).join(kept.path);
             let message = format!("{} exists already: choose another --name, or delete it", file.display());
             return Err(Failure::new(Reason::InvalidRequest, message));
         }
@@ -103,7 +102,7 @@ impl Backup {
             unfinished.write(&data)?;
         }
         let written = unfinished.close()?;
-        forget_cached(&path.join(written.file()));
+        forget_cached(&handle, written.file());
         let verified = written.publish(|verified| {
             let mut manifest = verified.artifact().to_json();
             manifest["path"] = format!("{ensemble}/{}", verified.path).into();
@@ -175,32 +174,35 @@ fn to_archive(header: SnapshotHeader) -> Outcome<ArchiveHeader> {
 
 /// Removes a file from the cache, so that it is read back from the volume. Best effort: not every file system supports
 /// it.
-fn forget_cached(path: &Path) {
-    if let Ok(file) = File::open(path) {
+fn forget_cached(folder: &File, name: &str) {
+    if let Ok(file) = open_in(folder, name) {
         let _ = fadvise(&file, 0, None, Advice::DontNeed);
     }
 }
 
-/// Opens or creates the folder of an ensemble in `dir`, and deletes its old unfinished files.
-fn open_folder(volume: Option<&Path>, dir: &Path, path: &Path) -> Outcome<Folder<RealDisk>> {
-    if let Some(volume) = volume {
-        resolve_inside(volume, dir)?;
-    }
-    let path = resolve_inside(dir, path)?.unwrap_or_else(|| path.to_owned());
-    let disk = RealDisk::open(&path).map_err(|error| storage(&error))?;
-    sweep(&path);
-    Ok(Folder::new(disk))
+/// Opens or creates the folder of an ensemble in `dir`, and deletes its old unfinished files. Also returns its handle.
+fn open_folder(volume: &Volume, dir: &Path, ensemble: &str) -> Outcome<(Folder<RealDisk>, File)> {
+    let parent = volume.open_folder(dir, IfMissing::Create)?;
+    let handle = open_below(&parent, Path::new(ensemble), IfMissing::Create)?;
+    let path = dir.join(ensemble);
+    let readable = open_in(&handle, ".")
+        .map_err(|error| Failure::io(format_args!("open {}", path.display()), &error.into()))?;
+    let disk = RealDisk::lock(readable, &path).map_err(|error| storage(&error))?;
+    sweep(&disk, &handle);
+    Ok((Folder::new(disk), handle))
 }
 
 /// Deletes the unfinished files of earlier runs. Best effort: they only use space.
-fn sweep(folder: &Path) {
-    let Ok(entries) = fs::read_dir(folder) else { return };
-    for entry in entries.flatten() {
-        let path = entry.path();
-        let age = entry.metadata().and_then(|metadata| metadata.modified()).map(|time| time.elapsed());
-        let is_old = matches!(age, Ok(Ok(age)) if age > SWEEP_AGE);
-        if is_old && path.extension().is_some_and(|extension| extension == "tmp") {
-            match fs::remove_file(&path) {
+fn sweep(disk: &RealDisk, folder: &File) {
+    let Ok(limit) = (SystemTime::now() - SWEEP_AGE).duration_since(UNIX_EPOCH) else { return };
+    let is_old = |name: &str| {
+        statat(folder, name, AtFlags::SYMLINK_NOFOLLOW)
+            .is_ok_and(|stat| i128::from(stat.st_mtime) < i128::from(limit.as_secs()))
+    };
+    for name in disk.list().unwrap_or_default() {
+        if name.ends_with(".tmp") && is_old(&name) {
+            let path = disk.path().join(&name);
+            match unlinkat(folder, &name, AtFlags::empty()) {
                 Ok(()) => eprintln!("deleted {}, which an earlier run did not finish", path.display()),
                 Err(error) => eprintln!("cannot remove {}: {error}", path.display()),
             }
@@ -215,6 +217,9 @@ fn is_name(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+    use std::os::unix::fs::symlink;
+
     use super::*;
 
     #[test]
@@ -231,9 +236,9 @@ mod tests {
     fn a_link_in_place_of_the_folder_of_the_ensemble_is_refused() {
         let (temp, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let dir = temp.path().join("archives");
-        assert!(open_folder(None, &dir, &dir.join("e5")).is_ok());
-        std::os::unix::fs::symlink(outside.path(), dir.join("e6")).unwrap();
-        let refused = open_folder(None, &dir, &dir.join("e6")).err();
+        assert!(open_folder(&Volume::default(), &dir, "e5").is_ok());
+        symlink(outside.path(), dir.join("e6")).unwrap();
+        let refused = open_folder(&Volume::default(), &dir, "e6").err();
         assert_eq!(refused.map(|failure| failure.reason), Some(Reason::InvalidRequest));
         assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 0);
     }
@@ -241,15 +246,35 @@ mod tests {
     #[test]
     fn a_destination_that_a_link_leads_out_of_the_volume_is_refused() {
         let (volume, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        std::os::unix::fs::symlink(outside.path(), volume.path().join("link")).unwrap();
+        symlink(outside.path(), volume.path().join("link")).unwrap();
         let refusal = |sub_path: &str| {
             let dir = volume.path().join(sub_path);
-            open_folder(Some(volume.path()), &dir, &dir.join("e5")).err().map(|failure| failure.reason)
+            let volume = Volume { root: Some(volume.path().to_owned()) };
+            open_folder(&volume, &dir, "e5").err().map(|failure| failure.reason)
         };
         assert_eq!(["", "team/zk"].map(refusal), [None, None]);
         for sub_path in ["link", "link/team/zk"] {
             assert_eq!(refusal(sub_path), Some(Reason::InvalidRequest), "{sub_path}");
         }
+        assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "the rename is the attack")]
+    fn a_link_that_replaces_the_folder_during_a_backup_is_not_followed() {
+        let (dir, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (folder, _) = open_folder(&Volume::default(), dir.path(), "e5").unwrap();
+        fs::rename(dir.path().join("e5"), dir.path().join("moved")).unwrap();
+        symlink(outside.path(), dir.path().join("e5")).unwrap();
+        let header = to_archive(SnapshotHeader { ensemble_id: "ab".repeat(16), ..SnapshotHeader::default() });
+        let mut unfinished = folder.begin("daily", &header.unwrap()).unwrap();
+        unfinished.write(b"tree").unwrap();
+        unfinished.close().unwrap().publish(|verified| verified.artifact().to_json()).unwrap();
+        assert!(dir.path().join("moved/daily.zks").exists());
+
+        fs::create_dir(dir.path().join("e6")).unwrap();
+        symlink(outside.path().join("new"), dir.path().join("e6/lock")).unwrap();
+        assert!(open_folder(&Volume::default(), dir.path(), "e6").is_err());
         assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 0);
     }
 
@@ -260,7 +285,7 @@ mod tests {
         for (name, time) in [("a.zks.tmp", old), ("b.zks.tmp", SystemTime::now()), ("c.zks", old)] {
             File::create(folder.path().join(name)).unwrap().set_modified(time).unwrap();
         }
-        sweep(folder.path());
+        open_folder(&Volume::default(), folder.path(), ".").unwrap();
         let left = |name: &str| folder.path().join(name).exists();
         assert_eq!([left("a.zks.tmp"), left("b.zks.tmp"), left("c.zks")], [false, true, true]);
     }

@@ -1,12 +1,12 @@
 //! Reads an archive from end to end, and checks its own checksums and that of the whole file.
 
-use std::fs::File;
 use std::io::{BufReader, Read};
 use std::path::Path;
 
 use zke_storage::{ArchiveError, ArchiveHeader, ArchiveReader};
 
 use super::report::{Artifact, Failure, Outcome, Reason, Report};
+use super::volume::Volume;
 use crate::checksum::ChecksumReader;
 
 /// The size of the read buffer: large enough to read a network volume at full speed.
@@ -41,9 +41,9 @@ impl Verified {
 ///
 /// # Errors
 /// A [`Failure`] that says what is wrong with the archive, and where.
-pub fn verify(path: &Path, sha256: Option<&str>) -> Outcome<Verified> {
+pub fn verify(volume: &Volume, path: &Path, sha256: Option<&str>) -> Outcome<Verified> {
     let name = path.display().to_string();
-    let file = File::open(path).map_err(|error| Failure::io(format_args!("open {name}"), &error))?;
+    let file = volume.open_file(path)?;
     verify_stream(BufReader::with_capacity(BUFFER_BYTES, file), &name, sha256)
 }
 

@@ -3,9 +3,7 @@
 //! An archive is a file `NAME.zks` with a manifest `NAME.json`. The manifest is written last: an archive without one is
 //! unfinished and is ignored. A file that is being written ends with `.tmp`, and is deleted if the backup fails.
 
-use std::fs;
 use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -94,30 +92,6 @@ impl<D: Disk> Folder<D> {
             _ => Ok(()),
         }
     }
-}
-
-/// Returns the real path of `folder`, or `None` if it does not exist. Fails if a symbolic link leads out of `dir`:
-/// others may be able to create links on a shared volume. For a missing folder, its parents in `dir` are checked.
-pub(super) fn resolve_inside(dir: &Path, folder: &Path) -> Outcome<Option<PathBuf>> {
-    let failed = |error: io::Error| Failure::io(format_args!("find {}", folder.display()), &error);
-    let real = match fs::canonicalize(folder) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            if let Some(parent) = folder.parent().filter(|parent| parent.starts_with(dir)) {
-                resolve_inside(dir, parent)?;
-            }
-            return Ok(None);
-        }
-        real => real.map_err(failed)?,
-    };
-    if real.starts_with(fs::canonicalize(dir).map_err(failed)?) {
-        return Ok(Some(real));
-    }
-    let message = format!(
-        "cannot use {}: a symbolic link leads out of {}; replace the link with a folder",
-        folder.display(),
-        dir.display()
-    );
-    Err(Failure::new(Reason::InvalidRequest, message))
 }
 
 pub(super) fn archive_name(name: &str) -> String {

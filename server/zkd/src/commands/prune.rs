@@ -2,16 +2,17 @@
 //!
 //! Deletes nothing except archives below the folder that was named.
 
-use std::fs::{self, File};
-use std::io;
+use std::fs::File;
 use std::path::{Component, Path, PathBuf};
 
 use clap::Args;
+use rustix::fs::{AtFlags, fsync, unlinkat};
+use rustix::io::Errno;
 use zke_storage::archive::EXTENSION;
 
 use super::ReportTo;
-use super::folder::resolve_inside;
 use super::report::{Failure, Outcome, Reason, Report};
+use super::volume::{IfMissing, Volume, open_below, open_in};
 
 #[derive(Debug, Clone, Args)]
 pub struct Prune {
@@ -22,6 +23,8 @@ pub struct Prune {
     #[arg(required = true)]
     paths: Vec<PathBuf>,
     #[command(flatten)]
+    volume: Volume,
+    #[command(flatten)]
     pub(super) report: ReportTo,
 }
 
@@ -31,9 +34,10 @@ impl Prune {
         for path in &self.paths {
             check(path)?;
         }
+        let dir = self.volume.open_folder(&self.dir, IfMissing::Fail)?;
         let mut removed = 0;
         for path in &self.paths {
-            removed += usize::from(remove(&self.dir, path)?);
+            removed += usize::from(remove(&dir, path)?);
         }
         let gone = self.paths.len() - removed;
         let message = format!("deleted {removed} archives; {gone} did not exist");
@@ -54,36 +58,41 @@ fn check(path: &Path) -> Outcome<()> {
 }
 
 /// Deletes an archive; returns false if it does not exist.
-fn remove(dir: &Path, path: &Path) -> Outcome<bool> {
+fn remove(dir: &File, path: &Path) -> Outcome<bool> {
     let failed = |attempt: &'static str| {
-        move |error: io::Error| Failure::io(format_args!("{attempt} {}", path.display()), &error)
+        move |error: Errno| Failure::io(format_args!("{attempt} {}", path.display()), &error.into())
     };
-    let dir = fs::canonicalize(dir).map_err(failed("find the folder of"))?;
-    let archive = dir.join(path);
-    let Some(parent) = resolve_inside(&dir, archive.parent().unwrap_or(&dir))? else { return Ok(false) };
+    let folder = match open_below(dir, path.parent().unwrap_or(path), IfMissing::Fail) {
+        Err(failure) if failure.reason == Reason::NotFound => return Ok(false),
+        folder => folder?,
+    };
+    let archive = Path::new(path.file_name().unwrap_or_default());
     // Delete the manifest first, because an archive without a manifest is ignored.
     let manifest = archive.with_extension("json");
-    let had_manifest = remove_file(&manifest).map_err(failed("remove the manifest of"))?;
-    let had_archive = remove_file(&archive).map_err(failed("remove"))?;
-    File::open(&parent).and_then(|folder| folder.sync_all()).map_err(failed("sync the folder of"))?;
+    let had_manifest = remove_file(&folder, &manifest).map_err(failed("remove the manifest of"))?;
+    let had_archive = remove_file(&folder, archive).map_err(failed("remove"))?;
+    open_in(&folder, ".").and_then(fsync).map_err(failed("sync the folder of"))?;
     Ok(had_manifest || had_archive)
 }
 
-fn remove_file(path: &Path) -> io::Result<bool> {
-    match fs::remove_file(path) {
+fn remove_file(folder: &File, name: &Path) -> Result<bool, Errno> {
+    match unlinkat(folder, name, AtFlags::empty()) {
         Ok(()) => Ok(true),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(Errno::NOENT) => Ok(false),
         Err(error) => Err(error),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn prune(dir: &Path, paths: &[&str]) -> Outcome<Report> {
         let paths = paths.iter().map(PathBuf::from).collect();
-        Prune { dir: dir.to_owned(), paths, report: ReportTo { report: None } }.run()
+        let volume = Volume { root: dir.parent().map(Path::to_owned) };
+        Prune { dir: dir.to_owned(), paths, volume, report: ReportTo { report: None } }.run()
     }
 
     #[test]
@@ -117,6 +126,7 @@ mod tests {
             let failure = prune(&dir, &["b.json.zks", path]).unwrap_err();
             assert_eq!(failure.reason, Reason::InvalidRequest, "{path}");
         }
+        assert_eq!(prune(&dir.join("link"), &["a.zks"]).unwrap_err().reason, Reason::InvalidRequest);
         assert!(outside.join("a.zks").exists() && dir.join("b.zks").exists());
     }
 }

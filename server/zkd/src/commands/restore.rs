@@ -20,6 +20,7 @@ use super::file::{Verified, verify};
 use super::folder::storage;
 use super::member::chain;
 use super::report::{Failure, Outcome, Reason, Report};
+use super::volume::Volume;
 use crate::checksum::{ChecksumMismatch, VerifyingReader};
 use crate::start::{ALONE_NAME, LOG_SEGMENT_BYTES, random_ensemble_id};
 
@@ -32,6 +33,8 @@ pub struct Restore {
     /// The expected SHA-256 checksum of the file
     #[arg(long, value_name = "HEX")]
     sha256: Option<String>,
+    #[command(flatten)]
+    volume: Volume,
     #[command(flatten)]
     member: BlankMember,
     /// Write the data directory of a new server that runs alone to this empty directory
@@ -48,7 +51,7 @@ pub struct Restore {
 
 impl Restore {
     pub(super) fn run(&self) -> Outcome<Report> {
-        let verified = verify(&self.file, self.sha256.as_deref())?;
+        let verified = verify(&self.volume, &self.file, self.sha256.as_deref())?;
         let message = match &self.data_dir {
             Some(data_dir) => self.restore_directory(data_dir, &verified.sha256),
             None => self.restore_member(&verified.sha256),
@@ -62,13 +65,13 @@ impl Restore {
     }
 
     fn restore_member(&self, sha256: &str) -> Outcome<String> {
-        let file = self.file.clone();
+        let mut archive = self.open()?;
         let sent = ArchiveParams {
             sha256: sha256.to_owned(),
             sessions: OldSessions::End,
             epoch_above: self.member.epoch_above,
         };
-        self.member.fill(sent, move |out| io::copy(&mut open(&file)?, out).map(drop))
+        self.member.fill(sent, move |out| io::copy(&mut archive, out).map(drop))
     }
 
     fn restore_directory(&self, data_dir: &Path, sha256: &str) -> Outcome<String> {
@@ -80,17 +83,16 @@ impl Restore {
             epoch_above: self.member.epoch_above,
             sessions: OldSessions::End,
         };
-        let archive = open(&self.file).map_err(|error| Failure::io("open the archive again", &error))?;
-        let archive = VerifyingReader::new(archive, sha256);
+        let archive = VerifyingReader::new(self.open()?, sha256);
         let fresh = rand::random::<u64>().max(1);
         restore_offline(&disk, LOG_SEGMENT_BYTES, ALONE_NAME, fresh, asked, archive)
             .map_err(|error| because(&error))?;
         Ok(format!("start the server with: zkd --data-dir {}", data_dir.display()))
     }
-}
 
-fn open(archive: &Path) -> io::Result<BufReader<File>> {
-    Ok(BufReader::with_capacity(BUFFER_BYTES, File::open(archive)?))
+    fn open(&self) -> Outcome<BufReader<File>> {
+        Ok(BufReader::with_capacity(BUFFER_BYTES, self.volume.open_file(&self.file)?))
+    }
 }
 
 /// Refuses a directory that is not empty. A missing directory counts as empty.

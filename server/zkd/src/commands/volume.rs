@@ -1,0 +1,129 @@
+//! Opens the folders and files of a volume that others can write to.
+//!
+//! A path is opened one name at a time, each relative to the open folder before it. No symbolic link below the root of
+//! the volume is followed, also not one that appears meanwhile. Callers then use the open folder, never its path.
+
+use std::fs::File;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::path::{Component, Path, PathBuf};
+
+use clap::Args;
+use rustix::fs::{CWD, Mode, OFlags, fsync, mkdirat, openat};
+use rustix::io::Errno;
+
+use super::report::{Failure, Outcome, Reason};
+
+/// The volume that contains the archives, if others can write to it.
+#[derive(Debug, Clone, Default, Args)]
+pub struct Volume {
+    /// Fail if the archives are not in this directory, and follow no symbolic link in it. For volumes that others can write to
+    #[arg(long = "volume", value_name = "DIR", env = "ZKD_BACKUP_VOLUME")]
+    pub(super) root: Option<PathBuf>,
+}
+
+/// What happens if a folder does not exist.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum IfMissing {
+    Create,
+    Fail,
+}
+
+impl Volume {
+    /// Opens the folder `dir`. Without a volume, the caller has chosen the whole path, so its links are followed.
+    pub(super) fn open_folder(&self, dir: &Path, missing: IfMissing) -> Outcome<File> {
+        let Some(root) = &self.root else {
+            return walk(CWD, dir, OFlags::empty(), missing).map_err(|error| failed(dir, error));
+        };
+        let inside = |rest: &&Path| rest.components().all(|part| part != Component::ParentDir);
+        let Some(rest) = dir.strip_prefix(root).ok().filter(inside) else {
+            let message = format!("cannot use {}: it is not in the volume {}", dir.display(), root.display());
+            return Err(Failure::new(Reason::InvalidRequest, message));
+        };
+        walk(CWD, root, OFlags::empty(), IfMissing::Fail)
+            .and_then(|root| walk(root.as_fd(), rest, OFlags::NOFOLLOW, missing))
+            .map_err(|error| failed(dir, error))
+    }
+
+    /// Opens a file for reading.
+    pub(super) fn open_file(&self, path: &Path) -> Outcome<File> {
+        if self.root.is_none() {
+            return File::open(path)
+                .map_err(|error| Failure::io(format_args!("open {}", path.display()), &error));
+        }
+        let folder = self.open_folder(path.parent().unwrap_or(path), IfMissing::Fail)?;
+        open_in(&folder, path.file_name().unwrap_or_default()).map_err(|error| failed(path, error))
+    }
+}
+
+/// Opens the folder `path` in `parent`, and follows no link. `path` must be relative and without `..`.
+pub(super) fn open_below(parent: &File, path: &Path, missing: IfMissing) -> Outcome<File> {
+    walk(parent.as_fd(), path, OFlags::NOFOLLOW, missing).map_err(|error| failed(path, error))
+}
+
+/// Opens the file `name` in `folder` for reading. It does not follow a link, and does not wait for the writer of a pipe.
+pub(super) fn open_in(folder: &File, name: impl AsRef<Path>) -> Result<File, Errno> {
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    openat(folder, name.as_ref(), flags, Mode::empty()).map(File::from)
+}
+
+/// Returns a handle that only names the folder. To sync or list the folder, open `.` in it.
+fn walk(start: BorrowedFd<'_>, path: &Path, links: OFlags, missing: IfMissing) -> Result<File, Errno> {
+    // With `PATH`, the folders on the way need no permission to read.
+    let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC | links;
+    let first = if path.is_absolute() { "/" } else { "." };
+    let mut folder = File::from(openat(start, first, flags, Mode::empty())?);
+    for name in path {
+        let next = match openat(&folder, name, flags, Mode::empty()) {
+            Err(Errno::NOENT) if missing == IfMissing::Create => {
+                match mkdirat(&folder, name, Mode::RWXU) {
+                    // Without the sync, a power loss could remove the new folder with its archives.
+                    Ok(()) | Err(Errno::EXIST) => fsync(open_in(&folder, ".")?)?,
+                    Err(error) => return Err(error),
+                }
+                openat(&folder, name, flags, Mode::empty())
+            }
+            opened => opened,
+        };
+        folder = File::from(next?);
+    }
+    Ok(folder)
+}
+
+fn failed(path: &Path, error: Errno) -> Box<Failure> {
+    if matches!(error, Errno::LOOP | Errno::NOTDIR) {
+        let message = format!(
+            "cannot use {}: the path contains a symbolic link, or a file in place of a folder; remove it, or use the \
+             real path",
+            path.display()
+        );
+        return Failure::new(Reason::InvalidRequest, message);
+    }
+    Failure::io(format_args!("open {}", path.display()), &error.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn no_file_is_read_through_a_link_in_the_volume() {
+        let temp = tempfile::tempdir().unwrap();
+        let (root, outside) = (temp.path().join("volume"), temp.path().join("outside"));
+        for folder in [root.join("e5"), outside.clone()] {
+            fs::create_dir_all(&folder).unwrap();
+            fs::write(folder.join("a.zks"), "a").unwrap();
+        }
+        symlink(&outside, root.join("e6")).unwrap();
+        symlink(outside.join("a.zks"), root.join("b.zks")).unwrap();
+        let volume = Volume { root: Some(root.clone()) };
+        let refusal = |path: &str| volume.open_file(&root.join(path)).err().map(|failure| failure.reason);
+        assert_eq!(["e5/a.zks", "e7/a.zks"].map(refusal), [None, Some(Reason::NotFound)]);
+        for path in ["e6/a.zks", "b.zks", "../outside/a.zks"] {
+            assert_eq!(refusal(path), Some(Reason::InvalidRequest), "{path}");
+            assert!(Volume::default().open_file(&root.join(path)).is_ok(), "{path}");
+        }
+    }
+}
