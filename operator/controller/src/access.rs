@@ -5,6 +5,7 @@
 
 mod cert_manager;
 pub mod files;
+mod in_use;
 mod report;
 pub mod settings;
 pub mod sources;
@@ -28,6 +29,7 @@ use crate::observe::Observation;
 use crate::secrets::{self, Data};
 use crate::user;
 use files::{Files, ServerCertificate};
+use in_use::Recorded;
 
 /// Annotation on a pod: the revision of the Secret that the member should read. The kubelet updates mounted Secrets
 /// when a pod changes, and otherwise only once a minute.
@@ -36,8 +38,8 @@ const REVISION_ANNOTATION: &str = "zkensemble.dev/access-revision";
 /// as long as the ACLs in the data.
 const USERS_ANNOTATION: &str = "zkensemble.dev/known-users";
 
-/// Reads all sources, and updates the Secret. `None` if the ensemble has neither users nor TLS for clients, or is
-/// suspended.
+/// Reads all sources, and updates the Secret. `None` if the spec has neither users nor TLS for clients, or the
+/// ensemble is suspended.
 ///
 /// # Errors
 /// If members could not start: the Secret cannot be written, or there has never been a certificate.
@@ -47,18 +49,24 @@ pub async fn follow(
     observation: &Observation,
     now: Timestamp,
 ) -> Result<Option<Report>, Error> {
-    if !ensemble.has_access() || ensemble.spec.suspend {
+    if !in_use::is_needed(ensemble, observation) || ensemble.spec.suspend {
         return Ok(None);
     }
     let found = secrets::read_own(client, ensemble, &ensemble.names.access_secret()).await?;
+    let recorded = Recorded::read(found.as_ref());
+    let used = recorded.restore(ensemble, observation);
+    if !used.has_access() {
+        // The sources are unknown. Without them, the update would remove valid users.
+        return Ok(None);
+    }
     let before = Files::read(&secrets::data(found.as_ref()));
-    let (mut files, reader) = (before.clone(), Reader { client, ensemble, now });
+    let (mut files, reader) = (before.clone(), Reader { client, ensemble: &used, now });
     let mut outcomes = Vec::new();
-    if let Some(tls) = ensemble.client_tls() {
+    if let Some(tls) = used.client_tls() {
         outcomes.extend(reader.read_certificates(tls, &mut files).await);
         outcomes.push(publish_ca(client, ensemble, &files).await);
     }
-    outcomes.extend(reader.read_users(&ensemble.auth(), &mut files).await);
+    outcomes.extend(reader.read_users(&used.auth(), &mut files).await);
     let kept: Vec<_> = observation.claims.values().map(users_on).collect();
     files.note_removed_users(&before.users, &kept);
     if files != before || files.users.revision.is_empty() {
@@ -66,6 +74,7 @@ pub async fn follow(
         files.users.revision = format!("{:016x}", rand::random::<u64>());
     }
     let mut secret = secrets::secret(ensemble, ensemble.names.access_secret(), files.data());
+    recorded.write(&used, &mut secret);
     // An operator that has lost its Lease must not restore a revoked user.
     secret.metadata.resource_version = found.and_then(|found| found.resource_version());
     apply(client, ensemble, &secret).await?;
@@ -79,7 +88,7 @@ pub async fn follow(
     }
     let report = Report::new(&files, problems, ensemble, observation);
     notify_kubelets(client, ensemble, observation, &report).await;
-    Ok(Some(report))
+    Ok(ensemble.has_access().then_some(report))
 }
 
 struct Reader<'a> {
