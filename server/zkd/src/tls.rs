@@ -11,6 +11,7 @@
 //! The caller limits the duration of handshakes, and this module their number. No host name is ever looked up or
 //! compared.
 
+mod ca_leaf;
 mod der;
 pub(crate) mod jks;
 mod keystore;

@@ -24,9 +24,11 @@ use rustls::{
     SignatureScheme,
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use webpki::KeyUsage;
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 use zke_consensus::grpc::StoreTls;
 
+use super::ca_leaf::CaLeaf;
 use super::verifier::{check_validity, is_signer};
 use super::{Contents, TlsError, provider, subject};
 use crate::config::{HostNames, QuorumTls};
@@ -124,11 +126,13 @@ impl ServerCertVerifier for MemberVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let (_, own) = X509Certificate::from_der(end_entity).map_err(|_| CertificateError::BadEncoding)?;
+        let algorithms = self.provider.signature_verification_algorithms.all;
         if self.anchors.contains(end_entity) {
             check_validity(&own, i64::try_from(now.as_secs()).unwrap_or(i64::MAX))?;
+        } else if let Some(leaf) = CaLeaf::parse(end_entity) {
+            leaf.verify(&self.signers, intermediates, KeyUsage::server_auth(), now, algorithms)?;
         } else {
             let parsed = ParsedCertificate::try_from(end_entity)?;
-            let algorithms = self.provider.signature_verification_algorithms.all;
             verify_server_cert_signed_by_trust_anchor(
                 &parsed,
                 &self.signers,

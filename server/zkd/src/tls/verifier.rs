@@ -1,4 +1,4 @@
-//! Decides which certificates are accepted: rustls' own check of a chain, and two rules of our own.
+//! Decides which certificates are accepted: rustls' own check of a chain, and three rules of our own.
 //!
 //! A certificate in the trust store itself is accepted, even after it has expired, as in Java: many clients have a
 //! self-signed one, and Java's keytool makes them for 90 days. To refuse it, remove it from the trust store. If it may
@@ -8,6 +8,8 @@
 //! ZooKeeper's users still have such certificates from old scripts. Here, one is accepted only from a client, only
 //! directly under a certificate of the trust store that may sign others, and only within the validity of both. It can
 //! never sign others.
+//!
+//! A certificate with `CA:TRUE` is verified like any other, as in Java: see [`CaLeaf`].
 
 use std::sync::Arc;
 
@@ -23,9 +25,11 @@ use rustls::{
     SignatureScheme,
 };
 use rustls_pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
+use webpki::KeyUsage;
 use x509_parser::prelude::{FromDer as _, X509Certificate, X509Version};
 
 use super::TlsError;
+use super::ca_leaf::CaLeaf;
 use super::der::Der;
 use crate::config::ClientAuth;
 
@@ -33,6 +37,7 @@ use crate::config::ClientAuth;
 pub struct ClientVerifier {
     /// The verifier of chains; `None` if no certificate of the trust store may sign others.
     chains: Option<Arc<dyn ClientCertVerifier>>,
+    signers: Arc<RootCertStore>,
     anchors: Vec<CertificateDer<'static>>,
     subjects: Vec<DistinguishedName>,
     client_auth: ClientAuth,
@@ -57,12 +62,13 @@ impl ClientVerifier {
             }
         }
         let subjects = all.subjects();
+        let signers = Arc::new(signers);
         let chains = (!signers.is_empty()).then(|| {
-            let chains = WebPkiClientVerifier::builder_with_provider(Arc::new(signers), provider.clone());
+            let chains = WebPkiClientVerifier::builder_with_provider(Arc::clone(&signers), provider.clone());
             chains.build().map_err(|error| TlsError::Setup(Box::new(error)))
         });
         let algorithms = provider.signature_verification_algorithms;
-        Ok(Self { chains: chains.transpose()?, anchors, subjects, client_auth, algorithms })
+        Ok(Self { chains: chains.transpose()?, signers, anchors, subjects, client_auth, algorithms })
     }
 }
 
@@ -82,6 +88,10 @@ impl ClientCertVerifier for ClientVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         if self.anchors.contains(end_entity) {
+            return Ok(ClientCertVerified::assertion());
+        }
+        if let Some(leaf) = CaLeaf::parse(end_entity) {
+            leaf.verify(&self.signers, intermediates, KeyUsage::client_auth(), now, self.algorithms.all)?;
             return Ok(ClientCertVerified::assertion());
         }
         let Some(version1) = Version1::parse(end_entity) else {

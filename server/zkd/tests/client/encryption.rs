@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
+    KeyUsagePurpose,
 };
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::aws_lc_rs;
@@ -259,6 +260,47 @@ fn untrusted_client_certificates_are_refused() {
     let identity = secure.authority.leaf("client");
     let mut client = session(secure.secure(), Some(&identity), &version::TLS13).unwrap();
     assert_eq!(raw::who_am_i(&mut client).len(), 1);
+}
+
+/// Some scripts sign every certificate with the extensions of a CA.
+#[test]
+fn a_client_certificate_with_ca_true_is_verified_like_any_other() {
+    fn with_ca_true(issuer: &Authority, change: impl FnOnce(&mut CertificateParams)) -> String {
+        issuer.leaf_of("client", |params| {
+            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+            change(params);
+        })
+    }
+    let secure = Secure::start(&[]);
+    let ca = &secure.authority;
+    let through_intermediate = |is_ca| {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, "intermediate");
+        params.is_ca = is_ca;
+        let issuer =
+            Authority(CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), &ca.0).unwrap());
+        with_ca_true(&issuer, |_| {}) + &issuer.pem()
+    };
+    let good = [with_ca_true(ca, |_| {}), through_intermediate(IsCa::Ca(BasicConstraints::Constrained(0)))];
+    let bad = [
+        ("of another CA of the same name", with_ca_true(&Authority::new(), |_| {})),
+        ("signed by a client", through_intermediate(IsCa::ExplicitNoCa)),
+        ("expired", with_ca_true(ca, |it| it.not_after = rcgen::date_time_ymd(2001, 1, 1))),
+        (
+            "for servers only",
+            with_ca_true(ca, |it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]),
+        ),
+        ("for certificates only", with_ca_true(ca, |it| it.key_usages = vec![KeyUsagePurpose::KeyCertSign])),
+    ];
+    for version in VERSIONS {
+        for identity in &good {
+            let mut client = session(secure.secure(), Some(identity), version).unwrap();
+            assert_eq!(raw::who_am_i(&mut client)[1..], [("x509".to_owned(), "O=zke,CN=client".to_owned())]);
+        }
+        for (what, identity) in &bad {
+            assert!(session(secure.secure(), Some(identity), version).is_none(), "{what}");
+        }
+    }
 }
 
 /// Many clients have self-signed certificates, and the server's trust store contains all of them.
