@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rustls::ServerConfig;
+use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
@@ -52,20 +53,44 @@ pub const FRAMES: &[u8; 24] = b"zkensemble: frames 1\r\n\r\n";
 /// refused.
 pub type Frames<S> = Option<mpsc::Sender<Connection<S>>>;
 
-/// Accepts callers with a certificate of our CA. `config` is called again after
+/// Decides after the handshake whether a caller with this address and this verified certificate is accepted. Its time
+/// counts as part of the handshake.
+pub type CallerCheck = Arc<
+    dyn Fn(IpAddr, CertificateDer<'static>) -> Pin<Box<dyn Future<Output = io::Result<()>> + Send>>
+        + Send
+        + Sync,
+>;
+
+/// Accepts callers with a certificate of our CA that pass `check`. `config` is called again after
 /// [`CONFIG_INTERVAL`], so that renewed certificates are used soon. Ends when the receiver is
 /// dropped.
 pub fn tls_incoming(
     listener: TcpListener,
     config: impl Fn() -> Result<Arc<ServerConfig>, TlsError> + Send + Sync + 'static,
+    check: Option<CallerCheck>,
     frames: Frames<TlsStream<TcpStream>>,
 ) -> mpsc::Receiver<io::Result<Connection<TlsStream<TcpStream>>>> {
     let mut config = kept(config);
     let greet = move |tcp| {
-        let config = config(Instant::now());
-        async move { tls::accept(tcp, config?).await }
+        let (config, check) = (config(Instant::now()), check.clone());
+        async move { accept_checked(tcp, config?, check).await }
     };
     incoming(listener, greet, frames)
+}
+
+async fn accept_checked(
+    tcp: TcpStream,
+    config: Arc<ServerConfig>,
+    check: Option<CallerCheck>,
+) -> Result<(TlsStream<TcpStream>, PeerInfo), TlsError> {
+    let (stream, info) = tls::accept(tcp, config).await?;
+    if let Some(check) = check {
+        let address = stream.get_ref().0.peer_addr().map_err(TlsError::Accept)?.ip();
+        let leaf = stream.get_ref().1.peer_certificates().unwrap_or_default().first().cloned();
+        let leaf = leaf.ok_or_else(|| TlsError::Accept(io::Error::other("the caller has no certificate")))?;
+        check(address, leaf).await.map_err(TlsError::Accept)?;
+    }
+    Ok((stream, info))
 }
 
 /// Caches the result of `config` for [`CONFIG_INTERVAL`]. Errors are not cached. The returned function takes the

@@ -29,7 +29,7 @@ use tonic::transport::{Channel, Server};
 use tonic::{Code, Request, Response, Status, Streaming};
 use zke_admin::certificate::{digest_of_cas, issue_of_pem};
 use zke_admin::dial::{connect_plain, dial_plain};
-use zke_admin::incoming::{Connection, plain_incoming, private_incoming, tls_incoming};
+use zke_admin::incoming::{CallerCheck, Connection, plain_incoming, private_incoming, tls_incoming};
 use zke_admin::resolver::Resolver;
 use zke_admin::roles::Identities;
 use zke_admin::tls::{self, ClientIdentity, PeerInfo, Target, TlsError};
@@ -89,6 +89,8 @@ pub enum Security {
 pub struct StoreTls {
     pub connecting: Box<dyn Fn() -> io::Result<Arc<rustls::ClientConfig>> + Send + Sync>,
     pub accepting: Box<dyn Fn() -> io::Result<Arc<rustls::ServerConfig>> + Send + Sync>,
+    /// With `None`, every caller with a trusted certificate is a member.
+    pub callers: Option<CallerCheck>,
 }
 
 /// The certificates of one member of one ensemble.
@@ -391,12 +393,14 @@ pub async fn serve(
             server.serve_with_incoming(ReceiverStream::new(incoming)).await
         }
         Security::Stores(tls) => {
+            let callers = tls.callers.clone();
             let config = move || (tls.accepting)().map_err(TlsError::Accept);
-            let incoming = tls_incoming(listener, config, Some(direct.serve_direct()));
+            let incoming = tls_incoming(listener, config, callers, Some(direct.serve_direct()));
             server.serve_with_incoming(ReceiverStream::new(incoming)).await
         }
         Security::Tls(credentials) => {
-            let incoming = tls_incoming(listener, move || credentials.server(), Some(direct.serve_direct()));
+            let incoming =
+                tls_incoming(listener, move || credentials.server(), None, Some(direct.serve_direct()));
             server.serve_with_incoming(ReceiverStream::new(incoming)).await
         }
     }

@@ -29,6 +29,8 @@ const CACHE: &str = "replies are not cached";
 const VERSIONS: &str = "only TLS 1.2 and 1.3 are supported";
 const MEMBERS_TLS: &str = "members always use TLS 1.3";
 const UNCHECKED: &str = "not supported: if it is true, the server does not start";
+const CALLERS: &str = "callers are checked only with fips-mode=false, as in ZooKeeper; a \
+                       certificate for the host of a server.N line is accepted from any address";
 const KERBEROS: &str = "Kerberos is not supported";
 const THROTTLE: &str = "if there are too many requests, the server reads more slowly from its clients";
 const PLUGIN: &str = "Java classes cannot be loaded";
@@ -209,17 +211,14 @@ pub const KEYS: &[(&str, Effect)] = &[
     ("ssl.quorum.trustStore.password", Honoured),
     ("ssl.quorum.trustStore.passwordPath", Honoured),
     ("ssl.quorum.trustStore.type", Honoured),
-    (
-        "ssl.quorum.hostnameVerification",
-        Differs("only the connecting server checks the name; every trusted certificate may connect"),
-    ),
+    ("ssl.quorum.hostnameVerification", Differs(CALLERS)),
     ("ssl.quorum.clientAuth", NotNeeded("both sides always need a certificate")),
     ("ssl.quorum.protocol", NotNeeded(MEMBERS_TLS)),
     ("ssl.quorum.enabledProtocols", NotNeeded(MEMBERS_TLS)),
     ("ssl.quorum.ciphersuites", NotNeeded(MEMBERS_TLS)),
     ("ssl.quorum.crl", Differs(UNCHECKED)),
     ("ssl.quorum.ocsp", Differs(UNCHECKED)),
-    ("ssl.quorum.clientHostnameVerification", Differs(UNCHECKED)),
+    ("ssl.quorum.clientHostnameVerification", Differs(CALLERS)),
     (
         "ssl.quorum.context.supplier.class",
         Differs("Java classes cannot be loaded: the server does not start"),
@@ -230,7 +229,9 @@ pub const KEYS: &[(&str, Effect)] = &[
     ("portUnification", NotServed("servers use either TLS or plain text, not both")),
     (
         "fips-mode",
-        NotServed("false does not make a server check the host names of servers that connect to it"),
+        Differs(
+            "its only effect is that false makes a server check the host names of servers that connect to it",
+        ),
     ),
     // Monitoring.
     ("audit.enable", Honoured),
@@ -366,7 +367,7 @@ mod tests {
         assert!(matches!(effect("connection_throttle_drop_increase"), Some(NotServed(_))));
         assert_eq!(effect("ssl.quorum.keyStore.location"), Some(Honoured));
         assert!(matches!(effect("ssl.quorum.closeHandshake"), Some(NotServed(_))));
-        assert!(matches!(effect("fips-mode"), Some(NotServed(_))));
+        assert!(matches!(effect("fips-mode"), Some(Differs(_))));
         assert_eq!(effect("tickTyme"), None);
         // A prefix alone is not a key.
         assert_eq!(effect("ssl"), None);

@@ -8,10 +8,11 @@
 //! A client's certificate is admitted by the CAs and the revocations that are in use when its handshake ends, and only
 //! if these CAs include the one that the revocations are for.
 //!
-//! The caller limits the duration of handshakes, and this module their number. No host name is ever looked up or
-//! compared.
+//! The caller limits the duration of handshakes, and this module their number. The host name of a client is never
+//! looked up or compared.
 
 mod ca_leaf;
+mod callers;
 mod der;
 pub(crate) mod jks;
 mod keystore;

@@ -72,14 +72,17 @@ pub struct Tls {
 pub struct QuorumTls {
     /// `ssl.quorum.keyStore` and `ssl.quorum.trustStore`, which both sides of a connection use.
     pub stores: Tls,
+    /// Applies to the servers that this one connects to.
     pub names: HostNames,
+    /// Applies to the servers that connect to this one.
+    pub caller_names: HostNames,
 }
 
 /// Whether the name of a host is compared with those in its certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HostNames {
     Checked,
-    /// Host names are not checked: `ssl.quorum.hostnameVerification=false`.
+    /// Host names are not checked, for example with `ssl.quorum.hostnameVerification=false`.
     Any,
 }
 
@@ -260,7 +263,7 @@ impl QuorumTls {
         let trust_store = Store::take(settings, "ssl.quorum.trustStore")?;
         let is_checked = settings.take_as("ssl.quorum.hostnameVerification", Setting::bool)?.unwrap_or(true);
         let Some(wanted) = wanted else { return Ok(None) };
-        for key in ["ssl.quorum.crl", "ssl.quorum.ocsp", "ssl.quorum.clientHostnameVerification"] {
+        for key in ["ssl.quorum.crl", "ssl.quorum.ocsp"] {
             if let Some(setting) =
                 settings.take(key).filter(|setting| setting.value.eq_ignore_ascii_case("true"))
             {
@@ -287,7 +290,16 @@ impl QuorumTls {
             cipher_suites: Vec::new(),
             handshakes_max: HANDSHAKES_MAX,
         };
-        Ok(Some(Self { stores, names: if is_checked { HostNames::Checked } else { HostNames::Any } }))
+        // The conditions and defaults of `X509Util` in ZooKeeper 3.9.5.
+        let is_fips = settings.take_as("fips-mode", Setting::bool)?.unwrap_or(true);
+        let checks_callers =
+            settings.take_as("ssl.quorum.clientHostnameVerification", Setting::bool)?.unwrap_or(true);
+        let names = |is_checked: bool| if is_checked { HostNames::Checked } else { HostNames::Any };
+        Ok(Some(Self {
+            stores,
+            names: names(is_checked),
+            caller_names: names(is_checked && checks_callers && !is_fips),
+        }))
     }
 }
 

@@ -1,9 +1,9 @@
 //! TLS between the servers of a `zoo.cfg`, with the certificates that `ssl.quorum.keyStore` and `ssl.quorum.trustStore`
 //! name.
 //!
-//! Both sides show a certificate. As in ZooKeeper, every certificate that the trust store accepts counts as a member.
-//! Each ensemble therefore needs its own trust store. The connecting side also checks the
-//! host's name.
+//! Both sides show a certificate. The connecting side also checks the host's name. As in ZooKeeper, the accepting side
+//! does so only with `fips-mode=false` ([`callers`]). Otherwise every certificate that the trust store accepts counts as
+//! a member, so each ensemble needs its own trust store.
 //!
 //! The files are read for each connection, and used if they are consistent. So certificates are renewed without a
 //! restart.
@@ -27,21 +27,23 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use webpki::KeyUsage;
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 use zke_consensus::grpc::StoreTls;
+use zke_wire::Server;
 
 use super::ca_leaf::CaLeaf;
 use super::verifier::{check_validity, is_signer};
-use super::{Contents, TlsError, provider, subject};
+use super::{Contents, TlsError, callers, provider, subject};
 use crate::config::{HostNames, QuorumTls};
 use crate::followed_files::FollowedFiles;
 
 /// The name of gRPC's protocol in a handshake.
 const HTTP2: &[u8] = b"h2";
 
-/// Reads the files, so that a server does not start with unusable ones.
+/// Reads the files, so that a server does not start with unusable ones. `servers` are the `server.N` lines.
 ///
 /// # Errors
 /// [`TlsError`], which names the file.
-pub fn load(settings: QuorumTls) -> Result<StoreTls, TlsError> {
+pub fn load(settings: QuorumTls, servers: &[Server]) -> Result<StoreTls, TlsError> {
+    let callers = (settings.caller_names == HostNames::Checked).then(|| callers::check(servers));
     let contents = Contents::read(&settings.stores)?;
     let configs = RwLock::new(configs(&settings, &contents)?);
     let files = FollowedFiles::new("TLS certificates for servers", contents);
@@ -50,6 +52,7 @@ pub fn load(settings: QuorumTls) -> Result<StoreTls, TlsError> {
     Ok(StoreTls {
         connecting: Box::new(move || Ok(current.configs().0)),
         accepting: Box::new(move || Ok(accepting.configs().1)),
+        callers,
     })
 }
 
@@ -176,7 +179,7 @@ impl ServerCertVerifier for MemberVerifier {
 
 /// Returns whether a certificate is for this host. As in ZooKeeper, the common name counts if there are no alternative
 /// names, which keytool writes only on request.
-fn is_named(certificate: &X509Certificate<'_>, host: &str) -> bool {
+pub(super) fn is_named(certificate: &X509Certificate<'_>, host: &str) -> bool {
     let Ok(alternatives) = certificate.subject_alternative_name() else { return false };
     let names = alternatives.map(|names| names.value.general_names.as_slice()).unwrap_or_default();
     let mut named = names
@@ -194,12 +197,12 @@ fn is_named(certificate: &X509Certificate<'_>, host: &str) -> bool {
     common.and_then(|name| name.as_str().ok()).is_some_and(|name| is_host(name, host))
 }
 
-/// Compares a name in a certificate with a host. The name may begin with `*.`, which matches one DNS label.
+/// Compares a name in a certificate with a host. As in ZooKeeper, one `*` matches a DNS label or a part of one.
 fn is_host(name: &str, host: &str) -> bool {
-    match name.strip_prefix("*.") {
-        Some(domain) => host.split_once('.').is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(domain)),
-        None => name.eq_ignore_ascii_case(host),
-    }
+    let (name, host) = (name.to_ascii_lowercase(), host.to_ascii_lowercase());
+    let Some((prefix, suffix)) = name.split_once('*') else { return name == host };
+    let matched = host.strip_prefix(prefix).and_then(|rest| rest.strip_suffix(suffix));
+    matched.is_some_and(|part| !part.contains('.')) && host.parse::<IpAddr>().is_err()
 }
 
 fn ip(bytes: &[u8]) -> Option<IpAddr> {
@@ -242,6 +245,9 @@ mod tests {
             ("x", &["*.example"], "zk-1.example", true),
             ("x", &["*.example"], "a.zk-1.example", false),
             ("x", &["*.example"], "example", false),
+            ("x", &["zk-*.example"], "ZK-1.example", true),
+            ("x", &["zk-*.example"], "app.example", false),
+            ("x", &["*.0.0.2"], "10.0.0.2", false),
         ] {
             let der = certificate(common_name, names);
             let (_, parsed) = X509Certificate::from_der(&der).expect("a certificate");

@@ -2,24 +2,28 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use rcgen::{CertificateParams, KeyPair};
+use rustls::crypto::aws_lc_rs;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, RootCertStore};
 use tempfile::TempDir;
 use zke_client::raw::{self, Raw};
-use zke_consensus::grpc::{GrpcTransport, Security, SharedTransport};
+use zke_consensus::grpc::{GrpcTransport, Security, SharedTransport, StoreTls};
 use zke_consensus::peer::Transport as _;
 
 use crate::members::Members;
 use crate::streams::probe;
 
 /// Writes a self-signed certificate: one file with its key, and one without the key for trust stores.
-fn certificate(folder: &Path, name: &str) {
+fn certificate(folder: &Path, name: &str, host: &str) {
     let key = KeyPair::generate().unwrap();
-    let certificate =
-        CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap().self_signed(&key).unwrap();
+    let certificate = CertificateParams::new(vec![host.to_owned()]).unwrap().self_signed(&key).unwrap();
     fs::write(folder.join(format!("{name}.pem")), certificate.pem()).unwrap();
     fs::write(folder.join(format!("{name}-key.pem")), certificate.pem() + &key.serialize_pem()).unwrap();
 }
@@ -27,8 +31,8 @@ fn certificate(folder: &Path, name: &str) {
 #[test]
 fn members_with_tls_refuse_plain_text_and_untrusted_peers() {
     let folder = TempDir::new().unwrap();
-    certificate(folder.path(), "member");
-    certificate(folder.path(), "stranger");
+    certificate(folder.path(), "member", "127.0.0.1");
+    certificate(folder.path(), "stranger", "127.0.0.1");
     let at = folder.path().display();
     let lines = |of: &str| {
         format!(
@@ -61,4 +65,47 @@ fn members_with_tls_refuse_plain_text_and_untrusted_peers() {
     members[outsider].edit(|text| text.replace(&lines("stranger"), &lines("member"))).unwrap();
     members[outsider].launch().unwrap();
     members[outsider].wait_serving().unwrap();
+}
+
+/// Returns the TLS of a caller that shows the certificate `name` and trusts the certificate `member`.
+fn caller(folder: &Path, name: &str) -> Security {
+    let read = |name: &str| fs::read(folder.join(format!("{name}-key.pem"))).unwrap();
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_slice(&read("member")).unwrap()).unwrap();
+    let own = read(name);
+    let chain = vec![CertificateDer::from_pem_slice(&own).unwrap()];
+    let mut config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(&own).unwrap())
+        .unwrap();
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    let config = Arc::new(config);
+    Security::Stores(Arc::new(StoreTls {
+        connecting: Box::new(move || Ok(Arc::clone(&config))),
+        accepting: Box::new(|| Err(std::io::ErrorKind::Unsupported.into())),
+        callers: None,
+    }))
+}
+
+#[test]
+fn a_trusted_certificate_for_another_host_is_refused_without_fips_mode() {
+    let folder = TempDir::new().unwrap();
+    certificate(folder.path(), "member", "127.0.0.1");
+    certificate(folder.path(), "application", "app.example");
+    let trusted = ["member.pem", "application.pem"].map(|file| fs::read(folder.path().join(file)).unwrap());
+    fs::write(folder.path().join("trusted.pem"), trusted.concat()).unwrap();
+    let at = folder.path().display();
+    let members = Members::start_configured(&format!(
+        "sslQuorum=true\nfips-mode=false\nssl.quorum.keyStore.location={at}/member-key.pem\n\
+         ssl.quorum.trustStore.location={at}/trusted.pem\n"
+    ));
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    for (name, is_answered) in [("member", true), ("application", false)] {
+        let transport = SharedTransport(GrpcTransport::new(caller(folder.path(), name)));
+        let answer = runtime
+            .block_on(async { transport.open(members.peer(1), probe()).await?.call(Bytes::new()).await });
+        assert_eq!(answer.is_ok(), is_answered, "{name}");
+    }
 }

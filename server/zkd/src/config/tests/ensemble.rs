@@ -137,6 +137,16 @@ fn peers_on_other_machines_require_an_explicit_ssl_quorum_setting() {
         panic!("members with TLS")
     };
     assert_eq!(tls.names, HostNames::Any);
+    for (more, caller_names) in [
+        ("", HostNames::Any),
+        ("ssl.quorum.clientHostnameVerification=true\n", HostNames::Any),
+        ("fips-mode=false\n", HostNames::Checked),
+        ("fips-mode=false\nssl.quorum.hostnameVerification=false\n", HostNames::Any),
+        ("fips-mode=false\nssl.quorum.clientHostnameVerification=false\n", HostNames::Any),
+    ] {
+        let Ensemble::ZooCfg { tls: Some(tls), .. } = with_tls(more) else { panic!("members with TLS") };
+        assert_eq!(tls.caller_names, caller_names, "{more}");
+    }
     let error = refusal(&format!("{stores}ssl.quorum.crl=true\n{servers}"));
     assert!(error.contains("zkd does not support this check"), "{error}");
 }
