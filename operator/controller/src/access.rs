@@ -12,7 +12,7 @@ pub mod sources;
 pub mod users_ca;
 
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret};
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod};
 use kube::api::Patch;
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;
@@ -114,7 +114,7 @@ impl Reader<'_> {
 
     async fn read_users(&self, auth: &Auth, Files { users, .. }: &mut Files) -> [Result<(), Error>; 4] {
         let (super_user, listed, tokens, requested) = tokio::join!(
-            self.named("auth.superDigestSecretRef", &auth.super_digest_secret_ref, sources::super_user),
+            self.named(sources::SUPER_USER_FIELD, &auth.super_digest_secret_ref, sources::super_user),
             self.named("auth.usersSecretRef", &auth.users_secret_ref, sources::passwords),
             self.read_tokens(auth.service_accounts.as_ref(), &mut users.tokens),
             user::credentials_of_all(self.client, self.ensemble),
@@ -200,7 +200,7 @@ impl Reader<'_> {
                  remove the label; otherwise delete the Secret, and create it or the ZkUser again",
                 user::USER_LABEL
             )),
-            Some(Secret { data, .. }) => read(&data.unwrap_or_default()),
+            Some(secret) => sources::content(secret, field).and_then(|data| read(&data)),
             None => Err("it does not exist".to_owned()),
         };
         content.map(Some).map_err(|problem| Error::Source { secret: name.clone(), field, problem })

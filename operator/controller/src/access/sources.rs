@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt;
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -12,11 +14,26 @@ use zke_admin::users::SuperUser;
 use crate::access::files::ServerCertificate;
 use crate::certificates::{Renew, authorities, is_due};
 use crate::secrets::{Data, text};
+use crate::user::USER_LABEL;
 
 /// The maximum size of one source. All sources together must fit into one Secret of 1 MiB, and the CAs into a TLS
 /// handshake.
 const SOURCE_MAX_BYTES: usize = 64 << 10;
 const PASSWORD_MAX_BYTES: usize = 512;
+
+/// The only field that may name the Secret of a ZkUser.
+pub const SUPER_USER_FIELD: &str = "auth.superDigestSecretRef";
+
+/// Returns the content of the Secret that `field` names. A ZkUser can take the name of any missing Secret, so its
+/// Secret must not supply other users, a CA or the members' certificate.
+pub fn content(secret: Secret, field: &str) -> Result<Data, String> {
+    match secret.labels().get(USER_LABEL) {
+        Some(user) if field != SUPER_USER_FIELD => Err(format!(
+            "it was written for ZkUser {user}: create your own Secret, without the label {USER_LABEL}"
+        )),
+        _ => Ok(secret.data.unwrap_or_default()),
+    }
+}
 
 pub fn super_user(data: &Data) -> Result<SuperUser, String> {
     expect_small(data)?;
@@ -147,5 +164,16 @@ mod tests {
         assert_eq!(client_cas(&data(&[("ca.crt", &with_key)])).unwrap(), one.certificate);
         assert!(client_cas(&data(&[("ca.crt", &one.certificate.replace("MI", "AA"))])).is_err());
         assert!(client_cas(&Data::new()).is_err());
+    }
+
+    #[test]
+    fn the_secret_of_a_user_can_supply_only_the_super_user() {
+        let mut written = Secret::default();
+        written.labels_mut().insert(USER_LABEL.to_owned(), "eve".to_owned());
+        assert!(content(written.clone(), SUPER_USER_FIELD).is_ok());
+        for field in ["auth.usersSecretRef", "tls.client.secretRef", "tls.client.clientCASecretRef"] {
+            assert!(content(written.clone(), field).unwrap_err().contains("ZkUser eve"));
+            assert!(content(Secret::default(), field).is_ok());
+        }
     }
 }
