@@ -2,14 +2,19 @@
 //!
 //! It starts when the member *sent* the request that the leader answers, by the member's own clock. So the clocks of
 //! two machines are never compared. It lasts a third of the smallest session timeout, but at least 200 ms. The leader
-//! adds the same length to every session's timeout before it expires the session. So no member still serves a client
-//! whose session the leader has already expired.
+//! adds the same length to every session's timeout before it expires the session. So a member that is cut off has
+//! stopped serving before its sessions expire.
+//!
+//! A member may also reach the leader and still receive no entries, for example with a full volume. Each grant therefore
+//! comes with the index that the leader has applied, and the lease ends if the member does not apply it in time.
 //!
 //! This module is pure: the caller supplies the member's clock (CLOCK_BOOTTIME, which includes the time in which the
 //! machine was suspended).
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
 
 use crate::checks::CHECK_INTERVAL_MS;
 
@@ -59,16 +64,46 @@ impl<I: Copy + Ord> LeaseRequests<I> {
 /// The serving lease of this member. Many threads check it before every read.
 #[derive(Debug, Default)]
 pub struct ServingLease {
-    /// The end of the lease by the member's clock, or 0 before the first grant. It only rises, and no other data
-    /// depends on the order of its changes.
-    until_ms: AtomicU64,
+    /// The end of the newest grant by the member's clock, or 0 before the first one. It only rises.
+    granted_until_ms: AtomicU64,
+    /// The time until which the applied entries are recent enough. It only rises. Readers get the entries through the
+    /// lock of the state, so the order of its changes does not matter.
+    recent_until_ms: AtomicU64,
+    /// The grants whose index is not known to be applied. Those that have ended are removed, so there are only as many
+    /// as the member requests during one lease and one renewal interval.
+    unapplied: Mutex<Vec<Grant>>,
+}
+
+#[derive(Debug)]
+struct Grant {
+    index: u64,
+    recent_until_ms: u64,
 }
 
 impl ServingLease {
-    /// Extends the lease after the leader has granted the request that was sent at `sent_ms`. Older answers never
-    /// shorten it.
-    pub fn granted(&self, sent_ms: u64, lease_ms: u64) {
-        self.until_ms.fetch_max(sent_ms + lease_ms, Ordering::Relaxed);
+    /// Records that the leader has granted the request that was sent at `sent_ms`, after it had applied `index`. Older
+    /// answers never shorten the lease.
+    pub fn granted(&self, sent_ms: u64, lease_ms: u64, index: u64) {
+        // The member has a whole lease to apply the index of the next grant, which is requested one interval later.
+        let recent_until_ms = sent_ms + renew_interval_ms(lease_ms) + lease_ms;
+        let mut unapplied = self.unapplied.lock();
+        unapplied.retain(|grant| grant.recent_until_ms > sent_ms);
+        unapplied.push(Grant { index, recent_until_ms });
+        self.granted_until_ms.fetch_max(sent_ms + lease_ms, Ordering::Relaxed);
+    }
+
+    /// Records that this member has applied the log up to `index`.
+    pub fn applied(&self, index: u64) {
+        let mut unapplied = self.unapplied.lock();
+        for grant in unapplied.iter().filter(|grant| grant.index <= index) {
+            self.recent_until_ms.fetch_max(grant.recent_until_ms, Ordering::Relaxed);
+        }
+        unapplied.retain(|grant| grant.index > index);
+    }
+
+    /// Whether the lease would hold if this member had applied everything.
+    pub fn is_granted(&self, now_ms: u64) -> bool {
+        now_ms < self.granted_until_ms.load(Ordering::Relaxed)
     }
 
     pub fn holds(&self, now_ms: u64) -> bool {
@@ -77,7 +112,8 @@ impl ServingLease {
 
     /// Returns how long the lease still holds, in milliseconds.
     pub fn left_ms(&self, now_ms: u64) -> u64 {
-        self.until_ms.load(Ordering::Relaxed).saturating_sub(now_ms)
+        let granted_until_ms = self.granted_until_ms.load(Ordering::Relaxed);
+        granted_until_ms.min(self.recent_until_ms.load(Ordering::Relaxed)).saturating_sub(now_ms)
     }
 }
 
@@ -89,10 +125,31 @@ mod tests {
     fn a_lease_counts_from_when_its_request_was_sent() {
         let lease = ServingLease::default();
         assert!(!lease.holds(0));
-        lease.granted(1_000, 300);
+        lease.granted(1_000, 300, 0);
+        lease.applied(0);
         assert!(lease.holds(1_299) && !lease.holds(1_300));
-        lease.granted(900, 300);
+        lease.granted(900, 300, 0);
+        lease.applied(0);
         assert!(lease.holds(1_299));
+    }
+
+    #[test]
+    fn a_member_keeps_its_lease_only_while_it_lags_by_less_than_a_lease() {
+        // The leader applies one entry per millisecond.
+        let served_ms = |lag_ms: u64| {
+            let (lease, mut served_ms) = (ServingLease::default(), 0);
+            for now_ms in 10_000..20_000_u64 {
+                if now_ms.is_multiple_of(renew_interval_ms(1_000)) {
+                    lease.granted(now_ms, 1_000, now_ms);
+                }
+                lease.applied(now_ms - lag_ms);
+                served_ms += u64::from(lease.holds(now_ms));
+                assert!(lease.is_granted(now_ms) && lease.unapplied.lock().len() <= 5);
+            }
+            served_ms
+        };
+        // The first lease begins when its index is applied.
+        assert_eq!([0, 400, 999, 1_250, 9_000].map(served_ms), [10_000, 9_600, 9_001, 0, 0]);
     }
 
     #[test]

@@ -67,6 +67,8 @@ struct InFlight {
     barriers: BTreeMap<u64, Vec<oneshot::Sender<u64>>>,
     /// The lease requests that were not answered yet: when each was sent, and the sessions in it.
     leases: VecDeque<(u64, Vec<SessionId>)>,
+    /// The last index that the leader has reported as applied. It stays 0 with a leader of an earlier build.
+    leader_applied: u64,
 }
 
 impl<R: AsyncRuntime> LeaderLink<R> {
@@ -154,8 +156,12 @@ impl<R: AsyncRuntime> LeaderLink<R> {
     /// Sends and receives on a link until it closes or another member leads.
     async fn drive_link(&self, leader: MemberId, stream: FrameStream, touched: Vec<SessionId>) -> InFlight {
         let FrameStream { outgoing, mut incoming } = stream;
-        let mut in_flight =
-            InFlight { next_barrier: 0, barriers: BTreeMap::new(), leases: VecDeque::from([(0, touched)]) };
+        let mut in_flight = InFlight {
+            next_barrier: 0,
+            barriers: BTreeMap::new(),
+            leases: VecDeque::from([(0, touched)]),
+            leader_applied: 0,
+        };
         let mut metrics = self.core.raft.server_metrics();
         if self.space.is_low() && outgoing.send(self.space.report().encode()).await.is_err() {
             return in_flight;
@@ -220,9 +226,10 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                     let _ = waiter.send(index);
                 }
             }
+            Ok(FromLeader::Applied { index }) => in_flight.leader_applied = index,
             Ok(FromLeader::LeaseGranted { sent_ms }) => {
                 in_flight.leases.retain(|(sent, _)| *sent > sent_ms);
-                self.serving.extend_lease(sent_ms);
+                self.serving.extend_lease(sent_ms, in_flight.leader_applied);
             }
             Ok(FromLeader::Diverged { index }) => self.serving.on_divergence(index),
             Err(error) => tracing::warn!(%error, "ignoring an invalid frame from the leader"),

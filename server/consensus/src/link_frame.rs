@@ -9,6 +9,10 @@ use zke_wire::SessionId;
 use crate::agreement::DigestReport;
 use crate::codec::{DecodeError, Decoder, put_blob};
 
+/// [`FromLeader::Applied`] is encoded as the answer to a barrier with this id, which no request has. Members of earlier
+/// builds ignore such an answer, but log a warning for each frame of an unknown kind.
+const APPLIED_ID: u64 = u64::MAX;
+
 /// Messages from a member to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ToLeader {
@@ -34,6 +38,10 @@ pub enum FromLeader {
     /// Every write that was acknowledged before the request is at or below `index`.
     BarrierAt {
         id: u64,
+        index: u64,
+    },
+    /// The index that the leader has applied. It is part of all later grants on this link.
+    Applied {
         index: u64,
     },
     LeaseGranted {
@@ -124,6 +132,11 @@ impl FromLeader {
                 out.put_u64(*id);
                 out.put_u64(*index);
             }
+            FromLeader::Applied { index } => {
+                out.put_u8(1);
+                out.put_u64(APPLIED_ID);
+                out.put_u64(*index);
+            }
             FromLeader::LeaseGranted { sent_ms } => {
                 out.put_u8(2);
                 out.put_u64(*sent_ms);
@@ -141,7 +154,10 @@ impl FromLeader {
         let mut decoder = Decoder::new(bytes, WHAT);
         let frame = match decoder.u8()? {
             0 => FromLeader::Resume { next_sequence: decoder.u64()? },
-            1 => FromLeader::BarrierAt { id: decoder.u64()?, index: decoder.u64()? },
+            1 => match (decoder.u64()?, decoder.u64()?) {
+                (APPLIED_ID, index) => FromLeader::Applied { index },
+                (id, index) => FromLeader::BarrierAt { id, index },
+            },
             2 => FromLeader::LeaseGranted { sent_ms: decoder.u64()? },
             3 => FromLeader::Diverged { index: LogIndex(decoder.u64()?) },
             _ => return Err(DecodeError { what: WHAT }),
@@ -170,6 +186,7 @@ mod tests {
         let from_leader = [
             FromLeader::Resume { next_sequence: 1 },
             FromLeader::BarrierAt { id: 1, index: 2 },
+            FromLeader::Applied { index: 2 },
             FromLeader::LeaseGranted { sent_ms: 3 },
             FromLeader::Diverged { index: LogIndex(512) },
         ];

@@ -41,6 +41,11 @@ pub enum NotServing {
     CatchingUp,
     #[error("no leader answered within the serving lease: quorum may be lost")]
     NoLease,
+    #[error(
+        "this member lags behind the leader by more than the serving lease: check whether its volume is full, or its \
+         disk, network or CPU is too slow"
+    )]
+    Lagging,
     #[error("this process is stopping")]
     Stopping,
 }
@@ -105,7 +110,11 @@ impl<R: AsyncRuntime> ServingState<R> {
         if !self.has_caught_up() {
             return Some(NotServing::CatchingUp);
         }
-        if self.lease_holds() { None } else { Some(NotServing::NoLease) }
+        if self.lease_holds() {
+            return None;
+        }
+        let is_granted = self.lease.is_granted(self.core.clock.boot_ms());
+        Some(if is_granted { NotServing::Lagging } else { NotServing::NoLease })
     }
 
     /// Whether the serving lease is valid. A leader that is its own quorum needs no lease: even if its disk prevents it
@@ -118,12 +127,19 @@ impl<R: AsyncRuntime> ServingState<R> {
         if self.divergence.is_known() {
             return false;
         }
+        if self.lease.holds(self.core.clock.boot_ms()) {
+            return true;
+        }
+        // Apply does not update the lease, because that would cost time for every entry.
+        self.lease.applied(self.core.replica.applied_index());
         self.lease.holds(self.core.clock.boot_ms()) || self.core.is_its_own_quorum()
     }
 
-    /// Called when the leader has granted the request for a lease that was sent at `sent_ms`.
-    pub(crate) fn extend_lease(&self, sent_ms: u64) {
-        self.lease.granted(sent_ms, self.core.options.lease_ms());
+    /// Called when the leader has granted the request for a lease that was sent at `sent_ms`, after it had applied
+    /// `index`.
+    pub(crate) fn extend_lease(&self, sent_ms: u64, index: u64) {
+        self.lease.granted(sent_ms, self.core.options.lease_ms(), index);
+        self.lease.applied(self.core.replica.applied_index());
         self.review();
     }
 

@@ -201,7 +201,9 @@ impl<R: AsyncRuntime> Clients<R> {
             let now = serving.get();
             let mut changed = pin!(serving.until(|new| (new != now).then_some(())));
             match now {
-                Serving::No(NotServing::NoLease) => drop(lost.get_or_insert_with(R::Instant::now)),
+                Serving::No(NotServing::NoLease | NotServing::Lagging) => {
+                    lost.get_or_insert_with(R::Instant::now);
+                }
                 Serving::No(_) => {}
                 Serving::Yes => {
                     if let Some(lost) = lost.take() {
@@ -212,7 +214,10 @@ impl<R: AsyncRuntime> Clients<R> {
             }
             self.hub.serve(now == Serving::Yes && !self.stop.is_cancelled());
             let may_read = self.options.read_only_mode
-                && matches!(now, Serving::No(NotServing::NoLease | NotServing::CatchingUp));
+                && matches!(
+                    now,
+                    Serving::No(NotServing::NoLease | NotServing::Lagging | NotServing::CatchingUp)
+                );
             tokio::select! {
                 biased;
                 () = &mut changed => {}

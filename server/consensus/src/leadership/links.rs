@@ -63,6 +63,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         send(&stream.outgoing, FromLeader::Resume { next_sequence }).await?;
         let barriers = Arc::new(tokio::sync::Semaphore::new(BARRIERS_OPEN_MAX));
         let mut leases = LeaseRequests::new();
+        let mut reported_index = 0;
         loop {
             let changed = self.changed.notified();
             tokio::pin!(changed);
@@ -73,6 +74,12 @@ impl<R: AsyncRuntime> Leadership<R> {
             if !leases.is_empty()
                 && let Some(sent_ms) = self.alone_until(term).and_then(|until| leases.grant(until))
             {
+                // With the commit index, an entry that is slow to apply would end the leases of all members.
+                let index = self.core.replica.applied_index();
+                if index > reported_index {
+                    reported_index = index;
+                    send(&stream.outgoing, FromLeader::Applied { index }).await?;
+                }
                 send(&stream.outgoing, FromLeader::LeaseGranted { sent_ms }).await?;
             }
             let frame = tokio::select! {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use zke_sim::commands::{create, delete};
+use zke_sim::commands::{create, create_with, delete};
 use zke_sim::world::End;
 use zke_sim::{World, world};
 
@@ -72,6 +72,30 @@ fn a_member_with_free_space_leads_if_there_is_one() {
             assert!(grows(&world, "/former-leader").await, "seed {seed}");
             fill(&world, &[leader], false).await;
             world.wait_equal(DEADLINE).await;
+        });
+    }
+}
+
+/// Heartbeats and the link to the leader still work, so the leader grants every request for a lease.
+#[test]
+fn a_follower_without_room_for_entries_stops_serving_until_it_has_caught_up() {
+    for seed in 0..3 {
+        world::run(seed, move |world| async move {
+            let leader = world.start_with_session(MEMBERS).await;
+            let (follower, other) = ((leader + 1) % MEMBERS, (leader + 2) % MEMBERS);
+            fill(&world, &[follower], true).await;
+            // Write twenty segments, which is much more than the reserved space of the log.
+            for node in 0..40 {
+                world.propose_and_wait(leader, create_with(format!("/{node}"), vec![b'x'; 32 << 10])).await;
+            }
+            world.propose_and_wait(leader, create("/newest")).await;
+            world.sleep(Duration::from_secs(3)).await;
+            assert!(!world.exists(follower, "/newest"), "seed {seed}: the follower still has room");
+            assert!(!world.serves(follower), "seed {seed}: the follower serves an old state");
+            assert!(world.serves(leader) && world.serves(other), "seed {seed}");
+            fill(&world, &[follower], false).await;
+            world.wait_serving(follower, DEADLINE).await;
+            assert!(world.exists(follower, "/newest"), "seed {seed}");
         });
     }
 }
