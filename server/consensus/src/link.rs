@@ -187,7 +187,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                 seen = self.core.replica.reports().next() => Some(ToLeader::State(seen)),
                 () = self.barriers.asked() => in_flight.ask(self.barriers.take()),
                 () = self.core.proposals.more_to_send() => {
-                    while let Some(batch) = self.core.proposals.next_batch() {
+                    while let Some(batch) = self.core.proposals.next_batch(self.own_term(leader)) {
                         let (first_sequence, last_sequence) = (batch.first_sequence, batch.last_sequence);
                         let propose = ToLeader::Propose { first_sequence, last_sequence, encoded: batch.encoded };
                         if outgoing.send(propose.encode()).await.is_err() {
@@ -203,6 +203,14 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                 return in_flight;
             }
         }
+    }
+
+    /// Returns the term in which this member leads, if the link to `leader` is its link to itself.
+    fn own_term(&self, leader: MemberId) -> Option<u64> {
+        if leader != self.core.member.id() {
+            return None;
+        }
+        Some(self.core.raft.as_leader().ok()?.term())
     }
 
     fn lease_request(&self, in_flight: &mut InFlight) -> ToLeader {

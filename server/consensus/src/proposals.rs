@@ -38,8 +38,8 @@ impl Proposals {
     }
 
     /// See [`Proposer::propose_urgent`].
-    pub fn propose_urgent(&self, command: Command) -> Result<u64, Busy> {
-        self.change(|proposer| proposer.propose_urgent(command))
+    pub fn propose_urgent(&self, command: Command, term: u64) -> Result<u64, Busy> {
+        self.change(|proposer| proposer.propose_urgent(command, term))
     }
 
     /// Proposes a command together with one that must be applied before it, so that one entry can contain
@@ -90,10 +90,11 @@ impl Proposals {
         self.proposer.lock().link_lost();
     }
 
-    pub fn next_batch(&self) -> Option<Batch> {
+    /// See [`Proposer::next_batch`].
+    pub fn next_batch(&self, own_term: Option<u64>) -> Option<Batch> {
         let mut proposer = self.proposer.lock();
         let had_room = proposer.has_room();
-        let batch = proposer.next_batch();
+        let batch = proposer.next_batch(own_term);
         drop(proposer);
         // Commands leave the backlog only when they become a batch.
         if !had_room {
@@ -151,7 +152,7 @@ mod tests {
         let mut room = pin!(proposals.room());
         assert!(room.as_mut().now_or_never().is_none());
         proposals.resume(1);
-        assert!(proposals.next_batch().is_some());
+        assert!(proposals.next_batch(None).is_some());
         assert!(room.now_or_never().is_some());
     }
 }

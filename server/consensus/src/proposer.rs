@@ -6,13 +6,16 @@
 //! sent again. The replicated state skips commands that it has already applied, so sending them again is
 //! always safe.
 //!
-//! Pure: no clock and no I/O. An accepted command is never dropped.
+//! Pure: no clock and no I/O. An accepted command is never dropped, but one that is valid only in one term is sent as
+//! a refusal after that term.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
 use zke_tree::{Command, Now, Origin, Proposal, Settings};
+
+use crate::batch_check::NOT_THE_LEADER;
 
 /// Maximum number of waiting commands. Above it, new ones are refused, and the network threads stop reading
 /// from their sockets. 16,384 commands of 1 KiB take 16 MiB, and at 100,000 writes per second they take 160
@@ -62,6 +65,8 @@ pub struct Proposer {
     /// The number of `batches` that were sent on the current link, counted from the front. `None` without a
     /// link.
     sent: Option<usize>,
+    /// The term of each urgent command that is not applied yet, by its sequence number.
+    terms: BTreeMap<u64, u64>,
 }
 
 impl Proposer {
@@ -73,6 +78,7 @@ impl Proposer {
             waiting_bytes: 0,
             batches: VecDeque::new(),
             sent: None,
+            terms: BTreeMap::new(),
         }
     }
 
@@ -86,10 +92,15 @@ impl Proposer {
     }
 
     /// Like [`propose`](Self::propose), for a small command of the leader that must be accepted even if client writes
-    /// fill the backlog.
-    pub fn propose_urgent(&mut self, command: Command) -> Result<u64, Busy> {
-        let has_room = self.waiting.len() < BACKLOG_COMMANDS_MAX + URGENT_COMMANDS_MAX;
-        if has_room { Ok(self.accept(command)) } else { Err(Busy) }
+    /// fill the backlog. It takes effect only if it enters the log in `term`, because a later leader may decide
+    /// differently.
+    pub fn propose_urgent(&mut self, command: Command, term: u64) -> Result<u64, Busy> {
+        if self.waiting.len() >= BACKLOG_COMMANDS_MAX + URGENT_COMMANDS_MAX {
+            return Err(Busy);
+        }
+        let sequence = self.accept(command);
+        self.terms.insert(sequence, term);
+        Ok(sequence)
     }
 
     fn accept(&mut self, command: Command) -> u64 {
@@ -129,8 +140,9 @@ impl Proposer {
         })
     }
 
-    /// Returns the next batch to send, if there is one, and marks it as sent.
-    pub fn next_batch(&mut self) -> Option<Batch> {
+    /// Returns the next batch to send, if there is one, and marks it as sent. `own_term` is the term in which this
+    /// member leads, or `None` if the batch is for another member.
+    pub fn next_batch(&mut self, own_term: Option<u64>) -> Option<Batch> {
         let sent = self.sent?;
         if sent == self.batches.len() {
             if sent >= BATCHES_IN_FLIGHT_MAX || self.waiting.is_empty() {
@@ -140,7 +152,28 @@ impl Proposer {
             self.batches.push_back(batch);
         }
         self.sent = Some(sent + 1);
-        self.batches.get(sent).cloned()
+        let batch = self.batches.get(sent).cloned()?;
+        #[cfg(feature = "fault")]
+        if zke_tree::fault::is_on("hasty-expiry") {
+            return Some(batch);
+        }
+        Some(self.without_outdated(batch, own_term))
+    }
+
+    /// Replaces the urgent commands of other terms by refusals. If the original batch is in the log already, it is
+    /// applied on every member, and this one is skipped because of its sequence numbers.
+    fn without_outdated(&self, batch: Batch, own_term: Option<u64>) -> Batch {
+        let sequences = batch.first_sequence..=batch.last_sequence;
+        if self.terms.range(sequences.clone()).all(|(_, term)| Some(*term) == own_term) {
+            return batch;
+        }
+        let mut proposal = Proposal::decode(batch.encoded.clone()).expect("this process has encoded it");
+        for (sequence, command) in sequences.zip(&mut proposal.commands) {
+            if self.terms.get(&sequence).is_some_and(|term| Some(*term) != own_term) {
+                *command = Command::Refused { code: NOT_THE_LEADER };
+            }
+        }
+        Batch { encoded: proposal.encode(), ..batch }
     }
 
     /// Called when this member has applied its own command `sequence`.
@@ -155,6 +188,9 @@ impl Proposer {
             // A batch can be applied although it was not sent on this link, because it was sent on an earlier
             // one.
             self.sent = self.sent.map(|sent| sent.saturating_sub(1));
+        }
+        while self.terms.first_key_value().is_some_and(|(first, _)| *first <= sequence) {
+            self.terms.pop_first();
         }
     }
 
@@ -206,7 +242,7 @@ mod tests {
     fn spans(proposer: &mut Proposer) -> Vec<(u64, u64)> {
         let next = || {
             let has_more = proposer.has_more();
-            let batch = proposer.next_batch();
+            let batch = proposer.next_batch(None);
             assert_eq!(has_more, batch.is_some());
             batch
         };
@@ -218,8 +254,26 @@ mod tests {
         let mut proposer = proposer();
         propose(&mut proposer, BACKLOG_COMMANDS_MAX);
         assert_eq!(proposer.propose(Command::KeepTime {}), Err(Busy));
-        let accepted = std::iter::from_fn(|| proposer.propose_urgent(Command::KeepTime {}).ok());
+        let accepted = std::iter::from_fn(|| proposer.propose_urgent(Command::KeepTime {}, 1).ok());
         assert_eq!(accepted.count(), URGENT_COMMANDS_MAX);
+    }
+
+    #[test]
+    fn an_urgent_command_is_sent_as_a_refusal_after_its_term() {
+        let mut proposer = proposer();
+        propose(&mut proposer, 1);
+        proposer.propose_urgent(Command::KeepTime {}, 5).expect("there is room");
+        let refused = Command::Refused { code: NOT_THE_LEADER };
+        for (own_term, second) in
+            [(Some(5), Command::KeepTime {}), (None, refused.clone()), (Some(7), refused)]
+        {
+            proposer.resume(1);
+            let batch = proposer.next_batch(own_term).expect("it is not applied");
+            let sent = Proposal::decode(batch.encoded).expect("own encoding");
+            assert_eq!(sent.commands, [Command::TakeControl {}, second], "{own_term:?}");
+        }
+        proposer.applied(2);
+        assert!(proposer.terms.is_empty());
     }
 
     #[test]

@@ -81,7 +81,8 @@ impl<R: AsyncRuntime> Leadership<R> {
             if let Some((reporter, reporting)) = reports {
                 self.core.replica.observer().expiring(session, reporter, &reporting);
             }
-            if self.core.proposals.propose_urgent(Command::CloseSession { session, attach_epoch }).is_err() {
+            let close = Command::CloseSession { session, attach_epoch };
+            if self.core.proposals.propose_urgent(close, term).is_err() {
                 // The session clock has restarted the timeout, so the expiry is proposed again later.
                 return;
             }

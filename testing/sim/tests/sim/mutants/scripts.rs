@@ -163,6 +163,42 @@ fn a_leader_without_quorum_acknowledgements_expires_no_session() {
     }
 }
 
+/// A leader is disconnected just before a session's deadline, and its last check still proposes the expiry. The client
+/// then continues with the next leader, which must not get that expiry when the former leader is back.
+#[test]
+fn the_expiry_of_a_deposed_leader_does_not_end_a_session_later() {
+    const LATE: SessionId = SessionId(0x2222);
+    // The session expires after its timeout, the lease of 1,333 ms, and up to two checks.
+    for (seed, silence_ms) in (0..).zip((5_000..5_900).step_by(100)) {
+        world::run(seed, move |world| async move {
+            let deposed = world.start_with_session(3).await;
+            let other = (deposed + 1) % 3;
+            let begin = Command::CreateSession { session: LATE, password: [2; 16], timeout_ms: 4_000 };
+            world.propose_and_wait(other, begin).await;
+            world.sleep(Duration::from_millis(silence_ms)).await;
+            world.cut_off(deposed);
+            world.propose_and_wait(other, create("/of-the-successor")).await;
+            if !world.has_session(other, LATE) {
+                // The expiry was replicated before the leader was disconnected.
+                return;
+            }
+            for ping in 0..8 {
+                if ping == 4 {
+                    world.heal();
+                }
+                world.touch(other, LATE);
+                world.sleep(Duration::from_millis(500)).await;
+            }
+            // This write is applied after all earlier commands of the same member.
+            world.propose_and_wait(deposed, create("/of-the-deposed")).await;
+            assert!(
+                world.has_session(deposed, LATE),
+                "SES: seed {seed}: a session ended that its client had resumed after {silence_ms} ms"
+            );
+        });
+    }
+}
+
 /// A disconnected member stops serving when its lease ends. By then its sessions may have expired
 /// or moved.
 #[test]
