@@ -170,6 +170,10 @@ impl<R: AsyncRuntime> Leadership<R> {
     }
 
     /// Returns the time until which no other member can lead, because a quorum has acknowledged this leader of `term`.
+    ///
+    /// After a hand-over or a restart, a voter votes at once, so this time can be up to [`LEADER_LEASE_MS`] too late.
+    /// That only makes reads older: a new leader gives every session its full timeout and a lease, and barriers do
+    /// not use this time.
     fn alone_until(&self, term: u64) -> Option<R::Instant> {
         let leader = self.core.raft.as_leader().ok().filter(|leader| leader.term() == term)?;
         let acked =
