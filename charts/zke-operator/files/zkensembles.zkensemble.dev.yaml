@@ -1125,7 +1125,7 @@ spec:
                       annotations:
                         additionalProperties:
                           type: string
-                        description: Annotations of each claim.
+                        description: Annotations of each object.
                         maxProperties: 64
                         type: object
                         x-kubernetes-validations:
@@ -1141,7 +1141,7 @@ spec:
                         additionalProperties:
                           maxLength: 63
                           type: string
-                        description: Labels of each claim.
+                        description: Labels of each object. They are not part of any selector.
                         maxProperties: 64
                         type: object
                         x-kubernetes-validations:
