@@ -31,6 +31,8 @@ pub struct Session {
     request_timeout: Duration,
     ping_interval: Duration,
     last_sent: Instant,
+    /// Whether the server has answered the handshake.
+    is_granted: bool,
     pub is_logged_in: bool,
 }
 
@@ -71,6 +73,7 @@ impl Session {
             request_timeout: member.request_timeout,
             ping_interval: Duration::ZERO,
             last_sent: Instant::now(),
+            is_granted: false,
             is_logged_in: tls.is_some_and(|tls| tls.has_certificate),
         };
         session.flush().await?;
@@ -81,6 +84,7 @@ impl Session {
             })?;
             if let Some(granted) = granted {
                 session.ping_interval = Duration::from_millis(granted.timeout_ms.unsigned_abs().into()) / 3;
+                session.is_granted = true;
                 return Ok(session);
             }
             session.receive().await?;
@@ -163,9 +167,11 @@ impl Session {
 
     async fn flush(&mut self) -> Result<()> {
         self.last_sent = Instant::now();
+        let is_granted = self.is_granted;
+        let failed = |error| lost(error, is_granted);
         let (stream, outgoing) = (&mut self.stream, &mut self.conversation.outgoing);
         for chunk in outgoing.split().chunks(READ_BYTES) {
-            let sent = async { stream.write_all(chunk).await.and(stream.flush().await).map_err(lost) };
+            let sent = async { stream.write_all(chunk).await.and(stream.flush().await).map_err(failed) };
             within(self.request_timeout, sent).await?;
         }
         Ok(())
@@ -173,17 +179,22 @@ impl Session {
 
     async fn receive(&mut self) -> Result<()> {
         self.conversation.incoming.reserve(READ_BYTES);
-        match self.stream.read_buf(&mut self.conversation.incoming).await.map_err(lost)? {
-            0 => Err(lost("the server closed it")),
-            _ => Ok(()),
+        match self.stream.read_buf(&mut self.conversation.incoming).await {
+            Ok(0) => Err(lost("the other side closed it", self.is_granted)),
+            Ok(_) => Ok(()),
+            Err(error) => Err(lost(error, self.is_granted)),
         }
     }
 }
 
-fn lost(cause: impl ToString) -> Error {
+/// Explains a lost connection. Before the handshake there may be no server: a forwarded port accepts every connection.
+fn lost(cause: impl ToString, is_granted: bool) -> Error {
     let cause = cause.to_string();
-    Exit::Unavailable
-        .because(format!("the connection was lost: {cause}. For the reason, run zke sessions --ended"))
+    Exit::Unavailable.because(if is_granted {
+        format!("the connection was lost: {cause}. For the reason, run zke sessions --ended")
+    } else {
+        format!("the connection was lost before a server answered: {cause}")
+    })
 }
 
 /// Explains an error code. `what` completes the sentence "cannot …".

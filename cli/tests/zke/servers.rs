@@ -1,6 +1,7 @@
 //! Tests `zke` with servers that are configured by a `zoo.cfg`.
 
-use std::env;
+use std::net::TcpListener;
+use std::{env, thread};
 
 use anyhow::{Result, ensure};
 use zke_kit::checkout::Checkout;
@@ -70,6 +71,17 @@ fn each_command_works_with_the_servers_of_a_zoo_cfg() -> Result<()> {
     servers[0].kill()?;
     remote.eventually("zke status", &["has no quorum", "[exit 5]"])?;
     local.expect("zke recover --dry-run", &["(term ", "server.2 runs", "--accept-data-loss"]).map(drop)
+}
+
+#[test]
+fn a_port_without_a_server_is_not_reported_as_an_ended_session() -> Result<()> {
+    // Like the forwarded port of a pod in which zkd does not run.
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let shell = Shell::new("", &format!("--hosts {}", listener.local_addr()?))?;
+    thread::spawn(move || listener.incoming().for_each(drop));
+    let output = shell.expect("zke get /app", &["see zke status", "before a server answered", "[exit 5]"])?;
+    ensure!(!output.contains("--ended"), "{output}");
+    Ok(())
 }
 
 #[test]
