@@ -10,12 +10,12 @@ use serde_json::{Value, json};
 use zke_kit::checkout::Checkout;
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
-use zke_kit::python::{self, Python};
+use zke_kit::python::Python;
 
 use crate::api_proxy::ApiProxy;
 use crate::cluster::Cluster;
 use crate::kubectl::{Kubectl, wait_for};
-use crate::{clients, document};
+use crate::{clients, document, upstream};
 
 /// Time limit for a client pod. It starts within seconds, and its checks take less than a minute.
 const POD_LIMIT: Duration = Duration::from_secs(180);
@@ -45,7 +45,7 @@ impl Scenario {
     pub fn visit(namespace: &str) -> Result<Self> {
         let checkout = Checkout::find()?;
         let progress = Progress::default();
-        let cluster = Cluster::new(checkout.clone(), python::kubectl(&progress)?);
+        let cluster = Cluster::new(checkout.clone(), upstream::kubectl(&progress)?);
         if !cluster.is_running()? {
             bail!("the local cluster is not running; start it with `cargo xtask up`");
         }

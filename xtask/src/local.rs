@@ -7,7 +7,6 @@ use zke_e2e::{go, packages, preflight, upstream};
 use zke_kit::checkout::Checkout;
 use zke_kit::program::find;
 use zke_kit::progress::Progress;
-use zke_kit::python;
 
 /// Checks the machine and installs missing packages.
 pub fn prepare(checkout: &Checkout, progress: &Progress) -> Result<()> {
@@ -31,7 +30,7 @@ pub fn parts(checkout: &Checkout, progress: &Progress) -> Result<Machine> {
 /// Starts a cluster with three Ready nodes and no workloads.
 pub fn cluster_up(checkout: &Checkout, progress: &Progress) -> Result<Cluster> {
     let machine = parts(checkout, progress)?;
-    let cluster = Cluster::new(checkout.clone(), python::kubectl(progress)?);
+    let cluster = Cluster::new(checkout.clone(), upstream::kubectl(progress)?);
     let _lock = cluster.lock()?;
     cluster.up(&machine, progress)?;
     Ok(cluster)
