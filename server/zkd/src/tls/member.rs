@@ -30,7 +30,7 @@ use zke_consensus::grpc::StoreTls;
 use zke_wire::Server;
 
 use super::ca_leaf::CaLeaf;
-use super::verifier::{check_validity, is_signer};
+use super::verifier::{check_validity, is_signer, only_signers};
 use super::{Contents, TlsError, callers, provider, subject};
 use crate::config::{HostNames, QuorumTls};
 use crate::followed_files::FollowedFiles;
@@ -130,6 +130,7 @@ impl ServerCertVerifier for MemberVerifier {
     ) -> Result<ServerCertVerified, Error> {
         let (_, own) = X509Certificate::from_der(end_entity).map_err(|_| CertificateError::BadEncoding)?;
         let algorithms = self.provider.signature_verification_algorithms.all;
+        let intermediates = &only_signers(intermediates);
         if self.anchors.contains(end_entity) {
             check_validity(&own, i64::try_from(now.as_secs()).unwrap_or(i64::MAX))?;
         } else if let Some(leaf) = CaLeaf::parse(end_entity) {

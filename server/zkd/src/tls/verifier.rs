@@ -90,6 +90,7 @@ impl ClientCertVerifier for ClientVerifier {
         if self.anchors.contains(end_entity) {
             return Ok(ClientCertVerified::assertion());
         }
+        let intermediates = &only_signers(intermediates);
         if let Some(leaf) = CaLeaf::parse(end_entity) {
             leaf.verify(&self.signers, intermediates, KeyUsage::client_auth(), now, self.algorithms.all)?;
             return Ok(ClientCertVerified::assertion());
@@ -219,6 +220,11 @@ fn key_of(spki: &[u8]) -> Option<(&[u8], &[u8])> {
 pub(super) fn is_signer(anchor: &[u8]) -> bool {
     X509Certificate::from_der(anchor)
         .is_ok_and(|(_, anchor)| anchor.version() != X509Version::V3 || may_sign(&anchor))
+}
+
+/// Omits the certificates of a peer's chain that may not sign others. webpki ignores their key usage; Java checks it.
+pub(super) fn only_signers<'a>(intermediates: &[CertificateDer<'a>]) -> Vec<CertificateDer<'a>> {
+    intermediates.iter().filter(|certificate| is_signer(certificate)).cloned().collect()
 }
 
 fn may_sign(anchor: &X509Certificate<'_>) -> bool {

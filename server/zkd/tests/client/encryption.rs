@@ -273,18 +273,20 @@ fn a_client_certificate_with_ca_true_is_verified_like_any_other() {
     }
     let secure = Secure::start(&[]);
     let ca = &secure.authority;
-    let through_intermediate = |is_ca| {
+    let through_intermediate = |is_ca, usage| {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "intermediate");
-        params.is_ca = is_ca;
+        (params.is_ca, params.key_usages) = (is_ca, vec![usage]);
         let issuer =
             Authority(CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), &ca.0).unwrap());
         with_ca_true(&issuer, |_| {}) + &issuer.pem()
     };
-    let good = [with_ca_true(ca, |_| {}), through_intermediate(IsCa::Ca(BasicConstraints::Constrained(0)))];
+    let is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    let good = [with_ca_true(ca, |_| {}), through_intermediate(is_ca, KeyUsagePurpose::KeyCertSign)];
     let bad = [
         ("of another CA of the same name", with_ca_true(&Authority::new(), |_| {})),
-        ("signed by a client", through_intermediate(IsCa::ExplicitNoCa)),
+        ("signed by a client", through_intermediate(IsCa::ExplicitNoCa, KeyUsagePurpose::KeyCertSign)),
+        ("signed by a client with CA:TRUE", through_intermediate(is_ca, KeyUsagePurpose::DigitalSignature)),
         ("expired", with_ca_true(ca, |it| it.not_after = rcgen::date_time_ymd(2001, 1, 1))),
         (
             "for servers only",
