@@ -183,7 +183,7 @@ fn forget_cached(folder: &File, name: &str) {
 /// Opens or creates the folder of an ensemble in `dir`, and deletes its old unfinished files. Also returns its handle.
 fn open_folder(volume: &Volume, dir: &Path, ensemble: &str) -> Outcome<(Folder<RealDisk>, File)> {
     let parent = volume.open_folder(dir, IfMissing::Create)?;
-    let handle = open_below(&parent, Path::new(ensemble), IfMissing::Create)?;
+    let handle = open_below(&parent, dir, Path::new(ensemble), IfMissing::Create)?;
     let path = dir.join(ensemble);
     let readable = open_in(&handle, ".")
         .map_err(|error| Failure::io(format_args!("open {}", path.display()), &error.into()))?;

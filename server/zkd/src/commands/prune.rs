@@ -34,10 +34,10 @@ impl Prune {
         for path in &self.paths {
             check(path)?;
         }
-        let dir = self.volume.open_folder(&self.dir, IfMissing::Fail)?;
+        let parent = self.volume.open_folder(&self.dir, IfMissing::Fail)?;
         let mut removed = 0;
         for path in &self.paths {
-            removed += usize::from(remove(&dir, path)?);
+            removed += usize::from(remove(&parent, &self.dir, path)?);
         }
         let gone = self.paths.len() - removed;
         let message = format!("deleted {removed} archives; {gone} did not exist");
@@ -58,11 +58,11 @@ fn check(path: &Path) -> Outcome<()> {
 }
 
 /// Deletes an archive; returns false if it does not exist.
-fn remove(dir: &File, path: &Path) -> Outcome<bool> {
+fn remove(parent: &File, dir: &Path, path: &Path) -> Outcome<bool> {
     let failed = |attempt: &'static str| {
         move |error: Errno| Failure::io(format_args!("{attempt} {}", path.display()), &error.into())
     };
-    let folder = match open_below(dir, path.parent().unwrap_or(path), IfMissing::Fail) {
+    let folder = match open_below(parent, dir, path.parent().unwrap_or(path), IfMissing::Fail) {
         Err(failure) if failure.reason == Reason::NotFound => return Ok(false),
         folder => folder?,
     };

@@ -5,7 +5,7 @@
 
 use std::fs::File;
 use std::os::fd::{AsFd, BorrowedFd};
-use std::path::{Component, Path, PathBuf};
+use std::path::{Component, Path, PathBuf, absolute};
 
 use clap::Args;
 use rustix::fs::{CWD, Mode, OFlags, fsync, mkdirat, openat};
@@ -32,16 +32,19 @@ impl Volume {
     /// Opens the folder `dir`. Without a volume, the caller has chosen the whole path, so its links are followed.
     pub(super) fn open_folder(&self, dir: &Path, missing: IfMissing) -> Outcome<File> {
         let Some(root) = &self.root else {
-            return walk(CWD, dir, OFlags::empty(), missing).map_err(|error| failed(dir, error));
+            return walk(CWD, dir, OFlags::empty(), missing).map_err(|error| failed(dir, missing, error));
         };
-        let inside = |rest: &&Path| rest.components().all(|part| part != Component::ParentDir);
-        let Some(rest) = dir.strip_prefix(root).ok().filter(inside) else {
-            let message = format!("cannot use {}: it is not in the volume {}", dir.display(), root.display());
+        let Some(rest) = below(root, dir) else {
+            let message = format!(
+                "cannot use {}: it must begin with the volume {}, and contain no '..' after it",
+                dir.display(),
+                root.display()
+            );
             return Err(Failure::new(Reason::InvalidRequest, message));
         };
         walk(CWD, root, OFlags::empty(), IfMissing::Fail)
-            .and_then(|root| walk(root.as_fd(), rest, OFlags::NOFOLLOW, missing))
-            .map_err(|error| failed(dir, error))
+            .and_then(|root| walk(root.as_fd(), &rest, OFlags::NOFOLLOW, missing))
+            .map_err(|error| failed(dir, missing, error))
     }
 
     /// Opens a file for reading.
@@ -51,13 +54,22 @@ impl Volume {
                 .map_err(|error| Failure::io(format_args!("open {}", path.display()), &error));
         }
         let folder = self.open_folder(path.parent().unwrap_or(path), IfMissing::Fail)?;
-        open_in(&folder, path.file_name().unwrap_or_default()).map_err(|error| failed(path, error))
+        open_in(&folder, path.file_name().unwrap_or_default())
+            .map_err(|error| failed(path, IfMissing::Fail, error))
     }
 }
 
-/// Opens the folder `path` in `parent`, and follows no link. `path` must be relative and without `..`.
-pub(super) fn open_below(parent: &File, path: &Path, missing: IfMissing) -> Outcome<File> {
-    walk(parent.as_fd(), path, OFlags::NOFOLLOW, missing).map_err(|error| failed(path, error))
+/// Returns the part of `dir` after `root`, if it cannot lead out of `root`.
+fn below(root: &Path, dir: &Path) -> Option<PathBuf> {
+    let rest = absolute(dir).ok()?.strip_prefix(absolute(root).ok()?).ok()?.to_owned();
+    rest.components().all(|part| part != Component::ParentDir).then_some(rest)
+}
+
+/// Opens the folder `path` in `parent`, and follows no link. `path` must be relative and without `..`. `dir` is the
+/// path of `parent`, for messages.
+pub(super) fn open_below(parent: &File, dir: &Path, path: &Path, missing: IfMissing) -> Outcome<File> {
+    walk(parent.as_fd(), path, OFlags::NOFOLLOW, missing)
+        .map_err(|error| failed(&dir.join(path), missing, error))
 }
 
 /// Opens the file `name` in `folder` for reading. It does not follow a link, and does not wait for the writer of a pipe.
@@ -89,7 +101,7 @@ fn walk(start: BorrowedFd<'_>, path: &Path, links: OFlags, missing: IfMissing) -
     Ok(folder)
 }
 
-fn failed(path: &Path, error: Errno) -> Box<Failure> {
+fn failed(path: &Path, missing: IfMissing, error: Errno) -> Box<Failure> {
     if matches!(error, Errno::LOOP | Errno::NOTDIR) {
         let message = format!(
             "cannot use {}: the path contains a symbolic link, or a file in place of a folder; remove it, or use the \
@@ -98,7 +110,8 @@ fn failed(path: &Path, error: Errno) -> Box<Failure> {
         );
         return Failure::new(Reason::InvalidRequest, message);
     }
-    Failure::io(format_args!("open {}", path.display()), &error.into())
+    let attempt = if missing == IfMissing::Create { "open or create" } else { "open" };
+    Failure::io(format_args!("{attempt} {}", path.display()), &error.into())
 }
 
 #[cfg(test)]
@@ -125,5 +138,21 @@ mod tests {
             assert_eq!(refusal(path), Some(Reason::InvalidRequest), "{path}");
             assert!(Volume::default().open_file(&root.join(path)).is_ok(), "{path}");
         }
+    }
+
+    #[test]
+    fn the_volume_and_the_folder_may_be_written_in_different_ways() {
+        let whole = absolute("vol").unwrap();
+        for (root, dir) in [(Path::new("vol"), "./vol/sub"), (Path::new("."), "sub"), (&whole, "vol/sub")] {
+            assert_eq!(below(root, Path::new(dir)), Some("sub".into()), "{dir}");
+        }
+    }
+
+    #[test]
+    fn a_failure_names_the_whole_path_and_the_attempt() {
+        let proc = Path::new("/proc");
+        let failure =
+            open_below(&File::open(proc).unwrap(), proc, Path::new("e5"), IfMissing::Create).unwrap_err();
+        assert!(failure.message.contains("cannot open or create /proc/e5"), "{}", failure.message);
     }
 }

@@ -63,9 +63,9 @@ impl Callers {
         }
         let name = name.as_deref().unwrap_or("none was found");
         let why = format!(
-            "its certificate names neither a host of the server.N lines, nor {address}, nor the DNS name of that \
-             address ({name}): if this is one of the servers, issue a certificate for its host, or set \
-             ssl.quorum.clientHostnameVerification=false"
+            "its certificate names neither a host in this server's zoo.cfg, nor {address}, nor the DNS name of that \
+             address ({name}): if this is one of the servers, add its server.N line to the file and restart, or \
+             issue a certificate for its address"
         );
         Err(io::Error::new(io::ErrorKind::PermissionDenied, why))
     }
