@@ -26,7 +26,7 @@ use crate::stall::{StallObservation, StallWatch, Stalled, UNDER_WAY_MS_MAX, coun
 
 /// The longest flush that a leader tolerates, in milliseconds. Ordinary disks stall for a few hundred milliseconds
 /// under load.
-const HANG_MS_MAX: u64 = 1_000;
+pub(crate) const HANG_MS_MAX: u64 = 1_000;
 /// Time limit for another leader to appear, in milliseconds: as long as ten elections.
 const SUCCESSOR_WAIT_MS: u64 = 2_000;
 

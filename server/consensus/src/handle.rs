@@ -84,7 +84,11 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             log_room: log_room.clone(),
         });
         let parts = Arc::new(Parts {
-            serving: Arc::new(ServingState::new(core.clone(), barriers.clone())),
+            serving: Arc::new(ServingState::new(
+                core.clone(),
+                barriers.clone(),
+                volume_watch.flushes.clone(),
+            )),
             archives: Archives::new(snapshots),
             stalls: Stalls::new(volume_watch.flushes.clone()),
             core,

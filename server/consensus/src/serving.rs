@@ -11,6 +11,7 @@ use crate::agreement::Divergence;
 use crate::barriers::Barriers;
 use crate::checks::{CHECK_INTERVAL_MS, CHECK_INTERVAL_MS_MAX};
 use crate::core::Core;
+use crate::flush_watch::{Flushes, HANG_MS_MAX};
 use crate::latest::Latest;
 use crate::lease::ServingLease;
 
@@ -54,6 +55,7 @@ pub enum NotServing {
 pub(crate) struct ServingState<R: AsyncRuntime> {
     core: Arc<Core<R>>,
     barriers: Arc<Barriers>,
+    flushes: Arc<Flushes>,
     lease: ServingLease,
     divergence: Divergence,
     /// Whether this member could serve clients at the last check.
@@ -64,10 +66,11 @@ pub(crate) struct ServingState<R: AsyncRuntime> {
 }
 
 impl<R: AsyncRuntime> ServingState<R> {
-    pub(crate) fn new(core: Arc<Core<R>>, barriers: Arc<Barriers>) -> ServingState<R> {
+    pub(crate) fn new(core: Arc<Core<R>>, barriers: Arc<Barriers>, flushes: Arc<Flushes>) -> ServingState<R> {
         ServingState {
             core,
             barriers,
+            flushes,
             lease: ServingLease::default(),
             divergence: Divergence::default(),
             serving: Latest::new(Serving::No(NotServing::CatchingUp)),
@@ -109,6 +112,11 @@ impl<R: AsyncRuntime> ServingState<R> {
         }
         if !self.has_caught_up() {
             return Some(NotServing::CatchingUp);
+        }
+        // A member whose disk hangs receives entries in bursts. It would admit clients and disconnect them again.
+        let has_lagged = self.serving.get() == Serving::No(NotServing::Lagging);
+        if has_lagged && self.flushes.without_progress_ms() > HANG_MS_MAX {
+            return Some(NotServing::Lagging);
         }
         if self.lease_holds() {
             return None;
