@@ -8,9 +8,8 @@
 //! 20 kind   u8    21..24 zero
 //! ```
 //!
-//! `seq` distinguishes records from old bytes in a reused segment. `seq - place` is the first
-//! record that was not yet durable when this one was written, so a record proves that all records
-//! below that number were durable.
+//! `seq - place` is the first record that was not yet durable when this one was written, so a
+//! record proves that all records below that number were durable.
 
 use bytes::Bytes;
 use zke_tree::MemberId;

@@ -116,8 +116,8 @@ impl<D: Disk> Reserve<D> {
         Ok(true)
     }
 
-    /// Renames a reserve file of zeros to `to`. The caller makes the name durable. Returns `false`
-    /// if none is left.
+    /// Renames a reserve file to `to`. The caller erases its old content and makes the name durable.
+    /// Returns `false` if none is left.
     pub(super) fn take(&self, to: &str) -> Result<bool, StorageError> {
         let Shared { disk, held, .. } = &*self.shared;
         let mut held = held.lock();

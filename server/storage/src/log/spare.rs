@@ -1,8 +1,8 @@
 //! Prepares the next segment in advance, so that the log does not wait while it is created.
 //!
-//! A purged segment is reused. Its old records are harmless, because their numbers are too low. If no segment was
-//! purged, a new file is filled with zeros, in a separate thread if threads are allowed. There is at most one spare
-//! segment.
+//! A purged segment is reused. If no segment was purged, a new file is created. Both are filled with zeros, in a
+//! separate thread if threads are allowed. Old content must not remain: recovery searches the unused part of a segment
+//! for records, and a client can write data that looks like them. There is at most one spare segment.
 
 use std::io;
 use std::thread::JoinHandle;
@@ -15,9 +15,12 @@ use crate::{Disk, DiskFile, StorageError};
 /// ignored.
 pub(super) const SPARE: &str = "log.spare";
 
-/// A new segment is synced each time this many zeros were written to it. The value is small, because an fdatasync of the
+/// A spare segment is synced each time this many zeros were written to it. The value is small, because an fdatasync of the
 /// current segment may have to wait for that sync.
 const SYNC_EVERY_BYTES: u64 = 4 << 20;
+
+/// The size of one write of zeros over old content: the same as for a new file.
+const ZEROS_BYTES: usize = 64 << 10;
 
 pub(super) struct Spare<D: Disk> {
     disk: D,
@@ -29,10 +32,15 @@ pub(super) struct Spare<D: Disk> {
 
 enum State {
     Missing,
-    /// The spare segment exists and has this length.
+    /// The spare segment has the normal length, and may have old content.
+    Used,
+    /// The spare segment has this length, and contains only zeros.
     Waiting(u64),
-    Making(JoinHandle<Result<(), StorageError>>),
+    Making(Job),
+    Erasing(Job),
 }
+
+type Job = JoinHandle<Result<(), StorageError>>;
 
 impl<D: Disk> Spare<D> {
     /// Finds the spare segment of an earlier process. `bytes` is the length of a segment. When there is no space for a
@@ -40,7 +48,7 @@ impl<D: Disk> Spare<D> {
     pub fn find(disk: D, bytes: u64, reserve: Reserve<D>) -> Result<Spare<D>, StorageError> {
         remove_if_there(&disk, &unfinished())?;
         let state = match disk.open(SPARE) {
-            Ok(file) if len(&file)? == bytes => State::Waiting(bytes),
+            Ok(file) if len(&file)? == bytes => State::Used,
             // The file is incomplete because of a crash, or the segment length was reconfigured.
             Ok(_) => {
                 remove_if_there(&disk, SPARE)?;
@@ -57,30 +65,45 @@ impl<D: Disk> Spare<D> {
         self.background = true;
     }
 
-    /// Whether there is a spare segment of the normal length.
+    /// Whether there is a spare segment of the normal length, so that the next segment needs no more space.
     pub fn is_ready(&self) -> bool {
-        matches!(self.state, State::Waiting(bytes) if bytes == self.bytes)
+        match self.state {
+            State::Used | State::Erasing(_) => true,
+            State::Waiting(bytes) => bytes == self.bytes,
+            State::Missing | State::Making(_) => false,
+        }
     }
 
-    /// Starts to create a spare segment, if there is none and threads are allowed.
+    /// Starts to create the spare segment or to erase its old content, if threads are allowed.
     pub fn prepare(&mut self) {
-        if self.background && matches!(self.state, State::Missing) {
-            let (disk, bytes) = (self.disk.clone(), self.bytes);
-            let make = move || make(&disk, bytes);
-            // If the thread cannot be started, the segment is created when it is needed.
-            if let Ok(making) = std::thread::Builder::new().name("log-spare".to_owned()).spawn(make) {
-                self.state = State::Making(making);
-            }
+        let started = match self.state {
+            State::Missing if self.background => self.spawn(make).map(State::Making),
+            State::Used if self.background => self.spawn(erase).map(State::Erasing),
+            _ => return,
+        };
+        // If the thread cannot be started, the work is done when the segment is needed.
+        if let Ok(state) = started {
+            self.state = state;
         }
+    }
+
+    fn spawn(&self, work: fn(&D, u64) -> Result<(), StorageError>) -> io::Result<Job> {
+        let (disk, bytes) = (self.disk.clone(), self.bytes);
+        std::thread::Builder::new().name("log-spare".to_owned()).spawn(move || work(&disk, bytes))
     }
 
     /// Ensures that [`Spare::take`] finds a segment of length `bytes`. Changes nothing if this fails.
     pub fn ensure(&mut self, bytes: u64) -> Result<(), StorageError> {
         let made = match std::mem::replace(&mut self.state, State::Missing) {
             State::Waiting(there) if there == bytes => Ok(()),
+            State::Used if bytes == self.bytes => erase(&self.disk, bytes),
             // An entry that does not fit into a normal segment gets a longer one.
-            State::Waiting(_) => remove_if_there(&self.disk, SPARE).and_then(|()| self.make(bytes)),
-            State::Making(making) => match making.join().unwrap_or_else(|_| Err(died())) {
+            State::Waiting(_) | State::Used => self.replace(bytes),
+            State::Erasing(erasing) => match join(erasing) {
+                Ok(()) if bytes != self.bytes => self.replace(bytes),
+                erased => erased,
+            },
+            State::Making(making) => match join(making) {
                 Ok(()) if bytes == self.bytes => self.name_made(),
                 Ok(()) => remove_if_there(&self.disk, &unfinished()).and_then(|()| self.make(bytes)),
                 failed => failed,
@@ -95,7 +118,7 @@ impl<D: Disk> Spare<D> {
         Ok(())
     }
 
-    /// Returns a file of length `bytes` with the name [`SPARE`]. The caller renames it.
+    /// Returns a file of `bytes` zeros with the name [`SPARE`]. The caller renames it.
     pub fn take(&mut self, bytes: u64) -> Result<D::File, StorageError> {
         self.ensure(bytes)?;
         self.state = State::Missing;
@@ -107,10 +130,15 @@ impl<D: Disk> Spare<D> {
         self.name_made()
     }
 
+    fn replace(&self, bytes: u64) -> Result<(), StorageError> {
+        remove_if_there(&self.disk, SPARE)?;
+        self.make(bytes)
+    }
+
     /// Makes the spare segment from the space of the reserve. Fails with `full` if the reserve is too small.
     fn take_reserve(&self, bytes: u64, full: StorageError) -> Result<(), StorageError> {
         if bytes == self.bytes {
-            return if self.reserve.take(SPARE)? { Ok(()) } else { Err(full) };
+            return if self.reserve.take(SPARE)? { erase(&self.disk, bytes) } else { Err(full) };
         }
         if self.reserve.give_back(bytes)? { self.make(bytes) } else { Err(full) }
     }
@@ -120,7 +148,7 @@ impl<D: Disk> Spare<D> {
     pub fn recycle(&mut self, name: &str, bytes: u64) -> Result<(), StorageError> {
         if bytes == self.bytes && matches!(self.state, State::Missing) {
             self.disk.rename(name, SPARE).map_err(|e| StorageError::io("recycle", name, e))?;
-            self.state = State::Waiting(bytes);
+            self.state = State::Used;
             return Ok(());
         }
         if self.reserve.put(name, bytes)? {
@@ -137,8 +165,8 @@ impl<D: Disk> Spare<D> {
 impl<D: Disk> Drop for Spare<D> {
     fn drop(&mut self) {
         // Wait for the thread, because after the log is closed nothing may write to the disk.
-        if let State::Making(making) = std::mem::replace(&mut self.state, State::Missing) {
-            let _ = making.join();
+        if let State::Making(job) | State::Erasing(job) = std::mem::replace(&mut self.state, State::Missing) {
+            let _ = job.join();
         }
     }
 }
@@ -166,6 +194,21 @@ fn make(disk: &impl Disk, bytes: u64) -> Result<(), StorageError> {
     })
 }
 
+/// Overwrites the spare segment with zeros. The file keeps its space, so this also works on a full volume.
+fn erase(disk: &impl Disk, bytes: u64) -> Result<(), StorageError> {
+    static ZEROS: [u8; ZEROS_BYTES] = [0; ZEROS_BYTES];
+    let failed = |source| StorageError::io("erase", SPARE, source);
+    let file = disk.open(SPARE).map_err(failed)?;
+    for at in (0..bytes).step_by(ZEROS_BYTES) {
+        let end = bytes.min(at + ZEROS_BYTES as u64);
+        file.write_at(at, &ZEROS[..(end - at) as usize]).map_err(failed)?;
+        if end == bytes || end.is_multiple_of(SYNC_EVERY_BYTES) {
+            file.sync_data().map_err(failed)?;
+        }
+    }
+    Ok(())
+}
+
 fn len(file: &impl DiskFile) -> Result<u64, StorageError> {
     file.len().map_err(|e| StorageError::io("read the length of", SPARE, e))
 }
@@ -177,6 +220,7 @@ fn remove_if_there(disk: &impl Disk, name: &str) -> Result<(), StorageError> {
     }
 }
 
-fn died() -> StorageError {
-    StorageError::io("allocate", SPARE, io::Error::other("the allocation thread panicked"))
+fn join(job: Job) -> Result<(), StorageError> {
+    let died = || StorageError::io("allocate", SPARE, io::Error::other("the allocation thread panicked"));
+    job.join().unwrap_or_else(|_| Err(died()))
 }

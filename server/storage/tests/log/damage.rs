@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use zke_storage::{Disk, DiskFile, Log, LogOptions, SimDisk, StorageError};
+use zke_storage::{Disk, DiskFile, Entry, Log, LogId, LogOptions, Payload, SimDisk, StorageError};
 use zke_tree::MemberId;
 
 use crate::model::{MEMBER, Op, Random, State, give, small};
@@ -164,4 +164,37 @@ fn another_members_log_is_refused() {
     let (disk, _) = log();
     let other = LogOptions { member: MemberId(MEMBER.0 + 1), ..small() };
     assert!(matches!(Log::open(disk, other).err(), Some(StorageError::Foreign { found: MEMBER, .. })));
+}
+
+/// The bytes of a valid mark with the number `seq`. A client can compute them, because the member id is not secret.
+fn forged_mark(seq: u64) -> Vec<u8> {
+    let (len, place, kind) = ([0u8; 4], [0u8; 4], [1u8, 0, 0, 0]);
+    let rest = [&seq.to_le_bytes()[..], &place[..], &kind[..]].concat();
+    let crc = crc32c::crc32c(&[&MEMBER.0.to_le_bytes()[..], &len[..], &rest[..]].concat());
+    [&len[..], &crc.to_le_bytes()[..], &rest[..]].concat()
+}
+
+#[test]
+fn client_data_in_a_reused_segment_is_not_read_as_records() {
+    // Three entries fill a segment. The log stays below record 150.
+    let payload = Payload::Proposal(forged_mark(150).repeat(42).into());
+    for restart in [false, true] {
+        let disk = SimDisk::new(1);
+        let (mut log, _) = Log::open(disk.clone(), small()).unwrap();
+        assert!(log.reserve().fill().unwrap());
+        disk.set_capacity_bytes(disk.used_bytes());
+        for index in 0..15 {
+            let id = LogId { term: 1, index };
+            log.append(&[Entry { id, payload: payload.clone() }]);
+            if index == 8 {
+                // One segment becomes the spare segment, and one a reserve file. The later entries need both.
+                log.purge(id);
+            }
+            log.flush().unwrap();
+            if restart {
+                log = Log::open(disk.clone(), small()).unwrap().0;
+            }
+            assert_eq!(open(disk.fork().kill()).unwrap().last, Some(id));
+        }
+    }
 }
