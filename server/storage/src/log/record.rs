@@ -81,6 +81,11 @@ impl Head {
         }
     }
 
+    /// Whether the log is already purged further than `upto`.
+    pub fn is_purged_beyond(&self, upto: LogId) -> bool {
+        self.purged.is_some_and(|purged| purged.index > upto.index)
+    }
+
     /// The index that the next appended entry must have.
     pub fn next_index(&self) -> u64 {
         self.last.map_or(0, |last| last.index.saturating_add(1))

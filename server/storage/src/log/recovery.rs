@@ -15,7 +15,7 @@ use zke_tree::MemberId;
 
 use super::LogOptions;
 use super::index::{Index, Position, Slot};
-use super::record::{self, ALIGN, Frame, HEADER_BYTES, Record};
+use super::record::{self, ALIGN, Frame, HEADER_BYTES, Head, Record};
 use super::segment::{self, Segment, Window};
 use crate::{Disk, DiskFile, StorageError};
 
@@ -190,7 +190,7 @@ impl Replay {
                 *none = Some(Index::from_head(*head));
                 return Ok(());
             }
-            (Some(index), true, Record::Head(head)) if *head == index.head() => return Ok(()),
+            (Some(index), true, Record::Head(head)) if continues(*head, index.head()) => return Ok(()),
             (Some(index), false, _) => index,
             (_, true, _) => {
                 return Err(
@@ -206,6 +206,8 @@ impl Replay {
             Record::Vote(vote) => index.save_vote(vote),
             Record::Entry(entry) => index.append(entry.id, Slot::At(position)),
             Record::TruncateAfter(after) => index.truncate_after(after),
+            // Earlier builds also wrote a purge that a later one had overtaken.
+            Record::Purge(upto) if index.head().is_purged_beyond(upto) => Ok(()),
             Record::Purge(upto) => index.purge(upto),
             Record::Head(_) | Record::Closed => {
                 return Err("this record is allowed only at the start or end of a segment".to_owned());
@@ -213,6 +215,12 @@ impl Replay {
         }
         .map_err(|misfit| misfit.to_string())
     }
+}
+
+/// Whether a segment with `head` can follow records that result in `before`. The head may have an older purge, because
+/// earlier builds copied an overtaken purge into it.
+fn continues(head: Head, before: Head) -> bool {
+    Head { purged: before.purged, ..head } == before && head.first_index() <= before.first_index()
 }
 
 impl<F: DiskFile> Window<'_, F> {
@@ -290,4 +298,22 @@ fn make_durable<F: DiskFile>(
         at += len;
     }
     segment.file.sync_data().map_err(failed("sync"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::LogId;
+
+    #[test]
+    fn purges_that_an_earlier_build_wrote_out_of_order_are_read() {
+        let id = |index| LogId { term: 1, index };
+        let head = |purged| Head { vote: None, purged: Some(id(purged)), last: Some(id(9)) };
+        let position = Position { segment: 0, offset: 0, bytes: 0 };
+        let mut replay = Replay { salt: 0, next_seq: 1, index: Some(Index::from_head(head(8))) };
+        replay.apply(Record::Purge(id(2)), false, position).unwrap();
+        replay.apply(Record::Head(head(2)), true, position).unwrap();
+        assert!(replay.apply(Record::Head(head(9)), true, position).is_err(), "a purge is missing");
+        assert_eq!(replay.index.unwrap().head(), head(8));
+    }
 }

@@ -112,6 +112,10 @@ impl<D: Disk> Writer<D> {
         self.failed = true;
         let mut placed = Vec::with_capacity(records.len());
         for NumberedRecord { ticket, record } in records {
+            // A later purge has overtaken this one: see `purge_ahead`.
+            if matches!(record, Record::Purge(upto) if self.head.is_purged_beyond(*upto)) {
+                continue;
+            }
             let position = self.put(record)?;
             if let Record::Entry(entry) = record {
                 placed.push((*ticket, entry.id.index, position));

@@ -322,6 +322,17 @@ fn a_purge_frees_space_for_earlier_appends() {
 
 #[test]
 fn a_purge_beyond_the_written_entries_keeps_the_later_entries() {
+    purge_on_a_full_volume(&[11]);
+}
+
+#[test]
+fn a_purge_that_overtakes_an_earlier_purge_leaves_a_readable_log() {
+    // The first purge frees no segment, so it stays in the queue.
+    purge_on_a_full_volume(&[0, 11]);
+}
+
+/// Appends 15 entries to a volume with space for 9, and purges up to each of `purges`. The last one must be 11.
+fn purge_on_a_full_volume(purges: &[u64]) {
     let disk = SimDisk::new(8);
     disk.set_capacity_bytes(12 << 10);
     let (log, _) = Log::open(disk.clone(), small()).unwrap();
@@ -332,7 +343,9 @@ fn a_purge_beyond_the_written_entries_keeps_the_later_entries() {
         thread.append(vec![large(index)], Box::new(move |result| drop(sender.send(result))));
     }
     wait_until_full(&thread);
-    thread.purge(large(11).id, Box::new(|result| result.expect("durable")));
+    for &index in purges {
+        thread.purge(large(index).id, Box::new(|result| result.expect("durable")));
+    }
     for _ in 0..15 {
         answers.recv_timeout(TIMEOUT).expect("a purge makes room").expect("nothing failed");
     }
