@@ -81,6 +81,10 @@ pub(crate) struct LogRoom {
     review: Notify,
     /// The length to which the log may grow beyond its share, or 0 if it may not.
     stretched_bytes: AtomicU64,
+    /// The index in the last call of [`LogRoom::reclaim`].
+    reclaimed_upto: AtomicU64,
+    /// Notified by each call of [`LogRoom::reclaim`].
+    reclaim: Notify,
 }
 
 impl LogRoom {
@@ -91,6 +95,8 @@ impl LogRoom {
             taken_bytes: AtomicU64::new(0),
             review: Notify::new(),
             stretched_bytes: AtomicU64::new(0),
+            reclaimed_upto: AtomicU64::new(0),
+            reclaim: Notify::new(),
         }
     }
 
@@ -140,6 +146,22 @@ impl LogRoom {
     /// Completes when an entry was refused, or the log may have grown.
     pub(crate) async fn review_due(&self) {
         self.review.notified().await;
+    }
+
+    /// Ends the streams that are now waiting for a member to acknowledge an entry up to `upto`.
+    pub(crate) fn reclaim(&self, upto: u64) {
+        self.reclaimed_upto.store(upto, Relaxed);
+        self.reclaim.notify_waiters();
+    }
+
+    /// Completes at the next call of [`LogRoom::reclaim`] that includes the entry at `index`. Never completes for `None`.
+    pub(crate) async fn reclaimed(&self, index: Option<u64>) {
+        loop {
+            self.reclaim.notified().await;
+            if index.is_some_and(|index| index <= self.reclaimed_upto.load(Relaxed)) {
+                return;
+            }
+        }
     }
 
     /// Whether entries wait for room.

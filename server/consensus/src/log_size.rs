@@ -4,7 +4,9 @@
 //! entry can be one small write or a batch of hundreds, so the same number of entries can take a megabyte or
 //! many gigabytes. This module counts bytes.
 //!
-//! Raft decides which entries can be purged: only those that its newest snapshot contains.
+//! Raft decides which entries can be purged: only those that its newest snapshot contains. It postpones a purge while
+//! it sends one of these entries to a member. If the log is short of room, such streams are ended, and their members get
+//! the snapshot. A quorum has these entries already.
 
 use std::time::Duration;
 
@@ -29,6 +31,9 @@ const QUIET_BYTES_MAX: u64 = 64 << 10;
 
 /// The time between two checks while entries wait for the log to become shorter, or while the volume is full.
 const SHORT_INTERVAL: Duration = Duration::from_millis(20);
+/// The number of checks for which a purge may wait for a member while the log is short of room: 100 ms. A healthy member
+/// catches up in this time, and needs no snapshot.
+const POSTPONED_CHECKS_MAX: u32 = 5;
 
 /// The current limits of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +73,7 @@ pub(crate) async fn run<R: AsyncRuntime>(
     log_room: &LogRoom,
 ) {
     let (mut applied_before, mut taken_before) = (0, 0);
+    let mut postponed_checks: u32 = 0;
     while !core.is_stopping() {
         let shares = space.shares();
         let snapshot = core.raft.metrics().borrow_watched().snapshot.map(|snapshot| snapshot.index);
@@ -79,6 +85,11 @@ pub(crate) async fn run<R: AsyncRuntime>(
             leadership.resume_proposals();
         }
         let short = log_room.is_short();
+        postponed_checks = if short && !purges_nothing { postponed_checks.saturating_add(1) } else { 0 };
+        if let Some(snapshot) = snapshot.filter(|_| postponed_checks > POSTPONED_CHECKS_MAX) {
+            // Raft's own purge can reach further than the one below, but not beyond the snapshot.
+            log_room.reclaim(snapshot);
+        }
         let limits = Limits::of(shares, short);
         let raft = core.raft.trigger();
         let mut outcome = Ok(());

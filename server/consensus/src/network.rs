@@ -23,6 +23,7 @@ use self::appends::Idle;
 use crate::addresses::Addresses;
 use crate::codec;
 use crate::core::detach;
+use crate::log_room::LogRoom;
 use crate::member::Member;
 use crate::pacing::SharedFollowers;
 use crate::peer::{FrameStream, Hello, StreamKind, Transport as _};
@@ -47,6 +48,7 @@ pub struct Network<R: AsyncRuntime> {
     addresses: Arc<Addresses<R>>,
     unreachable_members: Arc<UnreachableMembers>,
     followers: SharedFollowers<R>,
+    log_room: Arc<LogRoom>,
 }
 
 impl<R: AsyncRuntime> Network<R> {
@@ -54,8 +56,9 @@ impl<R: AsyncRuntime> Network<R> {
         member: Arc<Member>,
         addresses: Arc<Addresses<R>>,
         followers: SharedFollowers<R>,
+        log_room: Arc<LogRoom>,
     ) -> Network<R> {
-        Network { member, addresses, unreachable_members: Arc::default(), followers }
+        Network { member, addresses, unreachable_members: Arc::default(), followers, log_room }
     }
 }
 
@@ -70,6 +73,7 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network<R> {
             addresses: self.addresses.clone(),
             unreachable_members: self.unreachable_members.clone(),
             followers: self.followers.clone(),
+            log_room: self.log_room.clone(),
             target: MemberId(target),
             node: node.clone(),
             appends: Arc::default(),
@@ -83,6 +87,7 @@ pub struct PeerClient<R: AsyncRuntime> {
     addresses: Arc<Addresses<R>>,
     unreachable_members: Arc<UnreachableMembers>,
     followers: SharedFollowers<R>,
+    log_room: Arc<LogRoom>,
     target: MemberId,
     node: PeerNode,
     /// The append stream, which stays open between heartbeats. openraft uses it for one operation at a time, so the

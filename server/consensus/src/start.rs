@@ -130,7 +130,6 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
 
     let addresses = Arc::new(Addresses::<R>::new(setup.transport, &options.configured));
     let followers = Arc::new(Mutex::new(Followers::new()));
-    let network = Network::new(member.clone(), addresses.clone(), followers.clone());
     let config = Arc::new(options.raft_config().map_err(|error| StartError::Raft(Box::new(error)))?);
     let log_options = LogOptions { must_exist, segment_bytes, ..LogOptions::new(origin.member) };
     let (log, recovered) = Log::open(log_disk.clone(), log_options)?;
@@ -150,6 +149,7 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
         flushes: flushes.clone(),
     };
     let log_room = volume_watch.log_room.clone();
+    let network = Network::new(member.clone(), addresses.clone(), followers.clone(), log_room.clone());
     let state_machine =
         StateMachine::new(replica.clone(), snapshots.clone(), apply, sole_member.clone(), log_room);
     let reader = log.reader();

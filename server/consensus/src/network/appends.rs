@@ -22,14 +22,12 @@ use crate::types::TypeConfig;
 
 /// The longest time for opening a stream. A member that takes longer may have moved to another address.
 const OPEN_DEADLINE: Duration = Duration::from_millis(500);
-/// Time limit for a member to send the result of an append, or the next result. Raft does not purge entries that are
-/// being sent to a member, so the log of a small volume stays full for this long when a member stops. The limit is
-/// longer than a slow flush, and shorter than the write stall after which a leader hands over.
+/// Time limit for a member to send the result of an append, or the next result. The limit is longer than a slow
+/// flush, and shorter than the write stall after which a leader hands over.
 const RESULT_DEADLINE: Duration = Duration::from_secs(1);
 /// The slowest connection to a member that still works, about 2 Mbit/s. The first entries on a new stream get the time
 /// that they need at this rate, in addition to [`RESULT_DEADLINE`]: the member has just answered, so it has not
-/// stopped. Otherwise a long entry on a slow network would be sent again forever. The price: a member whose disk hangs
-/// can delay a purge by five seconds instead of one.
+/// stopped. Otherwise a long entry on a slow network would be sent again forever.
 const BYTES_PER_MS_MIN: u64 = 256;
 /// The time after which an unanswered heartbeat is repeated. Members answer when their disk has finished the flush in
 /// progress, and ask for votes if they receive nothing meanwhile.
@@ -110,11 +108,18 @@ struct Request {
     frame: Bytes,
     /// Whether the request has no entries.
     is_heartbeat: bool,
+    /// The index of the first entry that the member needs. Raft keeps it in the log even if the request has no entries.
+    first_index: u64,
 }
 
 impl Request {
     fn of<R: AsyncRuntime>(request: &AppendEntriesRequest<TypeConfig<R>>) -> Request {
-        Request { frame: codec::encode_append(request), is_heartbeat: request.entries.is_empty() }
+        let first_index = request.prev_log_id.map_or(0, |previous| previous.index + 1);
+        Request {
+            frame: codec::encode_append(request),
+            is_heartbeat: request.entries.is_empty(),
+            first_index,
+        }
     }
 }
 
@@ -134,8 +139,8 @@ struct AppendPipeline<'c, S, R: AsyncRuntime> {
     input: Option<S>,
     /// The next request, which waits for room in the stream's queue.
     next: Option<Request>,
-    /// When each unanswered request was sent. The queues of the stream limit their number.
-    in_flight: VecDeque<R::Instant>,
+    /// When each unanswered request was sent, and its first index. The queues of the stream limit their number.
+    in_flight: VecDeque<(R::Instant, u64)>,
     /// The last request, if it is a heartbeat.
     heartbeat: Option<Bytes>,
     /// The number of times that the heartbeat was repeated. The results of the repetitions arrive after that of the
@@ -164,6 +169,7 @@ impl<'c, S, R: AsyncRuntime> AppendPipeline<'c, S, R> {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Unpin,
     {
+        let client = self.client;
         loop {
             let AppendPipeline {
                 input,
@@ -186,6 +192,7 @@ impl<'c, S, R: AsyncRuntime> AppendPipeline<'c, S, R> {
                 return None;
             }
             let may_repeat = input.is_none() && next.is_none() && heartbeat.is_some();
+            let unacknowledged = in_flight.front().map(|(_, first_index)| *first_index);
             let result = tokio::select! {
                 biased;
                 result = R::timeout_at(*progress + RESULT_DEADLINE, stream.incoming.recv()), if !in_flight.is_empty() => {
@@ -204,7 +211,7 @@ impl<'c, S, R: AsyncRuntime> AppendPipeline<'c, S, R> {
                 }
                 permit = stream.outgoing.reserve(), if next.is_some() => match permit {
                     Ok(permit) => {
-                        if let Some(Request { frame, is_heartbeat }) = next.take() {
+                        if let Some(Request { frame, is_heartbeat, first_index }) = next.take() {
                             *heartbeat = is_heartbeat.then(|| frame.clone());
                             if in_flight.is_empty() {
                                 *progress = R::Instant::now();
@@ -213,7 +220,7 @@ impl<'c, S, R: AsyncRuntime> AppendPipeline<'c, S, R> {
                                 *progress += Duration::from_millis(frame.len() as u64 / BYTES_PER_MS_MIN);
                             }
                             permit.send(frame);
-                            in_flight.push_back(R::Instant::now());
+                            in_flight.push_back((R::Instant::now(), first_index));
                         }
                         continue;
                     }
@@ -232,9 +239,12 @@ impl<'c, S, R: AsyncRuntime> AppendPipeline<'c, S, R> {
                     }
                     continue;
                 }
+                () = client.log_room.reclaimed(unacknowledged), if unacknowledged.is_some() => {
+                    Err(unreachable::<R>(io::Error::other("the log must be purged before the member has caught up")))
+                }
             };
-            if let (Ok(result), Some(sent)) = (&result, self.in_flight.pop_front()) {
-                self.client.on_append_result(sent, result);
+            if let (Ok(result), Some((sent, _))) = (&result, self.in_flight.pop_front()) {
+                client.on_append_result(sent, result);
             }
             if matches!(result, Ok(Ok(_))) {
                 return Some((result, Some(self)));

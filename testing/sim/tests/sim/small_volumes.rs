@@ -92,6 +92,28 @@ fn leaders_change_while_the_log_is_full() {
     }
 }
 
+/// The follower answers within a second, so its stream does not time out. The log fills in a fraction of that time.
+#[test]
+fn a_slow_disk_of_a_follower_delays_no_write_on_a_small_volume() {
+    for seed in seeds() {
+        world::run(seed, move |world| async move {
+            start(&world, 3).await;
+            let leader = world.leader().expect("writes were taken");
+            let slow = (leader + 1) % 3;
+            world.set_flush_time_ms(slow, Some(850..900));
+            for number in 0..60 {
+                let before_us = world.chronicle().now_us();
+                world.propose_and_wait(leader, overwrite(100 << 10)).await;
+                let took_ms = (world.chronicle().now_us() - before_us) / 1_000;
+                assert!(took_ms < 500, "seed {seed}: write {number} took {took_ms} ms");
+            }
+            world.set_flush_time_ms(slow, None);
+            world.wait_equal(DEADLINE).await;
+            assert_eq!(world.leader(), Some(leader), "seed {seed}");
+        });
+    }
+}
+
 #[test]
 fn a_tree_grows_up_to_its_limit_and_can_shrink() {
     const NODE_BYTES: usize = 64 << 10;
