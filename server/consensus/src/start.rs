@@ -31,7 +31,7 @@ use crate::snapshots::{self, Snapshots};
 use crate::sole_member::SoleMember;
 use crate::space::Space;
 use crate::state_machine::StateMachine;
-use crate::types::RaftLogId;
+use crate::types::{RaftLogId, log_id};
 use crate::volume_watch::{self, VolumeWatch, Volumes};
 use crate::worker::Worker;
 
@@ -137,6 +137,7 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
     let log = crate::fault::opened(log)?;
     tracing::info!(member = %origin.member, incarnation = origin.incarnation, ?recovered, "opened the log");
     expect_snapshot(recovered.purged, replica.applied().0)?;
+    let log = without_conflict(log, replica.applied().0)?;
     let id = origin.member.0;
     let flushes = Arc::new(Flushes::new(setup.clock.clone()));
     let snapshot_after_bytes_max = options.snapshot_log_bytes;
@@ -223,9 +224,108 @@ fn expect_snapshot(purged: Option<LogId>, applied: Option<RaftLogId>) -> Result<
     Err(StorageError::Missing { file: format!("the snapshot up to entry {}", purged.index) })
 }
 
+/// Removes all entries if the log conflicts with the `snapshot`. Raft then purges the log up to the snapshot.
+///
+/// A received snapshot is durable before Raft removes such entries, and the process can end in between. No committed
+/// entry is lost: the snapshot contains those before the conflict, and there are none after it.
+fn without_conflict<D: Disk>(mut log: Log<D>, snapshot: Option<RaftLogId>) -> Result<Log<D>, StorageError> {
+    let reader = log.reader();
+    let (Some(snapshot), Some(last)) = (snapshot, reader.last()) else { return Ok(log) };
+    let index = snapshot.index.min(last.index);
+    let Some(entry) = reader.entries(index..index + 1, usize::MAX)?.pop() else { return Ok(log) };
+    let found = log_id(entry.id.term, index);
+    let conflicts = if index == snapshot.index { found != snapshot } else { found > snapshot };
+    if conflicts {
+        tracing::info!(%found, %snapshot, "removing uncommitted entries that conflict with the snapshot");
+        log.truncate_after(reader.purged());
+        log.flush()?;
+    }
+    Ok(log)
+}
+
 fn worker(drivers: &Drivers, name: &str) -> Result<Worker, StartError> {
     match drivers {
         Drivers::Threads => Worker::thread(name).map_err(StartError::Worker),
         Drivers::Inline(_) => Ok(Worker::Inline),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+
+    use futures::future::BoxFuture;
+    use openraft::impls::EntryPayload;
+    use openraft_rt_tokio::TokioRuntime;
+    use zke_storage::{Entry, Flush, Payload, SimDisk, Vote};
+    use zke_tree::MemberId;
+
+    use super::*;
+    use crate::clock::SystemClock;
+    use crate::log_store::suite::{NoopObserver, blank_replica};
+    use crate::peer::{FrameStream, Hello};
+    use crate::types::{PeerNode, RaftEntry, RaftMembership};
+
+    const SEGMENT_BYTES: u64 = 64 << 10;
+
+    struct NoNetwork;
+
+    impl Transport for NoNetwork {
+        fn open(&self, _: PeerNode, _: Hello) -> BoxFuture<'static, io::Result<FrameStream>> {
+            Box::pin(std::future::pending())
+        }
+    }
+
+    fn open_log(disk: &SimDisk) -> Log<SimDisk> {
+        let options = LogOptions { segment_bytes: SEGMENT_BYTES, ..LogOptions::new(MemberId(1)) };
+        Log::open(disk.clone(), options).unwrap().0
+    }
+
+    /// Makes a disk with a log whose entries have these terms, and with a snapshot up to entry 2 of term 2.
+    async fn disk_with(terms: &[u64]) -> SimDisk {
+        let disk = SimDisk::new(1);
+        Identity::load_or_create(&disk, || 1).unwrap();
+        let mut log = open_log(&disk);
+        log.save_vote(Vote { term: 4, member: Some(2), committed: true });
+        for (index, &term) in (0..).zip(terms) {
+            log.append(&[Entry { id: LogId { term, index }, payload: Payload::Blank }]);
+        }
+        log.flush().unwrap();
+        let node = PeerNode { name: "server.2".to_owned(), address: "leader:2888".to_owned() };
+        let membership = RaftMembership::new(vec![BTreeSet::from([2])], BTreeMap::from([(2, node)])).unwrap();
+        let leader = blank_replica();
+        leader
+            .apply(RaftEntry { log_id: log_id(1, 1), payload: EntryPayload::Membership(membership) })
+            .unwrap();
+        leader.apply(RaftEntry { log_id: log_id(2, 2), payload: EntryPayload::Blank }).unwrap();
+        let store = SnapshotStore::open(disk.clone(), 1).unwrap();
+        Snapshots::new(store, Worker::Inline, Worker::Inline).build(leader).await.unwrap();
+        disk.kill()
+    }
+
+    /// The process ended after it had stored a received snapshot, and before Raft installed it.
+    #[tokio::test]
+    async fn a_start_removes_only_entries_that_conflict_with_the_snapshot() {
+        let cases: [(&[u64], u64); 5] =
+            [(&[1, 1, 1, 1], 2), (&[1, 1, 3, 3], 2), (&[1, 3], 2), (&[1, 1], 2), (&[1, 1, 2, 2], 3)];
+        for (terms, index) in cases {
+            let disk = disk_with(terms).await;
+            let setup = Setup {
+                disk: disk.clone(),
+                log_disk: disk.clone(),
+                segment_bytes_max: SEGMENT_BYTES,
+                name: "server.1".to_owned(),
+                joins_by_itself: true,
+                fresh_member_id: 1,
+                options: Options::default(),
+                drivers: Drivers::Inline(Arc::new(|flush: Flush| flush())),
+                transport: Arc::new(NoNetwork),
+                clock: Arc::new(SystemClock),
+                observer: Arc::new(NoopObserver),
+            };
+            let parts = open::<TokioRuntime, _>(setup).await.unwrap();
+            parts.core.raft.shutdown().await.unwrap();
+            assert_eq!(open_log(&disk.kill()).reader().last(), Some(LogId { term: 2, index }), "{terms:?}");
+        }
     }
 }

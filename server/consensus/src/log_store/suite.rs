@@ -38,7 +38,7 @@ type Config = TypeConfig<TokioRuntime>;
 const SEGMENT_BYTES: u64 = 64 << 10;
 const MEMBER: MemberId = MemberId(1);
 
-struct NoopObserver;
+pub(crate) struct NoopObserver;
 
 impl Observer for NoopObserver {
     fn applied(&self, _: &State, _: &Applied<'_>, _: bool) {}
