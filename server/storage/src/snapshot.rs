@@ -16,8 +16,8 @@ mod receiver;
 mod writer;
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
@@ -54,6 +54,9 @@ pub struct SnapshotStore<D: Disk> {
     /// The number of the receiver that may write. It is locked during a write, so that a replaced
     /// receiver cannot write after the next one has started.
     receiving: Arc<Mutex<u64>>,
+    /// Shows whether the newest receiver still exists. It is locked while an abandoned file is removed, so that no
+    /// receiver opens that file meanwhile.
+    receiver: Arc<Mutex<Weak<()>>>,
 }
 
 impl<D: Disk> SnapshotStore<D> {
@@ -73,7 +76,13 @@ impl<D: Disk> SnapshotStore<D> {
 
     /// The snapshots on a read-only disk. Nothing is removed.
     pub fn open_read_only(disk: D) -> SnapshotStore<D> {
-        SnapshotStore { disk, keep: usize::MAX, unfinished: Arc::default(), receiving: Arc::default() }
+        SnapshotStore {
+            disk,
+            keep: usize::MAX,
+            unfinished: Arc::default(),
+            receiving: Arc::default(),
+            receiver: Arc::default(),
+        }
     }
 
     /// The disk with the snapshots.
@@ -90,7 +99,8 @@ impl<D: Disk> SnapshotStore<D> {
     }
 
     /// Makes room for a snapshot of `bytes`. If less than a quarter of the volume would remain for the log, removes all
-    /// snapshots except the newest. If the snapshot still does not fit, fails like a write to a full volume.
+    /// snapshots except the newest, and a partly received one unless its transfer is in progress. If the snapshot still
+    /// does not fit, fails like a write to a full volume.
     pub fn make_room(&self, bytes: u64) -> Result<(), StorageError> {
         let failed = |error| StorageError::io("make room for a snapshot in", "the data directory", error);
         let available = || self.disk.available_bytes().map_err(failed);
@@ -98,6 +108,8 @@ impl<D: Disk> SnapshotStore<D> {
         let volume = free.saturating_add(used_bytes(&self.disk).map_err(failed)?);
         if free.saturating_sub(bytes) < volume / 4 {
             self.keep_newest_only()?;
+            let receiver = self.receiver.lock();
+            self.remove_partials(|_| receiver.strong_count() > 0)?;
         }
         if available()? < bytes { Err(failed(io::ErrorKind::StorageFull.into())) } else { Ok(()) }
     }

@@ -274,6 +274,23 @@ fn an_obsolete_partial_file_is_removed() {
 }
 
 #[test]
+fn an_abandoned_partial_file_is_removed_if_a_snapshot_needs_its_space() {
+    let (own, sent) = (sent(5, &content(600_000, 0)), sent(9, &content(600_000, 0)));
+    let disk = SimDisk::new(1);
+    let store = open(&disk);
+    transfer(&store, &own).unwrap();
+    let mut receiver = store.receive(sent.of).unwrap();
+    send(&mut receiver, &sent, 500_000).unwrap();
+    disk.set_capacity_bytes(1_600_000);
+    assert!(store.make_room(600_000).unwrap_err().is_full(), "the transfer is still in progress");
+    drop(receiver);
+    store.make_room(1_000).unwrap();
+    assert_eq!(store.partial().unwrap(), Some(sent.of), "there is room without its space");
+    store.make_room(600_000).unwrap();
+    assert_eq!((store.list().unwrap(), partials(&disk)), (vec![own.of.last], vec![]));
+}
+
+#[test]
 fn a_disk_error_discards_the_received_data() {
     let large = content(LARGE_BYTES, 0);
     let sent = sent(9, &large);

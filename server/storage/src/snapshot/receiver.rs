@@ -8,6 +8,7 @@
 //! The file is used as a snapshot only after all of it was read and found valid.
 
 use std::io;
+use std::sync::Arc;
 
 use super::reader::{FromStart, SnapshotReader, SnapshotSource};
 use super::{FORMAT, SnapshotFingerprint, SnapshotMeta, SnapshotStore, remove};
@@ -28,6 +29,8 @@ pub struct SnapshotReceiver<D: Disk> {
     place: Destination<D::File>,
     offset: u64,
     synced: u64,
+    /// Protects the file from [`SnapshotStore::make_room`].
+    _in_progress: Arc<()>,
 }
 
 /// The place of the received bytes.
@@ -47,8 +50,17 @@ impl<D: Disk> SnapshotReceiver<D> {
         let receiving = store.receiving.clone();
         let mut turn = receiving.lock();
         *turn += 1;
-        let mut receiver =
-            SnapshotReceiver { store, of, turn: *turn, place: Destination::Lost, offset: 0, synced: 0 };
+        let in_progress = Arc::new(());
+        *store.receiver.lock() = Arc::downgrade(&in_progress);
+        let mut receiver = SnapshotReceiver {
+            store,
+            of,
+            turn: *turn,
+            place: Destination::Lost,
+            offset: 0,
+            synced: 0,
+            _in_progress: in_progress,
+        };
         match receiver.find_snapshot() {
             Some(meta) => {
                 receiver.place = Destination::Snapshot(meta);
