@@ -7,7 +7,8 @@
 //! adds the other servers by the ids of their disks. After a crash in between, the next server that starts
 //! continues with what was agreed.
 //!
-//! A disk that belongs to an ensemble stays in it. If the other servers have a different ensemble, this is logged.
+//! A disk that belongs to an ensemble stays in it, also if it is removed and added again. If the other servers have a
+//! different ensemble, this is logged.
 
 use std::time::Duration;
 
@@ -51,6 +52,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         let parts = &self.parts;
         let mut since: Option<R::Instant> = None;
         let (mut turns, mut told, mut before) = (0, String::new(), String::new());
+        let mut joining_checks = 0_u32;
         loop {
             let identity = parts.core.member.identity();
             let is_initialized = parts.core.raft.is_initialized().await.map_err(failed)?;
@@ -59,6 +61,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             }
             if let [alone] = listed
                 && alone.node.name == parts.core.member.name()
+                && identity.state != DiskState::Joining
             {
                 let ensemble = identity.ensemble.unwrap_or(random);
                 let voters = [(identity.member, alone.node.clone())].into();
@@ -70,7 +73,15 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                     return self.initialize_again(ensemble, identity.member).await;
                 }
                 // The leader of the ensemble has added this disk.
-                Some(_) => {
+                Some(ensemble) => {
+                    joining_checks = joining_checks.saturating_add(1);
+                    if joining_checks == CHECKS_PER_QUESTION {
+                        tracing::warn!(
+                            %ensemble,
+                            "waiting for the leader of the ensemble that has added this server: start its other \
+                             servers, or give this one an empty directory if that ensemble is lost"
+                        );
+                    }
                     R::sleep(CHECK_INTERVAL).await;
                     continue;
                 }

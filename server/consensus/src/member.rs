@@ -85,6 +85,11 @@ impl Member {
         self.set_state(DiskState::Renewing)
     }
 
+    /// Makes a renewed disk join the ensemble whose id it has kept. Durable when this function returns.
+    pub fn rejoin(&self) -> Result<(), StorageError> {
+        self.set_state(DiskState::Joining)
+    }
+
     /// Records that the state on this disk differs from that of the others. Durable when this function
     /// returns.
     pub fn diverge(&self) -> Result<(), StorageError> {

@@ -95,8 +95,10 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
     #[cfg(feature = "fault")]
     let fresh_member_id = crate::fault::member_id(&setup.name, fresh_member_id);
     let segment_bytes = shares::segment_bytes(&log_disk, segment_bytes_max)?;
-    let (identity, store) = open_disk(&disk, &log_disk, segment_bytes, fresh_member_id)?;
+    let (identity, store) =
+        open_disk(&disk, &log_disk, segment_bytes, fresh_member_id, setup.joins_by_itself)?;
     let must_exist = identity.has_log();
+    let rejoins = identity.state == DiskState::Blank && identity.ensemble.is_some();
     let origin = Origin { member: identity.member, incarnation: identity.incarnation };
     let promises = Promises::open(&disk, &identity)?;
     let identity_disk = disk.clone();
@@ -136,6 +138,10 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
     #[cfg(feature = "fault")]
     let log = crate::fault::opened(log)?;
     tracing::info!(member = %origin.member, incarnation = origin.incarnation, ?recovered, "opened the log");
+    // This cannot be part of the renewal, because a joining disk must have a log.
+    if rejoins {
+        member.rejoin()?;
+    }
     expect_snapshot(recovered.purged, replica.applied().0)?;
     let log = without_conflict(log, replica.applied().0)?;
     let id = origin.member.0;
@@ -178,11 +184,14 @@ fn open_disk<D: Disk>(
     log_disk: &D,
     segment_bytes: u64,
     fresh_member_id: u64,
+    joins_by_itself: bool,
 ) -> Result<(Identity, SnapshotStore<D>), StartError> {
     let mut identity = Identity::load_or_create(disk, || fresh_member_id)?;
     identity.expect_agreement()?;
     if identity.state == DiskState::Renewing {
         tracing::warn!(member = %identity.member, "renaming the files of a former member to set-aside-*");
+        // Without an operator, the disk stays in the ensemble that added it again. Otherwise it could create a new one.
+        identity.ensemble = identity.ensemble.filter(|_| joins_by_itself);
         identity = identity.renew(disk, log_disk, || fresh_member_id)?;
     }
     let store = SnapshotStore::open(disk.clone(), snapshots::KEEP)?;

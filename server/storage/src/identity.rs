@@ -29,7 +29,8 @@ pub struct Identity {
 /// The role of this disk in an ensemble.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DiskState {
-    /// The disk belongs to no ensemble. It may have a log without entries.
+    /// The disk belongs to no ensemble. It may have a log without entries. After a renewal, the identity can name an
+    /// ensemble: the disk then becomes `Joining` as soon as it has a log.
     Blank,
     /// The disk is joining an ensemble. From this state on, it must have a log.
     Joining,

@@ -20,8 +20,8 @@ impl Identity {
     }
 
     /// Sets aside the log and the snapshots of a disk in state [`DiskState::Renewing`] and makes it
-    /// blank, with the member id that `fresh_id` returns. That id must be random. The change is
-    /// durable when this function returns.
+    /// blank, with the member id that `fresh_id` returns. That id must be random. The ensemble id of
+    /// this identity is kept. The change is durable when this function returns.
     pub fn renew(
         &self,
         disk: &impl Disk,
@@ -32,7 +32,7 @@ impl Identity {
         set_aside(disk, self.member)?;
         set_aside(log_disk, self.member)?;
         let member = MemberId(fresh_id());
-        let renewed = Identity { ensemble: None, member, incarnation: 0, state: DiskState::Blank };
+        let renewed = Identity { ensemble: self.ensemble, member, incarnation: 0, state: DiskState::Blank };
         renewed.save(disk)?;
         Ok(renewed)
     }

@@ -138,6 +138,37 @@ fn an_ensemble_of_one_grows_and_its_disk_starts_only_as_that_server() {
     members[0].start().unwrap();
 }
 
+/// The file of the first server lists only that server, so it needs no other one to create an ensemble.
+#[test]
+fn a_removed_server_that_is_added_again_creates_no_other_ensemble() {
+    let settings = format!("{ENABLED}standaloneEnabled=false\n");
+    let mut members = Members::configure(1, &settings);
+    let first = members.lines[0].clone();
+    members[0].edit(|text| format!("{text}\n{first}\n")).unwrap();
+    members[0].start().unwrap();
+    let mut old_client = client(&members, 0);
+    old_client.call(raw::create("/before", "data", 0)).unwrap();
+    wait_until("there is a configuration", || {
+        !raw::data_of(old_client.call(raw::get("/zookeeper/config"))).0.is_empty()
+    });
+    let other = members.start_fourth(&settings, "participant");
+    old_client.call(reconfig(Some(&other), None)).unwrap();
+    wait_until("the other server votes", || mode(&members, 1) == "follower");
+    let mut other_client = client(&members, 1);
+    other_client.call(reconfig(None, Some("1"))).unwrap();
+    wait_until("the first server is retired", || members[0].log().contains("this disk was retired"));
+
+    // An observer is not waited for.
+    other_client.call(reconfig(Some(&first.replace(":participant;", ":observer;")), None)).unwrap();
+    wait_until("it restarts", || members[0].log().contains("renaming the files of a former member"));
+    members[0].wait_serving().unwrap();
+    let mut again = client(&members, 0);
+    again.call(raw::get("/before")).expect("it has the data of its ensemble");
+    again.call(raw::create("/after", "", 0)).unwrap();
+    other_client.call(Request::Sync { path: "/".into() }).unwrap();
+    other_client.call(raw::get("/after")).expect("both servers are in one ensemble");
+}
+
 #[test]
 fn a_refused_reconfig_changes_nothing_and_a_server_that_never_started_can_be_removed() {
     let members = Members::start_configured(ENABLED);

@@ -17,7 +17,6 @@ use zke_consensus::{AsyncRuntime, Options};
 use zke_sim::World;
 use zke_sim::random::{self, Crowd, Outcome};
 use zke_sim::world::{End, Outage};
-use zke_storage::DiskState;
 use zke_storage::disk::{Fault, Point};
 use zke_tree::MemberId;
 
@@ -200,8 +199,6 @@ async fn step(world: &World, machine: usize, old: MemberId) -> Option<bool> {
         let _control = world.process_control().await;
         world.end(machine, End::Stop).await;
         world.boot(machine).await;
-    } else if identity.state == DiskState::Blank {
-        own.join(ensemble, identity.member).ok()?;
     } else if !status.members.contains_key(&identity.member) {
         admin.add_learner(epoch, config, identity.member, world.node(machine)).await.ok()?;
     } else if voters.insert(identity.member) {

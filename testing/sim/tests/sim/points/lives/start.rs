@@ -61,7 +61,7 @@ pub fn renewing() -> Life<Told> {
         play: |disk, told| Ok(start(disk, 9, told)?),
         check: |disk, told| {
             let found = next(disk, told);
-            assert_eq!(found.state, DiskState::Blank);
+            assert_eq!((found.state, found.ensemble), (DiskState::Blank, Some(ENSEMBLE)));
             assert!(found.member.0 > 8, "an id is never used twice");
             let (_, recovered) = Log::open(disk.clone(), options(&found)).unwrap();
             assert_eq!((recovered.vote, recovered.last), (None, None));
