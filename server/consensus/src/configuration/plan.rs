@@ -93,6 +93,11 @@ fn voters(configuration: &Configuration, members: &BTreeMap<u64, MemberView>, me
     let current = ids(&|known| known.votes);
     let retire = ids(&|known| !named.contains(&known.node.name));
     let wanted = ids(&|known| participants.contains(&known.node.name) && (known.votes || known.in_sync));
+    // A leader loses its vote if it finishes a joint change that another leader began. Raft lets it continue to lead.
+    if !current.contains(&me) {
+        let successors = current.iter().filter(|id| members[*id].keeps_up);
+        return successors.min_by_key(|id| !wanted.contains(*id)).map(|to| Change::Leader { to: *to });
+    }
     if wanted == current && retire.is_empty() {
         return None;
     }
@@ -106,8 +111,8 @@ fn voters(configuration: &Configuration, members: &BTreeMap<u64, MemberView>, me
         let all = &current | &wanted;
         return (all != current).then_some(Change::Voters { voters: all, retire: BTreeSet::new() });
     }
-    if wanted.contains(&me) || !current.contains(&me) {
-        return Some(Change::Voters { voters: wanted, retire: &retire - &BTreeSet::from([me]) });
+    if wanted.contains(&me) {
+        return Some(Change::Voters { voters: wanted, retire });
     }
     // The current leader leaves.
     match wanted.intersection(&current).find(|id| members[*id].keeps_up) {
@@ -188,6 +193,10 @@ mod tests {
             // The leader leaves.
             ("2 3", "1 2- 3", ""),
             ("2 3", "1 2 3", "2 leads"),
+            // The leader has lost its vote, because it has finished the change of another leader.
+            ("2 3", "1= 2 3", "2 leads"),
+            ("1o 2 3", "1= 2- 3", "3 leads"),
+            ("3 4", "1= 2 3", "3 leads; ask 4"),
             // All servers are replaced: none leaves before a quorum of the new ones is there.
             ("4 5 6", "1 2 3", "ask 4; ask 5; ask 6"),
             ("4 5 6", "1 2 3 4=", "1 2 3 4 vote; ask 5; ask 6"),
