@@ -31,10 +31,8 @@ impl<R: AsyncRuntime> Leadership<R> {
             return Err(precondition("no other voter could take over"));
         }
         self.hold(true);
-        let moved = self.hand_over_to(&candidates).await;
-        // After a success, this member no longer leads, and holds no proposals back.
-        self.hold(false);
-        moved
+        let _holding = Holding(self);
+        self.hand_over_to(&candidates).await
     }
 
     async fn hand_over_to(&self, candidates: &[u64]) -> Result<(), AdminError> {
@@ -124,5 +122,14 @@ impl<R: AsyncRuntime> Leadership<R> {
         others.max_by_key(|id| {
             (heard.contains(id), with_room.contains(&MemberId(*id)), matched.get(id).copied())
         })
+    }
+}
+
+/// Accepts proposals again when it is dropped, so also if the caller cancels a hand-over.
+struct Holding<'a, R: AsyncRuntime>(&'a Leadership<R>);
+
+impl<R: AsyncRuntime> Drop for Holding<'_, R> {
+    fn drop(&mut self) {
+        self.0.hold(false);
     }
 }

@@ -6,7 +6,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use zke_consensus::MemberStatus;
+use openraft_rt_sim::SimRuntime;
+use zke_consensus::{AsyncRuntime, MemberStatus};
 use zke_sim::chronicle::Line;
 use zke_sim::commands::{SESSION, begin, create};
 use zke_sim::world::End;
@@ -185,6 +186,24 @@ fn an_offline_member_learns_that_it_was_retired() {
         world.sleep(Duration::from_secs(10)).await;
         world.heal();
         world.wait_retired(victim, Duration::from_secs(10)).await;
+    });
+}
+
+/// The call is cancelled while the leader holds back proposals, and waits for a follower that lacks an entry.
+#[test]
+fn writes_continue_after_a_cancelled_hand_over() {
+    world::run(1, |world: World| async move {
+        let first = world.start_with_session(3).await;
+        let (leader, lagging, other) = (world.member(first), (first + 1) % 3, (first + 2) % 3);
+        let (term, to) = (leader.status().term, world.member(lagging).status().identity.member);
+        world.cut_off(lagging);
+        let epoch = leader.take_control().await.expect("it leads");
+        world.sleep(Duration::from_millis(50)).await;
+        let call = leader.transfer_leadership(epoch, term, Some(to));
+        assert!(SimRuntime::timeout(Duration::from_millis(50), call).await.is_err(), "it still waits");
+
+        world.propose(other, create("/after"));
+        assert!(world.holds_within(Duration::from_secs(1), || world.exists(other, "/after")).await);
     });
 }
 
