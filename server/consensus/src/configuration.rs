@@ -183,6 +183,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
             let known = MemberView {
                 node: node.clone(),
                 votes: voters.contains(id),
+                is_retired: self.core.replica.summary().is_retired(MemberId(*id)),
                 keeps_up: sync.as_ref().is_some_and(|sync| sync.keeps_up(*id)),
                 in_sync: sync.as_ref().is_some_and(|sync| sync.in_sync(*id)),
             };

@@ -16,6 +16,8 @@ use crate::types::PeerNode;
 pub(super) struct MemberView {
     pub node: PeerNode,
     pub votes: bool,
+    /// Whether the id is retired. Such a member is a learner whose removal was interrupted.
+    pub is_retired: bool,
     /// Whether the member had all entries that were committed 640 ms earlier.
     pub keeps_up: bool,
     /// Whether `keeps_up` has been true for five seconds.
@@ -98,6 +100,11 @@ fn voters(configuration: &Configuration, members: &BTreeMap<u64, MemberView>, me
         let successors = current.iter().filter(|id| members[*id].keeps_up);
         return successors.min_by_key(|id| !wanted.contains(*id)).map(|to| Change::Leader { to: *to });
     }
+    // The server of a retired member may be in the configuration again. It is invited only after this removal.
+    let retired = ids(&|known| known.is_retired);
+    if !retired.is_empty() {
+        return Some(Change::Voters { voters: current, retire: retired });
+    }
     if wanted == current && retire.is_empty() {
         return None;
     }
@@ -148,7 +155,8 @@ mod tests {
             let node = PeerNode { name: format!("server.{id}"), address: format!("h{id}:1") };
             let votes = !word.ends_with(['~', '=']);
             let keeps_up = !word.ends_with('-');
-            (id, MemberView { node, votes, keeps_up, in_sync: keeps_up && !word.ends_with('~') })
+            let in_sync = keeps_up && !word.ends_with('~');
+            (id, MemberView { node, votes, is_retired: false, keeps_up, in_sync })
         };
         words.split_whitespace().map(member).collect()
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use zke_consensus::{Configured, Options};
 use zke_sim::world::PATIENCE;
 use zke_sim::{World, world};
-use zke_tree::EnsembleId;
+use zke_tree::{Command, EnsembleId};
 use zke_wire::Server;
 
 const MEMBERS: usize = 5;
@@ -79,5 +79,25 @@ fn a_majority_waits_for_the_other_members_and_then_starts_without_them() {
         }
         world.wait_all_serving(DEADLINE).await;
         assert_eq!(ensembles(&world).len(), 1);
+    });
+}
+
+/// A leader can fail after it has retired a member and before it has removed it. If the configuration lists that server
+/// again, only the removal allows it to join.
+#[test]
+fn a_retired_learner_is_removed_although_the_configuration_lists_its_server() {
+    world::run_with(4, options(), |world: World| async move {
+        world.start_members(MEMBERS).await;
+        world.wait_all_serving(DEADLINE).await;
+        let leader = world.leader().expect("the members serve");
+        let (admin, member) = (world.member(leader), world.member((leader + 1) % MEMBERS).origin().member);
+        let control_epoch = admin.take_control().await.expect("it leads");
+        let status = admin.status();
+        let others = status.voter_sets[0].iter().copied().filter(|id| *id != member).collect();
+        let changed = admin.change_voters(control_epoch, status.config_index, others, BTreeSet::new()).await;
+        changed.expect("all agree");
+        world.propose_and_wait(leader, Command::RetireMember { control_epoch, member }).await;
+        let is_removed = || !admin.status().members.contains_key(&member);
+        world.wait_until("the retired member is removed", DEADLINE, is_removed).await;
     });
 }
