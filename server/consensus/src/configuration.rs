@@ -214,7 +214,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
     /// repeated later.
     async fn invite(&self, server: Server) -> Result<(), AdminError> {
         let node = PeerNode::of(&server);
-        let Ok(answer) = self.addresses.probe(&node, self.core.member.probe_hello()).await else {
+        let Ok(answer) = self.addresses.probe(&node, self.core.member.invitation_hello()).await else {
             return Ok(());
         };
         if answer.name != node.name {

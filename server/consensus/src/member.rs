@@ -117,8 +117,8 @@ impl Member {
         }
     }
 
-    /// Whether a probe from its own ensemble allows a retired disk to become blank. Without an operator, only
-    /// a leader whose configuration contains this server sends such a probe.
+    /// Whether this disk is retired, and the probe is an invitation from its own ensemble: see
+    /// [`Member::invitation_hello`].
     pub fn may_rejoin(&self, probe: &Hello) -> bool {
         let own = self.identity.lock();
         self.joins_by_itself
@@ -148,12 +148,18 @@ impl Member {
         })
     }
 
-    /// The hello of a probe, which needs no ensemble.
+    /// The hello of a probe that also allows a retired disk of this ensemble to join again. Only a leader whose
+    /// configuration contains the receiver may send it.
+    pub fn invitation_hello(&self) -> Hello {
+        Hello { ensemble: self.identity().ensemble, ..self.probe_hello() }
+    }
+
+    /// The hello of a probe. It names no ensemble, because that would make it an invitation.
     pub fn probe_hello(&self) -> Hello {
         let identity = self.identity.lock();
         Hello {
             kind: StreamKind::Probe,
-            ensemble: identity.ensemble,
+            ensemble: None,
             from: identity.member,
             from_name: self.name.clone(),
             from_incarnation: identity.incarnation,
@@ -333,6 +339,17 @@ mod tests {
         assert!(matches!(judge(&hello(), &own, false, raised), Err(Refusal::TooOld(_))));
         let able = Hello { newest_apply_level: 2, ..hello() };
         assert!(matches!(judge(&able, &own, false, raised), Ok(None)));
+    }
+
+    #[test]
+    fn only_an_invitation_renews_a_retired_disk() {
+        let member = |state| {
+            let identity = Identity { state, ..identity(Some(ENSEMBLE)) };
+            Member::new("server.1".to_owned(), true, 1, identity, Box::new(|_: &Identity| Ok(())))
+        };
+        let (retired, other) = (member(DiskState::Retired), member(DiskState::Member));
+        assert!(!retired.may_rejoin(&other.probe_hello()));
+        assert!(retired.may_rejoin(&other.invitation_hello()));
     }
 
     #[test]
