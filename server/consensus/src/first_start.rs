@@ -5,7 +5,8 @@
 //! participants are there, or a majority is there and the others are late. Then one of them gets a majority
 //! to agree on the new ensemble ([`crate::founding`] makes the decisions) and initializes it, and the leader
 //! adds the other servers by the ids of their disks. After a crash in between, the next server that starts
-//! continues with what was agreed.
+//! continues with what was agreed. But a server that has received a request for its vote is joining, and cannot
+//! continue without the first entry. If the creator fails before it has sent that entry, the others wait for it.
 //!
 //! A disk that belongs to an ensemble stays in it, also if it is removed and added again. If the other servers have a
 //! different ensemble, this is logged.
