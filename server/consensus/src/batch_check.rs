@@ -12,7 +12,8 @@ use zke_tree::{Command, CorruptProposal, Origin, Proposal};
 use zke_wire::ErrorCode;
 
 /// The error that replaces a command that the sender may not propose. A former leader also gets it, for commands that
-/// did not reach its own log in time. The next leader, or the operator, repeats that work.
+/// did not reach its own log in time. The next leader, or the operator, repeats that work. A withdrawn
+/// command gets it too, but no caller waits for that result.
 pub(crate) const NOT_THE_LEADER: ErrorCode = ErrorCode::NoAuth;
 
 #[derive(Debug, thiserror::Error)]

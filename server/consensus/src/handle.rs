@@ -163,6 +163,12 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         self.parts.core.proposals.propose_after(first, second)
     }
 
+    /// Replaces a proposed command by a refusal, unless it is applied. A copy that was already sent to a leader may
+    /// still be applied.
+    pub fn withdraw(&self, sequence: u64) {
+        self.parts.core.proposals.withdraw(sequence);
+    }
+
     pub async fn room(&self) {
         self.parts.core.proposals.room().await;
     }

@@ -42,6 +42,11 @@ impl Proposals {
         self.change(|proposer| proposer.propose_urgent(command, term))
     }
 
+    /// See [`Proposer::withdraw`].
+    pub fn withdraw(&self, sequence: u64) {
+        self.proposer.lock().withdraw(sequence);
+    }
+
     /// Proposes a command together with one that must be applied before it, so that one entry can contain
     /// both. Returns the sequence number of the second. If there is room only for the first, it stays
     /// proposed.

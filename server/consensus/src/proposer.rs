@@ -6,8 +6,8 @@
 //! sent again. The replicated state skips commands that it has already applied, so sending them again is
 //! always safe.
 //!
-//! Pure: no clock and no I/O. An accepted command is never dropped, but one that is valid only in one term is sent as
-//! a refusal after that term.
+//! Pure: no clock and no I/O. An accepted command is never dropped, but an outdated one is sent as a refusal: one that
+//! was withdrawn, or that was valid only in an earlier term.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -49,6 +49,20 @@ pub struct Batch {
     pub encoded: Bytes,
 }
 
+/// The limit on when a command may be sent.
+#[derive(Clone, Copy, Debug)]
+enum Validity {
+    /// Only while this member leads in this term.
+    Term(u64),
+    Withdrawn,
+}
+
+impl Validity {
+    fn holds(self, own_term: Option<u64>) -> bool {
+        matches!(self, Validity::Term(term) if Some(term) == own_term)
+    }
+}
+
 /// All commands of this process that are accepted and not applied here yet.
 #[derive(Debug)]
 pub struct Proposer {
@@ -65,8 +79,8 @@ pub struct Proposer {
     /// The number of `batches` that were sent on the current link, counted from the front. `None` without a
     /// link.
     sent: Option<usize>,
-    /// The term of each urgent command that is not applied yet, by its sequence number.
-    terms: BTreeMap<u64, u64>,
+    /// The validity of each urgent or withdrawn command that is not applied yet, by its sequence number.
+    validities: BTreeMap<u64, Validity>,
 }
 
 impl Proposer {
@@ -78,7 +92,7 @@ impl Proposer {
             waiting_bytes: 0,
             batches: VecDeque::new(),
             sent: None,
-            terms: BTreeMap::new(),
+            validities: BTreeMap::new(),
         }
     }
 
@@ -99,8 +113,15 @@ impl Proposer {
             return Err(Busy);
         }
         let sequence = self.accept(command);
-        self.terms.insert(sequence, term);
+        self.validities.insert(sequence, Validity::Term(term));
         Ok(sequence)
+    }
+
+    /// Sends the command `sequence` as a refusal from now on. A copy that was already sent may still be applied.
+    pub fn withdraw(&mut self, sequence: u64) {
+        if self.outstanding().contains(&sequence) {
+            self.validities.insert(sequence, Validity::Withdrawn);
+        }
     }
 
     fn accept(&mut self, command: Command) -> u64 {
@@ -160,16 +181,16 @@ impl Proposer {
         Some(self.without_outdated(batch, own_term))
     }
 
-    /// Replaces the urgent commands of other terms by refusals. If the original batch is in the log already, it is
+    /// Replaces the commands that are no longer valid by refusals. If the original batch is in the log already, it is
     /// applied on every member, and this one is skipped because of its sequence numbers.
     fn without_outdated(&self, batch: Batch, own_term: Option<u64>) -> Batch {
         let sequences = batch.first_sequence..=batch.last_sequence;
-        if self.terms.range(sequences.clone()).all(|(_, term)| Some(*term) == own_term) {
+        if self.validities.range(sequences.clone()).all(|(_, validity)| validity.holds(own_term)) {
             return batch;
         }
         let mut proposal = Proposal::decode(batch.encoded.clone()).expect("this process has encoded it");
         for (sequence, command) in sequences.zip(&mut proposal.commands) {
-            if self.terms.get(&sequence).is_some_and(|term| Some(*term) != own_term) {
+            if self.validities.get(&sequence).is_some_and(|validity| !validity.holds(own_term)) {
                 *command = Command::Refused { code: NOT_THE_LEADER };
             }
         }
@@ -189,8 +210,8 @@ impl Proposer {
             // one.
             self.sent = self.sent.map(|sent| sent.saturating_sub(1));
         }
-        while self.terms.first_key_value().is_some_and(|(first, _)| *first <= sequence) {
-            self.terms.pop_first();
+        while self.validities.first_key_value().is_some_and(|(first, _)| *first <= sequence) {
+            self.validities.pop_first();
         }
     }
 
@@ -273,7 +294,23 @@ mod tests {
             assert_eq!(sent.commands, [Command::TakeControl {}, second], "{own_term:?}");
         }
         proposer.applied(2);
-        assert!(proposer.terms.is_empty());
+        assert!(proposer.validities.is_empty());
+    }
+
+    #[test]
+    fn a_withdrawn_command_is_sent_as_a_refusal_to_every_leader() {
+        let mut proposer = proposer();
+        propose(&mut proposer, 2);
+        proposer.withdraw(1);
+        for own_term in [None, Some(5)] {
+            proposer.resume(1);
+            let batch = proposer.next_batch(own_term).expect("it is not applied");
+            let sent = Proposal::decode(batch.encoded).expect("own encoding");
+            assert_eq!(sent.commands, [Command::Refused { code: NOT_THE_LEADER }, Command::TakeControl {}]);
+        }
+        proposer.applied(2);
+        proposer.withdraw(2);
+        assert!(proposer.validities.is_empty());
     }
 
     #[test]

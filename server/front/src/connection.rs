@@ -336,7 +336,8 @@ impl Connection {
 
 /// Methods for the reader task.
 impl Connection {
-    /// Proposes to create the session or to attach to it. [`attached`](Self::attached) returns when that is applied.
+    /// Proposes to create the session or to attach to it, and returns the command's sequence number.
+    /// [`attached`](Self::attached) returns when it is applied.
     ///
     /// # Errors
     /// [`Busy`] if there is no room.
@@ -346,7 +347,7 @@ impl Connection {
         command: Command,
         pending: &Pending,
         member: &MemberHandle<R>,
-    ) -> Result<(), Busy> {
+    ) -> Result<u64, Busy> {
         let mut inner = self.inner.lock();
         inner.request = Some(Box::new(request));
         pending.propose(member, self, None, command)

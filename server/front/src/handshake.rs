@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use subtle::ConstantTimeEq as _;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
-use zke_consensus::AsyncRuntime;
+use zke_consensus::{AsyncRuntime, Busy, MemberHandle};
 use zke_tree::Command;
 use zke_wire::{ConnectRequest, FirstBytes, FrameDecoder, SessionId};
 
@@ -83,11 +83,27 @@ async fn begin<R: AsyncRuntime>(
         return begin_read_only(clients, connection, &request);
     }
     let command = command(clients, &request);
-    while connection.attach(request.clone(), command.clone(), &clients.hub.pending, &clients.member).is_err()
-    {
-        clients.member.room().await;
-    }
+    let member = &clients.member;
+    let _proposed = loop {
+        match connection.attach(request.clone(), command.clone(), &clients.hub.pending, member) {
+            Ok(sequence) => break ProposedAttach { member, sequence },
+            Err(Busy) => member.room().await,
+        }
+    };
     connection.attached().await
+}
+
+/// Withdraws an attach that is not applied when its connection stops waiting. Otherwise a member that was cut off would
+/// send it much later, and take the session from the connection that the client has opened meanwhile.
+struct ProposedAttach<'a, R: AsyncRuntime> {
+    member: &'a MemberHandle<R>,
+    sequence: u64,
+}
+
+impl<R: AsyncRuntime> Drop for ProposedAttach<'_, R> {
+    fn drop(&mut self) {
+        self.member.withdraw(self.sequence);
+    }
 }
 
 /// Begins a session for reads only. Without a quorum, nothing can be checked through the log. A new session exists only

@@ -20,7 +20,7 @@ pub struct Pending(Mutex<VecDeque<(u64, Arc<Connection>)>>);
 impl Pending {
     /// Proposes a command for `connection`. The caller must hold the connection's lock, so that commands are numbered
     /// in the order of the session, and none completes before the connection waits for it. `before` is applied just
-    /// before the command, and the connection does not wait for its result.
+    /// before the command, and the connection does not wait for its result. Returns the command's sequence number.
     ///
     /// # Errors
     /// [`Busy`] if the ensemble has no room.
@@ -30,14 +30,14 @@ impl Pending {
         connection: &Arc<Connection>,
         before: Option<Command>,
         command: Command,
-    ) -> Result<(), Busy> {
+    ) -> Result<u64, Busy> {
         let mut waiting = self.0.lock();
         let sequence = match before {
             Some(before) => member.propose_after(before, command)?,
             None => member.propose(command)?,
         };
         waiting.push_back((sequence, Arc::clone(connection)));
-        Ok(())
+        Ok(sequence)
     }
 
     /// Returns the connection that waits for `sequence`, which was just applied. Removes everything before it.

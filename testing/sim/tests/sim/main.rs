@@ -4,6 +4,7 @@ mod access;
 mod agreement;
 mod archive;
 mod clocks;
+mod connections;
 mod elections;
 mod first_start;
 mod flipped_bits;

@@ -1,0 +1,42 @@
+//! Tests what a client connection proposes, and when.
+
+use std::time::Duration;
+
+use zke_client::raw::create;
+use zke_client::{new_session, same_session};
+use zke_sim::connection::Connection;
+use zke_sim::{commands, world};
+use zke_wire::Zxid;
+
+const DEADLINE: Duration = Duration::from_secs(10);
+/// The longest session timeout. No session expires during a scenario.
+const TIMEOUT_MS: i32 = 40_000;
+
+/// A client reconnects to a leader that is cut off and still has its lease. It gets no answer and continues on another
+/// member. The next leader must not get the first attach when the former leader is back.
+#[test]
+fn an_abandoned_attach_does_not_take_a_session_from_its_next_connection() {
+    for seed in 0..3 {
+        world::run(seed, move |world| async move {
+            let deposed = world.start_with_session(3).await;
+            let other = (deposed + 1) % 3;
+            let first = Connection::open(&world, 0, other, new_session(TIMEOUT_MS)).await.expect("it serves");
+            let again = same_session(&first.granted, Zxid(0));
+            world.cut_off(deposed);
+            assert!(Connection::open(&world, 0, deposed, again.clone()).await.is_none(), "seed {seed}");
+            let clients = world.process(deposed).expect("it runs").clients;
+            assert_eq!(clients.stats.revalidations.get(), 1, "seed {seed}: the client was not admitted");
+            world.propose_and_wait(other, commands::create("/of-the-successor")).await;
+            world.wait_serving(other, DEADLINE).await;
+            let mut next = Connection::open(&world, 0, other, again).await.expect("it serves");
+            world.heal();
+            // This write is applied after all earlier commands of the same member.
+            world.propose_and_wait(deposed, commands::create("/of-the-deposed")).await;
+            let replies = next.call(&[create("/of-the-client", "", 0)]).await;
+            assert!(
+                replies.first().is_some_and(|reply| reply.result.is_ok()),
+                "SES: seed {seed}: a healthy connection has lost its session"
+            );
+        });
+    }
+}
