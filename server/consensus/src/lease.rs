@@ -3,7 +3,8 @@
 //! It starts when the member *sent* the request that the leader answers, by the member's own clock. So the clocks of
 //! two machines are never compared. It lasts a third of the smallest session timeout, but at least 200 ms. The leader
 //! adds the same length to every session's timeout before it expires the session. So a member that is cut off has
-//! stopped serving before its sessions expire.
+//! stopped serving before its sessions expire, except those that had already been silent for nearly their timeout. Such
+//! a session may expire first, and can still read until the lease ends.
 //!
 //! A member may also reach the leader and still receive no entries, for example with a full volume. Each grant therefore
 //! comes with the index that the leader has applied, and the lease ends if the member does not apply it in time.

@@ -3,7 +3,8 @@
 //! The clock advances by at most one step for each call, and only while a quorum acknowledges the leader. A process
 //! that was suspended for a while, or a leader that is cut off, therefore expires no session. A session that is seen
 //! for the first time gets its full timeout. For a new leader, that is every session. Every timeout is extended by the
-//! serving lease, so that the member that serves the session has closed its connection before the session can expire.
+//! serving lease, so that a member that is cut off has closed the connection before the session can expire. That does
+//! not hold for a session that had already been silent for nearly its timeout when the member was cut off.
 //!
 //! Members report several times a second which sessions have sent something. A member that stops may have received
 //! something from all of its sessions after its last report, so they get their full timeout from then on.
