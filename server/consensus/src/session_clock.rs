@@ -7,14 +7,15 @@
 //! not hold for a session that had already been silent for nearly its timeout when the member was cut off.
 //!
 //! Members report several times a second which sessions have sent something. A member that stops may have received
-//! something from all of its sessions after its last report, so they get their full timeout from then on.
+//! something from all of its sessions after its last report, so those that it has reported to this leader get their
+//! full timeout from then on.
 //!
 //! This module is pure. It only proposes to expire a session: the replicated log decides, and a session that was
 //! attached again meanwhile stays.
 
 use std::collections::HashMap;
 
-use zke_tree::{MemberId, Origin};
+use zke_tree::Origin;
 use zke_wire::SessionId;
 
 use crate::lease::renew_interval_ms;
@@ -51,20 +52,30 @@ pub struct SessionClock {
     now_ms: u64,
     lease_ms: u64,
     deadlines: HashMap<SessionId, Deadline>,
-    /// When each member last reported, by this clock, and from which process.
-    reported_ms: HashMap<MemberId, (u64, Origin)>,
+    /// When each process last reported, by this clock. A process is removed when that can no longer extend a timeout.
+    reported_ms: HashMap<Origin, u64>,
+    /// The sessions that were reported since the clock last advanced, with their reporters. A report can arrive before
+    /// the clock has seen that its session was created or attached.
+    touched: HashMap<SessionId, Origin>,
 }
 
 impl SessionClock {
     pub fn new(lease_ms: u64) -> SessionClock {
-        SessionClock { now_ms: 0, lease_ms, deadlines: HashMap::new(), reported_ms: HashMap::new() }
+        SessionClock {
+            now_ms: 0,
+            lease_ms,
+            deadlines: HashMap::new(),
+            reported_ms: HashMap::new(),
+            touched: HashMap::new(),
+        }
     }
 
     /// Records the sessions of `origin` that have sent something since its last report. A session that is new here, or
     /// was attached again, gets its full timeout when the clock advances next.
     pub fn touch(&mut self, origin: Origin, sessions: &[SessionId]) {
-        self.reported_ms.insert(origin.member, (self.now_ms, origin));
+        self.reported_ms.insert(origin, self.now_ms);
         for id in sessions {
+            self.touched.insert(*id, origin);
             if let Some(&Deadline { timeout_ms, attach_epoch, .. }) = self.deadlines.get(id) {
                 let deadline = self.full(timeout_ms, attach_epoch);
                 self.deadlines.insert(*id, Deadline { reporter: Some(origin), ..deadline });
@@ -83,6 +94,7 @@ impl SessionClock {
     ) -> Vec<(SessionId, u32)> {
         self.now_ms += elapsed_ms.min(step_ms_max);
         let sessions = sessions.as_ref();
+        let touched = std::mem::take(&mut self.touched);
         let mut due = Vec::new();
         for &session in sessions {
             let SessionTiming { id, timeout_ms, attach_epoch, .. } = session;
@@ -93,9 +105,15 @@ impl SessionClock {
                         due.push((end_ms, session));
                     }
                 }
-                _ => drop(self.deadlines.insert(id, self.full(timeout_ms, attach_epoch))),
+                _ => {
+                    let reporter = touched.get(&id).copied();
+                    self.deadlines.insert(id, Deadline { reporter, ..self.full(timeout_ms, attach_epoch) });
+                }
             }
         }
+        let longest_ms = sessions.iter().map(|session| session.timeout_ms).max().unwrap_or(0);
+        let kept_ms = renew_interval_ms(self.lease_ms) + self.allowed_ms(longest_ms);
+        self.reported_ms.retain(|_, at_ms| self.now_ms <= *at_ms + kept_ms);
         if self.deadlines.len() > sessions.len() {
             self.deadlines.retain(|id, _| sessions.binary_search_by_key(id, |session| session.id).is_ok());
             self.deadlines.shrink_to(2 * sessions.len());
@@ -125,17 +143,17 @@ impl SessionClock {
 
     /// Returns the processes that have reported within the last lease, in no particular order.
     pub fn reporting(&self) -> Vec<Origin> {
-        let recent = self.reported_ms.values().filter(|(at_ms, _)| self.now_ms <= at_ms + self.lease_ms);
-        recent.map(|(_, origin)| *origin).collect()
+        let recent = self.reported_ms.iter().filter(|(_, at_ms)| self.now_ms <= **at_ms + self.lease_ms);
+        recent.map(|(origin, _)| *origin).collect()
     }
 
     /// Returns when a session expires unless its client sends something.
     fn end_ms(&self, deadline: &Deadline) -> u64 {
         let renew_ms = renew_interval_ms(self.lease_ms);
-        let reported_ms = deadline.reporter.and_then(|origin| self.reported_ms.get(&origin.member));
+        let reported_ms = deadline.reporter.and_then(|origin| self.reported_ms.get(&origin));
         match reported_ms {
             // The member has missed two reports. A single missing report may just be late.
-            Some((reported_ms, _)) if self.now_ms > reported_ms + 2 * renew_ms => {
+            Some(reported_ms) if self.now_ms > reported_ms + 2 * renew_ms => {
                 deadline.at_ms.max(reported_ms + renew_ms + self.allowed_ms(deadline.timeout_ms))
             }
             _ => deadline.at_ms,
@@ -211,21 +229,40 @@ mod tests {
 
     #[test]
     fn the_timeout_of_a_stopped_members_sessions_counts_from_its_last_report() {
-        let expired_after_ms = |reports_until_ms: u64| {
+        let sessions = [session(1, 4_000, 1)];
+        let stopped = Origin::default();
+        let restarted = Origin { incarnation: 1, ..stopped };
+        let expired_after_ms = |known: &[SessionTiming], reports_until_ms: u64, restart_ms: u64| {
             let mut clock = SessionClock::new(800);
-            let sessions = [session(1, 4_000, 0)];
+            clock.advance(0, 100, known);
+            clock.touch(stopped, &[SessionId(1)]);
             clock.advance(0, 100, sessions);
-            clock.touch(Origin::default(), &[SessionId(1)]);
             (1..200).map(|step| step * 100).find(|now_ms| {
                 let expired = clock.advance(100, 100, sessions);
                 if *now_ms <= reports_until_ms {
-                    clock.touch(Origin::default(), &[]);
+                    clock.touch(stopped, &[]);
+                } else if *now_ms >= restart_ms {
+                    clock.touch(restarted, &[]);
                 }
                 !expired.is_empty()
             })
         };
-        assert_eq!(expired_after_ms(u64::MAX), Some(4_800));
-        assert_eq!(expired_after_ms(3_000), Some(8_000));
+        assert_eq!(expired_after_ms(&sessions, u64::MAX, u64::MAX), Some(4_800));
+        assert_eq!(expired_after_ms(&sessions, 3_000, u64::MAX), Some(8_000));
+        assert_eq!(expired_after_ms(&sessions, 3_000, 4_000), Some(8_000), "the member has restarted");
+        assert_eq!(expired_after_ms(&[], 3_000, u64::MAX), Some(8_000), "the session is new");
+        let before_attach = [session(1, 4_000, 0)];
+        assert_eq!(expired_after_ms(&before_attach, 3_000, u64::MAX), Some(8_000), "it was attached again");
+    }
+
+    #[test]
+    fn stopped_processes_are_forgotten_after_the_longest_timeout() {
+        let mut clock = SessionClock::new(800);
+        for incarnation in 0..100 {
+            clock.touch(Origin { incarnation, ..Origin::default() }, &[]);
+            clock.advance(1_000, 1_000, [session(1, 4_000, 0)]);
+        }
+        assert_eq!(clock.reported_ms.len(), 5);
     }
 
     #[test]
