@@ -178,6 +178,8 @@ struct DeferredReply {
 pub enum Blocked {
     /// The ensemble's backlog is full: wait for room, then try again.
     Busy,
+    /// Earlier reads must be answered first: wait for [`Connection::takes_writes`], then try again.
+    Reads,
     /// The connection is closing and refuses further requests.
     Over,
 }
@@ -421,12 +423,6 @@ impl Connection {
         self.until(|inner| inner.room_unless_closing(inner.fifo.takes_writes())).await
     }
 
-    /// Like `takes_writes`, but returns `None` instead of waiting.
-    pub fn takes_writes_now(&self) -> Option<bool> {
-        let inner = self.inner.lock();
-        inner.room_unless_closing(inner.fifo.takes_writes())
-    }
-
     /// Proposes a write, or the end of the session if `op` is `None`.
     ///
     /// # Errors
@@ -442,8 +438,12 @@ impl Connection {
         let Some(AttachedSession { id: session, epoch: attach_epoch, .. }) = inner.session else {
             return Err(Blocked::Over);
         };
-        if inner.ending >= CloseStage::Flushing {
+        if inner.ending > CloseStage::Open {
             return Err(Blocked::Over);
+        }
+        // The apply thread can postpone a read whenever this lock is free, so the caller cannot check this.
+        if !inner.fifo.takes_writes() {
+            return Err(Blocked::Reads);
         }
         let closes = op.is_none();
         let identities = inner.identities.as_slice();

@@ -388,15 +388,13 @@ fn handle<R: AsyncRuntime>(
         }
         Action::Close => None,
     };
-    if !connection.takes_writes_now().ok_or(Wait::Reads)? {
-        return Ok(Some(Stop::NoMore));
-    }
     let last = op.is_none();
     let changes_ensemble = matches!(op, Some(WriteOp::Reconfig(_)));
     match connection.propose(arrival, op, &clients.hub.pending, &clients.member) {
         Ok(()) if changes_ensemble => Err(Wait::Ensemble),
         Ok(()) => Ok(last.then_some(Stop::NoMore)),
         Err(Blocked::Over) => Ok(Some(Stop::NoMore)),
+        Err(Blocked::Reads) => Err(Wait::Reads),
         Err(Blocked::Busy) => Err(Wait::Backlog),
     }
 }

@@ -1,11 +1,13 @@
 //! Tests what a client connection proposes, and when.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use zke_client::raw::create;
 use zke_client::{new_session, same_session};
+use zke_front::connection::{Arrival, CloseStage};
 use zke_sim::connection::Connection;
 use zke_sim::{commands, world};
+use zke_tree::WriteOp;
 use zke_wire::Zxid;
 
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -39,4 +41,21 @@ fn an_abandoned_attach_does_not_take_a_session_from_its_next_connection() {
             );
         });
     }
+}
+
+/// The apply thread can postpone a read at any moment, so only a check under the lock of the proposal is reliable. The
+/// simulation has one thread. A sync without a barrier therefore takes the place of that read.
+#[test]
+fn a_write_is_not_proposed_while_an_earlier_read_is_postponed() {
+    world::run(0, |world| async move {
+        let member = world.start_with_session(1).await;
+        let _client = Connection::open(&world, 0, member, new_session(TIMEOUT_MS)).await.expect("it serves");
+        let clients = world.process(member).expect("it runs").clients;
+        let connection = clients.hub.connections().pop().expect("the client is connected");
+        let arrival = Arrival { xid: 1, received: Instant::now(), bytes: 0 };
+        assert!(connection.sync(arrival, "/".to_owned()).is_some());
+        let write = WriteOp::Delete { path: "/none".to_owned(), version: -1 };
+        assert!(connection.propose(arrival, Some(write), &clients.hub.pending, &clients.member).is_err());
+        connection.end(CloseStage::Cut);
+    });
 }
