@@ -81,6 +81,7 @@ fn a_member_with_free_space_leads_if_there_is_one() {
 fn a_follower_without_room_for_entries_stops_serving_until_it_has_caught_up() {
     for seed in 0..3 {
         world::run(seed, move |world| async move {
+            world.configure_front(|options| options.read_only_mode = true);
             let leader = world.start_with_session(MEMBERS).await;
             let (follower, other) = ((leader + 1) % MEMBERS, (leader + 2) % MEMBERS);
             fill(&world, &[follower], true).await;
@@ -93,6 +94,10 @@ fn a_follower_without_room_for_entries_stops_serving_until_it_has_caught_up() {
             assert!(!world.exists(follower, "/newest"), "seed {seed}: the follower still has room");
             assert!(!world.serves(follower), "seed {seed}: the follower serves an old state");
             assert!(world.serves(leader) && world.serves(other), "seed {seed}");
+            // Read-only mode would begin two seconds after the member has stopped serving.
+            world.sleep(Duration::from_secs(2)).await;
+            let clients = world.process(follower).expect("it runs").clients;
+            assert!(!clients.hub.is_read_only(), "seed {seed}: read-only mode although there is a quorum");
             fill(&world, &[follower], false).await;
             world.wait_serving(follower, DEADLINE).await;
             assert!(world.exists(follower, "/newest"), "seed {seed}");
