@@ -4,6 +4,10 @@ use crate::{DiskState, EnsembleId, Fault, Observed, Reason};
 
 /// Returns the reason why there is no leader. `replicas` is the number of known members.
 pub(crate) fn without_leader(observed: &Observed, replicas: u32) -> Reason {
+    // A leader has answered, but `Observed::leader` has rejected its view.
+    if observed.leader.is_some() {
+        return Reason::MembershipOutdated;
+    }
     // During a replacement there are fewer voters than pods. Only the logs show that.
     let lacks_majority = observed.ensemble_id.and_then(|id| has_majority(observed, id)) == Some(false);
     // Members with an ordinal below this number were voters. The role of the others is unknown.

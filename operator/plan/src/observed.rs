@@ -258,7 +258,8 @@ pub enum ClaimRetention {
 }
 
 impl Observed {
-    /// The leader's view, unless it is older than the end of the last operation.
+    /// The leader's view, unless it is older than the end of the last operation. Such a leader may run on restored
+    /// volumes. The disks that it does not name may then hold the only copies of newer data, and must not be deleted.
     pub(crate) fn leader(&self) -> Option<&Leader> {
         self.leader.as_ref().filter(|leader| leader.config_index >= self.config_index)
     }

@@ -16,8 +16,10 @@ pub enum Reason {
     PodsEnding,
     /// The admin API of these members does not answer yet.
     PodsPending { ordinals: Vec<u32> },
-    /// No leader has answered, or its view is older than the end of the last operation.
+    /// No leader has answered.
     NoLeader,
+    /// The leader's membership is older than the end of the last operation.
+    MembershipOutdated,
     /// New members have not caught up yet.
     CatchingUp { ordinals: Vec<u32> },
     /// These members are not in sync, and the membership can change only when they are.
@@ -93,6 +95,7 @@ impl Reason {
             Self::PodsEnding => "PodsEnding",
             Self::PodsPending { .. } => "PodsPending",
             Self::NoLeader => "NoLeader",
+            Self::MembershipOutdated => "MembershipOutdated",
             Self::CatchingUp { .. } => "CatchingUp",
             Self::NotInSync { .. } => "NotInSync",
             Self::BudgetPending => "BudgetPending",
@@ -142,6 +145,7 @@ impl Reason {
                 }
                 | Self::DisksLost { .. }
                 | Self::NoMajority
+                | Self::MembershipOutdated
                 | Self::DiskRetired { .. }
                 | Self::VolumeNotKept { .. }
                 | Self::StorageClassMissing
@@ -166,6 +170,9 @@ impl fmt::Display for Reason {
             Self::PodsEnding => formatter.write_str("waiting for the pods to end"),
             Self::PodsPending { ordinals } => write!(formatter, "waiting for {} to start", Pods(ordinals)),
             Self::NoLeader => formatter.write_str("waiting for the members to elect a leader"),
+            Self::MembershipOutdated => formatter.write_str(
+                "the leader has an older membership than the status records, so no member is updated, replaced or added. If volumes were restored from snapshots, other volumes may hold newer data. To continue with the leader's data, remove status.configIndex with kubectl patch --subresource=status",
+            ),
             Self::CatchingUp { ordinals } => write!(formatter, "waiting for {} to catch up", Pods(ordinals)),
             Self::NotInSync { ordinals } => {
                 write!(formatter, "membership can change only when {} is up and in sync", Pods(ordinals))

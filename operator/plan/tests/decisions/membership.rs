@@ -219,8 +219,21 @@ fn a_dead_follower_of_an_idle_ensemble_is_not_in_sync() {
 }
 
 #[test]
-fn a_leader_view_older_than_the_last_configuration_change_is_ignored() {
-    Situation::running(3).with(|s| s.observed.config_index = 41).waits(Reason::NoLeader);
+fn a_leader_with_an_outdated_membership_is_followed_only_after_a_user_has_accepted_it() {
+    let restored = Situation::running(3).with(|s| s.observed.config_index = 41);
+    restored.waits(Reason::MembershipOutdated);
+    assert!(Reason::MembershipOutdated.needs_help());
+    restored.with(|s| s.observed.config_index = 0).decides(Decision::Done);
+    // Member 0 has its volume from the time when it was alone. Only the other claims hold the later writes.
+    Situation::running(3)
+        .with(|s| {
+            s.observed.config_index = 41;
+            (s.desired.replicas, s.desired.when_scaled) = (1, ClaimRetention::Delete);
+            s.operation = Some(operation(OperationKind::ScaleDown, 1));
+            s.leader().members.retain(|_, member| member.ordinal == 0);
+            s.leader().voter_sets = vec![ids([0])];
+        })
+        .waits(Reason::MembershipOutdated);
 }
 
 #[test]
