@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use zke_api::{ENSEMBLE_ID_ANNOTATION, NAME_LABEL, ZkEnsemble};
 
 use crate::apply::patch_params;
+use crate::claims::CREATED_FOR_ANNOTATION;
 use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::ownership::Ownership;
@@ -80,11 +81,14 @@ fn with_owner(claim: &PersistentVolumeClaim, owner: &OwnerReference) -> Option<V
 }
 
 /// Whether this is the claim of a member. A claim with the data of an earlier ensemble is not, unless this ensemble has
-/// continued with that data.
+/// continued with that data. An unmarked claim that no StatefulSet has created may hold such data too, for example from
+/// a snapshot.
 fn is_own(ensemble: &Ensemble, claim: &PersistentVolumeClaim) -> bool {
+    let has = |annotation: &str| claim.annotations().contains_key(annotation);
+    let is_new = has(CREATED_FOR_ANNOTATION) && !has(ENSEMBLE_ID_ANNOTATION);
     ensemble.names.claim_ordinal(&claim.name_any()).is_some()
         && ensemble.ownership(&claim.metadata, None) == Ownership::Ours
-        && (ensemble.has_marked(claim) || !claim.annotations().contains_key(ENSEMBLE_ID_ANNOTATION))
+        && (ensemble.has_marked(claim) || is_new)
 }
 
 #[cfg(test)]
@@ -116,6 +120,8 @@ mod tests {
         claim.metadata.name = Some(ensemble.names.claim(0));
         assert!(!is_own(&ensemble, &claim), "it does not have the labels");
         claim.metadata.labels = Some(ensemble.names.labels());
+        assert!(!is_own(&ensemble, &claim), "a user has created it, perhaps from a snapshot");
+        claim.annotations_mut().insert(CREATED_FOR_ANNOTATION.to_owned(), "/5Gi/".to_owned());
         assert!(is_own(&ensemble, &claim));
         claim.annotations_mut().insert(ENSEMBLE_ID_ANNOTATION.to_owned(), "earlier".to_owned());
         assert!(!is_own(&ensemble, &claim));
