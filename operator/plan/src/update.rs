@@ -113,8 +113,9 @@ fn victims<'a>(observed: &'a Observed, leader: &'a Leader) -> impl Iterator<Item
     })
 }
 
-/// Chooses the next voter: first members that do not work, then the follower that is furthest behind, and the leader
-/// last. A follower whose resize has failed is restarted with the template before others are resized.
+/// Chooses the next voter: first members that do not work, then followers that are not ready, then the follower that
+/// is furthest behind, and the leader last. A follower whose resize has failed is restarted with the template before
+/// others are resized.
 fn next_victim<'a>(observed: &'a Observed, desired: &'a Desired, leader: &'a Leader) -> Option<Victim<'a>> {
     // While voters change, only the pod of a member that does not work is removed. An ensemble with two voters needs
     // both, so it is scaled first.
@@ -125,7 +126,8 @@ fn next_victim<'a>(observed: &'a Observed, desired: &'a Desired, leader: &'a Lea
         let (leads, is_resizable) =
             (victim.member_id == leader.member_id, victim.resize() == Resize::Possible);
         let matched = leader.members.get(&victim.member_id).map_or(0, |member| member.matched_index);
-        (victim.works, !has_begun, leads, is_resizable, matched, u32::MAX - victim.ordinal)
+        let is_ready = victim.pod.state == PodState::Settled;
+        (victim.works, !has_begun, leads, is_resizable, is_ready, matched, u32::MAX - victim.ordinal)
     })
 }
 
@@ -192,8 +194,8 @@ pub(crate) fn has_quorum_without(observed: &Observed, leader: &Leader, victim: M
     })
 }
 
-/// Chooses the next leader: the most advanced voter that is in sync. Members that already have the new template are
-/// preferred.
+/// Chooses the next leader: the most advanced voter that is in sync. Ready members are preferred, because a member
+/// can have the whole log and still apply it too slowly. Among them, members with the new template are preferred.
 pub(crate) fn successor(observed: &Observed, leader: &Leader, from: MemberId) -> Option<MemberId> {
     let candidates = leader
         .members
@@ -201,7 +203,8 @@ pub(crate) fn successor(observed: &Observed, leader: &Leader, from: MemberId) ->
         .filter(|(id, _)| **id != from && leader.is_voter(**id) && observed.in_sync(leader, **id));
     let best = candidates.max_by_key(|(_, member)| {
         let pod = observed.pods.get(&member.ordinal);
-        (pod.is_some_and(|pod| pod.revision == observed.update_revision), member.matched_index)
+        let is_ready = pod.is_some_and(|pod| pod.state == PodState::Settled);
+        (is_ready, pod.is_some_and(|pod| pod.revision == observed.update_revision), member.matched_index)
     });
     best.map(|(id, _)| *id)
 }

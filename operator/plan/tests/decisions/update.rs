@@ -85,6 +85,16 @@ fn the_follower_with_the_largest_lag_is_updated_first() {
 }
 
 #[test]
+fn a_member_that_is_in_sync_but_not_ready_is_updated_first_and_does_not_become_the_leader() {
+    for (slow, other) in [(1, 2), (2, 1)] {
+        let unready =
+            |s: &mut Situation| s.observed.pods.get_mut(&slow).expect("a pod").state = PodState::Running;
+        updating(3, 0..3).with(unready).acts(evict(slow));
+        updating(3, 0..1).with(unready).acts(Step::TransferLeadership { to: member_id(other), term: 5 });
+    }
+}
+
+#[test]
 fn the_only_member_is_evicted_so_that_a_budget_of_its_owner_protects_it() {
     updating(1, 0..1).acts(evict(0));
 }
