@@ -5,6 +5,7 @@ mod disks;
 mod pods;
 
 use std::collections::BTreeSet;
+use std::time::Instant;
 
 use k8s_openapi::api::apps::v1::{ControllerRevision, StatefulSet};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PodTemplateSpec};
@@ -26,6 +27,7 @@ use crate::apply::{apply, patch_params};
 use crate::build;
 use crate::ensemble::Ensemble;
 use crate::error::Error;
+use crate::lease::LeaseValidity;
 use crate::observe::Observation;
 use crate::template::WantedTemplate;
 
@@ -37,6 +39,9 @@ pub struct Actor<'a> {
     /// Our control epoch, if we have already taken control of the ensemble.
     pub control_epoch: &'a mut Option<u64>,
     pub holder: &'a str,
+    pub held: &'a LeaseValidity,
+    /// The time from which the observation is too old for a step.
+    pub outdated_at: Instant,
 }
 
 impl Actor<'_> {
@@ -259,7 +264,7 @@ impl Actor<'_> {
         config_index: u64,
     ) -> Result<(), Error> {
         let request = AddLearnerRequest {
-            control_epoch: self.control_epoch().await?,
+            control_epoch: self.control_epoch("AddLearner").await?,
             expect_config_index: config_index,
             member: Some(self.admin_member(ordinal, member_id)),
         };
@@ -277,7 +282,7 @@ impl Actor<'_> {
         retire: &BTreeSet<MemberId>,
     ) -> Result<(), Error> {
         let request = ChangeVotersRequest {
-            control_epoch: self.control_epoch().await?,
+            control_epoch: self.control_epoch("ChangeVoters").await?,
             expect_config_index: config_index,
             voter_member_ids: voters.iter().map(|id| id.0).collect(),
             retire_member_ids: retire.iter().map(|id| id.0).collect(),
@@ -289,7 +294,7 @@ impl Actor<'_> {
 
     async fn transfer_leadership(&mut self, to: MemberId, term: u64) -> Result<(), Error> {
         let request = TransferLeadershipRequest {
-            control_epoch: self.control_epoch().await?,
+            control_epoch: self.control_epoch("TransferLeadership").await?,
             expect_term: term,
             to_member_id: to.0,
         };
@@ -299,7 +304,8 @@ impl Actor<'_> {
     }
 
     async fn set_serving(&mut self) -> Result<(), Error> {
-        let request = SetServingRequest { control_epoch: self.control_epoch().await?, serving: true };
+        let request =
+            SetServingRequest { control_epoch: self.control_epoch("SetServing").await?, serving: true };
         let leader = self.leader("SetServing")?;
         leader
             .change("SetServing", |mut client| async move { client.set_serving(request).await })
@@ -308,7 +314,8 @@ impl Actor<'_> {
     }
 
     async fn raise_apply_level(&mut self, to: u32) -> Result<(), Error> {
-        let request = RaiseApplyLevelRequest { control_epoch: self.control_epoch().await?, to };
+        let request =
+            RaiseApplyLevelRequest { control_epoch: self.control_epoch("RaiseApplyLevel").await?, to };
         let leader = self.leader("RaiseApplyLevel")?;
         let call = |mut client: AdminClient<_>| async move { client.raise_apply_level(request).await };
         leader.change("RaiseApplyLevel", call).await.map(drop)
@@ -316,7 +323,7 @@ impl Actor<'_> {
 
     /// Returns the control epoch for calls that change the ensemble. The leader refuses calls with an earlier
     /// operator's epoch.
-    async fn control_epoch(&mut self) -> Result<u64, Error> {
+    async fn control_epoch(&mut self, step: &'static str) -> Result<u64, Error> {
         if let Some(epoch) = *self.control_epoch {
             return Ok(epoch);
         }
@@ -324,7 +331,16 @@ impl Actor<'_> {
         let leader = self.leader("TakeControl")?;
         let call = |mut client: AdminClient<_>| async move { client.take_control(request).await };
         let epoch = leader.change("TakeControl", call).await?.control_epoch;
-        Ok(*self.control_epoch.insert(epoch))
+        *self.control_epoch = Some(epoch);
+        // An operator that was paused before the call has now taken a newer epoch than its successor. The leader would
+        // accept its old step.
+        if !self.held.is_held() {
+            return Err(Error::LeaseLost { step });
+        }
+        if Instant::now() >= self.outdated_at {
+            return Err(Error::ObservationOutdated { step });
+        }
+        Ok(epoch)
     }
 
     fn admin_member(&self, ordinal: u32, member_id: MemberId) -> AdminMember {

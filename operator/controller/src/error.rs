@@ -80,6 +80,8 @@ pub enum Error {
         "this operator lost its Lease and skipped the step {step}; the new holder of the Lease continues"
     )]
     LeaseLost { step: &'static str },
+    #[error("the step {step} was skipped because the observation had become too old: observing again")]
+    ObservationOutdated { step: &'static str },
 }
 
 /// The effect of a failure on the ensemble.
@@ -122,6 +124,7 @@ impl Error {
             Self::Budget { .. } => "EvictionRefused",
             Self::ArchiveGone { .. } => "ArchiveGone",
             Self::LeaseLost { .. } => "LeaseLost",
+            Self::ObservationOutdated { .. } => "ObservationOutdated",
         }
     }
 
@@ -135,6 +138,7 @@ impl Error {
             | Self::NoCertificate(_)
             | Self::Budget { .. }
             | Self::ArchiveGone { .. }
+            | Self::ObservationOutdated { .. }
             | Self::LeaseLost { .. } => Kind::Temporary,
             Self::Invalid(_) | Self::Spec(_) | Self::NameTaken { .. } => Kind::Refused,
             Self::Secret { .. }
@@ -167,6 +171,7 @@ impl Error {
             | Self::OwnerDeleted { .. }
             | Self::Budget { .. }
             | Self::ArchiveGone { .. }
+            | Self::ObservationOutdated { .. }
             | Self::LeaseLost { .. } => true,
             _ => false,
         }

@@ -155,6 +155,8 @@ impl Run<'_> {
             observation,
             control_epoch: &mut control_epoch,
             holder: &context.holder,
+            held: &context.held,
+            outdated_at: begun + OBSERVATION_AGE_MAX,
         };
         let result = actor.act(step).await;
         context.memory.of(&self.ensemble.uid, |known| known.control_epoch = control_epoch);
