@@ -75,8 +75,7 @@ impl AclTable {
             self.groups.release_equal(list.group());
         }
         if self.capture.must_keep(acl.0) {
-            let bytes = size_of_val(list.entries());
-            self.capture.keep(acl.0, list, bytes);
+            self.capture.keep(acl.0, list);
         }
     }
 

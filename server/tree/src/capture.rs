@@ -23,13 +23,12 @@ struct Running<T> {
     end: u32,
     // This map is never iterated, so its order cannot affect results.
     before: HashMap<u32, OriginalSlot<T>, foldhash::fast::RandomState>,
-    held_bytes: usize,
 }
 
 /// The content of a slot at the start of the snapshot.
 pub(crate) enum OriginalSlot<T> {
     Empty,
-    Occupied { value: T, bytes: usize },
+    Occupied(T),
 }
 
 impl<T> Capture<T> {
@@ -43,13 +42,8 @@ impl<T> Capture<T> {
     /// If an earlier snapshot was not dropped yet. Only one can be tracked at a time.
     pub fn begin(&mut self, end: u32, handle: &Arc<()>) {
         assert!(self.live().is_none(), "one snapshot at a time: drop the previous snapshot first");
-        self.running = Some(Running {
-            handle: Arc::downgrade(handle),
-            next: 0,
-            end,
-            before: HashMap::default(),
-            held_bytes: 0,
-        });
+        self.running =
+            Some(Running { handle: Arc::downgrade(handle), next: 0, end, before: HashMap::default() });
     }
 
     pub fn belongs_to(&self, handle: &Arc<()>) -> bool {
@@ -61,19 +55,11 @@ impl<T> Capture<T> {
         let running = self.running.as_mut().filter(|running| running.next < running.end)?;
         let index = running.next;
         running.next += 1;
-        let before = running.before.remove(&index);
-        if let Some(OriginalSlot::Occupied { bytes, .. }) = &before {
-            running.held_bytes -= bytes;
-        }
-        Some((index, before))
+        Some((index, running.before.remove(&index)))
     }
 
     pub fn end(&mut self) {
         self.running = None;
-    }
-
-    pub fn held_bytes(&self) -> usize {
-        self.running.as_ref().map_or(0, |running| running.held_bytes)
     }
 
     /// Whether the value of this slot must be kept before it changes.
@@ -84,11 +70,10 @@ impl<T> Capture<T> {
         })
     }
 
-    /// Keeps the original value of a slot. `bytes` is the approximate size of `value`.
-    pub fn keep(&mut self, slot: Slot, value: T, bytes: usize) {
+    /// Keeps the original value of a slot.
+    pub fn keep(&mut self, slot: Slot, value: T) {
         if let Some(running) = &mut self.running {
-            running.held_bytes += bytes;
-            running.before.insert(slot.index(), OriginalSlot::Occupied { value, bytes });
+            running.before.insert(slot.index(), OriginalSlot::Occupied(value));
         }
     }
 

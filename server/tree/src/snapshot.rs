@@ -123,12 +123,6 @@ impl State {
         true
     }
 
-    /// The size of the original values that are kept for the running snapshot. If it grows, take
-    /// larger steps.
-    pub fn snapshot_held_bytes(&self) -> usize {
-        self.tree.capture.held_bytes() + self.tree.acls.capture.held_bytes()
-    }
-
     fn snapshot_head(&self, version: u8) -> Vec<u8> {
         let mut out = Vec::new();
         put_frame(&mut out, kind::HEADER, |body| {
@@ -211,7 +205,7 @@ fn put_all(
 fn put_next_node(tree: &mut Tree, out: &mut Vec<u8>) -> bool {
     let Some((index, before)) = tree.capture.step() else { return false };
     match before {
-        Some(OriginalSlot::Occupied { value: image, .. }) => out.extend_from_slice(&image),
+        Some(OriginalSlot::Occupied(image)) => out.extend_from_slice(&image),
         Some(OriginalSlot::Empty) => {}
         None => {
             if let Some(node) = tree.nodes.get(index) {
@@ -225,7 +219,7 @@ fn put_next_node(tree: &mut Tree, out: &mut Vec<u8>) -> bool {
 fn put_next_list(tree: &mut Tree, lists: &mut ListWriter, out: &mut Vec<u8>) -> bool {
     let Some((index, before)) = tree.acls.capture.step() else { return false };
     match before {
-        Some(OriginalSlot::Occupied { value: list, .. }) => lists.write(out, index, &list),
+        Some(OriginalSlot::Occupied(list)) => lists.write(out, index, &list),
         Some(OriginalSlot::Empty) => {}
         None => {
             if let Some(list) = tree.acls.at(index) {

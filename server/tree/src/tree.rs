@@ -471,8 +471,7 @@ impl Tree {
     fn keep_for_snapshot(&mut self, slot: Slot) {
         if self.capture.must_keep(slot) {
             let image = record::image(slot, &self.nodes[slot], &self.extra(slot));
-            let bytes = image.len();
-            self.capture.keep(slot, image, bytes);
+            self.capture.keep(slot, image);
         }
     }
 }

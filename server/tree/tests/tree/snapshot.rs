@@ -71,7 +71,6 @@ proptest! {
                 ensemble.apply(command);
             }
         }
-        prop_assert_eq!(ensemble.state.snapshot_held_bytes(), 0);
         let restored = State::restore(bytes.chunks(chunk_bytes)).expect("a whole snapshot");
         prop_assert_eq!(dump(&restored), expected);
     }
