@@ -5,6 +5,8 @@
 
 use std::mem;
 use std::num::NonZeroU32;
+use std::ops::Deref;
+use std::sync::Arc;
 
 use crate::acl_table::AclRef;
 use crate::age::{Age, Now};
@@ -13,6 +15,7 @@ use crate::codec::BufMutExt as _;
 use crate::owner::Owner;
 use crate::quota_text::QuotaText;
 
+#[derive(Clone)]
 pub(crate) struct Node {
     pub acl: AclRef,
     pub extra: Option<Slot>,
@@ -25,7 +28,15 @@ pub(crate) struct Node {
     name_len: u32,
     /// One allocation with, in this order: the name; the data; the digest of the content, only if the data is large
     /// (zeros until it is computed); the stamps; and one byte with the length of the stamps.
-    content: Box<[u8]>,
+    content: Packed,
+}
+
+/// The allocation with a node's name, data and stamps.
+#[derive(Clone)]
+enum Packed {
+    Small(Box<[u8]>),
+    /// At least [`LARGE`] bytes, which a running snapshot shares. With `Arc<[u8]>`, every node would be 8 bytes larger.
+    Large(Arc<Box<[u8]>>),
 }
 
 /// When a node was created and last written, and how often it was written.
@@ -151,7 +162,7 @@ pub(crate) struct NodeContent {
     /// The parsed text of a quota node whose data was replaced. `None` if it has to be parsed.
     pub quota_text: Option<Box<QuotaText>>,
     name_len: u32,
-    content: Box<[u8]>,
+    content: Packed,
 }
 
 const HAS_DATA: u32 = 1 << 31;
@@ -193,10 +204,19 @@ impl Node {
         self.data_len() >= LARGE
     }
 
+    /// Whether a clone of the node shares its name and data, and does not copy them.
+    pub fn is_cloned_by_reference(&self) -> bool {
+        matches!(self.content, Packed::Large(_))
+    }
+
     /// Stores the digest of the node's path and data if the data is large.
     pub fn keep_digest(&mut self, digest: u64) {
         let (data_end, stamps_at) = (self.split() + self.data_len(), self.stamps_at());
-        if let Ok(stored) = <&mut StoredDigest>::try_from(&mut self.content[data_end..stamps_at]) {
+        // Content that a snapshot shares was in the tree before, so it has its digest already.
+        if let Packed::Large(content) = &mut self.content
+            && let Some(content) = Arc::get_mut(content)
+            && let Ok(stored) = <&mut StoredDigest>::try_from(&mut content[data_end..stamps_at])
+        {
             *stored = digest.to_le_bytes();
         }
     }
@@ -252,9 +272,20 @@ impl Node {
     }
 }
 
+impl Deref for Packed {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        match self {
+            Self::Small(bytes) => bytes,
+            Self::Large(bytes) => bytes,
+        }
+    }
+}
+
 /// Packs name, data and stamps into one allocation. The data is copied, because it is a slice of a proposal and would
 /// keep the whole proposal in memory.
-fn pack(name: &str, data: Option<&[u8]>, stamps: &Stamps) -> (u32, Box<[u8]>) {
+fn pack(name: &str, data: Option<&[u8]>, stamps: &Stamps) -> (u32, Packed) {
     // Requests are shorter than 2^31 bytes, because the length of a frame is a signed 32-bit number.
     let name_len =
         u32::try_from(name.len()).ok().filter(|len| len & HAS_DATA == 0).expect("names fit a frame");
@@ -262,6 +293,8 @@ fn pack(name: &str, data: Option<&[u8]>, stamps: &Stamps) -> (u32, Box<[u8]>) {
     let digest = if bytes.len() < LARGE { &[][..] } else { &[0; size_of::<StoredDigest>()] };
     let mut room = [0; Stamps::BYTES_MAX + 1];
     let content = [name, bytes, digest, stamps.put(&mut room)].concat().into_boxed_slice();
+    let content =
+        if content.len() < LARGE { Packed::Small(content) } else { Packed::Large(Arc::new(content)) };
     (if data.is_some() { name_len | HAS_DATA } else { name_len }, content)
 }
 

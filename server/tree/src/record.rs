@@ -31,11 +31,30 @@ pub(crate) struct Record {
     pub data: Option<bytes::Bytes>,
 }
 
-/// Encodes a node as it is now.
-pub(crate) fn image(slot: Slot, node: &Node, extra: &Extra) -> Box<[u8]> {
-    let mut out = Vec::with_capacity(96 + node.name_bytes().len() + node.data_len());
-    write(&mut out, slot.index(), node, extra);
-    out.into_boxed_slice()
+/// A node as it was at one moment.
+pub(crate) enum Image {
+    Encoded(Box<[u8]>),
+    /// A large node. It is encoded later, so that a small request does not copy its data.
+    Shared(Box<(Node, Extra)>),
+}
+
+impl Image {
+    pub fn of(slot: Slot, node: &Node, extra: Extra) -> Self {
+        if node.is_cloned_by_reference() {
+            return Self::Shared(Box::new((node.clone(), extra)));
+        }
+        let mut out = Vec::with_capacity(96 + node.name_bytes().len() + node.data_len());
+        write(&mut out, slot.index(), node, &extra);
+        Self::Encoded(out.into_boxed_slice())
+    }
+
+    /// Appends the node's record. `index` is that of its slot.
+    pub fn write(&self, out: &mut Vec<u8>, index: u32) {
+        match self {
+            Self::Encoded(record) => out.extend_from_slice(record),
+            Self::Shared(node) => write(out, index, &node.0, &node.1),
+        }
+    }
 }
 
 pub(crate) fn write(out: &mut Vec<u8>, index: u32, node: &Node, extra: &Extra) {

@@ -58,8 +58,8 @@ pub struct Snapshot {
 }
 
 impl State {
-    /// Starts a snapshot of the current state. Copies the small tables. Nodes are copied only when
-    /// they change.
+    /// Starts a snapshot of the current state. Copies the small tables. Small nodes are copied when
+    /// they change, and large ones are shared.
     ///
     /// # Panics
     /// If an earlier snapshot is neither finished nor dropped. Only one can run at a time.
@@ -205,7 +205,7 @@ fn put_all(
 fn put_next_node(tree: &mut Tree, out: &mut Vec<u8>) -> bool {
     let Some((index, before)) = tree.capture.step() else { return false };
     match before {
-        Some(OriginalSlot::Occupied(image)) => out.extend_from_slice(&image),
+        Some(OriginalSlot::Occupied(image)) => image.write(out, index),
         Some(OriginalSlot::Empty) => {}
         None => {
             if let Some(node) = tree.nodes.get(index) {

@@ -23,7 +23,7 @@ use crate::digest::Digest;
 use crate::node::{Extra, Node, NodeContent, Stamps};
 use crate::owner::Owner;
 use crate::quota_text::QuotaText;
-use crate::record;
+use crate::record::Image;
 use crate::wide::{ChildNames, WideNodes};
 
 pub use linking::Join;
@@ -32,7 +32,7 @@ pub(crate) struct Tree {
     pub nodes: Arena<Node>,
     pub extras: Arena<Extra>,
     pub acls: AclTable,
-    pub capture: Capture<Box<[u8]>>,
+    pub capture: Capture<Image>,
     children: ChildTable,
     wide: WideNodes,
     ephemerals: usize,
@@ -470,7 +470,7 @@ impl Tree {
     /// Keeps the original node for a running snapshot. Call this before a node is changed or removed.
     fn keep_for_snapshot(&mut self, slot: Slot) {
         if self.capture.must_keep(slot) {
-            let image = record::image(slot, &self.nodes[slot], &self.extra(slot));
+            let image = Image::of(slot, &self.nodes[slot], self.extra(slot));
             self.capture.keep(slot, image);
         }
     }

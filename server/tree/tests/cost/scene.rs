@@ -193,6 +193,8 @@ impl Scene {
         };
         let encoded = self.proposal(command).encode();
         let log_bytes = encoded.len();
+        // A write costs the most when a snapshot has just begun and needs the original of every node.
+        let _snapshot = self.state.snapshot_begin();
         let (state, watches) = (&mut self.state, &mut self.watches);
         let mut told = 0;
         let mut ns = 0;

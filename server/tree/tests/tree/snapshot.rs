@@ -3,7 +3,7 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 use zke_tree::{Age, CONFIG_PATH, Command, Snapshot, SnapshotReader, State, WriteOp};
-use zke_wire::{Id, SessionId, Zxid};
+use zke_wire::{Acl, Id, SessionId, Zxid};
 
 use crate::ensemble::Ensemble;
 use crate::random;
@@ -119,6 +119,36 @@ proptest! {
     #[test]
     fn random_bytes_are_refused_without_panic(bytes in vec(any::<u8>(), 0..300)) {
         prop_assert!(State::restore([&bytes]).is_err());
+    }
+}
+
+#[test]
+fn a_snapshot_contains_the_original_of_a_large_node() {
+    let (session, path, version) = (SessionId(1), || "/large".to_owned(), -1);
+    let client = |op| Command::Client { session, attach_epoch: 0, identities: Vec::new(), op };
+    let create = |path| {
+        let data = Some(vec![b'x'; 10_000].into());
+        WriteOp::Create { path, data, acl: vec![Acl::open()], flags: 0, with_stat: false }
+    };
+    let delete = || WriteOp::Delete { path: path(), version };
+    let changes = [
+        delete(),
+        WriteOp::SetData { path: path(), data: None, version },
+        create("/large/child".to_owned()),
+        // The second delete fails, so the first is undone.
+        WriteOp::Multi { ops: vec![delete(), delete()] },
+    ];
+    for change in changes {
+        let open = Command::CreateSession { session, password: [1; 16], timeout_ms: 4_000 };
+        let mut ensemble = filled(vec![open]);
+        assert!(ensemble.apply(client(create(path()))).result.is_ok());
+        let expected = dump(&ensemble.state);
+        let (mut snapshot, mut bytes) = (ensemble.state.snapshot_begin(), Vec::new());
+        ensemble.apply(client(change));
+        assert!(ensemble.state.snapshot_next(&mut snapshot, &mut bytes, usize::MAX));
+        assert_eq!(dump(&State::restore([bytes]).expect("a whole snapshot")), expected);
+        let changed = State::restore([whole(&mut ensemble.state)]).expect("a whole snapshot");
+        assert_eq!(dump(&changed), dump(&ensemble.state));
     }
 }
 
