@@ -12,7 +12,7 @@ use foldhash::fast::FixedState;
 
 use crate::arena::Slot;
 
-/// Minimum number of children for a node to be stored here. Reading fewer through the links takes
+/// The number of children at which a node is added here. Reading fewer through the links takes
 /// less than a millisecond.
 const WIDE_FROM: u32 = 10_000;
 /// The number of slots per chunk, and so the maximum number of names. A writer searches one chunk,
@@ -63,7 +63,7 @@ impl WideNodes {
         Self { by_parent: HashMap::default(), wide_from }
     }
 
-    /// The names of a node's children. Returns `None` if the node has too few children to be stored here.
+    /// The names of a node's children. Returns `None` if the node is not stored here.
     pub fn names(&self, parent: Slot) -> Option<ChildNames> {
         let Names { chunks, len, bytes } = self.by_parent.get(&parent)?;
         let chunks: Vec<Arc<Chunk>> = chunks.values().cloned().collect();
@@ -76,9 +76,6 @@ impl WideNodes {
     where
         I: Iterator<Item = (Slot, &'a str)>,
     {
-        if !self.may_have(count) {
-            return;
-        }
         if let Some(names) = self.by_parent.get_mut(&parent) {
             names.add(child);
         } else if count >= self.wide_from {
@@ -89,21 +86,16 @@ impl WideNodes {
     }
 
     /// Records a removed child of a node, which has `count` children left.
+    ///
+    /// The node stays here until its names are few and short in total. Otherwise small requests could remove and add it
+    /// repeatedly, and copy all names each time.
     pub fn removed(&mut self, parent: Slot, child: (Slot, &str), count: u32) {
-        if !self.may_have(count + 1) {
-            return;
-        }
-        if !self.may_have(count) {
+        let Some(names) = self.by_parent.get_mut(&parent) else { return };
+        names.remove(child);
+        let few = self.wide_from / 2;
+        if count <= few && names.bytes <= few as usize * SHORT_MAX_BYTES {
             self.by_parent.remove(&parent);
-        } else if let Some(names) = self.by_parent.get_mut(&parent) {
-            names.remove(child);
         }
-    }
-
-    /// Whether a node with `count` children may be stored here. The limit is half of `wide_from`, so that a node near
-    /// that number is not added and removed repeatedly.
-    fn may_have(&self, count: u32) -> bool {
-        count > self.wide_from / 2
     }
 }
 
@@ -259,6 +251,30 @@ mod tests {
             children.remove(&child);
             wide.removed(parent, (slot(child), &name(child)), children.len() as u32);
         }
+        assert!(wide.names(parent).is_none(), "it still counts as wide");
+    }
+
+    #[test]
+    fn changes_of_short_names_do_not_copy_the_long_names_again() {
+        const WIDE: u32 = 10;
+        let name = |child: u32| child.to_string().repeat(if child <= WIDE / 2 { 1_000 } else { 1 });
+        let all: Vec<(Slot, String)> = (1..=WIDE).map(|child| (slot(child), name(child))).collect();
+        let (mut wide, parent, mut copies) = (WideNodes::from(WIDE), slot(0), 0);
+        let mut add = |wide: &mut WideNodes, child: u32| {
+            wide.added(parent, (slot(child), &name(child)), child, || {
+                copies += 1;
+                all.iter().map(|(slot, name)| (*slot, name.as_str()))
+            });
+        };
+        let remove = |wide: &mut WideNodes, child: u32| {
+            wide.removed(parent, (slot(child), &name(child)), child - 1);
+        };
+        (1..=WIDE).for_each(|child| add(&mut wide, child));
+        (WIDE / 2..=WIDE).rev().for_each(|child| remove(&mut wide, child));
+        (WIDE / 2..=WIDE).for_each(|child| add(&mut wide, child));
+        assert_eq!(copies, 1);
+        assert_eq!(sorted(wide.names(parent)), Some((1..=WIDE).map(name).collect()));
+        (1..=WIDE).rev().for_each(|child| remove(&mut wide, child));
         assert!(wide.names(parent).is_none(), "it still counts as wide");
     }
 }
