@@ -1,5 +1,6 @@
 //! The open sessions in the replicated state. Their timeouts are tracked elsewhere, and only by the leader.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -61,19 +62,22 @@ impl Session {
     }
 }
 
+/// A list of identities, and the sessions that have it.
+pub(crate) type IdentifiedSessions = (Arc<[Id]>, Vec<SessionId>);
+
 pub(crate) struct Sessions {
     /// The sessions, sorted by id because snapshots and the leader iterate over them.
     by_id: BTreeMap<SessionId, Session>,
-    /// All lists of identities, each stored once. A list is no longer than the command that contained it, and is
-    /// removed with its last session. The memory of all lists is therefore bounded by the bytes that connected clients
-    /// have sent.
-    lists: BTreeSet<Arc<[Id]>>,
+    /// All lists of identities, each stored once, with the number of their sessions. A list is no longer than the
+    /// command that contained it, and is removed with its last session. The memory of all lists is therefore bounded by
+    /// the bytes that connected clients have sent.
+    lists: BTreeMap<Arc<[Id]>, usize>,
     digest: u64,
 }
 
 impl Sessions {
     pub fn new() -> Self {
-        Self { by_id: BTreeMap::new(), lists: BTreeSet::new(), digest: 0 }
+        Self { by_id: BTreeMap::new(), lists: BTreeMap::new(), digest: 0 }
     }
 
     pub fn len(&self) -> usize {
@@ -133,15 +137,15 @@ impl Sessions {
     }
 
     /// Groups the sessions by their list of identities. The groups are ordered by their first session.
-    pub fn by_identities(&self) -> Vec<(&[Id], Vec<SessionId>)> {
-        let mut groups: Vec<(&[Id], Vec<SessionId>)> = Vec::new();
+    pub fn by_identities(&self) -> Vec<IdentifiedSessions> {
+        let mut groups: Vec<IdentifiedSessions> = Vec::new();
         // The key is the memory address of a list, because equal lists are stored once. The map is never iterated.
         let mut places = HashMap::new();
         for session in self.by_id.values() {
             let Some(identities) = &session.identities else { continue };
             let place = *places.entry(identities.as_ptr()).or_insert(groups.len());
             if place == groups.len() {
-                groups.push((&**identities, Vec::new()));
+                groups.push((Arc::clone(identities), Vec::new()));
             }
             groups[place].1.push(session.id);
         }
@@ -154,8 +158,9 @@ impl Sessions {
     /// Those of [`check`](Self::check).
     pub fn identify(&mut self, id: SessionId, attach_epoch: u32, identities: &[Id]) -> Result<(), ErrorCode> {
         self.check(id, attach_epoch)?;
-        let shared = self.lists.get(identities).cloned().unwrap_or_else(|| identities.into());
-        self.lists.insert(shared.clone());
+        let stored = self.lists.get_key_value(identities);
+        let shared: Arc<[Id]> = stored.map_or_else(|| identities.into(), |(list, _)| Arc::clone(list));
+        *self.lists.entry(Arc::clone(&shared)).or_default() += 1;
         if let Some(session) = self.by_id.get_mut(&id) {
             self.digest = self.digest.wrapping_sub(session.digest());
             let before = session.identities.replace(shared);
@@ -203,12 +208,14 @@ impl Sessions {
     }
 }
 
-/// Removes a list that no session uses any more.
-fn release(lists: &mut BTreeSet<Arc<[Id]>>, identities: Option<Arc<[Id]>>) {
-    /// The reference count of an unused list: one reference in the table, and one held by this function.
-    const UNUSED: usize = 2;
-    if let Some(identities) = identities.filter(|identities| Arc::strong_count(identities) == UNUSED) {
-        lists.remove(&identities);
+/// Subtracts one session from a list, and removes the list if that was its last session.
+fn release(lists: &mut BTreeMap<Arc<[Id]>, usize>, identities: Option<Arc<[Id]>>) {
+    let Some(identities) = identities else { return };
+    if let Entry::Occupied(mut sessions) = lists.entry(identities) {
+        *sessions.get_mut() -= 1;
+        if *sessions.get() == 0 {
+            sessions.remove();
+        }
     }
 }
 
@@ -232,6 +239,7 @@ mod tests {
         assert_eq!((sessions.lists.len(), sessions.identities(SessionId(1), 1)), (1, None));
         sessions.identify(SessionId(2), 0, &ann).expect("the same again");
         assert_eq!(sessions.lists.len(), 1);
+        let _held_by_a_snapshot = sessions.identities(SessionId(2), 0);
         sessions.remove(SessionId(2));
         assert_eq!(sessions.lists.len(), 0);
     }

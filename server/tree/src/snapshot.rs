@@ -9,14 +9,16 @@
 //! the file.
 
 use std::sync::Arc;
+use std::vec;
 
-use bytes::BufMut;
+use bytes::{BufMut, Bytes};
 
 use crate::capture::OriginalSlot;
 use crate::codec::BufMutExt;
 use crate::level::{BOUNDED_APPLY_LEVEL, CONFIG_DATA_LEVEL};
 use crate::list_record::{self, ListWriter};
 use crate::record;
+use crate::session::IdentifiedSessions;
 use crate::state::State;
 use crate::tree::Tree;
 
@@ -48,9 +50,12 @@ const SLOTS_PER_STEP: usize = 65_536;
 /// change.
 pub struct Snapshot {
     handle: Arc<()>,
-    /// The encoded state without lists and nodes. This part is small, so it is encoded at the start.
-    head: Vec<u8>,
-    head_taken: usize,
+    /// The unwritten part of the frames before `IDENTITIES`. They are small, so they are encoded at the start.
+    head: Bytes,
+    /// The unwritten lists of identities. They are encoded in steps, because each session can have 32 KiB.
+    identities: vec::IntoIter<IdentifiedSessions>,
+    /// Like `head`, for `MARKS` and for the `ACLS` of version 1.
+    tables: Bytes,
     lists: ListWriter,
     digest: u64,
     num_nodes: u64,
@@ -69,17 +74,18 @@ impl State {
         // At the first apply level, members of the previous version may still have to read the snapshot.
         let written_out = self.facts.apply_level < BOUNDED_APPLY_LEVEL
             && self.tree.acls.written_bytes() <= WRITTEN_OUT_MAX_BYTES;
-        let head = if written_out {
-            self.snapshot_head(VERSION_WRITTEN_OUT)
+        let version = if written_out {
+            VERSION_WRITTEN_OUT
         } else {
             let end = self.tree.acls.end();
             self.tree.acls.capture.begin(end, &handle);
-            self.snapshot_head(VERSION)
+            VERSION
         };
         Snapshot {
             handle,
-            head,
-            head_taken: 0,
+            head: self.snapshot_head(version),
+            identities: self.sessions.by_identities().into_iter(),
+            tables: self.snapshot_tables(version),
             lists: ListWriter::default(),
             digest: self.digest(),
             num_nodes: self.tree.len() as u64,
@@ -101,10 +107,18 @@ impl State {
             "a snapshot is continued by the state that began it"
         );
         let limit = out.len().saturating_add(max_bytes.max(1));
-        let head = &snapshot.head[snapshot.head_taken..];
-        let taken = head.len().min(limit - out.len());
-        out.extend_from_slice(&head[..taken]);
-        snapshot.head_taken += taken;
+        // Each part either ends or reaches the limit, so no part begins before the previous one has ended.
+        put_some(out, &mut snapshot.head, limit);
+        while out.len() < limit
+            && let Some((identities, sessions)) = snapshot.identities.next()
+        {
+            put_frame(out, kind::IDENTITIES, |body| {
+                body.put_ids(&identities);
+                body.put_varint(sessions.len() as u64);
+                sessions.iter().for_each(|session| body.put_i64(session.0));
+            });
+        }
+        put_some(out, &mut snapshot.tables, limit);
         let tree = &mut self.tree;
         let finished = out.len() < limit
             && put_all(out, kind::ACLS, limit, |body| put_next_list(tree, &mut snapshot.lists, body))
@@ -123,7 +137,7 @@ impl State {
         true
     }
 
-    fn snapshot_head(&self, version: u8) -> Vec<u8> {
+    fn snapshot_head(&self, version: u8) -> Bytes {
         let mut out = Vec::new();
         put_frame(&mut out, kind::HEADER, |body| {
             body.put_u8(version);
@@ -138,20 +152,18 @@ impl State {
                 body.put_u32(session.attach_epoch);
             }
         });
-        for (identities, sessions) in self.sessions.by_identities() {
-            put_frame(&mut out, kind::IDENTITIES, |body| {
-                body.put_ids(identities);
-                body.put_varint(sessions.len() as u64);
-                sessions.iter().for_each(|session| body.put_i64(session.0));
-            });
-        }
+        out.into()
+    }
+
+    fn snapshot_tables(&self, version: u8) -> Bytes {
+        let mut out = Vec::new();
         put_frame(&mut out, kind::MARKS, |body| self.marks.write(body));
         if version == VERSION_WRITTEN_OUT {
             put_frame(&mut out, kind::ACLS, |body| {
                 self.tree.acls.iter().for_each(|(index, list)| list_record::write_out(body, index, list));
             });
         }
-        out
+        out.into()
     }
 
     fn put_facts(&self, out: &mut Vec<u8>) {
@@ -175,6 +187,12 @@ impl State {
             facts.overwritten_config.iter().for_each(|text| out.put_bytes_with_len(text));
         }
     }
+}
+
+/// Moves bytes from the start of `from` to `out`, until `out` has `limit` bytes.
+fn put_some(out: &mut Vec<u8>, from: &mut Bytes, limit: usize) {
+    let len = from.len().min(limit.saturating_sub(out.len()));
+    out.extend_from_slice(&from.split_to(len));
 }
 
 /// Writes as many items as fit into one frame, or no frame if there are none. Returns true when

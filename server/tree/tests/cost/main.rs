@@ -71,6 +71,8 @@ fn no_request_costs_more_than_its_bounds() {
         });
         let kept_bytes = scene.kept_by_creates(1_000);
         assert!(kept_bytes <= KEPT_BYTES_MAX, "seed {seed}: a small node keeps {kept_bytes} bytes");
+        let begin_bytes = scene.allocated_by_snapshot_of_sessions(100);
+        assert!(begin_bytes <= MEMORY_FREE, "seed {seed}: a snapshot begins with {begin_bytes} bytes");
     }
 }
 

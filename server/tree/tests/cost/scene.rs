@@ -139,6 +139,23 @@ impl Scene {
         bytes_allocated.saturating_sub(bytes_deallocated) / many
     }
 
+    /// Opens `many` sessions with different lists of identities of the maximum size. Returns the memory that the
+    /// beginning of a snapshot and its first small step then allocate.
+    pub fn allocated_by_snapshot_of_sessions(&mut self, many: usize) -> usize {
+        for number in 0..many {
+            self.sessions += 1;
+            let session = SessionId(self.sessions);
+            self.apply(Command::CreateSession { session, password: [0; 16], timeout_ms: 1 });
+            let mut identities = self.proved.clone();
+            identities.push(Id::new("digest", format!("{number}:x")));
+            self.apply(Command::Identify { session, attach_epoch: 0, identities });
+        }
+        allocated(|| {
+            let mut snapshot = self.state.snapshot_begin();
+            self.state.snapshot_next(&mut snapshot, &mut Vec::new(), 64 << 10);
+        })
+    }
+
     fn close(&mut self, ephemerals: usize) -> Cost {
         self.sessions += 1;
         let session = SessionId(self.sessions);
