@@ -18,6 +18,10 @@ use crate::digest::{Digest, DigestStream};
 /// The hasher has a random seed, so that clients cannot choose lists or identities whose hashes collide.
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::default);
 
+/// The cost of one step of a permission check, as the number of bytes that could be copied in that time. A step with a
+/// longer id costs the length of that id, because the id is hashed.
+pub(crate) const STEP_COST: usize = 64;
+
 /// A stored access control list.
 #[derive(Debug, Clone)]
 pub struct AccessList {
@@ -28,6 +32,7 @@ pub struct AccessList {
     /// Hash of the entries and the group, so that the lookup of a stored list does not depend on its length.
     hash: u64,
     memory_bytes: usize,
+    check_cost: usize,
 }
 
 /// The identities that a client had authenticated when it used the scheme `auth`.
@@ -80,16 +85,24 @@ impl AccessList {
             Grantee::One(one) => Some(&**one),
             Grantee::Anyone | Grantee::Group => None,
         });
-        let principals: usize =
-            named.chain(&group.members).map(|one| size_of::<Principal>() + one.id.len()).sum();
+        let (mut principals, mut check_cost) = (0, STEP_COST * (entries.len() + group.members.len()));
+        for one in named.chain(&group.members) {
+            principals += size_of::<Principal>() + one.id.len();
+            check_cost += one.id.len().saturating_sub(STEP_COST);
+        }
         let memory_bytes = size_of::<Self>() + size_of_val(&entries[..]) + principals;
         let hash = HASHER.hash_one((&entries, &group));
-        Self { entries: entries.into(), group, digest: OnceLock::new(), hash, memory_bytes }
+        Self { entries: entries.into(), group, digest: OnceLock::new(), hash, memory_bytes, check_cost }
     }
 
     /// The approximate memory that this list keeps in use, including the identities that it shares with other lists.
     pub fn memory_bytes(&self) -> usize {
         self.memory_bytes
+    }
+
+    /// The highest cost of one permission check: see [`STEP_COST`].
+    pub(crate) fn check_cost(&self) -> usize {
+        self.check_cost
     }
 
     /// A list that gives `perms` to everyone.

@@ -13,7 +13,7 @@ use foldhash::fast::{FixedState, RandomState};
 use hashbrown::{HashMap, HashSet};
 use zke_wire::{Acl, ErrorCode, Id, perms};
 
-use crate::access_list::{AccessList, Entry, Grantee, Group, Principal, Scheme};
+use crate::access_list::{AccessList, Entry, Grantee, Group, Principal, STEP_COST, Scheme};
 use crate::command::WriteOp;
 use crate::distinguished_name;
 
@@ -74,9 +74,9 @@ impl<'a> Requester<'a> {
     /// empty list, which imported nodes may have, allows everything, and so does the identity
     /// `super`.
     pub fn allows(&self, acl: &Arc<AccessList>, needed: i32) -> bool {
-        /// Below this number of steps, checking the list again is faster than the cache.
-        const SHORT: usize = 4;
-        if acl.entries().len() + acl.group().members().len() <= SHORT {
+        /// Up to this cost, checking the list again is faster than the cache.
+        const SHORT: usize = 4 * STEP_COST;
+        if acl.check_cost() <= SHORT {
             return self.allows_once(acl, needed);
         }
         let mut granted = self.granted.borrow_mut();
@@ -456,6 +456,17 @@ mod tests {
         assert_eq!(may(&[Id::new("ip", "10.0.0.9")]), [true; 4]);
         assert_eq!(may(&[Id::new("ip", "10.0.0.10")]), [false; 4]);
         assert_eq!(may(&[Id::new("super", "")]), [true; 4]);
+    }
+
+    #[test]
+    fn a_short_list_with_a_long_id_is_checked_once_per_request() {
+        for (id_len, cached) in [(30, 0), (60_000, 1)] {
+            let acl = [entry(perms::ALL, "digest", &format!("{}:x", "u".repeat(id_len))), Acl::open()];
+            let requester = Requester::new(&[]);
+            let list = Arc::new(stored_form(&acl, &requester).expect("a valid list"));
+            assert!(requester.allows(&list, perms::READ));
+            assert_eq!(requester.granted.borrow().len(), cached);
+        }
     }
 
     #[test]

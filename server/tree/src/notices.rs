@@ -12,7 +12,6 @@ use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 
-use crate::access_list::AccessList;
 use crate::event::{Event, Table};
 use crate::watch::{WatchTable, Watchers};
 
@@ -48,14 +47,8 @@ impl Event {
     pub fn cost(&self) -> usize {
         /// Size of the message without the path.
         const MESSAGE: usize = 64;
-        /// Cost of looking up an identity, for each entry of the list.
-        const ENTRY: usize = 64;
-        MESSAGE + self.path.len() + ENTRY * steps(&self.acl)
+        MESSAGE + self.path.len() + self.acl.check_cost()
     }
-}
-
-fn steps(acl: &AccessList) -> usize {
-    acl.entries().len() + acl.group().members().len()
 }
 
 impl<W: Copy + Eq + Hash> WatchTable<W> {
@@ -147,6 +140,7 @@ mod tests {
     use zke_wire::{EventKind, Zxid, perms};
 
     use super::*;
+    use crate::access_list::{AccessList, Entry, Grantee};
 
     fn event(kind: EventKind, path: &str, table: Table) -> Event {
         let acl = Arc::new(AccessList::open(perms::ALL));
@@ -199,6 +193,14 @@ mod tests {
         let mut watches = watches();
         assert_eq!(told(&mut watches, &events), one_by_one);
         assert_eq!(watches.watches(), same.watches());
+    }
+
+    #[test]
+    fn the_cost_of_an_event_includes_the_long_ids_of_its_list() {
+        let who = Grantee::of("sasl", &"u".repeat(60_000)).expect("a scheme of lists");
+        let acl = Arc::new(AccessList::new(vec![Entry { perms: perms::ALL, who }], Arc::default()));
+        let event = Event { acl, ..event(EventKind::NodeDataChanged, "/a", Table::Data) };
+        assert!(event.cost() >= 60_000);
     }
 
     #[test]
