@@ -69,6 +69,20 @@ impl Archives {
         turn.map_err(|_| precondition("this member is already creating an archive"))
     }
 
+    /// Runs `job` on the thread that writes snapshots, and returns `turn` with its result.
+    ///
+    /// The job holds the turn, because it stays queued if the caller is cancelled. Cancelled calls could otherwise fill
+    /// the queue, and Raft stops if its own job is refused.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        turn: OwnedSemaphorePermit,
+        job: impl FnOnce(&Snapshots) -> Result<T, AdminError> + Send + 'static,
+    ) -> Result<(T, OwnedSemaphorePermit), AdminError> {
+        let snapshots = self.snapshots.clone();
+        let job = move || job(&snapshots).map(|done| (done, turn));
+        self.snapshots().worker().run(job).await.map_err(failed)?
+    }
+
     /// See [`crate::MemberHandle::capture`].
     pub(crate) async fn capture<R: AsyncRuntime>(
         &self,
@@ -83,7 +97,9 @@ impl Archives {
         let index = barrier.map_err(|_| AdminError::Timeout)?.map_err(failed)?;
         let applied = R::timeout(CATCH_UP_DEADLINE, core.replica.wait_applied(index)).await;
         applied.map_err(|_| AdminError::Timeout)?;
-        let captured = self.snapshots.capture(core.replica.clone()).await.map_err(failed)?;
+        let replica = core.replica.clone();
+        let (captured, turn) =
+            self.run(turn, move |snapshots| snapshots.capture(&replica).map_err(failed)).await?;
         Ok(Capture {
             ensemble,
             member: identity.member,

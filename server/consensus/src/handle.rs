@@ -18,7 +18,7 @@ use zke_tree::{Command, Configuration, LogIndex, Origin, State};
 
 use crate::acceptor::Acceptor;
 use crate::addresses::Addresses;
-use crate::admin_error::AdminError;
+use crate::admin_error::{AdminError, failed};
 use crate::barriers::Barriers;
 use crate::capture::{Archives, Capture};
 use crate::configuration::{self, Reconciler};
@@ -210,9 +210,11 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     }
 
     /// Deletes all snapshots except the newest, if the volume is short of room for `bytes`. Fails if they still do not
-    /// fit.
-    pub async fn make_room(&self, bytes: u64) -> std::io::Result<()> {
-        self.parts.archives.snapshots().make_room(bytes).await
+    /// fit, or with [`AdminError::Precondition`] during a capture.
+    pub async fn make_room(&self, bytes: u64) -> Result<(), AdminError> {
+        let archives = &self.parts.archives;
+        let turn = archives.turn()?;
+        archives.run(turn, move |snapshots| snapshots.make_room(bytes).map_err(failed)).await.map(drop)
     }
 
     /// Captures the current state while clients continue to write. Only one capture runs at a time.

@@ -66,9 +66,10 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         }
         let turn = parts.archives.turn()?;
         let node = PeerNode { name: parts.core.member.name().to_owned(), address: asked.address.clone() };
-        let snapshots = parts.archives.snapshots().clone();
-        let stage = move || stage_if_it_fits(&snapshots, read_to_begin(archive, &asked)?, expect, node);
-        parts.archives.snapshots().worker().run(stage).await.map_err(failed)??;
+        let stage = move |snapshots: &Snapshots| {
+            stage_if_it_fits(snapshots, read_to_begin(archive, &asked)?, expect, node)
+        };
+        let ((), turn) = parts.archives.run(turn, stage).await?;
         drop(turn);
         parts.core.member.adopt(ensemble, DiskState::Restoring)?;
         if parts.core.member.identity().state != DiskState::Restoring {

@@ -96,23 +96,18 @@ impl Snapshots {
     }
 
     /// Writes a snapshot of the current state to a file that is deleted when its reader is dropped. Raft does not use
-    /// this file.
-    pub(crate) async fn capture(&self, replica: Arc<Replica>) -> io::Result<TemporarySnapshot> {
-        let files = self.files.clone();
-        let capture = move || {
-            let mut begun = PendingSnapshot::now(&replica)?;
-            let (meta, zxid) = (from_raft(&begun.meta)?, begun.zxid);
-            let (content, content_bytes) =
-                files.write_nameless(&meta, &mut |out| begun.next(&replica, out))?;
-            Ok(TemporarySnapshot { last: meta.last, zxid, content, content_bytes })
-        };
-        self.worker.run(capture).await?
+    /// this file. Call this on [`Snapshots::worker`].
+    pub(crate) fn capture(&self, replica: &Replica) -> io::Result<TemporarySnapshot> {
+        let mut begun = PendingSnapshot::now(replica)?;
+        let (meta, zxid) = (from_raft(&begun.meta)?, begun.zxid);
+        let (content, content_bytes) =
+            self.files.write_nameless(&meta, &mut |out| begun.next(replica, out))?;
+        Ok(TemporarySnapshot { last: meta.last, zxid, content, content_bytes })
     }
 
-    /// Deletes older snapshots if the volume is short of room for `bytes`.
-    pub(crate) async fn make_room(&self, bytes: u64) -> io::Result<()> {
-        let files = self.files.clone();
-        self.worker.run(move || files.make_room(bytes)).await?
+    /// Deletes older snapshots if the volume is short of room for `bytes`. Call this on [`Snapshots::worker`].
+    pub(crate) fn make_room(&self, bytes: u64) -> io::Result<()> {
+        self.files.make_room(bytes)
     }
 
     /// See [`shares::volume_bytes`].

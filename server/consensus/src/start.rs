@@ -262,15 +262,18 @@ fn worker(drivers: &Drivers, name: &str) -> Result<Worker, StartError> {
 #[cfg(test)]
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
+    use std::time::Duration;
 
+    use futures::FutureExt;
     use futures::future::BoxFuture;
     use openraft::impls::EntryPayload;
     use openraft_rt_tokio::TokioRuntime;
     use zke_storage::{Entry, Flush, Payload, SimDisk, Vote};
-    use zke_tree::MemberId;
+    use zke_tree::{EnsembleId, MemberId};
 
     use super::*;
     use crate::clock::SystemClock;
+    use crate::handle::MemberHandle;
     use crate::log_store::suite::{NoopObserver, blank_replica};
     use crate::peer::{FrameStream, Hello};
     use crate::types::{PeerNode, RaftEntry, RaftMembership};
@@ -282,6 +285,22 @@ mod tests {
     impl Transport for NoNetwork {
         fn open(&self, _: PeerNode, _: Hello) -> BoxFuture<'static, io::Result<FrameStream>> {
             Box::pin(std::future::pending())
+        }
+    }
+
+    fn setup(disk: &SimDisk) -> Setup<SimDisk> {
+        Setup {
+            disk: disk.clone(),
+            log_disk: disk.clone(),
+            segment_bytes_max: SEGMENT_BYTES,
+            name: "server.1".to_owned(),
+            joins_by_itself: true,
+            fresh_member_id: 1,
+            options: Options::default(),
+            drivers: Drivers::Inline(Arc::new(|flush: Flush| flush())),
+            transport: Arc::new(NoNetwork),
+            clock: Arc::new(SystemClock),
+            observer: Arc::new(NoopObserver),
         }
     }
 
@@ -319,22 +338,32 @@ mod tests {
             [(&[1, 1, 1, 1], 2), (&[1, 1, 3, 3], 2), (&[1, 3], 2), (&[1, 1], 2), (&[1, 1, 2, 2], 3)];
         for (terms, index) in cases {
             let disk = disk_with(terms).await;
-            let setup = Setup {
-                disk: disk.clone(),
-                log_disk: disk.clone(),
-                segment_bytes_max: SEGMENT_BYTES,
-                name: "server.1".to_owned(),
-                joins_by_itself: true,
-                fresh_member_id: 1,
-                options: Options::default(),
-                drivers: Drivers::Inline(Arc::new(|flush: Flush| flush())),
-                transport: Arc::new(NoNetwork),
-                clock: Arc::new(SystemClock),
-                observer: Arc::new(NoopObserver),
-            };
-            let parts = open::<TokioRuntime, _>(setup).await.unwrap();
+            let parts = open::<TokioRuntime, _>(setup(&disk)).await.unwrap();
             parts.core.raft.shutdown().await.unwrap();
             assert_eq!(open_log(&disk.kill()).reader().last(), Some(LogId { term: 2, index }), "{terms:?}");
         }
+    }
+
+    /// Raft uses the same thread, and stops if its job is refused.
+    #[tokio::test]
+    async fn cancelled_backups_do_not_fill_the_queue_of_the_snapshot_thread() {
+        const CALLS: usize = 32;
+        let setup = Setup { drivers: Drivers::Threads, joins_by_itself: false, ..setup(&SimDisk::new(1)) };
+        let member = MemberHandle::<TokioRuntime>::start(setup).await.unwrap();
+        member.bootstrap(EnsembleId([7; 16]), MemberId(1), "member:2888".to_owned()).await.unwrap();
+        member.capture().await.unwrap();
+
+        let thread = member.parts.archives.snapshots().worker();
+        let (resume, paused) = std::sync::mpsc::sync_channel::<()>(1);
+        assert!(thread.run(move || paused.recv()).now_or_never().is_none());
+        for _ in 0..CALLS {
+            let _ = TokioRuntime::timeout(Duration::from_millis(20), member.capture()).await;
+        }
+        for _ in 0..CALLS {
+            let _ = member.make_room(0).now_or_never();
+        }
+        let (queued, ()) = futures::join!(thread.run(|| ()), async move { drop(resume) });
+        queued.unwrap();
+        member.capture().await.unwrap();
     }
 }

@@ -92,12 +92,15 @@ async fn make_room(member: &MemberHandle, data_dir: &Path) -> Result<(), Status>
     let free_bytes = volume.f_bavail.saturating_mul(volume.f_frsize);
     let spare_bytes = (volume.f_blocks.saturating_mul(volume.f_frsize) / 8).min(SPARE_BYTES_MAX);
     let needed_bytes = state_bytes.saturating_add(spare_bytes);
-    if free_bytes >= needed_bytes || member.make_room(needed_bytes).await.is_ok() {
+    if free_bytes >= needed_bytes {
         return Ok(());
     }
-    Err(Status::resource_exhausted(format!(
-        "this member's volume has {free_bytes} bytes left, but a snapshot needs {needed_bytes}: make the volume larger"
-    )))
+    member.make_room(needed_bytes).await.map_err(|error| match error {
+        AdminError::Precondition { .. } => refused(error),
+        _ => Status::resource_exhausted(format!(
+            "this member's volume has {free_bytes} bytes left, but a snapshot needs {needed_bytes}: make the volume larger"
+        )),
+    })
 }
 
 /// Receives an archive and restores it to this blank disk.
