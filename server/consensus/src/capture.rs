@@ -1,7 +1,7 @@
 //! Captures the current replicated state for an archive.
 //!
 //! The archive contains every write that was acknowledged before the call, on any member, because a read
-//! barrier comes first. The state is written to a file without a name before the first byte is returned. A
+//! barrier comes first. The state is written to a temporary file before the first byte is returned. A
 //! slow reader therefore neither holds back memory for changed nodes nor delays a snapshot that Raft needs,
 //! and nothing remains if the reader disconnects.
 
@@ -110,5 +110,31 @@ impl Archives {
             content: captured.content,
             _turn: turn,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::impls::EntryPayload;
+    use zke_storage::disk::used_bytes;
+    use zke_storage::{SimDisk, SnapshotStore};
+
+    use super::*;
+    use crate::log_store::suite::blank_replica;
+    use crate::types::{RaftEntry, log_id};
+    use crate::worker::Worker;
+
+    /// Otherwise the volume seems smaller during a backup, and the limit of the tree falls.
+    #[test]
+    fn a_capture_counts_as_used_space_until_it_is_dropped() {
+        let disk = SimDisk::new(1);
+        let store = SnapshotStore::open(disk.clone(), 1).unwrap();
+        let replica = blank_replica();
+        replica.apply(RaftEntry { log_id: log_id(1, 1), payload: EntryPayload::Blank }).unwrap();
+        let mut captured = Snapshots::new(store, Worker::Inline, Worker::Inline).capture(&replica).unwrap();
+        assert!(used_bytes(&disk).unwrap() > captured.content_bytes);
+        assert_eq!(io::copy(&mut captured.content, &mut io::sink()).unwrap(), captured.content_bytes);
+        drop(captured);
+        assert_eq!(used_bytes(&disk).unwrap(), 0);
     }
 }

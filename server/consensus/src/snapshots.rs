@@ -101,7 +101,7 @@ impl Snapshots {
         let mut begun = PendingSnapshot::now(replica)?;
         let (meta, zxid) = (from_raft(&begun.meta)?, begun.zxid);
         let (content, content_bytes) =
-            self.files.write_nameless(&meta, &mut |out| begun.next(replica, out))?;
+            self.files.write_temporary(&meta, &mut |out| begun.next(replica, out))?;
         Ok(TemporarySnapshot { last: meta.last, zxid, content, content_bytes })
     }
 
@@ -276,8 +276,9 @@ trait Files: Send + Sync {
     fn write(&self, meta: &SnapshotMeta, next: Next<'_>) -> io::Result<()>;
     /// Like `write`, but under a temporary name. Deletes an earlier file with that name.
     fn stage(&self, meta: &SnapshotMeta, next: Next<'_>) -> io::Result<()>;
-    /// Like `write`, but to a file without a name. Returns the content and its size.
-    fn write_nameless(&self, meta: &SnapshotMeta, next: Next<'_>) -> io::Result<(Box<dyn Read + Send>, u64)>;
+    /// Like `write`, but to a file that is removed when its reader is dropped. Returns the content and its size.
+    fn write_temporary(&self, meta: &SnapshotMeta, next: Next<'_>)
+    -> io::Result<(Box<dyn Read + Send>, u64)>;
     fn receive(&self, of: SnapshotFingerprint) -> io::Result<Box<dyn DynSnapshotReceiver>>;
     fn make_room(&self, bytes: u64) -> io::Result<()>;
     fn volume_bytes(&self) -> io::Result<u64>;
@@ -307,10 +308,12 @@ impl<D: Disk> Files for SnapshotStore<D> {
         write_all(self, meta, next)?.finish_staged().map_err(io::Error::other)
     }
 
-    fn write_nameless(&self, meta: &SnapshotMeta, next: Next<'_>) -> io::Result<(Box<dyn Read + Send>, u64)> {
-        let written = write_all(self, meta, next)?.finish_nameless();
-        let (reader, content_bytes) = written.map_err(io::Error::other)?;
-        Ok((Box::new(reader), content_bytes))
+    fn write_temporary(
+        &self,
+        meta: &SnapshotMeta,
+        next: Next<'_>,
+    ) -> io::Result<(Box<dyn Read + Send>, u64)> {
+        write_all(self, meta, next)?.finish_temporary().map_err(io::Error::other)
     }
 
     fn receive(&self, of: SnapshotFingerprint) -> io::Result<Box<dyn DynSnapshotReceiver>> {

@@ -47,13 +47,13 @@ impl<D: Disk> SnapshotWriter<D> {
         file.finish_staged(last)
     }
 
-    /// Returns a reader for the written data, and its size. The file is unlinked, so its space is freed when the reader
-    /// is dropped.
-    pub fn finish_nameless(self) -> Result<(SnapshotReader<D::File>, u64), StorageError> {
+    /// Returns a reader for the written data, and its size. The file is removed when the reader is dropped. Until
+    /// then it keeps its temporary name, so that [`crate::disk::used_bytes`] counts it.
+    pub fn finish_temporary(self) -> Result<(Box<dyn io::Read + Send>, u64), StorageError> {
         let SnapshotWriter { mut file, last, blocks } = self;
         let content_bytes = blocks.finish(|bytes| file.append(bytes))?;
         let reader = SnapshotReader::open(file.open_again()?, file.name().to_owned(), Some(last))?;
-        Ok((reader, content_bytes))
+        Ok((Box::new(TemporaryReader { reader, _file: file }), content_bytes))
     }
 }
 
@@ -66,6 +66,18 @@ impl<D: Disk> io::Write for SnapshotWriter<D> {
     /// data durable.
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+/// Reads a snapshot whose file is removed afterwards.
+struct TemporaryReader<D: Disk> {
+    reader: SnapshotReader<D::File>,
+    _file: UnfinishedFile<D>,
+}
+
+impl<D: Disk> io::Read for TemporaryReader<D> {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        io::Read::read(&mut self.reader, buf)
     }
 }
 
