@@ -10,7 +10,7 @@ use super::inspect::{InspectError, read_snapshot};
 /// Entries are read from the log in pieces of this size.
 const ENTRIES_BYTES: usize = 4 << 20;
 
-/// Reads the newest snapshot, and applies the log after it.
+/// Reads the newest snapshot, and applies the log after it, unless they conflict.
 pub(crate) fn replayed<D: Disk>(disk: &D, log_disk: &D, identity: &Identity) -> Result<State, InspectError> {
     let snapshots = SnapshotStore::open_read_only(disk.clone());
     let begun = snapshots.list()?.first().copied();
@@ -22,6 +22,13 @@ pub(crate) fn replayed<D: Disk>(disk: &D, log_disk: &D, identity: &Identity) -> 
     let log = log.ok_or_else(|| StorageError::Missing { file: "log-*".to_owned() })?;
     if let Some(purged) = log.recovered.purged.filter(|purged| begun.is_none_or(|begun| begun < *purged)) {
         return Err(InspectError::Gap { purged: purged.index });
+    }
+    // A received snapshot is durable before the entries that conflict with it are removed. They were never committed.
+    if let Some(begun) = begun
+        && let Some(entry) = log.reader.entries(begun.index..begun.index + 1, ENTRIES_BYTES)?.pop()
+        && entry.id != begun
+    {
+        return Ok(state);
     }
     let mut next = begun.map_or(0, |begun| begun.index + 1);
     let end = log.recovered.last.map_or(0, |last| last.index + 1);
@@ -46,4 +53,47 @@ pub(crate) fn replayed<D: Disk>(disk: &D, log_disk: &D, identity: &Identity) -> 
         next = last + 1;
     }
     Ok(state)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use bytes::Bytes;
+    use zke_storage::{Entry, Log, LogId, LogOptions, SimDisk, SnapshotMeta};
+
+    use super::*;
+
+    /// The process ended after it had stored a received snapshot, and before Raft installed it.
+    #[test]
+    fn a_log_that_conflicts_with_the_snapshot_is_not_applied() {
+        let cases: [(&[u64], u64); 4] =
+            [(&[1, 1, 1, 1], 2), (&[1, 1, 3, 3], 2), (&[1, 1], 2), (&[1, 1, 2, 2], 3)];
+        for (terms, applied) in cases {
+            let disk = SimDisk::new(1);
+            let identity = Identity::load_or_create(&disk, || 1).unwrap();
+            let options = LogOptions { segment_bytes: 4_096, ..LogOptions::new(identity.member) };
+            let (mut log, _) = Log::open(disk.clone(), options).unwrap();
+            for (index, &term) in (0..).zip(terms) {
+                log.append(&[Entry { id: LogId { term, index }, payload: Payload::Blank }]);
+            }
+            log.flush().unwrap();
+
+            let (mut state, mut content) = (State::new(), Vec::new());
+            state.begin_entry(LogIndex(2), Term(2));
+            let mut snapshot = state.snapshot_begin();
+            while !state.snapshot_next(&mut snapshot, &mut content, ENTRIES_BYTES) {}
+            let meta = SnapshotMeta {
+                last: LogId { term: 2, index: 2 },
+                membership_id: None,
+                membership: Bytes::new(),
+            };
+            let mut writer = SnapshotStore::open(disk.clone(), 1).unwrap().create(&meta).unwrap();
+            writer.write_all(&content).unwrap();
+            writer.finish().unwrap();
+
+            let found = replayed(&disk, &disk, &identity).unwrap().applied();
+            assert_eq!(found, (LogIndex(applied), Term(2)), "{terms:?}");
+        }
+    }
 }
