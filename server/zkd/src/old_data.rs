@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 pub const FOLDER: &str = "version-2";
 /// The file that zkd writes first into a `dataDir`: see [`zke_storage::Identity`].
 const IDENTITY: &str = "identity";
-/// The file name prefix of our own snapshots. An import and a restore write a snapshot before the identity.
-const SNAPSHOT: &str = "snapshot-";
+/// The file name prefixes of our own snapshots. An import and an offline restore write a snapshot before the identity.
+const SNAPSHOTS: [&str; 2] = ["snapshot-", "staged-"];
 /// The file name prefix of our own log, whose numbers have leading zeros. A folder such as `log-dir` does not match.
 const LOG: &str = "log-000";
 
@@ -49,7 +49,7 @@ pub fn refuse(data_dir: &Path, log_dir: &Path) -> Result<(), OldData> {
         return Ok(());
     }
     let unreadable = |source| OldData::Unreadable { folder: data_dir.to_owned(), source };
-    if let Some(file) = first_file(data_dir, &[SNAPSHOT]).map_err(unreadable)? {
+    if let Some(file) = first_file(data_dir, &SNAPSHOTS).map_err(unreadable)? {
         return Err(OldData::Unfinished { file });
     }
     for folder in [data_dir, log_dir].map(|dir| dir.join(FOLDER)) {
@@ -138,9 +138,14 @@ mod tests {
 
     #[test]
     fn an_import_that_did_not_finish_is_refused() {
-        let (data_dir, log_dir) = directories(&["lock", "snapshot-0.tmp"], &[]);
-        let refused = refuse(data_dir.path(), log_dir.path()).unwrap_err();
-        assert!(matches!(refused, OldData::Unfinished { .. }), "{refused}");
+        for file in ["snapshot-0.tmp", "staged-0000000000000001-0000000000000001"] {
+            let (data_dir, log_dir) = directories(&["lock", file], &[]);
+            let refused = refuse(data_dir.path(), log_dir.path()).unwrap_err();
+            assert!(matches!(refused, OldData::Unfinished { .. }), "{refused}");
+            // A running member has an identity before it restores an archive, and must start again.
+            Identity::load_or_create(&RealDisk::open(data_dir.path()).unwrap(), || 7).unwrap();
+            refuse(data_dir.path(), log_dir.path()).unwrap();
+        }
     }
 
     #[test]
