@@ -7,13 +7,14 @@ use openraft::{AsyncRuntime, Raft};
 use parking_lot::Mutex;
 use zke_storage::{
     Disk, DiskState, Identity, Log, LogId, LogInline, LogOptions, LogThread, Pace, Reserve, SnapshotStore,
-    StorageError,
+    StorageError, Vote,
 };
 use zke_tree::{Origin, State, expect_apply_level};
 
 use crate::addresses::Addresses;
 use crate::age_clock::AgeClock;
 use crate::clock::Clock;
+use crate::codec;
 use crate::core::Core;
 use crate::flush_watch::{Flushes, IsFull};
 use crate::followers::Followers;
@@ -143,8 +144,9 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
         member.rejoin()?;
     }
     expect_snapshot(recovered.purged, replica.applied().0)?;
-    let log = without_conflict(log, replica.applied().0)?;
+    let mut log = without_conflict(log, replica.applied().0)?;
     let id = origin.member.0;
+    raise_vote(&mut log, replica.applied().0, id)?;
     let flushes = Arc::new(Flushes::new(setup.clock.clone()));
     let snapshot_after_bytes_max = options.snapshot_log_bytes;
     let volumes = Volumes { disk, log_disk, segment_bytes, snapshot_after_bytes_max };
@@ -252,6 +254,23 @@ fn without_conflict<D: Disk>(mut log: Log<D>, snapshot: Option<RaftLogId>) -> Re
     Ok(log)
 }
 
+/// Raises the vote to the term of the `snapshot`, so that leaders of earlier terms are refused.
+///
+/// A received snapshot is durable before Raft stores the vote of its sender. This member has then not voted in that
+/// term, so it may vote for itself. The leader of the term replaces this vote.
+fn raise_vote<D: Disk>(
+    log: &mut Log<D>,
+    snapshot: Option<RaftLogId>,
+    member: u64,
+) -> Result<(), StorageError> {
+    let term = snapshot.as_ref().map_or(0, codec::term_of);
+    if term <= log.reader().vote().map_or(0, |vote| vote.term) {
+        return Ok(());
+    }
+    log.save_vote(Vote { term, member: Some(member), committed: false });
+    log.flush()
+}
+
 fn worker(drivers: &Drivers, name: &str) -> Result<Worker, StartError> {
     match drivers {
         Drivers::Threads => Worker::thread(name).map_err(StartError::Worker),
@@ -268,7 +287,7 @@ mod tests {
     use futures::future::BoxFuture;
     use openraft::impls::EntryPayload;
     use openraft_rt_tokio::TokioRuntime;
-    use zke_storage::{Entry, Flush, Payload, SimDisk, Vote};
+    use zke_storage::{Entry, Flush, Payload, SimDisk};
     use zke_tree::{EnsembleId, MemberId};
 
     use super::*;
@@ -309,12 +328,18 @@ mod tests {
         Log::open(disk.clone(), options).unwrap().0
     }
 
+    fn vote_for_leader(term: u64) -> Option<Vote> {
+        Some(Vote { term, member: Some(2), committed: true })
+    }
+
     /// Makes a disk with a log whose entries have these terms, and with a snapshot up to entry 2 of term 2.
-    async fn disk_with(terms: &[u64]) -> SimDisk {
+    async fn disk_with(vote: Option<Vote>, terms: &[u64]) -> SimDisk {
         let disk = SimDisk::new(1);
         Identity::load_or_create(&disk, || 1).unwrap();
         let mut log = open_log(&disk);
-        log.save_vote(Vote { term: 4, member: Some(2), committed: true });
+        if let Some(vote) = vote {
+            log.save_vote(vote);
+        }
         for (index, &term) in (0..).zip(terms) {
             log.append(&[Entry { id: LogId { term, index }, payload: Payload::Blank }]);
         }
@@ -337,10 +362,26 @@ mod tests {
         let cases: [(&[u64], u64); 5] =
             [(&[1, 1, 1, 1], 2), (&[1, 1, 3, 3], 2), (&[1, 3], 2), (&[1, 1], 2), (&[1, 1, 2, 2], 3)];
         for (terms, index) in cases {
-            let disk = disk_with(terms).await;
+            let disk = disk_with(vote_for_leader(4), terms).await;
             let parts = open::<TokioRuntime, _>(setup(&disk)).await.unwrap();
             parts.core.raft.shutdown().await.unwrap();
             assert_eq!(open_log(&disk.kill()).reader().last(), Some(LogId { term: 2, index }), "{terms:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_start_raises_the_vote_to_the_term_of_the_snapshot() {
+        let raised = Some(Vote { term: 2, member: Some(1), committed: false });
+        let cases: [(_, &[u64], _); 3] = [
+            (None, &[], raised),
+            (vote_for_leader(1), &[1], raised),
+            (vote_for_leader(2), &[1], vote_for_leader(2)),
+        ];
+        for (stored, terms, expected) in cases {
+            let disk = disk_with(stored, terms).await;
+            let parts = open::<TokioRuntime, _>(setup(&disk)).await.unwrap();
+            parts.core.raft.shutdown().await.unwrap();
+            assert_eq!(open_log(&disk.kill()).reader().vote(), expected, "{stored:?}");
         }
     }
 
