@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use zke_plan::{
-    ClaimRetention, Consent, Decision, Desired, Discard, JobState, NodeState, Observed, Operation,
+    ClaimRetention, Consent, Decision, Desired, Discard, DiskState, JobState, NodeState, Observed, Operation,
     OperationKind, Pod, Reason, Removal, RemovalBy, Resize, Step,
 };
 
@@ -138,7 +138,15 @@ impl Mutant {
     ) {
         let updating = operation.as_ref().is_some_and(|operation| operation.kind == OperationKind::Update);
         match self {
-            Self::VotersNotInSync if !updating => all_in_sync(observed),
+            Self::VotersNotInSync if !updating => {
+                all_in_sync(observed);
+                let Some(leader) = &observed.leader else { return };
+                for disk in observed.disks.values_mut() {
+                    if disk.state == DiskState::Joining && leader.members.contains_key(&disk.member_id) {
+                        disk.state = DiskState::Member;
+                    }
+                }
+            }
             Self::RollsWithoutWaiting if updating => {
                 all_in_sync(observed);
                 operation.iter_mut().for_each(|operation| operation.removal = None);
