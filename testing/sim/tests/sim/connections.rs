@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use zke_client::raw::create;
 use zke_client::{new_session, same_session};
-use zke_front::connection::{Arrival, CloseStage};
+use zke_front::connection::{Arrival, Blocked, CloseStage};
 use zke_sim::connection::Connection;
 use zke_sim::{commands, world};
 use zke_tree::WriteOp;
@@ -55,7 +55,8 @@ fn a_write_is_not_proposed_while_an_earlier_read_is_postponed() {
         let arrival = Arrival { xid: 1, received: Instant::now(), bytes: 0 };
         assert!(connection.sync(arrival, "/".to_owned()).is_some());
         let write = WriteOp::Delete { path: "/none".to_owned(), version: -1 };
-        assert!(connection.propose(arrival, Some(write), &clients.hub.pending, &clients.member).is_err());
+        let proposed = connection.propose(arrival, Some(write), &clients.hub.pending, &clients.member);
+        assert!(matches!(proposed, Err(Blocked::Reads)));
         connection.end(CloseStage::Cut);
     });
 }

@@ -180,6 +180,7 @@ fn the_expiry_of_a_deposed_leader_does_not_end_a_session_later() {
             world.propose_and_wait(other, create("/of-the-successor")).await;
             if !world.has_session(other, LATE) {
                 // The expiry was replicated before the leader was disconnected.
+                assert!(silence_ms > 5_300, "seed {seed}: the session expired early");
                 return;
             }
             for ping in 0..8 {
