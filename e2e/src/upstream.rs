@@ -52,7 +52,7 @@ const KUBERNETES: Project = Project {
     ],
 };
 
-/// It may differ from the API server by at most one minor version.
+/// The package with kubectl. Its version may differ from the API server's by one minor version.
 const KUBECTL: Package = Package {
     file: "kubernetes-client-1.34.3-h6950dcc_0.conda",
     sha256: "1d64241b9bc5bd6513094543b98e19ce80918b9df392cee6e001aebaafadcc8e",

@@ -70,7 +70,7 @@ pub async fn release<K: Finalized>(client: &Client, object: &K) -> Result<Object
     }
 }
 
-/// Whether the policy and the finalizers of this object ask for the deletion of its dependents.
+/// Whether the policy and the finalizers of this object require the deletion of its dependents.
 fn deletes<K: Resource>(object: &K, policy: RetentionPolicy) -> bool {
     policy == RetentionPolicy::Delete
         && finalizers::has(object, WHEN_DELETED_FINALIZER)

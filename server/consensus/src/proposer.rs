@@ -52,7 +52,7 @@ pub struct Batch {
 /// The limit on when a command may be sent.
 #[derive(Clone, Copy, Debug)]
 enum Validity {
-    /// Only while this member leads in this term.
+    /// Valid only while this member leads in this term.
     Term(u64),
     Withdrawn,
 }

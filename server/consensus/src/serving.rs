@@ -138,7 +138,7 @@ impl<R: AsyncRuntime> ServingState<R> {
         if self.lease.holds(self.core.clock.boot_ms()) {
             return true;
         }
-        // Apply does not update the lease, because that would cost time for every entry.
+        // The apply thread does not update the lease, because that would cost time for every entry.
         self.lease.applied(self.core.replica.applied_index());
         self.lease.holds(self.core.clock.boot_ms()) || self.core.is_its_own_quorum()
     }

@@ -233,7 +233,11 @@ impl Figures {
                 "Watches triggered by changed lists of children",
                 &stats.children_watches,
             ),
-            ("unavailable_time", "Duration of each time without a quorum, in ms", &stats.unavailable_ms),
+            (
+                "unavailable_time",
+                "Duration of each time without a serving lease, in ms",
+                &stats.unavailable_ms,
+            ),
         ];
         for (name, help, amounts) in amounts {
             self.push(name, help, Value::Summary(Summary::of_amounts(amounts)));

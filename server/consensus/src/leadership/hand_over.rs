@@ -125,7 +125,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     }
 }
 
-/// Accepts proposals again when it is dropped, so also if the caller cancels a hand-over.
+/// Accepts proposals again when it is dropped, even if the caller cancels the hand-over.
 struct Holding<'a, R: AsyncRuntime>(&'a Leadership<R>);
 
 impl<R: AsyncRuntime> Drop for Holding<'_, R> {

@@ -221,6 +221,6 @@ fn remove_if_there(disk: &impl Disk, name: &str) -> Result<(), StorageError> {
 }
 
 fn join(job: Job) -> Result<(), StorageError> {
-    let died = || StorageError::io("allocate", SPARE, io::Error::other("the allocation thread panicked"));
+    let died = || StorageError::io("prepare", SPARE, io::Error::other("the thread log-spare panicked"));
     job.join().unwrap_or_else(|_| Err(died()))
 }

@@ -1,7 +1,7 @@
 //! Opens the folders and files of a volume that others can write to.
 //!
 //! A path is opened one name at a time, each relative to the open folder before it. No symbolic link below the root of
-//! the volume is followed, also not one that appears meanwhile. Callers then use the open folder, never its path.
+//! the volume is followed, even if it is created meanwhile. Callers then use the open folder, never its path.
 
 use std::fs::File;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -16,7 +16,7 @@ use super::report::{Failure, Outcome, Reason};
 /// The volume that contains the archives, if others can write to it.
 #[derive(Debug, Clone, Default, Args)]
 pub struct Volume {
-    /// Fail if the archives are not in this directory, and follow no symbolic link in it. For volumes that others can write to
+    /// Refuse paths outside this directory, and symbolic links in it. For volumes that others can write to
     #[arg(long = "volume", value_name = "DIR", env = "ZKD_BACKUP_VOLUME")]
     pub(super) root: Option<PathBuf>,
 }
