@@ -65,7 +65,7 @@ impl<D: Disk> Spare<D> {
         self.background = true;
     }
 
-    /// Whether there is a spare segment of the normal length, so that the next segment needs no more space.
+    /// Whether there is a spare segment of the normal length, so that the next segment needs no additional space.
     pub fn is_ready(&self) -> bool {
         match self.state {
             State::Used | State::Erasing(_) => true,
