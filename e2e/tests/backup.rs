@@ -226,6 +226,7 @@ fn a_schedule_makes_backups_and_keeps_the_last_two() -> Result<()> {
         // Expect one immediate backup and three scheduled ones.
         Ok((seen.len() >= 4).then_some(()))
     })?;
+    ensemble.patch(&json!({"spec": {"inheritedMetadata": {"labels": {"added": "later"}}}}))?;
     scenario.run("patch zkbs minutely --type=merge --patch {\"spec\":{\"suspend\":true}}")?;
     let kept = wait_for("the retention", READY_LIMIT, || {
         let backups = scenario.get("zkbackups")?["items"].as_array().cloned().unwrap_or_default();
@@ -237,8 +238,10 @@ fn a_schedule_makes_backups_and_keeps_the_last_two() -> Result<()> {
     println!("{}", scenario.run("get zkbs,zkb")?.trim());
     let oldest: Vec<_> = seen.iter().take(2).map(|(_, name)| name.clone()).collect();
     ensure!(!kept.iter().any(|name| oldest.contains(name)), "{kept:?} of {seen:?}");
-    let labelled = scenario.run("get configmaps --selector=team=orders --output=name")?;
-    ensure!(labelled.contains("zke-when-deleted-"), "the schedule's ConfigMap is not among {labelled}");
+    wait_for("both labels on the schedule's ConfigMap", READY_LIMIT, || {
+        let labelled = scenario.run("get configmaps --selector=team=orders,added=later --output=name")?;
+        Ok(labelled.contains("zke-when-deleted-").then_some(()))
+    })?;
     let retain = json!({"spec": {"retention": {"whenDeleted": "Retain"}}});
     scenario.run(&format!("patch zkbs minutely --type=merge --patch={retain}"))?;
     scenario.run("delete zkbs minutely --cascade=foreground")?;

@@ -10,20 +10,21 @@
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use kube::api::{DeleteParams, ObjectMeta};
+use kube::api::{DeleteParams, ObjectMeta, Patch};
 use kube::{Api, Client, Resource, ResourceExt};
+use serde_json::json;
 use zke_api::{RetentionPolicy, WHEN_DELETED_FINALIZER, ZkEnsemble};
 
-use crate::apply::post_params;
+use crate::apply::{patch_params, post_params};
 use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::finalizers::{self, Finalized};
-use crate::metadata::inherit;
+use crate::metadata::{inherit, merged};
 
 /// The finalizer that Kubernetes adds for `--cascade=orphan`.
 const ORPHAN_FINALIZER: &str = "orphan";
 
-/// Adds or removes the finalizer of an object that is not being deleted, and updates the metadata of `object`. A new
+/// Adds or removes the finalizer of an object that is not being deleted, and updates the metadata of `object`. The
 /// marker gets the `inheritedMetadata` of the named ensemble, if that exists.
 pub async fn follow<K: Finalized>(
     client: &Client,
@@ -34,7 +35,7 @@ pub async fn follow<K: Finalized>(
     let metadata = match policy {
         RetentionPolicy::Retain => release(client, &*object).await?,
         RetentionPolicy::Delete => {
-            create_marker(client, &*object, ensemble_name).await?;
+            write_marker(client, &*object, ensemble_name).await?;
             finalizers::add(client, &*object, WHEN_DELETED_FINALIZER).await?
         }
     };
@@ -82,15 +83,16 @@ fn is_orphaned(marker: Option<&ConfigMap>) -> bool {
     marker.is_some_and(|marker| marker.owner_references().is_empty())
 }
 
-async fn create_marker<K: Finalized>(client: &Client, object: &K, ensemble_name: &str) -> Result<(), Error> {
-    if read_marker(client, object).await?.is_some() {
-        return Ok(());
-    }
+async fn write_marker<K: Finalized>(client: &Client, object: &K, ensemble_name: &str) -> Result<(), Error> {
     let ensembles: Api<ZkEnsemble> = Api::namespaced(client.clone(), &object.namespace().unwrap_or_default());
     let found =
         ensembles.get_opt(ensemble_name).await.map_err(Error::kubernetes("reading the ZkEnsemble"))?;
     // The labels of `object` are not copied: deployment tools delete unknown objects that have their tracking labels.
     let inherited = inherit(found.map(Ensemble::resolve).as_ref(), ObjectMeta::default());
+    if let Some(marker) = read_marker(client, object).await? {
+        complete_marker(config_maps(client, object), &marker, inherited).await;
+        return Ok(());
+    }
     let metadata = ObjectMeta {
         name: Some(marker_name(object)),
         owner_references: object.controller_owner_ref(&()).map(|owner| vec![owner]),
@@ -99,6 +101,19 @@ async fn create_marker<K: Finalized>(client: &Client, object: &K, ensemble_name:
     let marker = ConfigMap { metadata, ..ConfigMap::default() };
     let created = config_maps(client, object).create(&post_params(), &marker).await;
     created.map(drop).map_err(Error::kubernetes("creating the ConfigMap for whenDeleted: Delete"))
+}
+
+/// Adds missing labels and annotations, but never an owner. A failure is only logged, because the marker still works.
+async fn complete_marker(api: Api<ConfigMap>, marker: &ConfigMap, inherited: ObjectMeta) {
+    let labels = merged(marker.metadata.labels.clone(), inherited.labels);
+    let annotations = merged(marker.metadata.annotations.clone(), inherited.annotations);
+    if (&labels, &annotations) == (&marker.metadata.labels, &marker.metadata.annotations) {
+        return;
+    }
+    let patch = json!({"metadata": ObjectMeta { labels, annotations, ..ObjectMeta::default() }});
+    if let Err(error) = api.patch(&marker.name_any(), &patch_params(), &Patch::Merge(patch)).await {
+        tracing::warn!(%error, object = marker.name_any(), "cannot complete the metadata; retrying later");
+    }
 }
 
 async fn read_marker<K: Resource>(client: &Client, object: &K) -> Result<Option<ConfigMap>, Error> {
