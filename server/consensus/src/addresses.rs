@@ -18,7 +18,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use openraft::AsyncRuntime;
 use parking_lot::Mutex;
-use zke_wire::{Address, Server};
+use zke_wire::{Address, Host, Server};
 
 use crate::checks::CHECK_INTERVAL_MS;
 use crate::core::Core;
@@ -107,6 +107,14 @@ impl<R: AsyncRuntime> Addresses<R> {
             self.transport.prepare(self.places_of_others(core));
             core.checks.next(CHECK_INTERVAL_MS).await;
         }
+    }
+
+    /// Returns the hosts of all servers in the file and in the membership, without wildcard addresses.
+    pub fn hosts(&self, core: &Core<R>) -> Vec<Host> {
+        let membership = core.membership();
+        let addresses = self.book.of_file.values().chain(membership.nodes().map(|(_, node)| &node.address));
+        let hosts = addresses.filter_map(|address| Some(Address::parse(address)?.host.without_zone()));
+        hosts.filter(|host| !host.is_unspecified()).collect()
     }
 
     fn places_of_others(&self, core: &Core<R>) -> Vec<PeerNode> {

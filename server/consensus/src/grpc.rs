@@ -90,8 +90,11 @@ pub struct StoreTls {
     pub connecting: Box<dyn Fn() -> io::Result<Arc<rustls::ClientConfig>> + Send + Sync>,
     pub accepting: Box<dyn Fn() -> io::Result<Arc<rustls::ServerConfig>> + Send + Sync>,
     /// With `None`, every caller with a trusted certificate is a member.
-    pub callers: Option<CallerCheck>,
+    pub callers: Option<fn(KnownHosts) -> CallerCheck>,
 }
+
+/// Returns the hosts of the servers in the file and in the present membership.
+pub type KnownHosts = Box<dyn Fn() -> Vec<zke_wire::Host> + Send + Sync>;
 
 /// The certificates of one member of one ensemble.
 pub struct Credentials {
@@ -393,7 +396,9 @@ pub async fn serve(
             server.serve_with_incoming(ReceiverStream::new(incoming)).await
         }
         Security::Stores(tls) => {
-            let callers = tls.callers.clone();
+            let parts = direct.member.parts.clone();
+            let callers =
+                tls.callers.map(|check| check(Box::new(move || parts.addresses.hosts(&parts.core))));
             let config = move || (tls.accepting)().map_err(TlsError::Accept);
             let incoming = tls_incoming(listener, config, callers, Some(direct.serve_direct()));
             server.serve_with_incoming(ReceiverStream::new(incoming)).await

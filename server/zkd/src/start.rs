@@ -483,8 +483,8 @@ impl Membership {
                 Security::PrivateNetworks
             }
             Membership::Alone | Membership::Servers { tls: None, .. } => Security::Plain,
-            Membership::Servers { tls: Some(tls), servers, .. } => {
-                Security::Stores(Arc::new(member::load(QuorumTls::clone(tls), servers)?))
+            Membership::Servers { tls: Some(tls), .. } => {
+                Security::Stores(Arc::new(member::load(QuorumTls::clone(tls))?))
             }
             Membership::Managed(managed) => Security::Tls(Arc::new(credentials(managed))),
         })

@@ -1,8 +1,9 @@
 //! Compares the certificate of a caller on the port for members with its host, after the chain was verified.
 //!
 //! As in ZooKeeper's `ZKTrustManager`, the certificate must name the caller's address, or the name that reverse DNS
-//! returns for it. That admits servers that the file does not list. A certificate that names the host of a `server.N`
-//! line is accepted from any address, so that listed servers depend neither on DNS nor on NAT.
+//! returns for it. That admits servers that are not listed yet. A certificate that names the host of a `server.N`
+//! line, in the file or added by `reconfig`, is accepted from any address, so that servers depend neither on DNS nor on
+//! NAT.
 
 use std::io;
 use std::net::{IpAddr, ToSocketAddrs as _};
@@ -14,7 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 use zke_admin::incoming::CallerCheck;
-use zke_wire::{Host, Server};
+use zke_consensus::grpc::KnownHosts;
 
 use super::member::is_named;
 
@@ -22,14 +23,9 @@ use super::member::is_named;
 /// occupy all blocking threads of the runtime.
 const LOOKUPS_MAX: usize = 8;
 
-/// Returns the check for an ensemble whose file lists `servers`.
-pub fn check(servers: &[Server]) -> CallerCheck {
-    let listed = servers.iter().map(|server| server.peer.host.without_zone());
-    let callers = Arc::new(Callers {
-        listed: listed.filter(|host| !host.is_unspecified()).collect(),
-        lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)),
-        name_of: confirmed_name,
-    });
+pub fn check(listed: KnownHosts) -> CallerCheck {
+    let callers =
+        Arc::new(Callers { listed, lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)), name_of: confirmed_name });
     Arc::new(move |address: IpAddr, certificate: CertificateDer<'static>| {
         let callers = Arc::clone(&callers);
         async move { callers.admit(address, &certificate).await }.boxed()
@@ -37,7 +33,7 @@ pub fn check(servers: &[Server]) -> CallerCheck {
 }
 
 struct Callers {
-    listed: Vec<Host>,
+    listed: KnownHosts,
     lookups: Arc<Semaphore>,
     /// The blocking lookup of the name of an address.
     name_of: fn(IpAddr) -> Option<String>,
@@ -47,7 +43,7 @@ impl Callers {
     async fn admit(&self, address: IpAddr, certificate: &[u8]) -> io::Result<()> {
         // A socket for both families reports an IPv4 caller as `::ffff:a.b.c.d`.
         let address = address.to_canonical();
-        let is_listed = self.listed.iter().any(|host| names(certificate, host.as_str()));
+        let is_listed = (self.listed)().iter().any(|host| names(certificate, host.as_str()));
         if is_listed || names(certificate, &address.to_string()) {
             return Ok(());
         }
@@ -63,8 +59,8 @@ impl Callers {
         }
         let name = name.as_deref().unwrap_or("none was found");
         let why = format!(
-            "its certificate names neither a host in this server's zoo.cfg, nor {address}, nor the DNS name of that \
-             address ({name}): if this is one of the servers, add its server.N line to the file and restart, or \
+            "its certificate names neither the host of a server.N line, nor {address}, nor the DNS name of that \
+             address ({name}): if this is one of the servers, add it with reconfig or to this server's zoo.cfg, or \
              issue a certificate for its address"
         );
         Err(io::Error::new(io::ErrorKind::PermissionDenied, why))
@@ -86,13 +82,14 @@ fn confirmed_name(address: IpAddr) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use rcgen::{CertificateParams, KeyPair};
+    use zke_wire::Host;
 
     use super::*;
 
     #[tokio::test]
     async fn a_caller_needs_a_certificate_for_its_own_host_or_a_listed_one() {
         let callers = Callers {
-            listed: vec![Host::parse("zk-1.example").unwrap()],
+            listed: Box::new(|| vec![Host::parse("zk-1.example").unwrap()]),
             lookups: Arc::new(Semaphore::new(1)),
             name_of: |address| (address == IpAddr::from([10, 0, 0, 4])).then(|| "zk-4.other".to_owned()),
         };

@@ -27,7 +27,6 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use webpki::KeyUsage;
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 use zke_consensus::grpc::StoreTls;
-use zke_wire::Server;
 
 use super::ca_leaf::CaLeaf;
 use super::verifier::{check_validity, is_signer, only_signers};
@@ -38,12 +37,12 @@ use crate::followed_files::FollowedFiles;
 /// The name of gRPC's protocol in a handshake.
 const HTTP2: &[u8] = b"h2";
 
-/// Reads the files, so that a server does not start with unusable ones. `servers` are the `server.N` lines.
+/// Reads the files, so that a server does not start with unusable ones.
 ///
 /// # Errors
 /// [`TlsError`], which names the file.
-pub fn load(settings: QuorumTls, servers: &[Server]) -> Result<StoreTls, TlsError> {
-    let callers = (settings.caller_names == HostNames::Checked).then(|| callers::check(servers));
+pub fn load(settings: QuorumTls) -> Result<StoreTls, TlsError> {
+    let callers = (settings.caller_names == HostNames::Checked).then_some(callers::check as _);
     let contents = Contents::read(&settings.stores)?;
     let configs = RwLock::new(configs(&settings, &contents)?);
     let files = FollowedFiles::new("TLS certificates for servers", contents);

@@ -18,6 +18,7 @@ use zke_consensus::grpc::{GrpcTransport, Security, SharedTransport, StoreTls};
 use zke_consensus::peer::Transport as _;
 
 use crate::members::Members;
+use crate::reconfig::{ENABLED, client, reconfig, wait_until};
 use crate::streams::probe;
 
 /// Writes a self-signed certificate: one file with its key, and one without the key for trust stores.
@@ -93,19 +94,24 @@ fn caller(folder: &Path, name: &str) -> Security {
 fn a_trusted_certificate_for_another_host_is_refused_without_fips_mode() {
     let folder = TempDir::new().unwrap();
     certificate(folder.path(), "member", "127.0.0.1");
-    certificate(folder.path(), "application", "app.example");
+    certificate(folder.path(), "application", "127.0.0.9");
     let trusted = ["member.pem", "application.pem"].map(|file| fs::read(folder.path().join(file)).unwrap());
     fs::write(folder.path().join("trusted.pem"), trusted.concat()).unwrap();
     let at = folder.path().display();
     let members = Members::start_configured(&format!(
-        "sslQuorum=true\nfips-mode=false\nssl.quorum.keyStore.location={at}/member-key.pem\n\
+        "{ENABLED}sslQuorum=true\nfips-mode=false\nssl.quorum.keyStore.location={at}/member-key.pem\n\
          ssl.quorum.trustStore.location={at}/trusted.pem\n"
     ));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    for (name, is_answered) in [("member", true), ("application", false)] {
+    let is_answered = |name| {
         let transport = SharedTransport(GrpcTransport::new(caller(folder.path(), name)));
-        let answer = runtime
-            .block_on(async { transport.open(members.peer(1), probe()).await?.call(Bytes::new()).await });
-        assert_eq!(answer.is_ok(), is_answered, "{name}");
-    }
+        let call = async { transport.open(members.peer(1), probe()).await?.call(Bytes::new()).await };
+        runtime.block_on(call).is_ok()
+    };
+    assert!(is_answered("member") && !is_answered("application"));
+
+    // The call comes from 127.0.0.1, so only this line makes the host of the certificate known.
+    let line = "server.4=127.0.0.9:1:2:observer;127.0.0.9:3";
+    client(&members, 0).call(reconfig(Some(line), None)).unwrap();
+    wait_until("the added host is accepted", || is_answered("application"));
 }

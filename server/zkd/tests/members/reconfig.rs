@@ -14,10 +14,10 @@ use crate::members::Members;
 
 /// The super user `super:test`, as ZooKeeper's users configure it. The clients here send no pings and never reconnect,
 /// so sessions and leases are long enough for the waits and elections of a busy machine.
-const ENABLED: &str = "reconfigEnabled=true\nminSessionTimeout=30000\n\
+pub const ENABLED: &str = "reconfigEnabled=true\nminSessionTimeout=30000\n\
                        DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n";
 
-fn reconfig(joining: Option<&str>, leaving: Option<&str>) -> Request {
+pub fn reconfig(joining: Option<&str>, leaving: Option<&str>) -> Request {
     let owned = |text: Option<&str>| text.map(str::to_owned);
     Request::Reconfig { joining: owned(joining), leaving: owned(leaving), new_members: None, config_id: -1 }
 }
@@ -30,7 +30,7 @@ fn lines(response: Result<Response, ErrorCode>) -> Vec<String> {
     lines.lines().map(str::to_owned).collect()
 }
 
-fn client(members: &Members, member: usize) -> Raw {
+pub fn client(members: &Members, member: usize) -> Raw {
     let (mut client, _) = Raw::connect(members.client(member));
     client.call(raw::auth("digest", "super:test")).unwrap();
     client
