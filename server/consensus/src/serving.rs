@@ -38,6 +38,8 @@ pub enum NotServing {
     Blank,
     #[error("the ensemble is starting and does not accept any clients yet")]
     NotYet,
+    #[error("this member has not caught up, and no leader has answered yet")]
+    NoLeader,
     #[error("this member has not caught up with the leader since it started")]
     CatchingUp,
     #[error("no leader answered within the serving lease: quorum may be lost")]
@@ -73,7 +75,7 @@ impl<R: AsyncRuntime> ServingState<R> {
             flushes,
             lease: ServingLease::default(),
             divergence: Divergence::default(),
-            serving: Latest::new(Serving::No(NotServing::CatchingUp)),
+            serving: Latest::new(Serving::No(NotServing::NoLeader)),
             caught_up: AtomicU64::new(0),
         }
     }
@@ -111,18 +113,20 @@ impl<R: AsyncRuntime> ServingState<R> {
             return Some(NotServing::NotYet);
         }
         if !self.has_caught_up() {
-            return Some(NotServing::CatchingUp);
+            return Some(if self.has_quorum() { NotServing::CatchingUp } else { NotServing::NoLeader });
         }
         // A member whose disk hangs receives entries in bursts. It would admit clients and disconnect them again.
         let has_lagged = self.serving.get() == Serving::No(NotServing::Lagging);
-        if has_lagged && self.flushes.without_progress_ms() > HANG_MS_MAX {
-            return Some(NotServing::Lagging);
-        }
-        if self.lease_holds() {
+        let still_hangs = has_lagged && self.flushes.without_progress_ms() > HANG_MS_MAX;
+        if !still_hangs && self.lease_holds() {
             return None;
         }
-        let is_granted = self.lease.is_granted(self.core.clock.boot_ms());
-        Some(if is_granted { NotServing::Lagging } else { NotServing::NoLease })
+        Some(if self.has_quorum() { NotServing::Lagging } else { NotServing::NoLease })
+    }
+
+    /// Whether a leader with a quorum has answered within the serving lease.
+    fn has_quorum(&self) -> bool {
+        self.lease.is_granted(self.core.clock.boot_ms())
     }
 
     /// Whether the serving lease is valid. A leader that is its own quorum needs no lease: even if its disk prevents it

@@ -213,9 +213,9 @@ impl<R: AsyncRuntime> Clients<R> {
                 }
             }
             self.hub.serve(now == Serving::Yes && !self.stop.is_cancelled());
-            // A lagging member has a quorum, so its clients can use another member.
+            // A member that lags or catches up has a quorum, so its clients can use another member.
             let may_read = self.options.read_only_mode
-                && matches!(now, Serving::No(NotServing::NoLease | NotServing::CatchingUp));
+                && matches!(now, Serving::No(NotServing::NoLease | NotServing::NoLeader));
             tokio::select! {
                 biased;
                 () = &mut changed => {}
