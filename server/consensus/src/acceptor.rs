@@ -24,7 +24,7 @@ use crate::snapshots::Snapshots;
 use crate::space::Space;
 use crate::transfer;
 use crate::transfer_frame::{Answer, Header};
-use crate::types::RaftVote;
+use crate::types::{RaftEntry, RaftVote};
 
 /// Time limit for the caller to end its side of a stream after its only request.
 const END_DEADLINE: Duration = Duration::from_secs(1);
@@ -97,7 +97,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
             let bytes = frame.len() as u64;
             let request = codec::decode_append::<R>(frame).map_err(io::Error::other);
             match request.and_then(|request| expect_own(&request.vote, from).map(|()| request)) {
-                Ok(request) if request.entries.is_empty() || inner.wait_log_room(bytes).await => {
+                Ok(request) if inner.wait_log_room(&request.entries, bytes).await => {
                     Some((request, (inner, incoming)))
                 }
                 Ok(_) => {
@@ -123,8 +123,11 @@ impl<R: AsyncRuntime> Acceptor<R> {
         Ok(())
     }
 
-    /// Waits for room for `bytes` in the log. Returns `false` if there is none in time.
-    async fn wait_log_room(&self, bytes: u64) -> bool {
+    /// Waits for room in the log for `entries`, which have `bytes`. Returns `false` if there is none in time.
+    async fn wait_log_room(&self, entries: &[RaftEntry], bytes: u64) -> bool {
+        if !self.log_room.is_needed(entries, self.core.replica.applied_index()) {
+            return true;
+        }
         for _ in 0..ROOM_CHECKS_MAX {
             if self.log_room.takes(bytes, self.space.shares()) {
                 return true;

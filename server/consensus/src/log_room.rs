@@ -7,15 +7,20 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use openraft::impls::EntryPayload;
 use tokio::sync::Notify;
 use zke_storage::log::SEGMENT_OVERHEAD_BYTES;
-use zke_storage::{Disk, LogReader, Reserve, StorageError};
+use zke_storage::{Disk, LogId, LogReader, Reserve, StorageError};
 
+use crate::codec;
 use crate::shares::Shares;
+use crate::types::RaftEntry;
 
 /// The files of the log, on any kind of disk.
 trait Files: Send + Sync {
     fn filling(&self) -> FillLevel;
+    /// See [`LogReader::last`].
+    fn last(&self) -> Option<LogId>;
     /// See [`LogReader::bytes_after`].
     fn bytes_after(&self, index: u64) -> u64;
     /// See [`LogReader::last_before`].
@@ -35,6 +40,10 @@ impl<D: Disk> Files for DiskFiles<D> {
         let next_bytes = if log.has_next_segment() { reserve.segment_bytes() } else { 0 };
         let segment_bytes_max = reserve.room_bytes().max(next_bytes);
         FillLevel { bytes: log.bytes(), lacks_room: reserve.lacks_room(), segment_bytes_max }
+    }
+
+    fn last(&self) -> Option<LogId> {
+        self.log.last()
     }
 
     fn bytes_after(&self, index: u64) -> u64 {
@@ -58,7 +67,7 @@ struct FillLevel {
     /// See [`Reserve::lacks_room`].
     lacks_room: bool,
     /// The longest segment for which there is room. If no segment fits, the rest of the last segment is reserved for
-    /// votes and purges.
+    /// votes, blank entries and purges.
     segment_bytes_max: u64,
 }
 
@@ -98,6 +107,19 @@ impl LogRoom {
             reclaimed_upto: AtomicU64::new(0),
             reclaim: Notify::new(),
         }
+    }
+
+    /// Whether a follower that has applied the log up to `applied_index` needs room for the `entries` of a leader.
+    ///
+    /// A new leader serves no reads until its blank entry is committed, and first sends entries that the follower
+    /// already has. Neither may wait for room.
+    pub(crate) fn is_needed(&self, entries: &[RaftEntry], applied_index: u64) -> bool {
+        entries.iter().any(|RaftEntry { log_id, payload }| {
+            let is_at_or_after =
+                |last: LogId| last.term == codec::term_of(log_id) && last.index >= log_id.index;
+            let is_stored = log_id.index <= applied_index || self.files.last().is_some_and(is_at_or_after);
+            !is_stored && !matches!(payload, EntryPayload::Blank)
+        })
     }
 
     /// Whether an entry of `bytes` may be given to the log now. If not, wakes the task that shortens the log.

@@ -1,6 +1,5 @@
 //! Writes the proposals of all members into the log, each once and in the order of its origin.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,7 +57,7 @@ impl<R: AsyncRuntime> Leadership<R> {
                 }
             }
         };
-        let (encoded, refused) = self.without_growth(term, encoded).await.map_err(io::Error::other)?;
+        let (encoded, refused) = self.without_growth(encoded).await.map_err(io::Error::other)?;
         let (completion, append_result) = Completion::channel();
         let append_results = {
             let mut state = self.state.lock();
@@ -120,9 +119,9 @@ impl<R: AsyncRuntime> Leadership<R> {
 
     /// Returns the batch as it is written into the log, and the number of refused writes. If there is little room,
     /// writes that would grow the tree are replaced by refusals.
-    async fn without_growth(&self, term: u64, batch: Bytes) -> Result<(Bytes, usize), CorruptProposal> {
+    async fn without_growth(&self, batch: Bytes) -> Result<(Bytes, usize), CorruptProposal> {
         let refuses = self.space.is_outgrown(batch.len(), || self.core.replica.summary().snapshot_bytes)
-            || self.in_term(term, |state| self.lacks_room(&state.low_on_space)) == Some(true);
+            || self.is_short_of_space();
         if !refuses {
             return Ok((batch, 0));
         }
@@ -135,12 +134,13 @@ impl<R: AsyncRuntime> Leadership<R> {
         Ok((if refused == 0 { batch } else { proposal.encode() }, refused))
     }
 
-    /// Whether this leader or a majority of the voters is among `low`, the members without room.
-    fn lacks_room(&self, low: &BTreeSet<MemberId>) -> bool {
+    /// Whether this member leads, and it or a majority of the voters has reported little room.
+    pub(crate) fn is_short_of_space(&self) -> bool {
+        let state = self.state.lock();
         // This is checked for every batch, and the set is nearly always empty.
-        if low.is_empty() {
+        let Some(low) = state.as_ref().map(|state| &state.low_on_space).filter(|low| !low.is_empty()) else {
             return false;
-        }
+        };
         let voters = self.core.raft.voter_ids().map(MemberId).collect();
         space::refuses_growth(self.core.member.id(), &voters, low)
     }

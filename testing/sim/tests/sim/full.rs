@@ -96,11 +96,43 @@ fn a_follower_without_room_for_entries_stops_serving_until_it_has_caught_up() {
             assert!(world.serves(leader) && world.serves(other), "seed {seed}");
             // Read-only mode would begin two seconds after the member has stopped serving.
             world.sleep(Duration::from_secs(2)).await;
-            let clients = world.process(follower).expect("it runs").clients;
-            assert!(!clients.hub.is_read_only(), "seed {seed}: read-only mode although there is a quorum");
+            let is_read_only = || world.process(follower).expect("it runs").clients.hub.is_read_only();
+            assert!(!is_read_only(), "seed {seed}: read-only mode although there is a quorum");
+            world.end(follower, End::PowerLoss).await;
+            // The reserve is used up, and a start writes a small file.
+            world.set_volume_bytes(follower, world.used_bytes(follower) + 4_096);
+            world.boot(follower).await;
+            world.sleep(Duration::from_secs(4)).await;
+            assert!(!world.serves(follower) && !is_read_only(), "seed {seed}: after a restart");
             fill(&world, &[follower], false).await;
             world.wait_serving(follower, DEADLINE).await;
             assert!(world.exists(follower, "/newest"), "seed {seed}");
+        });
+    }
+}
+
+/// A new leader could not commit its first entry, so no member would get a lease.
+#[test]
+fn reads_continue_when_no_member_has_room_for_entries() {
+    for seed in 0..5 {
+        world::run(seed, move |world| async move {
+            let leader = world.start_with_session(MEMBERS).await;
+            // The snapshot of this tree is larger than the reserved space, so the log cannot be purged.
+            for node in 0..10 {
+                world.propose_and_wait(leader, create_with(format!("/{node}"), vec![b'x'; 32 << 10])).await;
+            }
+            fill(&world, &[0, 1, 2], true).await;
+            let nowhere = format!("/{}", "x".repeat(8 << 10));
+            for round in 0..150 {
+                world.member(round % MEMBERS).propose(delete(&nowhere)).expect("the backlog has room");
+                world.sleep(Duration::from_millis(100)).await;
+                assert!((0..MEMBERS).any(|member| world.serves(member)), "seed {seed}, round {round}");
+            }
+            assert!(world.member(leader).status().stalled.is_some(), "seed {seed}: the logs still have room");
+            assert!((0..MEMBERS).filter(|member| world.serves(*member)).count() >= 2, "seed {seed}");
+            fill(&world, &[0, 1, 2], false).await;
+            assert!(grows(&world, "/after").await, "seed {seed}");
+            world.wait_equal(DEADLINE).await;
         });
     }
 }
