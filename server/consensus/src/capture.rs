@@ -47,6 +47,10 @@ impl Read for Capture {
     }
 }
 
+/// The text in the refusal of a second archive. `zkd backup` waits if it finds this text, also in the answer of another
+/// version, so it must not change.
+pub const BUSY_WITH_ARCHIVE: &str = "this member is already creating an archive";
+
 /// Limits this member to writing or reading one archive at a time, because each costs as much disk bandwidth as a
 /// snapshot.
 pub(crate) struct Archives {
@@ -66,7 +70,7 @@ impl Archives {
     /// Returns an error if another archive is being written or read.
     pub(crate) fn turn(&self) -> Result<OwnedSemaphorePermit, AdminError> {
         let turn = self.turn.clone().try_acquire_owned();
-        turn.map_err(|_| precondition("this member is already creating an archive"))
+        turn.map_err(|_| precondition(BUSY_WITH_ARCHIVE))
     }
 
     /// Runs `job` on the thread that writes snapshots, and returns `turn` with its result.

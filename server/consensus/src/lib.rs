@@ -84,7 +84,7 @@ mod worker;
 
 pub use admin_error::AdminError;
 pub use administration::Progress;
-pub use capture::Capture;
+pub use capture::{BUSY_WITH_ARCHIVE, Capture};
 pub use founding::InitialServer;
 pub use handle::MemberHandle;
 pub use latest::Latest;

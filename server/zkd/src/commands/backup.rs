@@ -5,15 +5,17 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use rustix::fs::{Advice, AtFlags, fadvise, statat, unlinkat};
+use tokio::time::sleep;
 use tonic::Streaming;
 use tonic::transport::Channel;
 use zke_admin::v1::admin_client::AdminClient;
 use zke_admin::v1::snapshot_chunk::Part;
 use zke_admin::v1::{SnapshotChunk, SnapshotHeader, SnapshotRequest};
+use zke_consensus::BUSY_WITH_ARCHIVE;
 use zke_storage::{ArchiveHeader, Disk, LogId, RealDisk};
 use zke_tree::{EnsembleId, MemberId};
 use zke_wire::Zxid;
@@ -28,6 +30,9 @@ use super::volume::{IfMissing, Volume, open_below, open_in};
 /// Time limit for the first message. The member writes its whole state to its disk before it sends anything.
 const FIRST_CHUNK_DEADLINE: Duration = Duration::from_secs(600);
 const CHUNK_DEADLINE: Duration = Duration::from_secs(60);
+/// The longest wait for a member that sends another archive: the default time limit of a ZkBackup.
+const BUSY_DEADLINE: Duration = Duration::from_secs(3_600);
+const BUSY_INTERVAL: Duration = Duration::from_millis(500);
 /// Age at which unfinished files are deleted. No Job runs that long.
 const SWEEP_AGE: Duration = Duration::from_secs(24 * 3_600);
 /// Maximum length of an archive's name. It leaves room for file name extensions.
@@ -122,9 +127,7 @@ struct Stream {
 
 impl Stream {
     async fn begin(member: &mut AdminClient<Channel>) -> Outcome<Stream> {
-        let asked = member.snapshot(SnapshotRequest {});
-        let answer = within(FIRST_CHUNK_DEADLINE, "its state", asked).await?;
-        let mut chunks = answer.into_inner();
+        let mut chunks = request_state(member).await?;
         let first = within(CHUNK_DEADLINE, "the first part", chunks.message()).await?;
         let Some(SnapshotChunk { part: Some(Part::Header(header)) }) = first else {
             return Err(Failure::new(
@@ -145,6 +148,26 @@ impl Stream {
             }
             None if self.left_bytes == 0 => Ok(None),
             _ => Err(size_mismatch()),
+        }
+    }
+}
+
+/// Requests the state of a member, and waits while the member sends another archive.
+async fn request_state(member: &mut AdminClient<Channel>) -> Outcome<Streaming<SnapshotChunk>> {
+    let mut busy_since: Option<Instant> = None;
+    loop {
+        match within(FIRST_CHUNK_DEADLINE, "its state", member.snapshot(SnapshotRequest {})).await {
+            Err(failure) if failure.message.contains(BUSY_WITH_ARCHIVE) => {
+                let since = busy_since.get_or_insert_with(|| {
+                    eprintln!("waiting until the member has finished another backup");
+                    Instant::now()
+                });
+                if since.elapsed() >= BUSY_DEADLINE {
+                    return Err(failure);
+                }
+                sleep(BUSY_INTERVAL).await;
+            }
+            answer => return answer.map(tonic::Response::into_inner),
         }
     }
 }

@@ -293,7 +293,8 @@ fn restore_never_uses_an_archive_that_was_replaced_after_verification() {
     zkd(&["restore", text(&file(&verified)), "--data-dir", text(&restored)]).succeeded();
 }
 
-/// A caller disconnects in the middle of a backup: the member continues to serve, and the next backup succeeds.
+/// A caller disconnects in the middle of a backup: the member continues to serve. The next backup waits until the
+/// member is free, and succeeds.
 #[test]
 fn a_caller_that_disconnects_during_a_backup_does_not_harm_the_member() {
     let _turn = turn();
@@ -306,7 +307,7 @@ fn a_caller_that_disconnects_during_a_backup_does_not_harm_the_member() {
         client.call(raw::create(&format!("/large-{node}"), &large, 0)).unwrap();
     }
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    for _ in 0..3 {
+    let begin = || {
         runtime.block_on(async {
             let endpoint =
                 tonic::transport::Endpoint::from_shared(format!("unix:{}", text(&server.socket())));
@@ -323,20 +324,20 @@ fn a_caller_that_disconnects_during_a_backup_does_not_harm_the_member() {
             stream.message().await.unwrap().unwrap();
             let second = member.snapshot(zke_admin::v1::SnapshotRequest {}).await;
             assert_eq!(second.unwrap_err().code(), tonic::Code::FailedPrecondition);
-        });
+            (member, stream)
+        })
+    };
+    for _ in 0..3 {
+        drop(begin());
         client.call(raw::set("/large-0", "still served")).unwrap();
     }
     let left = fs::read_dir(temp.path().join("data")).unwrap().map(|entry| entry.unwrap().file_name());
     let left: Vec<_> = left.filter(|name| name.to_string_lossy().starts_with("snapshot-")).collect();
     assert!(left.is_empty(), "{left:?}");
-    let archives = temp.path().join("archives");
-    let mut last = backup(&server.socket(), "last", &archives);
-    for _ in 0..100 {
-        if last.report["reason"] != "MemberRefused" {
-            break;
-        }
-        thread::sleep(Duration::from_millis(50));
-        last = backup(&server.socket(), "last", &archives);
-    }
-    last.succeeded();
+    let (socket, archives) = (server.socket(), temp.path().join("archives"));
+    let unfinished = begin();
+    let last = thread::spawn(move || backup(&socket, "last", &archives));
+    thread::sleep(Duration::from_secs(2));
+    drop(unfinished);
+    last.join().unwrap().succeeded();
 }
