@@ -33,9 +33,7 @@ impl Observation {
         let ours = ListParams::default().labels(&format!("{SCHEDULE_LABEL}={}", schedule.name_any()));
         let listed = backups.list(&ours).await.map_err(Error::kubernetes("listing the backups"))?;
         let readable = listed.items.into_iter().filter_map(|backup| backup.0.ok());
-        let (backups, others) = readable
-            .filter(|backup| is_linked(backup, schedule) && backup.metadata.deletion_timestamp.is_none())
-            .partition(|backup| is_own(backup, schedule));
+        let (backups, others) = split(readable, schedule);
 
         // The objects are read without their schema: an ensemble that cannot be fully parsed must still protect its
         // backup.
@@ -92,6 +90,16 @@ impl Observation {
         };
         self.backups.iter().filter(|backup| selects(backup)).map(kept).collect()
     }
+}
+
+/// Returns [`Observation::backups`] and [`Observation::others`].
+pub fn split(
+    listed: impl Iterator<Item = ZkBackup>,
+    schedule: &ZkBackupSchedule,
+) -> (Vec<ZkBackup>, Vec<ZkBackup>) {
+    listed
+        .filter(|backup| is_linked(backup, schedule) && backup.metadata.deletion_timestamp.is_none())
+        .partition(|backup| is_own(backup, schedule))
 }
 
 /// Returns the time from which the age of a backup counts. It is never after its slot, so that a backup that a user
