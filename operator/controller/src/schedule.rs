@@ -240,10 +240,14 @@ impl Run<'_> {
         let params = patch_params();
         for backup in observation.backups.iter().chain(&observation.others) {
             let Some(patch) = ownership::correction(backup, &self.schedule, owner) else { continue };
-            self.backups
-                .patch(&backup.name_any(), &params, &Patch::Merge(patch))
-                .await
-                .map_err(Error::kubernetes("correcting the owners and the deletion policy of a backup"))?;
+            match self.backups.patch(&backup.name_any(), &params, &Patch::Merge(patch)).await {
+                Err(kube::Error::Api(refusal)) if refusal.is_not_found() => {}
+                patched => {
+                    patched.map_err(Error::kubernetes(
+                        "correcting the owners and the deletion policy of a backup",
+                    ))?;
+                }
+            }
         }
         Ok(())
     }
@@ -506,6 +510,21 @@ spec:
         assert!(deleted(elsewhere).is_empty());
 
         assert!(with(backup_of(&schedule, at("04:00:00"))).active().is_none());
+    }
+
+    #[test]
+    fn a_backup_that_is_being_deleted_gets_retain_but_does_not_count() {
+        let schedule = schedule("status: {lastScheduleTime: \"2026-06-01T04:30:00Z\"}");
+        let mut backup = backup_of(&schedule, at("04:30:00"));
+        backup.spec.deletion_policy = zke_api::DeletionPolicy::Delete;
+        let mut deleted = backup.clone();
+        deleted.metadata.deletion_timestamp =
+            Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(at("05:00:00")));
+        let (backups, others) = observe::split([backup, deleted].into_iter(), &schedule);
+        assert_eq!((backups.len(), others.len()), (1, 1));
+        assert!(others[0].metadata.deletion_timestamp.is_some());
+        let patch = ownership::correction(&others[0], &schedule, None).unwrap();
+        assert_eq!(patch["spec"]["deletionPolicy"], "Retain");
     }
 
     #[test]

@@ -17,8 +17,8 @@ use crate::schedule::ownership::{is_linked, is_own};
 pub struct Observation {
     /// The backups that this schedule (by uid) has created, except those that are being deleted.
     pub backups: Vec<ZkBackup>,
-    /// Other backups with the schedule's label or owner reference, such as copies. The retention rules ignore them, but
-    /// `whenDeleted: Delete` deletes them.
+    /// Other backups with the schedule's label or owner reference, such as copies and those that are being deleted. The
+    /// retention rules ignore them, but `whenDeleted: Delete` and `Retain` in the template apply to them.
     pub others: Vec<ZkBackup>,
     /// Names of backups that an ensemble's spec refers to.
     pub referenced: BTreeSet<String>,
@@ -98,8 +98,8 @@ pub fn split(
     schedule: &ZkBackupSchedule,
 ) -> (Vec<ZkBackup>, Vec<ZkBackup>) {
     listed
-        .filter(|backup| is_linked(backup, schedule) && backup.metadata.deletion_timestamp.is_none())
-        .partition(|backup| is_own(backup, schedule))
+        .filter(|backup| is_linked(backup, schedule))
+        .partition(|backup| is_own(backup, schedule) && backup.metadata.deletion_timestamp.is_none())
 }
 
 /// Returns the time from which the age of a backup counts. It is never after its slot, so that a backup that a user
