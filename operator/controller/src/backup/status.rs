@@ -26,6 +26,8 @@ pub fn next(
     let mut status = request.status.clone();
     status.observed_generation = Some(request.generation);
     recall_job(&mut status, request, observation);
+    // After an outage of the operator, the Job may have ended long ago.
+    status.completion_time = observation.own_job(request).and_then(outcome::end_time);
     let mut report = Report { request, status, now };
     match verdict {
         Verdict::Wait(waiting) => {
@@ -191,7 +193,7 @@ impl Report<'_> {
 
     fn set_final_phase(&mut self, phase: BackupPhase) {
         self.status.phase = Some(phase);
-        self.status.completion_time = Some(Time(self.now));
+        self.status.completion_time.get_or_insert(Time(self.now));
         condition::clear(&mut self.status.conditions, condition::RECONCILING);
     }
 

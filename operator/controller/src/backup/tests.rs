@@ -193,6 +193,21 @@ fn a_backup_with_a_verified_archive_succeeds() {
 }
 
 #[test]
+fn the_completion_time_is_the_end_of_the_job_even_if_it_is_observed_days_later() {
+    let (end, later) = (at(50).to_string(), 3 * 86_400);
+    let completed = |status: serde_json::Value| {
+        let job = Job { status: Some(serde_json::from_value(status).unwrap()), ..made() };
+        let pods = vec![pod("p", report(&path(), ENSEMBLE_ID))];
+        seen(&request(), Some(job), pods, later).completion_time.unwrap().0
+    };
+    let complete = json!([{"type": "Complete", "status": "True"}]);
+    assert_eq!(completed(json!({"conditions": complete, "completionTime": end})), at(50));
+    assert_eq!(completed(json!({"conditions": complete})), at(later));
+    let failed = json!([{"type": "Failed", "status": "True", "lastTransitionTime": end}]);
+    assert_eq!(completed(json!({"conditions": failed})), at(50));
+}
+
+#[test]
 fn a_backup_with_a_missing_or_invalid_report_fails() {
     let other = "0000000000000000000000000000000b";
     let elsewhere = format!("{ENSEMBLE_ID}/../../etc/passwd");

@@ -2,6 +2,7 @@
 
 use k8s_openapi::api::batch::v1::{Job, JobCondition};
 use k8s_openapi::api::core::v1::{ContainerState, ContainerStateTerminated, Pod};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use serde::Deserialize;
 use zke_api::Artifact;
@@ -62,6 +63,12 @@ pub fn state(job: &Job) -> JobState {
     } else {
         JobState::Active
     }
+}
+
+/// Returns the time at which a Job has ended. Only a successful Job has a `completionTime`.
+pub fn end_time(job: &Job) -> Option<Time> {
+    let completed = job.status.as_ref()?.completion_time.clone();
+    completed.or_else(|| finished(job, "Failed")?.last_transition_time.clone())
 }
 
 /// Returns the archive of a successful Job. Its report must describe a file at `path` of the ensemble `ensemble_id`.
