@@ -22,7 +22,7 @@ use zke_wire::Zxid;
 
 use super::ReportTo;
 use super::file::Verified;
-use super::folder::{Folder, storage};
+use super::folder::{Folder, archive_name, storage};
 use super::member::{MemberTarget, runtime, status, within};
 use super::report::{Failure, Outcome, Reason, Report};
 use super::volume::{IfMissing, Volume, open_below, open_in};
@@ -50,7 +50,8 @@ pub struct Backup {
     to: PathBuf,
     #[command(flatten)]
     volume: Volume,
-    /// Succeed without a new backup if an intact archive has this name. For retries of the same backup
+    /// Succeed without a new backup if an intact archive has this name, and replace any other file with this name.
+    /// For retries of the same backup
     #[arg(long, env = "ZKD_BACKUP_REUSE")]
     reuse: bool,
     #[command(flatten)]
@@ -87,11 +88,12 @@ impl Backup {
             )
         })?;
         let (folder, handle) = open_folder(&self.volume, &self.to, &ensemble.to_string())?;
-        if let Some(kept) = folder.kept(&self.name)? {
-            if self.reuse {
+        if self.reuse {
+            if let Some(kept) = folder.kept(&self.name)? {
                 return Ok((kept, true));
             }
-            let file = self.to.join(ensemble.to_string()).join(kept.path);
+        } else if folder.has(&self.name)? {
+            let file = self.to.join(ensemble.to_string()).join(archive_name(&self.name));
             let message = format!("{} exists already: choose another --name, or delete it", file.display());
             return Err(Failure::new(Reason::InvalidRequest, message));
         }

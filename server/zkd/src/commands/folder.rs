@@ -30,6 +30,16 @@ impl<D: Disk> Folder<D> {
         Folder { disk }
     }
 
+    /// Whether the file of this archive exists, even if it has no manifest or cannot be verified.
+    pub fn has(&self, name: &str) -> Outcome<bool> {
+        let file = archive_name(name);
+        match self.disk.open(&file) {
+            Ok(_) => Ok(true),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            Err(error) => Err(Failure::io(format_args!("open {file}"), &error)),
+        }
+    }
+
     /// Returns the archive with this name, if it is finished and passes verification.
     pub fn kept(&self, name: &str) -> Outcome<Option<Verified>> {
         let Some(manifest) = self.read_manifest(name)? else { return Ok(None) };

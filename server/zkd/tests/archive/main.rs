@@ -170,6 +170,9 @@ fn an_archive_taken_under_load_is_the_tree_at_its_zxid() {
     let manifest: Value = serde_json::from_slice(&fs::read(file.with_extension("json")).unwrap()).unwrap();
     assert_eq!((&manifest["sha256"], &manifest["path"]), (&artifact["sha256"], &artifact["path"]));
     assert!(manifest["createdMs"].as_i64().unwrap() > 0);
+    // A file without a manifest is not replaced either.
+    fs::remove_file(file.with_extension("json")).unwrap();
+    backup(&socket, "under-load", &archives).failed("InvalidRequest", "exists already");
     let newest_seen = after.iter().map(|(_, at)| *at).max().unwrap();
     drop(members);
 
