@@ -50,16 +50,19 @@ struct Field {
     name: &'static str,
     least: u32,
     most: u32,
+    /// The end of a range such as `5/10`, which names no end.
+    open_end: u32,
     names: &'static [&'static str],
 }
 
-const MINUTE: Field = Field { name: "minute", least: 0, most: 59, names: &[] };
-const HOUR: Field = Field { name: "hour", least: 0, most: 23, names: &[] };
-const DAY: Field = Field { name: "day of the month", least: 1, most: 31, names: &[] };
+const MINUTE: Field = Field { name: "minute", least: 0, most: 59, open_end: 59, names: &[] };
+const HOUR: Field = Field { name: "hour", least: 0, most: 23, open_end: 23, names: &[] };
+const DAY: Field = Field { name: "day of the month", least: 1, most: 31, open_end: 31, names: &[] };
 const MONTH: Field = Field {
     name: "month",
     least: 1,
     most: 12,
+    open_end: 12,
     names: &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"],
 };
 /// Both 0 and 7 are Sunday.
@@ -67,6 +70,7 @@ const WEEKDAY: Field = Field {
     name: "day of the week",
     least: 0,
     most: 7,
+    open_end: 6,
     names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"],
 };
 
@@ -163,7 +167,7 @@ impl FromStr for Cron {
             days: DAY.read(day)?,
             months: MONTH.read(month)?,
             weekdays: weekdays | weekdays >> 7,
-            every_hour: is_star(hour),
+            every_hour: hour.starts_with(['*', '?']),
             every_day: is_star(day),
             every_weekday: is_star(weekday),
         };
@@ -192,7 +196,7 @@ impl Field {
             "*" | "?" => (self.least, self.most),
             range => match range.split_once('-') {
                 Some((from, to)) => (self.value(from)?, self.value(to)?),
-                None if step.is_some() => (self.value(range)?, self.most),
+                None if step.is_some() => (self.value(range)?, self.open_end.max(self.value(range)?)),
                 None => (self.value(range)?, self.value(range)?),
             },
         };
@@ -217,8 +221,9 @@ pub fn time_zone(name: &str) -> Option<TimeZone> {
     TimeZone::tzif(name, data).ok()
 }
 
+/// Whether a day field has a star without a step above 1, as in `getRange` of robfig/cron, the parser of CronJob.
 fn is_star(field: &str) -> bool {
-    field.starts_with(['*', '?'])
+    field.split(',').any(|part| matches!(part, "*" | "?" | "*/1" | "?/1"))
 }
 
 fn day_of(moment: Timestamp, zone: &TimeZone) -> Date {
@@ -259,6 +264,11 @@ mod tests {
             // With a star in one day field, only the other one counts.
             ("0 0 1 * *", ["Tue 12-01 00:00 +0000", "Fri 01-01 00:00 +0000"]),
             ("0 0 29 feb ?", ["Tue 02-29 00:00 +0000", "Sun 02-29 00:00 +0000"]),
+            ("0 0 1,*/1 * fri", ["Fri 11-27 00:00 +0000", "Fri 12-04 00:00 +0000"]),
+            // A star with a step above 1 names days.
+            ("0 0 */10 * fri", ["Fri 11-27 00:00 +0000", "Tue 12-01 00:00 +0000"]),
+            // A step without an end stops at Saturday.
+            ("0 0 * * 1/2", ["Fri 11-27 00:00 +0000", "Mon 11-30 00:00 +0000"]),
             ("@weekly", ["Sun 11-29 00:00 +0000", "Sun 12-06 00:00 +0000"]),
         ] {
             assert_eq!(slots(cron, "UTC", thursday, 2), expected, "{cron}");
