@@ -46,6 +46,8 @@ spec:
         - --report
         - /dev/termination-log
         env:
+        - name: ZKD_BACKUP_ENSEMBLE_ID
+          value: 0000000000000000000000000000000a
         - name: ZKD_BACKUP_REUSE
           value: "true"
         - name: ZKD_BACKUP_VOLUME

@@ -42,12 +42,15 @@ pub fn backup(request: &Request, ensemble: &Ensemble, member: &str, now: Timesta
     let command = ["zkd", "backup"].map(str::to_owned).into_iter();
     let command = command.chain(arguments.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]));
     let mut annotations = BTreeMap::from([(MEMBER_ANNOTATION.to_owned(), member.to_owned())]);
+    let mut pod = job::pod(Some(ensemble), ensemble.image(), command.collect(), archives(request));
+    let variables = pod.containers[0].env.get_or_insert_default();
+    // A retry must report the archive of an earlier attempt. Older servers always do.
+    variables.insert(0, job::variable("ZKD_BACKUP_REUSE", "true"));
     if let Some(id) = &ensemble.status.ensemble_id {
         annotations.insert(ENSEMBLE_ID_ANNOTATION.to_owned(), id.clone());
+        // The finalizer would not find an archive in the folder of another id.
+        variables.insert(0, job::variable("ZKD_BACKUP_ENSEMBLE_ID", id));
     }
-    let mut pod = job::pod(Some(ensemble), ensemble.image(), command.collect(), archives(request));
-    // A retry must report the archive of an earlier attempt. Older servers always do.
-    pod.containers[0].env.get_or_insert_default().insert(0, job::variable("ZKD_BACKUP_REUSE", "true"));
     let pod = job::with_certificate(pod, names.backup_tls_secret());
     let own = ObjectMeta {
         annotations: Some(annotations),

@@ -54,6 +54,9 @@ pub struct Backup {
     /// For retries of the same backup
     #[arg(long, env = "ZKD_BACKUP_REUSE")]
     reuse: bool,
+    /// Fail if the member belongs to an ensemble with another id
+    #[arg(long, value_name = "HEX", env = "ZKD_BACKUP_ENSEMBLE_ID")]
+    ensemble_id: Option<EnsembleId>,
     #[command(flatten)]
     pub(super) report: ReportTo,
 }
@@ -87,6 +90,12 @@ impl Backup {
                 "the member does not belong to an ensemble yet: there is nothing to back up",
             )
         })?;
+        if let Some(expected) = self.ensemble_id.filter(|expected| *expected != ensemble) {
+            let message = format!(
+                "the member belongs to ensemble {ensemble}, not to {expected}: to back up its data, make another backup"
+            );
+            return Err(Failure::new(Reason::WrongEnsemble, message));
+        }
         let (folder, handle) = open_folder(&self.volume, &self.to, &ensemble.to_string())?;
         if self.reuse {
             if let Some(kept) = folder.kept(&self.name)? {

@@ -27,6 +27,8 @@ pub enum Reason {
     NotFound,
     /// The member refused the request.
     MemberRefused,
+    /// The member belongs to another ensemble than the caller expects.
+    WrongEnsemble,
     /// The member did not answer in time. Another attempt may succeed.
     MemberSilent,
     /// The destination already contains data.

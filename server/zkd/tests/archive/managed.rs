@@ -124,6 +124,23 @@ fn a_job_restores_a_blank_disk_and_each_identity_is_limited_to_its_role() {
     client.call(raw::create("/gone", "data", 1)).unwrap();
     let taken = zkd(&["backup", "--socket", text(&source.socket()), "--name", "n", "--to", text(&archives)]);
     let file = archives.join(taken.succeeded()["path"].as_str().unwrap());
+    let (socket, checked) = (source.socket(), temp.path().join("checked"));
+    let expecting = |id: &str| {
+        zkd(&[
+            "backup",
+            "--socket",
+            text(&socket),
+            "--name",
+            "n",
+            "--to",
+            text(&checked),
+            "--ensemble-id",
+            id,
+        ])
+    };
+    expecting(&"ef".repeat(16)).failed("WrongEnsemble", "belongs to ensemble");
+    assert!(!checked.exists(), "nothing is written");
+    expecting(taken.succeeded()["ensembleID"].as_str().unwrap()).succeeded();
 
     let certificates = Certificates::new(temp.path());
     let (mut server, [admin, _]) = launch(temp.path(), &certificates);
