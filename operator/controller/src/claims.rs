@@ -222,11 +222,17 @@ pub fn is_provisioned(claim: &PersistentVolumeClaim) -> bool {
 /// Whether the claim has no volume yet, or has a volume that was created for it after this StatefulSet was created. A
 /// volume that existed before, or that is filled from another volume, may hold data.
 pub fn is_created_empty(claim: &PersistentVolumeClaim, set: Option<&StatefulSet>) -> bool {
-    let Some(spec) = &claim.spec else { return false };
-    let is_chosen = spec.data_source.is_some() || spec.data_source_ref.is_some() || spec.selector.is_some();
     let created_at = |metadata: &ObjectMeta| metadata.creation_timestamp.as_ref().map(|time| time.0);
     let is_new = set.is_some_and(|set| created_at(&claim.metadata) >= created_at(&set.metadata));
-    !is_chosen && (spec.volume_name.is_none() || is_new && is_provisioned(claim))
+    let is_unbound = claim.spec.as_ref().is_some_and(|spec| spec.volume_name.is_none());
+    began_empty(claim) && (is_unbound || is_new)
+}
+
+/// Whether the claim has no volume yet, or has a volume that was created empty for it, at any time.
+pub fn began_empty(claim: &PersistentVolumeClaim) -> bool {
+    let Some(spec) = &claim.spec else { return false };
+    let is_chosen = spec.data_source.is_some() || spec.data_source_ref.is_some() || spec.selector.is_some();
+    !is_chosen && (spec.volume_name.is_none() || is_provisioned(claim))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use zke_api::{ENSEMBLE_ID_ANNOTATION, NAME_LABEL, ZkEnsemble};
 
 use crate::apply::patch_params;
-use crate::claims::CREATED_FOR_ANNOTATION;
+use crate::claims::{CREATED_FOR_ANNOTATION, began_empty};
 use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::ownership::Ownership;
@@ -81,11 +81,11 @@ fn with_owner(claim: &PersistentVolumeClaim, owner: &OwnerReference) -> Option<V
 }
 
 /// Whether this is the claim of a member. A claim with the data of an earlier ensemble is not, unless this ensemble has
-/// continued with that data. An unmarked claim that no StatefulSet has created may hold such data too, for example from
-/// a snapshot.
+/// continued with that data. An unmarked claim may hold such data too, if no StatefulSet has created it or its volume
+/// existed before.
 fn is_own(ensemble: &Ensemble, claim: &PersistentVolumeClaim) -> bool {
     let has = |annotation: &str| claim.annotations().contains_key(annotation);
-    let is_new = has(CREATED_FOR_ANNOTATION) && !has(ENSEMBLE_ID_ANNOTATION);
+    let is_new = has(CREATED_FOR_ANNOTATION) && !has(ENSEMBLE_ID_ANNOTATION) && began_empty(claim);
     ensemble.names.claim_ordinal(&claim.name_any()).is_some()
         && ensemble.ownership(&claim.metadata, None) == Ownership::Ours
         && (ensemble.has_marked(claim) || is_new)
@@ -118,10 +118,17 @@ mod tests {
         let mut ensemble = ensemble();
         let mut claim = PersistentVolumeClaim::default();
         claim.metadata.name = Some(ensemble.names.claim(0));
+        claim.spec = Some(serde_saphyr::from_str("{storageClassName: fast}").unwrap());
         assert!(!is_own(&ensemble, &claim), "it does not have the labels");
         claim.metadata.labels = Some(ensemble.names.labels());
         assert!(!is_own(&ensemble, &claim), "a user has created it, perhaps from a snapshot");
         claim.annotations_mut().insert(CREATED_FOR_ANNOTATION.to_owned(), "/5Gi/".to_owned());
+        assert!(is_own(&ensemble, &claim));
+        claim.spec = Some(serde_saphyr::from_str("{storageClassName: fast, volumeName: v}").unwrap());
+        assert!(!is_own(&ensemble, &claim), "its volume existed before, and may hold data");
+        claim
+            .annotations_mut()
+            .insert("volume.kubernetes.io/storage-provisioner".to_owned(), "csi".to_owned());
         assert!(is_own(&ensemble, &claim));
         claim.annotations_mut().insert(ENSEMBLE_ID_ANNOTATION.to_owned(), "earlier".to_owned());
         assert!(!is_own(&ensemble, &claim));
