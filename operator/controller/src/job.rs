@@ -9,13 +9,13 @@ pub mod outcome;
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
-    Affinity, Capabilities, Container, EnvVar, PersistentVolumeClaimVolumeSource, PodSecurityContext,
-    PodSpec, PodTemplateSpec, ResourceRequirements, SecretVolumeSource, SecurityContext, Volume, VolumeMount,
+    Affinity, Capabilities, Container, PersistentVolumeClaimVolumeSource, PodSecurityContext, PodSpec,
+    PodTemplateSpec, ResourceRequirements, SecretVolumeSource, SecurityContext, Volume, VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::api::ObjectMeta;
 
-use crate::build::pod_template::TLS_PATH;
+use crate::build::pod_template::{TLS_PATH, variable};
 use crate::ensemble::Ensemble;
 use crate::pod_ids::PodIds;
 use crate::template::Template;
@@ -124,11 +124,6 @@ pub fn run_as(pod: &mut PodSpec, mut context: PodSecurityContext) {
     pod.security_context = Some(context);
 }
 
-/// Builds a setting for `zkd`. It is a variable, because older servers refuse a flag that they do not know.
-pub fn variable(name: &str, value: &str) -> EnvVar {
-    EnvVar { name: name.to_owned(), value: Some(value.to_owned()), value_from: None }
-}
-
 fn container(
     ensemble: Option<&Ensemble>,
     image: String,
@@ -146,6 +141,7 @@ fn container(
             .map(|policy| format!("{policy:?}")),
         command: Some(command),
         // Others may be able to create symbolic links on the claim.
+        // Newer settings are variables, because older servers refuse a flag that they do not know.
         env: Some(vec![variable("ZKD_BACKUP_VOLUME", archives.path)]),
         termination_message_path: Some(REPORT_PATH.to_owned()),
         // If the process ends without a report, its last log lines are used instead.

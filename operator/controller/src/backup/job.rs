@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use zke_api::ENSEMBLE_ID_ANNOTATION;
 
 use crate::backup::request::Request;
-use crate::build::pod_template::TLS_PATH;
+use crate::build::pod_template::{TLS_PATH, variable};
 use crate::ensemble::Ensemble;
 use crate::job::{self, ARCHIVES_PATH, Archives, BACKOFF_LIMIT, CONTAINER, ENSEMBLE_LABEL, REPORT_PATH};
 use crate::metadata::inherit;
@@ -45,11 +45,11 @@ pub fn backup(request: &Request, ensemble: &Ensemble, member: &str, now: Timesta
     let mut pod = job::pod(Some(ensemble), ensemble.image(), command.collect(), archives(request));
     let variables = pod.containers[0].env.get_or_insert_default();
     // A retry must report the archive of an earlier attempt. Older servers always do.
-    variables.insert(0, job::variable("ZKD_BACKUP_REUSE", "true"));
+    variables.insert(0, variable("ZKD_BACKUP_REUSE", "true"));
     if let Some(id) = &ensemble.status.ensemble_id {
         annotations.insert(ENSEMBLE_ID_ANNOTATION.to_owned(), id.clone());
         // The finalizer would not find an archive in the folder of another id.
-        variables.insert(0, job::variable("ZKD_BACKUP_ENSEMBLE_ID", id));
+        variables.insert(0, variable("ZKD_BACKUP_ENSEMBLE_ID", id));
     }
     let pod = job::with_certificate(pod, names.backup_tls_secret());
     let own = ObjectMeta {

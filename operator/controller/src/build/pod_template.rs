@@ -80,8 +80,8 @@ fn container(ensemble: &Ensemble) -> Container {
         env: Some(vec![
             from_field("POD_NAME", "metadata.name"),
             from_field("POD_NAMESPACE", "metadata.namespace"),
-            variable("RUST_LOG", log_filter(ensemble)),
-            variable("ZKD_LOG", log_format(ensemble)),
+            variable("RUST_LOG", &log_filter(ensemble)),
+            variable("ZKD_LOG", &log_format(ensemble)),
         ]),
         ports: Some(
             ports
@@ -253,8 +253,8 @@ fn log_format(ensemble: &Ensemble) -> String {
     format!("{:?}", ensemble.spec.server.logging.format).to_lowercase()
 }
 
-fn variable(name: &str, value: String) -> EnvVar {
-    EnvVar { name: name.to_owned(), value: Some(value), ..EnvVar::default() }
+pub fn variable(name: &str, value: &str) -> EnvVar {
+    EnvVar { name: name.to_owned(), value: Some(value.to_owned()), ..EnvVar::default() }
 }
 
 fn from_field(name: &str, path: &str) -> EnvVar {
