@@ -1,6 +1,6 @@
 //! Removes client data and possible secrets from a report. This module is pure.
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 const REMOVED: &str = "[removed]";
 /// The modules whose messages are kept: they never quote a path, an identity or data. A new module is not trusted.
@@ -18,6 +18,25 @@ const TRUSTED: [&str; 8] = [
 const PRIVATE_FIELDS: [&str; 4] = ["session", "peer", "address", "newest"];
 /// The fields of Kubernetes objects that hold free text of users.
 const FREE_TEXT: [&str; 5] = ["value", "args", "command", "extraConfig", "podTemplate"];
+/// The annotations of the operator whose values are kept: they never name a client. A new annotation is not trusted.
+const TRUSTED_ANNOTATIONS: [&str; 16] = [
+    "applied",
+    "caRotatedAt",
+    "claims",
+    "config-hash",
+    "created-for",
+    "ensemble-id",
+    "initialized",
+    "member",
+    "move-leader",
+    "replace",
+    "resized-to",
+    "resizing",
+    "restartedAt",
+    "restored-from",
+    "scheduled-at",
+    "template",
+];
 
 /// Keeps the time, level and module of each line, and the messages of trusted modules.
 pub fn log(text: &str) -> String {
@@ -73,9 +92,7 @@ pub fn object(value: &mut Value) {
             fields.remove("managedFields");
             for (name, value) in fields {
                 match (name.as_str(), value) {
-                    ("annotations", Value::Object(all)) => {
-                        all.retain(|name, _| name.starts_with(zke_api::GROUP))
-                    }
+                    ("annotations", Value::Object(all)) => annotations(all),
                     (name, value) if FREE_TEXT.contains(&name) => *value = REMOVED.into(),
                     // The termination message quotes the end of the log of a crashed container.
                     ("terminated", Value::Object(state)) => drop(state.remove("message")),
@@ -85,6 +102,17 @@ pub fn object(value: &mut Value) {
         }
         _ => {}
     }
+}
+
+/// Removes the annotations of other tools, and the values of all that are not trusted.
+fn annotations(all: &mut Map<String, Value>) {
+    all.retain(|key, value| {
+        let Some((zke_api::GROUP, name)) = key.split_once('/') else { return false };
+        if !TRUSTED_ANNOTATIONS.contains(&name) {
+            *value = REMOVED.into();
+        }
+        true
+    });
 }
 
 #[cfg(test)]
@@ -104,9 +132,16 @@ T DEBUG zke_consensus::link: PRIVATE
 {"timestamp":"T","level":"INFO","target":"zke_consensus","fields":{"message":"KEPT","session":"PRIVATE"}}
 Error: cannot start
     0: KEPT"#;
-        let mut pod = json!({"metadata": {"annotations": {"applied": "PRIVATE"}}, "env": [{"name": "KEPT", "value": "PRIVATE"}]});
+        let annotations = json!({
+            "applied": "PRIVATE",
+            "zkensemble.dev/known-users": "PRIVATE",
+            "zkensemble.dev/added-later": "PRIVATE",
+            "zkensemble.dev/ensemble-id": "KEPT",
+        });
+        let mut pod =
+            json!({"metadata": {"annotations": annotations}, "env": [{"name": "KEPT", "value": "PRIVATE"}]});
         object(&mut pod);
         let text = log(lines) + &pod.to_string();
-        assert_eq!((text.matches("PRIVATE").count(), text.matches("KEPT").count()), (0, 4), "{text}");
+        assert_eq!((text.matches("PRIVATE").count(), text.matches("KEPT").count()), (0, 5), "{text}");
     }
 }
