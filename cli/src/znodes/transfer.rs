@@ -15,7 +15,9 @@ use zke_wire::{Acl, ErrorCode, Id, Request, Response, perms};
 
 use super::document::{Document, Node, acl_text, parse_acl};
 use super::walk::{tree_order, walk};
-use super::write::{ANY_VERSION, create, create_parents, restrict_readers, set_acl, write_all};
+use super::write::{
+    ANY_VERSION, PARTLY, create, create_parents, limits_readers, replace_data, set_acl, write_all,
+};
 use super::{below, in_session, input, path, path_to_change, wrong_answer};
 use crate::exit::Exit;
 use crate::output::{self, Format, counted};
@@ -201,7 +203,7 @@ impl Rules {
                 .because(format!("nothing was written, because {path} exists: use --overwrite")));
         }
         let parents: BTreeSet<_> = wanted.iter().filter_map(|node| parent(&node.path)).collect();
-        let (mut writes, mut final_acls) = (Vec::new(), Vec::new());
+        let (mut one_by_one, mut writes, mut final_acls) = (Vec::new(), Vec::new(), Vec::new());
         for DesiredNode { path, data, acl } in wanted {
             let (path, data, exists) = (path.as_str(), data.clone(), existing.contains(path.as_str()));
             // A parent's ACL may not let us create its children. So we add ourselves to the ACL until they exist.
@@ -210,19 +212,19 @@ impl Rules {
                 && !acl.is_empty()
                 && !acl.contains(&Acl::open());
             let us = needs_us.then(|| Acl { perms: perms::ALL, id: Id::new("auth", "") });
-            let request = match exists {
-                true => Request::SetData { path: path.to_owned(), data, version: ANY_VERSION },
-                false => create(path, data, acl.iter().cloned().chain(us).collect()),
-            };
-            writes.push((path, request));
+            match exists {
+                true if limits_readers(acl) => one_by_one.push((path, data, acl)),
+                true => writes
+                    .push((path, Request::SetData { path: path.to_owned(), data, version: ANY_VERSION })),
+                false => writes.push((path, create(path, data, acl.iter().cloned().chain(us).collect()))),
+            }
             final_acls.extend((needs_us || exists && !acl.is_empty()).then(|| (path, set_acl(path, acl))));
         }
         if let Some(first) = wanted.first().filter(|_| !self.dry_run) {
             create_parents(session, &first.path).await?;
-            for node in wanted.iter().filter(|node| existing.contains(node.path.as_str())) {
-                restrict_readers(session, &node.path, &node.acl)
-                    .await
-                    .context("some ACLs may have changed")?;
+            for (path, data, acl) in one_by_one {
+                let answer = replace_data(session, path, data, ANY_VERSION, acl).await.context(PARTLY)?;
+                answer.map_err(|code| refused(&format!("write {path}"), code).context(PARTLY))?;
             }
             write_all(session, "write", writes, None).await?;
             write_all(session, "set the ACL of", final_acls, None).await?;

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use clap::Args;
 use serde_json::json;
-use zke_wire::{Acl, ErrorCode, Request, Response, perms};
+use zke_wire::{Acl, ErrorCode, Id, Request, Response, perms};
 
 use super::document::parse_acl;
 use super::walk::walk;
@@ -14,9 +14,10 @@ use super::{in_session, input, path_to_change, wrong_answer};
 use crate::exit::Exit;
 use crate::output::{self, Format, counted};
 use crate::reach::Target;
-use crate::reach::session::{BATCH, Session, refused};
+use crate::reach::session::{Answer, BATCH, Session, refused};
 
 pub const ANY_VERSION: i32 = -1;
+pub const PARTLY: &str = "the change may be incomplete";
 
 #[derive(Args)]
 pub struct Set {
@@ -81,20 +82,8 @@ impl Set {
     /// Returns the new version.
     async fn write(&self, session: &mut Session, data: Option<Bytes>) -> Result<i32> {
         let (path, what) = (&self.path, format!("write {}", self.path));
-        let set = Request::SetData {
-            path: path.clone(),
-            data: data.clone(),
-            version: self.if_version.unwrap_or(ANY_VERSION),
-        };
-        let old_acl = restrict_readers(session, path, &self.acl).await?;
-        let answer =
-            session.call(set).await.with_context(|| format!("cannot tell whether {path} was written"))?;
-        if let Some(old) = old_acl.filter(|_| answer.is_err()) {
-            session
-                .expect(&format!("restore the ACL of {path} after a refused write"), set_acl(path, &old))
-                .await?;
-        }
-        match answer {
+        let version = self.if_version.unwrap_or(ANY_VERSION);
+        match replace_data(session, path, data.clone(), version, &self.acl).await? {
             Ok(Response::Stat(stat)) => {
                 if !self.acl.is_empty() {
                     session
@@ -163,10 +152,41 @@ impl Rm {
     }
 }
 
-/// Restricts the read permission of a node to the identities in `new`, before their data is written. Keeps all other
-/// permissions, because `new` may not let us write. Returns the old ACL if it was changed.
-pub async fn restrict_readers(session: &mut Session, path: &str, new: &[Acl]) -> Result<Option<Vec<Acl>>> {
-    if new.is_empty() || new.contains(&Acl::open()) {
+/// Writes the data of a node whose ACL the caller then changes to `new`. Until then, only the identities that both ACLs
+/// name as readers may read, so nobody sees data that is meant for others. A refused write restores the old ACL.
+pub async fn replace_data(
+    session: &mut Session,
+    path: &str,
+    data: Option<Bytes>,
+    version: i32,
+    new: &[Acl],
+) -> Result<Answer> {
+    let old = restrict_readers(session, path, new).await?;
+    let advice = if old.is_some() { ", so its readers stay restricted until you write it again" } else { "" };
+    let set = Request::SetData { path: path.to_owned(), data, version };
+    let answer =
+        session.call(set).await.with_context(|| format!("cannot tell whether {path} was written{advice}"))?;
+    if let Some(old) = old.filter(|_| answer.is_err()) {
+        session
+            .expect(&format!("restore the ACL of {path} after a refused write"), set_acl(path, &old))
+            .await?;
+    }
+    Ok(answer)
+}
+
+/// Whether a change to this ACL may exclude a reader. An empty ACL means no change.
+pub fn limits_readers(new: &[Acl]) -> bool {
+    !new.is_empty() && !may_read(new, &Id::anyone())
+}
+
+fn may_read(acl: &[Acl], id: &Id) -> bool {
+    acl.iter().any(|entry| entry.perms & perms::READ != 0 && (entry.id == *id || entry.id == Id::anyone()))
+}
+
+/// Removes the read permission of the identities that `new` excludes. Keeps all other permissions, because `new` may
+/// not let us write. Adds only our own permission to write, if `new` has it. Returns the old ACL if it was changed.
+async fn restrict_readers(session: &mut Session, path: &str, new: &[Acl]) -> Result<Option<Vec<Acl>>> {
+    if !limits_readers(new) {
         return Ok(None);
     }
     let what = format!("set the ACL of {path}");
@@ -176,11 +196,19 @@ pub async fn restrict_readers(session: &mut Session, path: &str, new: &[Acl]) ->
         Err(ErrorCode::NoNode) => return Ok(None),
         Err(code) => return Err(refused(&what, code)),
     };
-    if old.iter().all(|entry| entry.perms & perms::READ == 0 || new.contains(entry)) {
+    if old.iter().all(|entry| entry.perms & perms::READ == 0 || may_read(new, &entry.id)) {
         return Ok(None);
     }
-    let kept = old.iter().map(|entry| Acl { perms: entry.perms & !perms::READ, id: entry.id.clone() });
-    let both: Vec<_> = kept.chain(new.iter().cloned()).collect();
+    let us = if session.is_logged_in { "auth" } else { "world" };
+    let limited = |entry: &Acl, other: &[Acl], allowed: i32| {
+        let read = if may_read(other, &entry.id) { perms::READ } else { 0 };
+        Acl { perms: entry.perms & (allowed | read), id: entry.id.clone() }
+    };
+    let kept = old.iter().map(|entry| limited(entry, new, !perms::READ));
+    // Entries without permissions are sent too, so that an invalid identity is refused before the data is written.
+    let added =
+        new.iter().map(|entry| limited(entry, &old, if entry.id.scheme == us { perms::WRITE } else { 0 }));
+    let both: Vec<_> = kept.chain(added).collect();
     session.expect(&what, set_acl(path, &both)).await?;
     Ok(Some(old))
 }
@@ -192,7 +220,6 @@ pub async fn write_all(
     writes: Vec<(&str, Request)>,
     harmless: Option<ErrorCode>,
 ) -> Result<()> {
-    const PARTLY: &str = "the change may be incomplete";
     let bar = output::progress(verb, Some(writes.len()));
     for batch in writes.chunks(BATCH) {
         let answers =
