@@ -83,6 +83,14 @@ struct DesiredNode {
     acl: Vec<Acl>,
 }
 
+/// The paths of the existing nodes that already have the desired data, and the desired ACL. These are not written
+/// again: a repeated import may no longer have the right to.
+#[derive(Default)]
+struct Unchanged<'a> {
+    data: BTreeSet<&'a str>,
+    acls: BTreeSet<&'a str>,
+}
+
 impl Export {
     pub async fn run(&self, target: &Target<'_>, format: Format) -> Result<()> {
         let document = in_session(target, async |session| self.read(session).await).await?;
@@ -119,8 +127,8 @@ impl Export {
 
     fn node(&self, path: String, data: Option<Bytes>, acl: &[Acl]) -> Result<Node> {
         let acl = if self.no_acl { &[] } else { acl };
-        // Servers replace digests with x for clients without ADMIN permission. A copy of such an entry is useless.
-        if acl.iter().any(|entry| entry.id.scheme == "digest" && entry.id.id.ends_with(":x")) {
+        // A copy of a masked entry is useless.
+        if acl.iter().any(is_masked) {
             return Err(Exit::Denied.because(format!(
                 "cannot read the whole ACL of {path}: log in as its owner, or use --no-acl"
             )));
@@ -202,6 +210,7 @@ impl Rules {
             return Err(Exit::Conflict
                 .because(format!("nothing was written, because {path} exists: use --overwrite")));
         }
+        let unchanged = unchanged(session, wanted, &existing).await?;
         let parents: BTreeSet<_> = wanted.iter().filter_map(|node| parent(&node.path)).collect();
         let (mut one_by_one, mut writes, mut final_acls) = (Vec::new(), Vec::new(), Vec::new());
         for DesiredNode { path, data, acl } in wanted {
@@ -212,13 +221,15 @@ impl Rules {
                 && !acl.is_empty()
                 && !acl.contains(&Acl::open());
             let us = needs_us.then(|| Acl { perms: perms::ALL, id: Id::new("auth", "") });
+            let changes_acl = !acl.is_empty() && !unchanged.acls.contains(path);
             match exists {
-                true if limits_readers(acl) => one_by_one.push((path, data, acl)),
+                true if unchanged.data.contains(path) => {}
+                true if changes_acl && limits_readers(acl) => one_by_one.push((path, data, acl)),
                 true => writes
                     .push((path, Request::SetData { path: path.to_owned(), data, version: ANY_VERSION })),
                 false => writes.push((path, create(path, data, acl.iter().cloned().chain(us).collect()))),
             }
-            final_acls.extend((needs_us || exists && !acl.is_empty()).then(|| (path, set_acl(path, acl))));
+            final_acls.extend((changes_acl && (needs_us || exists)).then(|| (path, set_acl(path, acl))));
         }
         if let Some(first) = wanted.first().filter(|_| !self.dry_run) {
             create_parents(session, &first.path).await?;
@@ -252,4 +263,56 @@ async fn existing<'a>(session: &mut Session, wanted: &'a [DesiredNode]) -> Resul
         bar.inc(batch.len() as u64);
     }
     Ok(existing)
+}
+
+async fn unchanged<'a>(
+    session: &mut Session,
+    wanted: &'a [DesiredNode],
+    existing: &BTreeSet<&str>,
+) -> Result<Unchanged<'a>> {
+    let nodes: Vec<_> = wanted.iter().filter(|node| existing.contains(node.path.as_str())).collect();
+    let (bar, mut unchanged) = (output::progress("comparing", Some(nodes.len())), Unchanged::default());
+    let mut masked = 0;
+    for batch in nodes.chunks(BATCH) {
+        let paths = || batch.iter().map(|node| node.path.clone());
+        let data = session.batch(paths().map(|path| Request::GetData { path, watch: false })).await?;
+        let acls = session.batch(paths().map(|path| Request::GetAcl { path })).await?;
+        for (&node, (data, acl)) in batch.iter().zip(data.into_iter().zip(acls)) {
+            let has_data = matches!(data, Ok(Response::Data { data, .. }) if data == node.data);
+            if has_data {
+                unchanged.data.insert(node.path.as_str());
+            }
+            if let Ok(Response::Acl { acl, .. }) = acl
+                // New data must not be written under a digest that may be an old one.
+                && (acl == node.acl || has_data && is_shown_as(&node.acl, &acl))
+            {
+                masked += usize::from(acl.iter().any(is_masked));
+                unchanged.acls.insert(node.path.as_str());
+            }
+        }
+        bar.inc(batch.len() as u64);
+    }
+    if masked > 0 {
+        output::note(&format!(
+            "warning: the password digests in {} were not compared or changed: this needs the right a",
+            counted(masked, "ACL")
+        ));
+    }
+    Ok(unchanged)
+}
+
+/// Whether a server that stores the ACL `desired` may return it as `shown`.
+fn is_shown_as(desired: &[Acl], shown: &[Acl]) -> bool {
+    let is_same = |(desired, shown): (&Acl, &Acl)| {
+        desired == shown
+            || is_masked(shown)
+                && (desired.perms, &desired.id.scheme) == (shown.perms, &shown.id.scheme)
+                && desired.id.id.starts_with(shown.id.id.trim_end_matches('x'))
+    };
+    desired.len() == shown.len() && desired.iter().zip(shown).all(is_same)
+}
+
+/// Whether the server has replaced the digest with x, as it does for clients without ADMIN permission.
+fn is_masked(entry: &Acl) -> bool {
+    entry.id.scheme == "digest" && entry.id.id.ends_with(":x")
 }
