@@ -40,7 +40,7 @@ impl Format {
     pub fn print_next(self, value: &impl Serialize, text: impl FnOnce() -> String) -> Result<()> {
         let text = match self {
             Self::Text => text(),
-            Self::Json => serde_json::to_string(value)? + "\n",
+            Self::Json => printable_json(&serde_json::to_string(value)?),
             Self::Yaml => format!("---\n{}", self.render(value, text)?),
         };
         write(text.as_bytes())
@@ -49,7 +49,7 @@ impl Format {
     pub fn render(self, value: &impl Serialize, text: impl FnOnce() -> String) -> Result<String> {
         Ok(match self {
             Self::Text => text(),
-            Self::Json => serde_json::to_string_pretty(value)? + "\n",
+            Self::Json => printable_json(&serde_json::to_string_pretty(value)?),
             Self::Yaml => serde_saphyr::to_string(value)?,
         })
     }
@@ -89,6 +89,18 @@ pub fn printable(text: &str, except: &str) -> String {
         }
     }
     safe
+}
+
+/// Escapes the control characters that JSON allows in strings, and ends the line.
+fn printable_json(json: &str) -> String {
+    let mut safe = String::with_capacity(json.len() + 1);
+    for character in json.chars() {
+        match character {
+            '\u{7f}'..='\u{9f}' => safe += &format!("\\u{:04x}", u32::from(character)),
+            _ => safe.push(character),
+        }
+    }
+    safe + "\n"
 }
 
 /// Returns aligned columns. A column without any value is left out.
@@ -167,6 +179,12 @@ pub fn progress(what: &str, steps: Option<usize>) -> ProgressBar {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn json_has_no_control_character() {
+        let json = Format::Json.render(&"\x1b\x7f\u{9b}é", String::new).unwrap();
+        assert_eq!(json, "\"\\u001b\\u007f\\u009bé\"\n");
+    }
 
     #[test]
     fn a_table_has_no_empty_column_and_no_control_character() {
