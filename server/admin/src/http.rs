@@ -26,7 +26,7 @@ use tokio::sync::{Notify, oneshot};
 use tower::Layer as _;
 
 use crate::handshakes::Handshakes;
-use unsent::Unsent;
+pub use unsent::Unsent;
 
 /// Probes, Prometheus and people need only a few connections. Most file descriptors must remain free for other uses.
 const CONNECTIONS_MAX: usize = 128;
@@ -49,7 +49,7 @@ pub async fn serve(socket: TcpListener, router: Router, stop: impl Future<Output
 async fn accept(mut socket: TcpListener, router: Router, connections: &GracefulShutdown) {
     // Callers never authenticate, so each connection counts as an unfinished handshake.
     let open = Arc::new(Mutex::new(Handshakes::new(CONNECTIONS_MAX)));
-    let responses = Arc::new(Mutex::new(Unsent::new()));
+    let responses = Arc::new(Mutex::new(Unsent::default()));
     loop {
         // `accept` retries after operating system errors.
         let (stream, peer): (_, SocketAddr) = Listener::accept(&mut socket).await;

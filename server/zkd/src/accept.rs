@@ -13,6 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::server::TlsStream;
+use zke_admin::http::Unsent;
 use zke_front::client_origin::ClientOrigin;
 use zke_front::handshake;
 use zke_front::refusal_log::Reason;
@@ -204,11 +205,11 @@ async fn listen<S: Transport>(
             let argument = argument(&mut stream, buffer, word).await;
             if let Some(text) = four_letter::answer(word, &argument, &daemon, &client_origin).await {
                 // An error means that the peer did not wait for the answer.
-                let _ = timeout(FLUSH_TIMEOUT, async {
+                let sending = timeout(FLUSH_TIMEOUT, async {
                     stream.write_all(text.as_bytes()).await?;
                     stream.flush().await
-                })
-                .await;
+                });
+                Unsent::send(&daemon.unsent_answers, client_origin.peer.ip(), text.len(), sending).await;
             }
             close_gracefully(&mut stream).await;
             None

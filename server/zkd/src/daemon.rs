@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
+use zke_admin::http::Unsent;
 use zke_admin::render_queue::RenderQueue;
 use zke_consensus::MemberHandle;
 use zke_front::clients::Clients;
@@ -38,6 +39,8 @@ pub struct Daemon {
     pub slots: Arc<ConnectionSlots>,
     /// Limits requests for long lists.
     pub list_limiter: ListLimiter,
+    /// The large answers to four-letter words that clients have not read yet.
+    pub(crate) unsent_answers: Mutex<Unsent>,
     render_queue: RenderQueue,
     pub findings: CachedStats,
     pub(crate) insight: Insight,
@@ -70,6 +73,7 @@ impl Daemon {
             access: Arc::new(access),
             slots,
             list_limiter: ListLimiter::default(),
+            unsent_answers: Mutex::default(),
             render_queue: RenderQueue::default(),
             findings: CachedStats::default(),
             insight: Insight::default(),

@@ -31,9 +31,27 @@ pub struct Unsent {
     total_bytes: usize,
 }
 
-impl Unsent {
-    pub fn new() -> Self {
+impl Default for Unsent {
+    fn default() -> Self {
         Self { responses: Handshakes::new(usize::MAX), total_bytes: 0 }
+    }
+}
+
+impl Unsent {
+    /// Runs `sending`, which writes a response of `bytes` without HTTP. Stops early if the response is evicted.
+    pub async fn send(unsent: &Mutex<Self>, peer: IpAddr, bytes: usize, sending: impl Future) {
+        if bytes as u64 <= SMALL_BYTES {
+            sending.await;
+            return;
+        }
+        let (evict, evicted) = oneshot::channel();
+        let place = unsent.lock().add(peer, bytes, evict);
+        tokio::select! {
+            biased;
+            _ = evicted => {}
+            _ = sending => {}
+        }
+        unsent.lock().remove(place);
     }
 
     fn add(&mut self, peer: IpAddr, bytes: usize, evict: oneshot::Sender<()>) -> Handshake {

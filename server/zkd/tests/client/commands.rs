@@ -1,6 +1,8 @@
 //! Compares four-letter words and admin commands with the answers of ZooKeeper 3.9.5, key by key.
 
 use std::collections::BTreeSet;
+use std::io::{self, Read as _, Write as _};
+use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -124,6 +126,27 @@ fn a_flood_of_long_lists_does_not_stop_writes() {
     println!("{made} lists were made, {refused} refused; the longest of {written} writes took {longest:?}");
     assert!(made > 0);
     assert!(longest < Duration::from_secs(2), "a write took {longest:?}");
+}
+
+#[test]
+fn a_long_list_evicts_the_oldest_unread_one_at_the_limit() {
+    const PATH_BYTES: usize = 1_000_000;
+    const PATHS: usize = 15;
+    let server = Server::start_with(&[OPEN]);
+    let (mut client, _) = Raw::connect(server.address);
+    for n in 0..PATHS {
+        let path = format!("/{n}{}", "x".repeat(PATH_BYTES));
+        assert!(client.call(Request::Exists { path, watch: true }).is_err());
+    }
+    let [oldest, _, newest] = &mut [(); 3].map(|()| {
+        let mut stream = TcpStream::connect(server.address).unwrap();
+        stream.write_all(b"wchc").unwrap();
+        stream.read_exact(&mut [0]).unwrap();
+        stream
+    });
+    let is_complete =
+        |stream: &mut TcpStream| io::copy(stream, &mut io::sink()).unwrap() > (PATHS * PATH_BYTES) as u64;
+    assert_eq!((is_complete(oldest), is_complete(newest)), (false, true));
 }
 
 /// The keys of a live 3.9.5 that zkd does not have; docs/monitoring.md gives the reasons.
