@@ -1,12 +1,13 @@
 //! Decides which unfinished handshake is closed when there are too many.
 //!
 //! Peers that connect and then send nothing must not block others. A new connection therefore never
-//! waits: at the limit, the oldest unfinished handshake of the network that has the most is closed.
+//! waits: at the limit, the network that has the most unfinished handshakes is selected, then its
+//! address that has the most, and the oldest handshake of that address is closed.
 //! A flood thus closes its own connections first. This module does no I/O: the caller keeps the
 //! sockets, and closes them with the handles that it gets back.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
 
 /// The unfinished handshakes of one or several ports. The caller uses `H` to close a connection.
@@ -15,9 +16,19 @@ pub struct Handshakes<H> {
     max: usize,
     begun: u64,
     len: usize,
-    /// The handshakes of each network, in the order of their start. Networks without handshakes are
-    /// removed.
-    by_network: HashMap<IpAddr, BTreeMap<u64, (IpAddr, H)>>,
+    /// Networks without handshakes are removed.
+    by_network: HashMap<IpAddr, Network<H>>,
+}
+
+/// The handshakes of one network. Its addresses may belong to different peers, such as a pod and its kubelet.
+#[derive(Debug)]
+struct Network<H> {
+    len: usize,
+    /// The handshakes of each address, in the order of their start. Addresses without handshakes are removed.
+    by_address: HashMap<IpAddr, BTreeMap<u64, H>>,
+    /// Each address, after its number of handshakes and its oldest one. The last entry is closed first. This index
+    /// avoids a search through all addresses of a flood.
+    ranks: BTreeSet<(usize, Reverse<u64>, IpAddr)>,
 }
 
 /// Identifies one unfinished handshake.
@@ -40,7 +51,8 @@ impl<H> Handshakes<H> {
         let closed = if self.len >= self.max { self.take_oldest() } else { None };
         self.begun += 1;
         let handshake = Handshake { address, number: self.begun };
-        self.by_network.entry(network(address)).or_default().insert(handshake.number, (address, handle));
+        let of_network = self.by_network.entry(network(address)).or_insert_with(Network::new);
+        of_network.change(address, |of_address| of_address.insert(handshake.number, handle));
         self.len += 1;
         (handshake, closed)
     }
@@ -50,28 +62,29 @@ impl<H> Handshakes<H> {
     pub fn end(&mut self, handshake: Handshake) -> Option<H> {
         let network = network(handshake.address);
         let of_network = self.by_network.get_mut(&network)?;
-        let (_, handle) = of_network.remove(&handshake.number)?;
-        if of_network.is_empty() {
+        let handle =
+            of_network.change(handshake.address, |of_address| of_address.remove(&handshake.number))?;
+        if of_network.len == 0 {
             self.by_network.remove(&network);
         }
         self.len -= 1;
         Some(handle)
     }
 
-    /// Removes the oldest handshake of the network with the most handshakes, to free a socket for another purpose.
+    /// Removes the oldest handshake of the fullest address in the fullest network, to free a socket for another purpose.
     pub fn take_oldest(&mut self) -> Option<H> {
-        let fullest = self.by_network.values().max_by_key(|of_network| {
-            // If two networks have equally many handshakes, take the one with the oldest handshake.
-            (of_network.len(), Reverse(of_network.keys().next().copied()))
-        })?;
-        let (&number, &(address, _)) = fullest.first_key_value()?;
+        let candidates = self
+            .by_network
+            .values()
+            .filter_map(|of_network| Some((of_network.len, of_network.ranks.last()?)));
+        let (_, &(_, Reverse(number), address)) = candidates.max()?;
         self.end(Handshake { address, number })
     }
 
     /// Removes the oldest handshake from exactly this address.
     pub fn take_oldest_of(&mut self, address: IpAddr) -> Option<H> {
         let of_network = self.by_network.get(&network(address))?;
-        let (&number, _) = of_network.iter().find(|(_, (from, _))| *from == address)?;
+        let (&number, _) = of_network.by_address.get(&address)?.first_key_value()?;
         self.end(Handshake { address, number })
     }
 
@@ -82,6 +95,29 @@ impl<H> Handshakes<H> {
 
     pub fn is_empty(&self) -> bool {
         self.len == 0
+    }
+}
+
+impl<H> Network<H> {
+    fn new() -> Self {
+        Self { len: 0, by_address: HashMap::new(), ranks: BTreeSet::new() }
+    }
+
+    /// Changes the handshakes of one address, and updates the length and the ranks.
+    fn change<T>(&mut self, address: IpAddr, change: impl FnOnce(&mut BTreeMap<u64, H>) -> T) -> T {
+        let rank = |all: &BTreeMap<u64, H>| Some((all.len(), Reverse(*all.first_key_value()?.0), address));
+        let mut of_address = self.by_address.remove(&address).unwrap_or_default();
+        if let Some(old) = rank(&of_address) {
+            self.ranks.remove(&old);
+            self.len -= of_address.len();
+        }
+        let result = change(&mut of_address);
+        if let Some(new) = rank(&of_address) {
+            self.ranks.insert(new);
+            self.len += of_address.len();
+            self.by_address.insert(address, of_address);
+        }
+        result
     }
 }
 
@@ -104,15 +140,20 @@ mod tests {
 
     #[test]
     fn a_flood_closes_only_its_own_handshakes() {
-        let mut handshakes = Handshakes::new(4);
-        let (honest, closed) = handshakes.begin(from(1), "honest");
-        assert_eq!(closed, None);
-        let flood: Vec<_> =
-            ["f1", "f2", "f3", "f4", "f5"].map(|name| handshakes.begin(from(9), name).1).into();
-        assert_eq!(flood, [None, None, None, Some("f1"), Some("f2")]);
-        let (late, closed) = handshakes.begin(from(2), "late");
-        assert_eq!((closed, handshakes.len()), (Some("f3"), 4));
-        assert_eq!((handshakes.end(honest), handshakes.end(late)), (Some("honest"), Some("late")));
+        let from_one_network =
+            |host: u8| IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, host.into()));
+        let networks: [fn(u8) -> IpAddr; 2] = [from, from_one_network];
+        for from in networks {
+            let mut handshakes = Handshakes::new(4);
+            let (honest, closed) = handshakes.begin(from(1), "honest");
+            assert_eq!(closed, None);
+            let flood: Vec<_> =
+                ["f1", "f2", "f3", "f4", "f5"].map(|name| handshakes.begin(from(9), name).1).into();
+            assert_eq!(flood, [None, None, None, Some("f1"), Some("f2")]);
+            let (late, closed) = handshakes.begin(from(2), "late");
+            assert_eq!((closed, handshakes.len()), (Some("f3"), 4));
+            assert_eq!((handshakes.end(honest), handshakes.end(late)), (Some("honest"), Some("late")));
+        }
     }
 
     #[test]
