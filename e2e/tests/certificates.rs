@@ -55,8 +55,17 @@ fn a_ca_is_replaced_under_load_without_a_lost_session_or_a_restart() -> Result<(
     let mut writer = ensemble.start_writer("/load")?;
     writer.wait_for_writes(40)?;
     let first = wait_for_ca(&scenario, &ensemble, own, &Value::Null)?;
+    // The files of a removed pod. Another field manager owns them, as in a Secret that was created from an export.
+    let files = scenario.get("secrets/zk-peer-tls")?["data"].take();
+    scenario.apply(&json!({
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": "zk-peer-tls"},
+        "data": {"zk-3.crt": files["zk-0.crt"], "zk-3.key": files["zk-0.key"]},
+    }))?;
     scenario.run("annotate zke zk zkensemble.dev/caRotatedAt=now")?;
     let second = wait_for_ca(&scenario, &ensemble, own, &first)?;
+    ensure!(scenario.get("secrets/zk-peer-tls")?["data"]["zk-3.key"].is_null(), "the key of zk-3 was kept");
     writer.wait_for_writes(10)?;
 
     scenario.run("delete secret zk-ca")?;

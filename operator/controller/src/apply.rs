@@ -1,5 +1,5 @@
 //! Server-side apply. The operator owns exactly the fields that it writes, under its own field manager, and only on
-//! objects that belong to the ensemble.
+//! objects that belong to the ensemble. The `data` of a Secret or ConfigMap is written as a whole.
 
 mod in_place;
 
@@ -17,7 +17,7 @@ use serde_json::{Map, Value, json};
 use zke_api::ZkEnsemble;
 
 use crate::adoption::recheck_owner;
-use crate::apply::in_place::{is_in_place, with_digest, without_digest};
+use crate::apply::in_place::{is_in_place, obsolete_keys, with_digest, without_digest};
 use crate::build::{config_map, controller_revision, discovery, service_account, services};
 use crate::ensemble::Ensemble;
 use crate::error::Error;
@@ -254,7 +254,8 @@ pub async fn apply_checked<O: Object, K: Object>(
     let metadata = wanted.meta_mut();
     metadata.uid = metadata.uid.take().or(live.uid);
     metadata.resource_version = metadata.resource_version.take().or(live.resource_version);
-    force_apply(&api, &name, wanted).await.map_err(failed())
+    let obsolete = obsolete_keys(&wanted, &found);
+    force_apply(&api, &name, wanted, obsolete).await.map_err(failed())
 }
 
 /// Returns JSON with the escapes that Go uses. The API server stores the `data` of a ControllerRevision as it was sent,
@@ -282,13 +283,27 @@ fn descriptive(entries: &BTreeMap<String, String>) -> BTreeMap<&String, &String>
 /// An apply keeps the list entries and fields of other clients. After a user has changed the number of a port, it adds
 /// a second port with the same name. A merge patch replaces our lists as a whole, and is refused too if our own object
 /// is invalid. It cannot remove the fields that we no longer set, so the apply is repeated after it.
-async fn force_apply<K: Object>(api: &Api<K>, name: &str, mut wanted: K) -> kube::Result<K> {
+///
+/// An apply also keeps the `obsolete` keys of `data` if another client owns them, for example after the object was
+/// created again from an export. The merge patch removes them in the same write that changes the other keys.
+async fn force_apply<K: Object>(
+    api: &Api<K>,
+    name: &str,
+    mut wanted: K,
+    obsolete: Vec<String>,
+) -> kube::Result<K> {
     let params = PatchParams::apply(FIELD_MANAGER).force();
-    match api.patch(name, &params, &Patch::Apply(&wanted)).await {
-        Err(kube::Error::Api(status)) if status.code == 422 => {}
-        applied => return applied,
+    if obsolete.is_empty() {
+        match api.patch(name, &params, &Patch::Apply(&wanted)).await {
+            Err(kube::Error::Api(status)) if status.code == 422 => {}
+            applied => return applied,
+        }
     }
-    let patched = api.patch(name, &patch_params(), &Patch::Merge(without_digest(&wanted))).await?;
+    let mut patch = without_digest(&wanted);
+    for key in obsolete {
+        patch["data"][key] = Value::Null;
+    }
+    let patched = api.patch(name, &patch_params(), &Patch::Merge(patch)).await?;
     wanted.meta_mut().resource_version = patched.resource_version();
     api.patch(name, &params, &Patch::Apply(&wanted)).await
 }

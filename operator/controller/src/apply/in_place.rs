@@ -32,6 +32,16 @@ pub fn without_digest<K: Serialize>(object: &K) -> Value {
     patch
 }
 
+/// Returns the keys in the `data` of a Secret or ConfigMap that `wanted` does not have.
+pub fn obsolete_keys<K: Serialize>(wanted: &K, live: &K) -> Vec<String> {
+    let (wanted, live) = (json!(wanted), json!(live));
+    if !matches!(wanted["kind"].as_str(), Some("Secret" | "ConfigMap")) {
+        return Vec::new();
+    }
+    let keys = live["data"].as_object().into_iter().flat_map(|data| data.keys());
+    keys.filter(|key| wanted["data"][key.as_str()].is_null()).cloned().collect()
+}
+
 /// Whether the cluster's object contains everything in `wanted`. Kubernetes and webhooks may have added more.
 pub fn is_in_place<K: Serialize>(wanted: &K, live: &K) -> bool {
     let (mut wanted, live) = (json!(wanted), json!(live));
@@ -102,6 +112,14 @@ mod tests {
         let mut earlier = wanted.clone();
         earlier.metadata.uid = Some("deleted".to_owned());
         assert!(!is_in_place(&earlier, &live));
+    }
+
+    #[test]
+    fn only_secrets_and_config_maps_have_obsolete_keys() {
+        let live = json!({"data": {"a": "1", "b": "2"}});
+        assert_eq!(obsolete_keys(&json!({"kind": "Secret", "data": {"a": "", "c": "3"}}), &live), ["b"]);
+        assert_eq!(obsolete_keys(&json!({"kind": "ConfigMap"}), &live), ["a", "b"]);
+        assert!(obsolete_keys(&json!({"kind": "ControllerRevision"}), &live).is_empty());
     }
 
     #[test]
