@@ -5,11 +5,12 @@
 //! their addresses and certificates are renewed while the process runs. A failed connection is dropped, so
 //! the next stream opens a new one. While DNS fails, the last address is used: see [`zke_admin::resolver`].
 
+mod credentials;
+
 use std::collections::{HashMap, HashSet};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -27,12 +28,12 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::server::Connected as _;
 use tonic::transport::{Channel, Server};
 use tonic::{Code, Request, Response, Status, Streaming};
-use zke_admin::certificate::{digest_of_cas, issue_of_pem};
 use zke_admin::dial::{connect_plain, dial_plain};
 use zke_admin::incoming::{CallerCheck, Connection, plain_incoming, private_incoming, tls_incoming};
 use zke_admin::resolver::Resolver;
-use zke_admin::roles::Identities;
-use zke_admin::tls::{self, ClientIdentity, PeerInfo, Target, TlsError};
+use zke_admin::tls::{PeerInfo, Target, TlsError};
+
+pub use credentials::{Credentials, PemFiles};
 
 use crate::direct::{self, Direct};
 use crate::handle::MemberHandle;
@@ -51,8 +52,6 @@ use v1::{Frame, Nothing};
 
 /// The metadata key for the hello of a stream.
 const HELLO: &str = "zke-hello-bin";
-/// The time between two checks whether the certificate with which a stream was opened is still accepted.
-const ISSUE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of streams per connection. A member has one link, and at most one vote and one snapshot for
 /// each other member.
 const STREAMS_MAX: u32 = 64;
@@ -62,15 +61,6 @@ const STREAMS_MAX: u32 = 64;
 pub(crate) const FRAME_BYTES_MAX: usize = 4 * zke_wire::FrameDecoder::REQUEST_LEN_MAX;
 /// Maximum number of accepted connections without HTTP/2 that wait for a task. They normally get one at once.
 const FRAMES_READY_MAX: usize = 16;
-
-/// The PEM files of this member, read each time they are needed.
-pub struct PemFiles {
-    pub ca: Vec<u8>,
-    pub certificate: Vec<u8>,
-    pub key: Vec<u8>,
-    /// Members whose certificate has a lower issue number are refused; see [`zke_admin::certificate`].
-    pub lowest_issue: u64,
-}
 
 /// The authentication between members.
 #[derive(Clone)]
@@ -95,54 +85,6 @@ pub struct StoreTls {
 
 /// Returns the hosts of the servers in the file and in the present membership.
 pub type KnownHosts = Box<dyn Fn() -> Vec<zke_wire::Host> + Send + Sync>;
-
-/// The certificates of one member of one ensemble.
-pub struct Credentials {
-    pub identities: Identities,
-    pub load: Box<dyn Fn() -> io::Result<PemFiles> + Send + Sync>,
-}
-
-impl Credentials {
-    fn client(&self) -> io::Result<ClientIdentity> {
-        let files = (self.load)()?;
-        let identity = ClientIdentity::load(&files.ca, &files.certificate, &files.key);
-        Ok(identity.map_err(io::Error::other)?.expecting_issue(files.lowest_issue))
-    }
-
-    /// The configuration for accepted connections, from the current files.
-    pub fn server(&self) -> Result<Arc<rustls::ServerConfig>, TlsError> {
-        let files = (self.load)().map_err(TlsError::Accept)?;
-        tls::server_config(&files.ca, &files.certificate, &files.key)
-    }
-
-    /// The issue number of this member's certificate, and the digest of the CAs that it trusts. Zero and empty
-    /// if they cannot be read.
-    pub fn in_use(&self) -> (u64, String) {
-        let Ok(files) = (self.load)() else { return Default::default() };
-        (issue_of_pem(&files.certificate).unwrap_or(0), digest_of_cas(&files.ca))
-    }
-
-    /// Whether the CA that signed the certificate of a connected caller is no longer trusted.
-    pub fn distrusts(&self, caller: &PeerInfo) -> bool {
-        // A file that is briefly unreadable must not cause a refusal.
-        (self.load)().is_ok_and(|files| caller.is_foreign_to(&files.ca))
-    }
-
-    /// Whether members with a certificate of this issue number are refused.
-    fn refuses(&self, issue: u64) -> bool {
-        (self.load)().is_ok_and(|files| issue < files.lowest_issue)
-    }
-
-    /// Completes when the certificate of a connected member is no longer accepted.
-    async fn refused(&self, caller: &PeerInfo) {
-        loop {
-            tokio::time::sleep(ISSUE_CHECK_INTERVAL).await;
-            if self.refuses(caller.issue) || self.distrusts(caller) {
-                return;
-            }
-        }
-    }
-}
 
 /// Opens streams over gRPC.
 pub struct GrpcTransport {
