@@ -33,6 +33,7 @@ use zke_admin::incoming::{CallerCheck, Connection, plain_incoming, private_incom
 use zke_admin::resolver::Resolver;
 use zke_admin::tls::{PeerInfo, Target, TlsError};
 
+use credentials::PublicFiles;
 pub use credentials::{Credentials, PemFiles};
 
 use crate::direct::{self, Direct};
@@ -100,6 +101,8 @@ struct KeptChannel {
     channel: Channel,
     /// The IP addresses of the member before the channel was opened.
     sockets: Vec<SocketAddr>,
+    /// The files before the channel was opened. It also uses them when it reconnects.
+    files: Option<PublicFiles>,
 }
 
 /// The purpose of a connection. Urgent messages have their own connection, so that large messages do not delay them.
@@ -138,11 +141,23 @@ impl GrpcTransport {
         })
     }
 
-    /// Returns the connection of a lane, unless the member has moved: another server may answer at its old address.
-    fn known(&self, key: &(PeerNode, Lane)) -> Option<Channel> {
-        let KeptChannel { channel, sockets } = self.channels.lock().get(key).cloned()?;
+    /// Returns the connection of a lane, unless our certificates have changed or the member has moved: another server
+    /// may answer at its old address.
+    fn known(&self, key: &(PeerNode, Lane)) -> Option<KeptChannel> {
+        let kept = self.channels.lock().get(key).cloned()?;
+        if self.public_files().is_ok_and(|files| files != kept.files) {
+            self.channels.lock().remove(key);
+            return None;
+        }
         self.resolver.refresh(&key.0.address);
-        self.resolver.last(&key.0.address).iter().all(|socket| sockets.contains(socket)).then_some(channel)
+        let is_there = self.resolver.last(&key.0.address).iter().all(|socket| kept.sockets.contains(socket));
+        is_there.then_some(kept)
+    }
+
+    /// The current files, or `None` without [`Credentials`].
+    fn public_files(&self) -> io::Result<Option<PublicFiles>> {
+        let Security::Tls(credentials) = &self.security else { return Ok(None) };
+        credentials.public_files().map(Some)
     }
 
     /// The TLS settings for a connection to a member, or `None` without TLS.
@@ -168,27 +183,27 @@ impl GrpcTransport {
         connected.map_err(io::Error::other)
     }
 
-    async fn open_on(&self, channel: Channel, hello: &Hello) -> io::Result<FrameStream> {
+    async fn open_on(&self, kept: KeptChannel, hello: &Hello) -> io::Result<FrameStream> {
         let (near, far) = FrameStream::pair();
         let FrameStream { outgoing: received, incoming: sending } = far;
         let frames = ReceiverStream::new(sending).map(|data| Frame { data });
         let mut request = Request::new(frames);
         request.metadata_mut().insert_bin(HELLO, MetadataValue::from_bytes(&hello.encode()));
-        let mut client = PeerClient::new(channel).max_decoding_message_size(FRAME_BYTES_MAX);
+        let mut client = PeerClient::new(kept.channel).max_decoding_message_size(FRAME_BYTES_MAX);
         let answers = client.open(request).await.map_err(from_status)?.into_inner();
         tokio::spawn(pump(answers, received));
         Ok(near)
     }
 
     /// Returns the connection of a lane, and opens it if there is none.
-    async fn channel(&self, key: &(PeerNode, Lane)) -> io::Result<Channel> {
-        if let Some(channel) = self.known(key) {
-            return Ok(channel);
+    async fn channel(&self, key: &(PeerNode, Lane)) -> io::Result<KeptChannel> {
+        if let Some(kept) = self.known(key) {
+            return Ok(kept);
         }
-        let sockets = self.resolver.last(&key.0.address);
-        let channel = self.dial(&key.0).await?;
-        self.channels.lock().insert(key.clone(), KeptChannel { channel: channel.clone(), sockets });
-        Ok(channel)
+        let (sockets, files) = (self.resolver.last(&key.0.address), self.public_files()?);
+        let kept = KeptChannel { channel: self.dial(&key.0).await?, sockets, files };
+        self.channels.lock().insert(key.clone(), kept.clone());
+        Ok(kept)
     }
 
     /// Whether the other member accepts streams without HTTP/2.
@@ -197,7 +212,7 @@ impl GrpcTransport {
             return Ok(true);
         }
         let key = (to.clone(), Lane::Control);
-        match PeerClient::new(self.channel(&key).await?).accepts_frames(Nothing {}).await {
+        match PeerClient::new(self.channel(&key).await?.channel).accepts_frames(Nothing {}).await {
             Ok(_) => {
                 self.direct.lock().insert(to.clone());
                 Ok(true)
@@ -295,8 +310,8 @@ impl Transport for SharedTransport {
                 return opened;
             }
             let key = (to, Lane::of(hello.kind));
-            let channel = transport.channel(&key).await?;
-            let opened = transport.open_on(channel, &hello).await;
+            let kept = transport.channel(&key).await?;
+            let opened = transport.open_on(kept, &hello).await;
             // Keep the connection if the member refuses the stream, and drop it after any other error.
             if opened.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::PermissionDenied) {
                 transport.channels.lock().remove(&key);

@@ -21,6 +21,14 @@ pub struct PemFiles {
     pub lowest_issue: u64,
 }
 
+/// The [`PemFiles`] without the key. Each outgoing connection keeps those with which it was opened.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct PublicFiles {
+    ca: Vec<u8>,
+    certificate: Vec<u8>,
+    lowest_issue: u64,
+}
+
 /// The certificates of one member of one ensemble.
 pub struct Credentials {
     pub identities: Identities,
@@ -32,6 +40,11 @@ impl Credentials {
         let files = (self.load)()?;
         let identity = ClientIdentity::load(&files.ca, &files.certificate, &files.key);
         Ok(identity.map_err(io::Error::other)?.expecting_issue(files.lowest_issue))
+    }
+
+    pub(super) fn public_files(&self) -> io::Result<PublicFiles> {
+        let PemFiles { ca, certificate, lowest_issue, .. } = (self.load)()?;
+        Ok(PublicFiles { ca, certificate, lowest_issue })
     }
 
     /// The configuration for accepted connections, from the current files.

@@ -174,6 +174,28 @@ fn connections_of_a_replaced_ca_are_closed_when_it_is_no_longer_trusted() {
     assert_eq!(operator.status().trusted_cas_sha256, digest_of_cas(&next_ca));
 }
 
+/// A request to take over the leadership is sent only once.
+#[test]
+fn the_first_stream_after_a_new_issue_uses_the_new_certificate() {
+    let _turn = turn();
+    let temp = TempDir::new().unwrap();
+    let certificates = Certificates::new(temp.path());
+    let FirstMember { _server, member, member_id, operator, .. } = begin(temp.path(), &certificates);
+    let dir = temp.path().join("prod-0");
+    let transport = transport_with_files(&dir);
+    let hand_over = || {
+        let hello = hello(StreamKind::TransferLeader, member_id, member_id);
+        operator.runtime.block_on(transport.open(member.clone(), hello)).map(drop)
+    };
+    hand_over().unwrap();
+
+    let [_, certificate, key] = certificates.pems(&[MEMBER, &issue_name(1)]);
+    fs::write(dir.join("prod-0.crt"), certificate).unwrap();
+    fs::write(dir.join("prod-0.key"), key).unwrap();
+    fs::write(dir.join(LOWEST_ISSUE_FILE), "1").unwrap();
+    hand_over().unwrap();
+}
+
 async fn open(
     pems: &[Vec<u8>; 3],
     member: &PeerNode,
@@ -185,10 +207,32 @@ async fn open(
     let load = move || {
         Ok(PemFiles { ca: ca.clone(), certificate: certificate.clone(), key: key.clone(), lowest_issue: 0 })
     };
-    let identities = Identities::new("apps", "prod");
-    let credentials = Credentials { identities, load: Box::new(load) };
-    let transport = SharedTransport(GrpcTransport::new(Security::Tls(Arc::new(credentials))));
-    let hello = Hello {
+    transport(load).open(member.clone(), hello(kind, from, to)).await
+}
+
+fn transport(load: impl Fn() -> io::Result<PemFiles> + Send + Sync + 'static) -> SharedTransport {
+    let credentials = Credentials { identities: Identities::new("apps", "prod"), load: Box::new(load) };
+    SharedTransport(GrpcTransport::new(Security::Tls(Arc::new(credentials))))
+}
+
+/// Returns a transport that reads the files of `prod-0` from this folder, as a member does.
+fn transport_with_files(dir: &Path) -> SharedTransport {
+    let dir = dir.to_owned();
+    transport(move || {
+        let read = |name: &str| fs::read(dir.join(name));
+        let lowest_issue =
+            fs::read_to_string(dir.join(LOWEST_ISSUE_FILE)).map_or(0, |text| text.parse().unwrap());
+        Ok(PemFiles {
+            ca: read("ca.crt")?,
+            certificate: read("prod-0.crt")?,
+            key: read("prod-0.key")?,
+            lowest_issue,
+        })
+    })
+}
+
+fn hello(kind: StreamKind, from: MemberId, to: MemberId) -> Hello {
+    Hello {
         kind,
         ensemble: Some(ENSEMBLE),
         from,
@@ -196,8 +240,7 @@ async fn open(
         from_incarnation: 9,
         newest_apply_level: u32::MAX,
         to: Some(to),
-    };
-    transport.open(member.clone(), hello).await
+    }
 }
 
 /// Calls a method with an empty request, which changes nothing even if the call is allowed.
