@@ -247,6 +247,15 @@ pub fn is_accepted(ca_pem: &[u8], cert_pem: &[u8]) -> bool {
     })
 }
 
+/// Whether a CA in `before_pem` is missing in `now_pem`. Returns false if a file has no readable CA, which can happen
+/// briefly.
+pub fn is_ca_removed(before_pem: &[u8], now_pem: &[u8]) -> bool {
+    let (Ok(before), Ok(now)) = (certificates(before_pem, "the CA"), certificates(now_pem, "the CA")) else {
+        return false;
+    };
+    before.iter().any(|ca| !now.contains(ca))
+}
+
 /// The caller of an accepted connection. In a tonic handler:
 /// `request.extensions().get::<PeerInfo>()`.
 #[derive(Clone, Debug, Default)]

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use futures::stream::BoxStream;
+use futures::stream::{BoxStream, abortable};
 use openraft_rt_tokio::TokioRuntime;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -186,12 +186,18 @@ impl GrpcTransport {
     async fn open_on(&self, kept: KeptChannel, hello: &Hello) -> io::Result<FrameStream> {
         let (near, far) = FrameStream::pair();
         let FrameStream { outgoing: received, incoming: sending } = far;
-        let frames = ReceiverStream::new(sending).map(|data| Frame { data });
+        let (frames, sent) = abortable(ReceiverStream::new(sending).map(|data| Frame { data }));
         let mut request = Request::new(frames);
         request.metadata_mut().insert_bin(HELLO, MetadataValue::from_bytes(&hello.encode()));
         let mut client = PeerClient::new(kept.channel).max_decoding_message_size(FRAME_BYTES_MAX);
         let answers = client.open(request).await.map_err(from_status)?.into_inner();
-        tokio::spawn(pump(answers, received));
+        let revoked = revoked(self.security.clone(), kept.files);
+        tokio::spawn(async move {
+            tokio::select! {
+                () = pump(answers, received) => {}
+                () = revoked => sent.abort(),
+            }
+        });
         Ok(near)
     }
 
@@ -227,29 +233,52 @@ impl GrpcTransport {
 
     /// Opens a stream on a connection of its own.
     async fn open_direct(&self, to: &PeerNode, hello: &Hello) -> io::Result<FrameStream> {
+        let revoked = revoked(self.security.clone(), self.public_files()?);
         if let Some(target) = self.target(to)? {
-            return greet_with_tls(target, hello).await;
+            return greet_with_tls(target, hello, revoked).await;
         }
         let tcp = dial_plain(&to.address, &self.resolver).await?;
         direct::probe_when_idle(&tcp)?;
-        greet(tcp, hello).await
+        greet(tcp, hello, revoked).await
     }
 }
 
-async fn greet_with_tls(target: Target, hello: &Hello) -> io::Result<FrameStream> {
-    let tls = target.dial().await?;
-    direct::probe_when_idle(tls.get_ref().0)?;
-    greet(tls, hello).await
+/// Completes when an outgoing stream that was opened with these files must be closed. The certificate of the other
+/// member is not checked again, because a channel does not show it. A member with a valid one accepts the next stream.
+async fn revoked(security: Security, files: Option<PublicFiles>) {
+    match (security, files) {
+        (Security::Tls(credentials), Some(files)) => credentials.revoked_since(&files).await,
+        _ => std::future::pending().await,
+    }
+    tracing::info!("closing a stream to a member: it was opened before certificates were revoked");
 }
 
-async fn greet<S>(connection: S, hello: &Hello) -> io::Result<FrameStream>
+async fn greet_with_tls(
+    target: Target,
+    hello: &Hello,
+    revoked: impl Future<Output = ()> + Send + 'static,
+) -> io::Result<FrameStream> {
+    let tls = target.dial().await?;
+    direct::probe_when_idle(tls.get_ref().0)?;
+    greet(tls, hello, revoked).await
+}
+
+async fn greet<S>(
+    connection: S,
+    hello: &Hello,
+    revoked: impl Future<Output = ()> + Send + 'static,
+) -> io::Result<FrameStream>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let opened = Direct::open(connection, hello).await?.map_err(from_status)?;
     let (near, far) = FrameStream::pair();
     tokio::spawn(async move {
-        if let Err(error) = opened.carry_until_dropped(far).await {
+        let ended = tokio::select! {
+            ended = opened.carry_until_dropped(far) => ended,
+            () = revoked => Ok(()),
+        };
+        if let Err(error) = ended {
             tracing::debug!(%error, "a stream to a member broke");
         }
     });

@@ -80,4 +80,16 @@ impl Credentials {
             }
         }
     }
+
+    /// Completes when a certificate that was accepted with the files `before` may no longer be accepted.
+    pub(super) async fn revoked_since(&self, before: &PublicFiles) {
+        let revokes =
+            |now: PemFiles| now.lowest_issue > before.lowest_issue || tls::is_ca_removed(&before.ca, &now.ca);
+        loop {
+            tokio::time::sleep(ISSUE_CHECK_INTERVAL).await;
+            if (self.load)().is_ok_and(revokes) {
+                return;
+            }
+        }
+    }
 }

@@ -174,6 +174,37 @@ fn connections_of_a_replaced_ca_are_closed_when_it_is_no_longer_trusted() {
     assert_eq!(operator.status().trusted_cas_sha256, digest_of_cas(&next_ca));
 }
 
+/// The server keeps its certificate of the old CA, as a thief of its key would.
+#[test]
+fn streams_to_a_server_of_a_replaced_ca_are_closed() {
+    let _turn = turn();
+    let temp = TempDir::new().unwrap();
+    let old = Certificates::new(temp.path());
+    let FirstMember { _server, member, member_id, operator, .. } = begin(temp.path(), &old);
+    let dir = temp.path().join("caller");
+    fs::create_dir(&dir).unwrap();
+    for (name, content) in ["ca.crt", "prod-0.crt", "prod-0.key"].into_iter().zip(old.pems(&[MEMBER])) {
+        fs::write(dir.join(name), content).unwrap();
+    }
+    let transport = transport_with_files(&dir);
+    let connect = |kind| transport.open(member.clone(), hello(kind, member_id, member_id));
+
+    operator.runtime.block_on(async {
+        // One stream with HTTP/2, and one without.
+        let streams = [connect(StreamKind::Vote).await.unwrap(), connect(StreamKind::Link).await.unwrap()];
+        let [next_ca, ..] = Certificates::new(&dir).pems(&[MEMBER]);
+        fs::write(dir.join("ca.crt"), next_ca).unwrap();
+        assert!(connect(StreamKind::Vote).await.is_err(), "the old connection was used again");
+        for mut stream in streams {
+            let ends = async {
+                while stream.incoming.recv().await.is_some() {}
+                stream.outgoing.closed().await;
+            };
+            assert_eq!(timeout(Duration::from_secs(20), ends).await, Ok(()));
+        }
+    });
+}
+
 /// A request to take over the leadership is sent only once.
 #[test]
 fn the_first_stream_after_a_new_issue_uses_the_new_certificate() {
