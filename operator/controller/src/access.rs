@@ -138,7 +138,10 @@ impl Reader<'_> {
         let ca = users_ca::renewed(known, &ensemble.names, self.now)?;
         let mut data = Data::new();
         secrets::insert(&mut data, "ca", ca.clone());
-        apply(client, ensemble, &secrets::secret(ensemble, name, data)).await?;
+        let mut secret = secrets::secret(ensemble, name, data);
+        // A CA that a user has deleted since it was read must not be restored.
+        secret.metadata.resource_version = found.and_then(|found| found.resource_version());
+        apply(client, ensemble, &secret).await?;
         Ok(ca)
     }
 
