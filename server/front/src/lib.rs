@@ -31,6 +31,7 @@ pub mod options;
 mod partial_request;
 pub mod pending;
 mod quota_log;
+mod read_ahead;
 pub mod reads;
 pub mod refusal_log;
 pub mod replies;

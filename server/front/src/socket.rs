@@ -25,6 +25,7 @@ use crate::handshake;
 use crate::identity::AuthError;
 use crate::options::Options;
 use crate::partial_request::PartialRequest;
+use crate::read_ahead::{AHEAD_MAX_BYTES, ReadAhead};
 use crate::refusal_log::Reason;
 use crate::requests::{self, Action, Read};
 use crate::stats::Stats;
@@ -154,6 +155,7 @@ async fn requests<R: AsyncRuntime>(
 ) -> Stop {
     let mut want = READ_MIN_BYTES;
     let mut partial_request = PartialRequest::<R>::new(&clients.stats);
+    let mut ahead = ReadAhead::default();
     loop {
         let received = Instant::now();
         let mut frames = 0;
@@ -165,9 +167,11 @@ async fn requests<R: AsyncRuntime>(
                         Ok(stop) => stop,
                         Err(wait) => {
                             let handled = wait_and_handle(wait, clients, connection, frame, received);
-                            let stop = Box::pin(connection.hold_back(handled)).await;
+                            let touch = || clients.hub.touch(connection);
+                            let stop =
+                                Box::pin(ahead.during(connection.hold_back(handled), from, touch)).await;
                             // Keep the session alive: handling the buffered requests can take longer than its timeout,
-                            // and no ping is read meanwhile.
+                            // and the pings may follow more requests than are read ahead.
                             clients.hub.touch(connection);
                             stop
                         }
@@ -194,7 +198,7 @@ async fn requests<R: AsyncRuntime>(
             return too_slow(&clients.stats, connection);
         }
         let received = {
-            let received = pin!(receive(from, buffer, want));
+            let received = pin!(receive(from, &mut ahead, buffer, want));
             let stopped = pin!(connection.reading_stopped());
             let overdue = pin!(partial_request.overdue());
             tokio::select! {
@@ -239,9 +243,14 @@ thread_local! {
 /// directly into it.
 async fn receive(
     from: &mut (impl AsyncRead + Unpin + Send),
+    ahead: &mut ReadAhead,
     buffer: &mut BytesMut,
     want: usize,
 ) -> io::Result<Received> {
+    if let Some(bytes) = ahead.take() {
+        buffer.extend_from_slice(&bytes);
+        return Ok(Received { bytes: bytes.len(), room: AHEAD_MAX_BYTES });
+    }
     if !buffer.is_empty() {
         buffer.reserve(want);
         let room = buffer.capacity() - buffer.len();

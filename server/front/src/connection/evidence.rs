@@ -39,7 +39,7 @@ impl Connection {
         self.inner.lock().trace.record_cause(cause);
     }
 
-    /// Runs `wait` before a request is queued, and records the request as unanswered. The socket is not read meanwhile,
+    /// Runs `wait` before a request is queued, and records the request as unanswered. No arrival is recorded meanwhile,
     /// so the client seems silent even if it is not.
     pub(crate) async fn hold_back<T>(&self, wait: impl Future<Output = T>) -> T {
         self.inner.lock().trace.has_unanswered = true;

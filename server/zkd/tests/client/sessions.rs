@@ -170,6 +170,34 @@ fn a_session_does_not_expire_while_its_client_reads_many_long_replies() {
 }
 
 #[test]
+fn a_watcher_with_a_backlog_of_events_keeps_its_session_only_while_it_pings() {
+    let server = Server::start_with(&[("zookeeper.minSessionTimeout", "2000")]);
+    let (mut writer, _) = Raw::connect(server.address);
+    let path = format!("/{}", "x".repeat(100_000));
+    writer.call(raw::create(&path, "", 0)).unwrap();
+    let mut watcher = Raw::dial(server.address);
+    watcher.ask_session(&ConnectRequest { timeout_ms: 2_000, ..new_session() });
+    watcher.call(raw::create("/mine", "", 1)).unwrap();
+    watcher.call(Request::AddWatch { path: path.clone(), mode: 0 }).unwrap();
+    // 20 MB of events: more than the buffers of the sockets hold and the watcher reads.
+    for _ in 0..200 {
+        writer.call(raw::set(&path, "")).unwrap();
+        watcher.send(-2, &Request::Ping);
+    }
+    let mut read_slowly = |watcher: &mut Raw| {
+        watcher.try_frame();
+        sleep(Duration::from_millis(200));
+        writer.call(raw::exists("/mine"))
+    };
+    for _ in 0..20 {
+        watcher.send(-2, &Request::Ping);
+        assert!(read_slowly(&mut watcher).is_ok(), "the session has expired");
+    }
+    // A proxy may continue to read for a dead client.
+    assert_eq!((0..30).find_map(|_| read_slowly(&mut watcher).err()), Some(ErrorCode::NoNode));
+}
+
+#[test]
 fn shutdown_answers_received_requests_and_then_closes_the_connection() {
     let mut server = Server::start();
     let (mut client, granted) = Raw::connect(server.address);
