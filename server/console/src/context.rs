@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use zke_consensus::{NotServing, Serving};
 use zke_front::identity::Identities;
 use zke_front::login::{Login, Scheme};
-use zke_front::reads::COPIED_NAMES_MAX_BYTES;
+use zke_front::reads::{exceeds_names_limit, extent_of};
 use zke_tree::{Children, State};
 use zke_wire::{ErrorCode, Id};
 
@@ -63,9 +63,8 @@ impl Reader<'_> {
     /// be copied under the lock.
     pub fn children(self, path: &str) -> Result<Children, ErrorCode> {
         let state = self.state.read();
-        if state.copied_names_bytes(path) > COPIED_NAMES_MAX_BYTES {
-            // A missing permission is reported first.
-            state.child_names(path, self.identities)?;
+        let (count, name_bytes) = extent_of(&state.child_names(path, self.identities)?.0);
+        if exceeds_names_limit(count, name_bytes) {
             return Err(ErrorCode::MarshallingError);
         }
         Ok(state.children(path, self.identities)?.0)

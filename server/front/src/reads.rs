@@ -2,7 +2,7 @@
 //! encoded and the watch is armed in one step, so that the apply thread cannot change the state in between.
 
 use bytes::{Bytes, BytesMut};
-use zke_tree::{Children, Missed, Reads, State};
+use zke_tree::{Children, Missed, Reads, State, WIDE_FROM};
 use zke_wire::{
     ChildrenReply, ClientInfo, ErrorCode, Id, MultiResult, Response, SessionId, Zxid, encode_event, xid,
 };
@@ -18,7 +18,7 @@ use crate::stats::{Amounts, Namespaces};
 const MULTI_READ_MAX_BYTES: usize = 16 << 20;
 /// Maximum length of the names in the answer to a getChildren, for a node with fewer than 10,000 children. Beyond it,
 /// the answer is MarshallingError. The names of wider nodes are not copied.
-pub const COPIED_NAMES_MAX_BYTES: usize = 16 << 20;
+const COPIED_NAMES_MAX_BYTES: usize = 16 << 20;
 /// The number of watches that are set in one step, which takes less than a millisecond. Writes may be applied between
 /// two steps. Nothing is missed, because each path is compared with the state at the moment when its watch is armed.
 const WATCHES_AT_A_TIME: usize = 500;
@@ -204,8 +204,7 @@ pub fn answer(
             Ok((children, stat)) => {
                 let (count, name_bytes) = extent_of(&children);
                 let reply = ChildrenReply { xid, zxid, count, name_bytes, stat: with_stat.then_some(stat) };
-                let is_copied = matches!(children, Children::Few(_));
-                if !reply.fits() || is_copied && name_bytes > COPIED_NAMES_MAX_BYTES {
+                if !reply.fits() || exceeds_names_limit(count, name_bytes) {
                     Response::Error(ErrorCode::MarshallingError)
                 } else if reply.bytes() > max_bytes {
                     return ReadOutcome::TooLong;
@@ -263,8 +262,14 @@ pub fn answer(
     ReadOutcome::Whole(1)
 }
 
+/// Whether a list of children is refused because some member would have to copy too much. The kind of [`Children`] must
+/// not decide this: it differs between a member that applied the log and one that loaded a snapshot.
+pub fn exceeds_names_limit(count: usize, name_bytes: usize) -> bool {
+    count < WIDE_FROM as usize && name_bytes > COPIED_NAMES_MAX_BYTES
+}
+
 /// Returns the number of names, and their total length.
-fn extent_of(children: &Children<&[u8]>) -> (usize, usize) {
+pub fn extent_of(children: &Children<&[u8]>) -> (usize, usize) {
     match children {
         Children::Few(names) => (names.len(), names.iter().map(|name| name.len()).sum()),
         Children::Many(names) => (names.num_children(), names.bytes()),

@@ -1,9 +1,9 @@
 //! The replicated state machine: znodes, sessions, access control, and watch events.
 //!
 //! [`State`] changes only when the [`Proposal`]s of committed log entries are applied, in order. Members that applied
-//! the same entries have the same state: every zxid, time, version and name that a client can compare is equal. Any
-//! order that clients can observe is also determined by the log. The result of a command depends only on its entry and
-//! on the state.
+//! the same entries have the same state: every zxid, time, version and name that a client can compare is equal. The
+//! order of a node's children can differ between members. The result of a command depends only on its entry and on the
+//! state.
 //!
 //! This crate never uses a clock, randomness, input or output, or threads, and takes no part in
 //! elections. The leader tracks session timeouts and proposes [`Command::CloseSession`]. The
@@ -83,4 +83,4 @@ pub use state::State;
 pub use stored::StoredNode;
 pub use tree::Join;
 pub use watch::{Missed, WatchKind, WatchTable};
-pub use wide::ChildNames;
+pub use wide::{ChildNames, WIDE_FROM};

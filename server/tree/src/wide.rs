@@ -12,9 +12,9 @@ use foldhash::fast::FixedState;
 
 use crate::arena::Slot;
 
-/// The number of children at which a node is added here. Reading fewer through the links takes
-/// less than a millisecond.
-const WIDE_FROM: u32 = 10_000;
+/// The number of children from which the names of a node are always stored as [`ChildNames`]. Reading fewer through the
+/// links takes less than a millisecond.
+pub const WIDE_FROM: u32 = 10_000;
 /// The number of slots per chunk, and so the maximum number of names. A writer searches one chunk,
 /// and copies it if a reader uses it, which takes some microseconds.
 const CHUNK_SLOTS: u32 = 512;

@@ -76,6 +76,15 @@ fn a_few_children_with_very_long_names_are_not_copied() {
         client.call(raw::create(&format!("/{number}{}", "x".repeat(1_000_000)), "", 0)).unwrap();
     }
     assert_eq!(client.call(raw::children("/")).err(), Some(ErrorCode::MarshallingError));
+    // The answer must not depend on earlier children, because a member that loads a snapshot never had them.
+    let child = |number| raw::create(&format!("/short-{number}"), "", 0);
+    for first in (0..10_000).step_by(100) {
+        client.call(Request::Multi { ops: (first..first + 100).map(child).collect() }).unwrap();
+    }
+    for number in 0..20 {
+        client.call(raw::delete(&format!("/short-{number}"))).unwrap();
+    }
+    assert_eq!(client.call(raw::children("/")).err(), Some(ErrorCode::MarshallingError));
 }
 
 #[test]
