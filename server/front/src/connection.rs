@@ -164,6 +164,8 @@ struct ProposedWrite {
 struct PendingRead {
     arrival: Arrival,
     read: Read,
+    /// The number of identities at the arrival. As in ZooKeeper, identities that are added later do not count.
+    num_identities: usize,
 }
 
 #[derive(Debug)]
@@ -499,7 +501,7 @@ impl Connection {
     /// Answers a request from `state`, now or after the session's earlier writes.
     pub fn read(&self, arrival: Arrival, read: Read, state: &State, watches: &Watches) {
         let mut inner = self.inner.lock();
-        let mut asked = PendingRead { arrival, read };
+        let mut asked = inner.pending_read(arrival, read);
         if inner.ending >= CloseStage::Flushing {
             return;
         }
@@ -527,7 +529,8 @@ impl Connection {
             return None;
         }
         inner.waits(arrival, &self.stats);
-        Some(inner.fifo.push_sync(PendingRead { arrival, read: Read::Sync { path } }))
+        let asked = inner.pending_read(arrival, Read::Sync { path });
+        Some(inner.fifo.push_sync(asked))
     }
 
     /// Wakes the writer after something was queued or the connection has begun to end.
@@ -572,6 +575,10 @@ impl Inner {
             stats.unwritten_bytes.sub(mem::take(&mut self.unwritten_bytes) as u64);
             signals.raise(Signal::Cut);
         }
+    }
+
+    fn pending_read(&self, arrival: Arrival, read: Read) -> PendingRead {
+        PendingRead { arrival, read, num_identities: self.identities.as_slice().len() }
     }
 
     fn waits(&mut self, arrival: Arrival, stats: &Stats) {

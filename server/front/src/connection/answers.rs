@@ -17,6 +17,7 @@ use crate::endings::{Cause, CloseReason};
 use crate::fifo::CHEAP_COST_MAX;
 use crate::reads::{self, ReadContext, ReadOutcome};
 use crate::replies;
+use crate::requests::Read;
 
 /// An upper bound on the size of every answer of a fixed length.
 const SMALL_ANSWER_BYTES: usize = 1 << 10;
@@ -165,13 +166,17 @@ impl Connection {
         if inner.ending >= CloseStage::Flushing {
             return ReadOutcome::Whole(0);
         }
-        let PendingRead { arrival: Arrival { xid, received, .. }, read } = asked;
+        let PendingRead { arrival: Arrival { xid, received, .. }, read, num_identities } = asked;
         let operation = read.operation();
         let mut answered = ReadOutcome::Whole(0);
         let mut long = None;
         let session = inner.session.map_or(SessionId::NONE, |attached| attached.id);
         self.push(inner, 0, |identities, out| {
-            let identities = identities.as_slice();
+            let identities = match read {
+                // Missed events are checked when they are queued, like all events.
+                Read::SetWatches(_) => identities.as_slice(),
+                _ => &identities.as_slice()[..*num_identities],
+            };
             let reads = &self.stats.reads_by_namespace;
             let context = ReadContext { connection: self.id, session, identities, watches, reads };
             answered = reads::answer(read, *xid, state, &context, max_bytes, out, &mut long);

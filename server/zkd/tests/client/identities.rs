@@ -61,6 +61,23 @@ fn the_password_of_a_removed_user_does_not_open_its_nodes() {
 }
 
 #[test]
+fn a_queued_read_does_not_use_identities_that_were_added_after_it() {
+    let server = Server::start();
+    assert_eq!(create_as(&mut Raw::connect(server.address).0, "ann:a", "/secret"), 0);
+    let (mut client, _) = Raw::connect(server.address);
+    client.send_all(&[
+        (1, raw::create("/open", "", 0)),
+        (2, raw::get("/secret")),
+        (xid::AUTH, raw::auth("digest", "ann:a")),
+        (3, raw::get("/secret")),
+    ]);
+    let xid_and_code = |mut frame: Bytes| (frame.get_i32(), frame.slice(size_of::<i64>()..).get_i32());
+    let mut codes: Vec<_> = (0..4).map(|_| xid_and_code(client.frame())).collect();
+    codes.sort_unstable();
+    assert_eq!(codes, [(xid::AUTH, 0), (1, 0), (2, ErrorCode::NoAuth.code()), (3, 0)]);
+}
+
+#[test]
 fn skip_acl_opens_every_node() {
     for (value, expected) in [("yes", 0), ("true", ErrorCode::NoAuth.code())] {
         let server = Server::start_with(&[("zookeeper.skipACL", value)]);
