@@ -75,6 +75,8 @@ impl State {
         let written_out = self.facts.apply_level < BOUNDED_APPLY_LEVEL
             && self.tree.acls.written_bytes() <= WRITTEN_OUT_MAX_BYTES;
         let version = if written_out {
+            // A dropped snapshot may have left its capture, which this one must not continue.
+            self.tree.acls.capture.end();
             VERSION_WRITTEN_OUT
         } else {
             let end = self.tree.acls.end();

@@ -153,6 +153,27 @@ fn a_snapshot_contains_the_original_of_a_large_node() {
 }
 
 #[test]
+fn a_dropped_snapshot_of_version_2_does_not_affect_the_next_of_version_1() {
+    /// The version follows the kind and the length of the first frame.
+    const VERSION_AT: usize = 5;
+    let (session, path) = (SessionId(1), || "/long".to_owned());
+    let identities = vec![Id::new("digest", format!("{}:hash", "x".repeat(30_000)))];
+    let client = |op| Command::Client { session, attach_epoch: 0, identities: identities.clone(), op };
+    let mut ensemble = filled(vec![Command::CreateSession { session, password: [1; 16], timeout_ms: 4_000 }]);
+    // This list expands to more than 64 MiB, which is too long for version 1.
+    let acl = (0..2_300).map(|perms| Acl { perms, id: Id::new("auth", "") }).collect();
+    let create = WriteOp::Create { path: path(), data: None, acl, flags: 0, with_stat: false };
+    assert!(ensemble.apply(client(create)).result.is_ok());
+    let (mut snapshot, mut first) = (ensemble.state.snapshot_begin(), Vec::new());
+    assert!(!ensemble.state.snapshot_next(&mut snapshot, &mut first, VERSION_AT + 1));
+    assert!(ensemble.apply(client(WriteOp::Delete { path: path(), version: -1 })).result.is_ok());
+    drop(snapshot);
+    let second = whole(&mut ensemble.state);
+    assert_eq!((first[VERSION_AT], second[VERSION_AT]), (2, 1));
+    assert_eq!(dump(&State::restore([second]).expect("a whole snapshot")), dump(&ensemble.state));
+}
+
+#[test]
 #[should_panic = "one snapshot at a time"]
 fn two_snapshots_at_once_panic() {
     let mut state = State::new();
