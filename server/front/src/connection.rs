@@ -142,6 +142,8 @@ pub enum CloseStage {
 struct AttachedSession {
     id: SessionId,
     epoch: u32,
+    /// Whether the session existed before this connection.
+    is_resumed: bool,
     timeout_ms: i32,
 }
 
@@ -366,7 +368,8 @@ impl Connection {
         timeout_ms: i32,
     ) {
         let mut inner = self.inner.lock();
-        inner.session = Some(AttachedSession { id: session, epoch: 0, timeout_ms });
+        let is_resumed = request.session_id != SessionId::NONE;
+        inner.session = Some(AttachedSession { id: session, epoch: 0, is_resumed, timeout_ms });
         let read_only = request.read_only.map(|_| true);
         let response = ConnectResponse { timeout_ms, session_id: session, password, read_only };
         self.push(&mut inner, 1, |_, out| response.encode(out));

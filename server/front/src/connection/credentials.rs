@@ -57,7 +57,7 @@ impl Connection {
         add: impl FnOnce(&mut Identities) -> Result<(), AuthError>,
     ) -> Result<(), AuthError> {
         let mut inner = self.inner.lock();
-        let is_reconnect = inner.session.is_some_and(|session| session.epoch > 0);
+        let is_reconnect = inner.session.is_some_and(|session| session.is_resumed);
         let added = match add(&mut inner.identities) {
             // After a reconnect, clients repeat all credentials that they were ever given, and give up at the first
             // refusal. Outdated credentials prove nothing, and must not keep the client from sending the current ones.
@@ -190,4 +190,37 @@ fn fresh_nonce(random: &Random) -> String {
     let mut nonce = [0; 30];
     random(&mut nonce);
     base64::engine::general_purpose::STANDARD.encode(nonce)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use zke_wire::{ConnectRequest, SessionId};
+
+    use super::*;
+    use crate::client_origin::ClientOrigin;
+    use crate::connection::{Access, ConnectionId};
+
+    #[test]
+    fn in_read_only_mode_a_few_wrong_passwords_are_ignored_only_for_a_resumed_session() {
+        for (session_id, ignored) in [(SessionId::NONE, 0), (SessionId(1), IGNORED_PASSWORDS_MAX)] {
+            let origin = ClientOrigin { peer: ([127, 0, 0, 1], 1).into(), encrypted: false, subject: None };
+            let connection = Connection::new(ConnectionId(1), &origin, Access::ReadOnly, Arc::default());
+            let request = ConnectRequest {
+                protocol_version: 0,
+                last_zxid_seen: Zxid(0),
+                timeout_ms: 4_000,
+                session_id,
+                password: Bytes::new(),
+                read_only: Some(true),
+            };
+            connection.attach_read_only(&request, SessionId(1), [1; 16], 4_000);
+            for guess in 0..=ignored {
+                // The caller logs and counts each error.
+                let added = connection.add_identity(1, |_| Err(AuthError::WrongPassword));
+                assert_eq!((added, connection.is_open()), (Err(AuthError::WrongPassword), guess < ignored));
+            }
+        }
+    }
 }
