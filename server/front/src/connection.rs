@@ -9,6 +9,7 @@
 //! Nothing is queued after the connection is cut. This module never uses the socket.
 
 mod answers;
+mod attach;
 mod children_text;
 mod credentials;
 mod event_text;
@@ -29,7 +30,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use zke_consensus::{AsyncRuntime, Busy, MemberHandle};
 use zke_tree::{Command, State, WatchTable, WriteOp};
-use zke_wire::{ConnectRequest, ConnectResponse, Id, Response, SessionId, Zxid};
+use zke_wire::{ConnectRequest, Id, Response, SessionId, Zxid};
 
 use crate::activity::Activity;
 use crate::client_origin::ClientOrigin;
@@ -342,56 +343,6 @@ impl Connection {
 
 /// Methods for the reader task.
 impl Connection {
-    /// Proposes to create the session or to attach to it, and returns the command's sequence number.
-    /// [`attached`](Self::attached) returns when it is applied.
-    ///
-    /// # Errors
-    /// [`Busy`] if there is no room.
-    pub fn attach<R: AsyncRuntime>(
-        self: &Arc<Self>,
-        request: ConnectRequest,
-        command: Command,
-        pending: &Pending,
-        member: &MemberHandle<R>,
-    ) -> Result<u64, Busy> {
-        let mut inner = self.inner.lock();
-        inner.request = Some(Box::new(request));
-        pending.propose(member, self, None, command)
-    }
-
-    /// Begins or continues a session for reads only. Nothing about it is written to the log.
-    pub fn attach_read_only(
-        &self,
-        request: &ConnectRequest,
-        session: SessionId,
-        password: [u8; 16],
-        timeout_ms: i32,
-    ) {
-        let mut inner = self.inner.lock();
-        let is_resumed = request.session_id != SessionId::NONE;
-        inner.session = Some(AttachedSession { id: session, epoch: 0, is_resumed, timeout_ms });
-        let read_only = request.read_only.map(|_| true);
-        let response = ConnectResponse { timeout_ms, session_id: session, password, read_only };
-        self.push(&mut inner, 1, |_, out| response.encode(out));
-        drop(inner);
-        self.output_follows();
-    }
-
-    /// Answers the request to close a session that is for reads only. Nothing about it is written to the log.
-    pub fn close_read_only(&self, arrival: Arrival, state: &State, watches: &Watches) {
-        self.read(arrival, Read::Close, state, watches);
-        self.end(CloseStage::Flushing);
-    }
-
-    /// Waits until the session is attached (true), or the connection begins to end (false).
-    pub async fn attached(&self) -> bool {
-        self.until(|inner| match inner.session {
-            Some(_) => Some(true),
-            None => (inner.ending > CloseStage::Open).then_some(false),
-        })
-        .await
-    }
-
     /// Waits until another request may be read from the socket. Returns false if the connection is closing.
     pub async fn has_room(&self, outstanding_max: Option<NonZeroU32>) -> bool {
         self.until(|inner| self.room(inner, outstanding_max)).await
