@@ -95,8 +95,9 @@ impl Restoration {
         let mut seen =
             Self { restore: state(restore), given_up: given_up.cloned(), target, ..Self::default() };
         match found {
-            ArchiveLookup::Data(all) => {
-                let named = all.into_iter().map(|data| (check_job(ensemble, &source, &data.files), data));
+            ArchiveLookup::Data { all, revision } => {
+                let named =
+                    all.into_iter().map(|data| (check_job(ensemble, &source, &data.files, &revision), data));
                 seen.checks = named.collect();
                 seen.check = combined_state(seen.checks.keys().map(|name| state(jobs.get(name))));
             }
@@ -201,10 +202,10 @@ impl Files {
 }
 
 /// Returns the name of the Job that checks these files. The pod of a Job never changes, so the name depends on the
-/// whole pod: a corrected spec gets another Job.
-fn check_job(ensemble: &Ensemble, source: &Source, files: &Files) -> String {
+/// whole pod: a corrected spec gets another Job. So does another `revision` of the data.
+fn check_job(ensemble: &Ensemble, source: &Source, files: &Files, revision: &str) -> String {
     let pod = json!(jobs::check(ensemble, String::new(), files).spec);
-    ensemble.names.check_archive_job(&source.digest(&pod.to_string()))
+    ensemble.names.check_archive_job(&source.digest(&format!("{pod}{revision}")))
 }
 
 /// Returns the combined state of Jobs that are all needed.
@@ -252,8 +253,11 @@ async fn delete(client: &Client, job: &Job) -> Result<(), Error> {
 }
 
 enum ArchiveLookup {
-    /// All of this data must be checked.
-    Data(Vec<Data>),
+    /// All of this data must be checked. `revision` changes when the data may have changed.
+    Data {
+        all: Vec<Data>,
+        revision: String,
+    },
     /// Servers may still write to the data.
     Changing(String),
     NotYet(String),
@@ -298,7 +302,10 @@ async fn find_archive(
             file: source.path.clone(),
             sha256: source.sha256.clone(),
         };
-        return Ok(ArchiveLookup::Data(vec![Data { files, epoch_above: 0 }]));
+        return Ok(ArchiveLookup::Data {
+            all: vec![Data { files, epoch_above: 0 }],
+            revision: String::new(),
+        });
     }
     let name = restore.backup_ref.as_ref().map(|reference| reference.name.clone()).unwrap_or_default();
     let Some(backup) = backup else {
@@ -318,7 +325,7 @@ async fn find_archive(
                 ),
                 sha256: Some(artifact.sha256),
             };
-            Ok(ArchiveLookup::Data(vec![Data { files, epoch_above }]))
+            Ok(ArchiveLookup::Data { all: vec![Data { files, epoch_above }], revision: String::new() })
         }
         (Some(BackupPhase::Failed), _) => Ok(ArchiveLookup::Never(format!(
             "ZkBackup {name} has failed: choose a backup that has succeeded"
@@ -451,7 +458,7 @@ mod tests {
             let bootstrap = json!({"restore": {"backupRef": {"name": "first"}}});
             let source = Source::of(&serde_json::from_value(bootstrap).unwrap(), None);
             let files = Files::Archive { claim: "vault".to_owned(), file: "b.zks".to_owned(), sha256: None };
-            check_job(&ensemble, &source, &files)
+            check_job(&ensemble, &source, &files, "")
         };
         assert_ne!(name(3, 1000), name(3, 4711));
         assert_eq!(name(3, 4711), name(5, 4711));

@@ -11,6 +11,9 @@ use crate::{
 
 /// The next step of a bootstrap or an adoption.
 pub(crate) fn start(observed: &Observed, desired: &Desired, operation: &Operation) -> Decision {
+    if let Some(decision) = follow_source(observed, desired, operation) {
+        return decision;
+    }
     // The ensemble is running now. Further changes, including the replacement of a member, belong to another operation.
     let needs_replacement = observed.claims.range(..operation.replicas).any(|(ordinal, claim)| {
         due_fault(observed, desired, *ordinal).is_some()
@@ -32,6 +35,16 @@ pub(crate) fn start(observed: &Observed, desired: &Desired, operation: &Operatio
         return Decision::Act(Step::Begin(Operation { replicas: desired.replicas, ..operation.clone() }));
     }
     create_ensemble(observed, desired, operation)
+}
+
+/// Follows changes of the initial data after the first voter was chosen. Outdated checks are discarded at once, because
+/// they would look valid again after the servers of that data have stopped.
+fn follow_source(observed: &Observed, desired: &Desired, operation: &Operation) -> Option<Decision> {
+    if !desired.restore || observed.initialized || operation.seed.is_none() {
+        return None;
+    }
+    let is_due = observed.leader().is_none() && observed.archive_check == JobState::Absent;
+    is_due.then_some(Decision::Act(Step::CheckArchive))
 }
 
 /// Replaces claims that never held data and do not match the spec, for example claims with a misspelt storage class.

@@ -2,6 +2,8 @@
 //!
 //! Each claim gets its own Job, because the volumes may be on different nodes.
 
+use std::collections::BTreeSet;
+
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::ListParams;
@@ -39,12 +41,30 @@ pub async fn find(client: &Client, namespace: &str, import: &Import) -> Result<A
         return Ok(ArchiveLookup::Changing(user));
     }
     let data = |server: &ServerClaim| Data { files: Files::ZooKeeper(server.clone()), epoch_above: 0 };
-    Ok(ArchiveLookup::Data(servers.iter().map(data).collect()))
+    Ok(ArchiveLookup::Data {
+        all: servers.iter().map(data).collect(),
+        revision: revision(&named, &sets.items),
+    })
+}
+
+/// Identifies the specs of the StatefulSets of the claims. Scaling raises the generation of a set, so the result also
+/// shows a run of the servers that the operator has not observed.
+fn revision(claims: &[&str], sets: &[StatefulSet]) -> String {
+    let of_claims = sets.iter().filter(|set| claim_of_set(claims, set).is_some());
+    let specs: BTreeSet<String> = of_claims
+        .map(|set| {
+            format!("{}/{};", set.uid().unwrap_or_default(), set.metadata.generation.unwrap_or_default())
+        })
+        .collect();
+    specs.into_iter().collect()
 }
 
 /// Returns a message that names a StatefulSet or pod that may still write to one of the claims, and says what to do.
 fn user_of(claims: &[&str], sets: &[StatefulSet], pods: &[Pod]) -> Option<String> {
-    if let Some((set, claim)) = sets.iter().find_map(|set| Some((set, claim_of_set(claims, set)?))) {
+    // A set counts even without a running pod, because a pod may be missing for only a moment.
+    let mut running =
+        sets.iter().filter(|set| set.spec.as_ref().is_some_and(|spec| spec.replicas != Some(0)));
+    if let Some((set, claim)) = running.find_map(|set| Some((set, claim_of_set(claims, set)?))) {
         let first = if deletes_claims(set) {
             "set its spec.persistentVolumeClaimRetentionPolicy.whenScaled to Retain, or Kubernetes deletes the claim; then "
         } else {
@@ -66,10 +86,9 @@ fn deletes_claims(set: &StatefulSet) -> bool {
     policy.and_then(|policy| policy.when_scaled.as_deref()) == Some("Delete")
 }
 
-/// Returns the claim that the set uses. It counts even without a running pod, because a pod may be missing for only a
-/// moment.
+/// Returns one of the claims that belongs to the set.
 fn claim_of_set<'a>(claims: &[&'a str], set: &StatefulSet) -> Option<&'a str> {
-    let spec = set.spec.as_ref().filter(|spec| spec.replicas != Some(0))?;
+    let spec = set.spec.as_ref()?;
     let templates = spec.volume_claim_templates.iter().flatten();
     let mut prefixes = templates.map(|template| format!("{}-{}-", template.name_any(), set.name_any()));
     prefixes.find_map(|prefix| {
@@ -137,6 +156,17 @@ mod tests {
         }
         assert_eq!(said(set("old-zookeeper", Some(0))), None);
         assert_eq!(said(set("old", Some(3))), None);
+    }
+
+    #[test]
+    fn a_run_of_the_source_that_was_not_observed_changes_the_revision() {
+        let stopped = |name: &str, generation: i64| {
+            let mut set = set(name, Some(0));
+            set.metadata.generation = Some(generation);
+            revision(&CLAIMS, &[set])
+        };
+        assert_ne!(stopped("old-zookeeper", 2), stopped("old-zookeeper", 4));
+        assert_eq!(stopped("other", 2), stopped("other", 4));
     }
 
     #[test]

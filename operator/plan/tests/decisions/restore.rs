@@ -58,10 +58,17 @@ fn a_failed_restore_does_not_block_a_corrected_pod_template() {
 fn data_that_may_have_changed_is_read_again_before_it_is_restored() {
     restoring(|s| s.observed.archive_check = JobState::Absent).acts(Step::CheckArchive);
     restoring(|s| s.observed.archive_check = JobState::Running).waits(Reason::ArchivePending);
-    let begun = restoring(|s| {
-        (s.observed.archive_check, s.observed.restore) = (JobState::Absent, JobState::Running);
+    // The next restore Job must not use the outdated results.
+    for job in [JobState::Waiting, JobState::Running, JobState::Failed] {
+        restoring(|s| s.observed.restore = job)
+            .with(|s| s.observed.archive_check = JobState::Absent)
+            .acts(Step::CheckArchive);
+    }
+    let pod_is_down = restoring(|s| {
+        s.observed.archive_check = JobState::Absent;
+        s.observed.disks.remove(&2);
     });
-    begun.waits(Reason::Restoring);
+    pod_is_down.acts(Step::CheckArchive);
 }
 
 #[test]

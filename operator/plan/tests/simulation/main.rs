@@ -25,7 +25,7 @@ use template::Template;
 use users::Archive;
 use volumes::Storage;
 use world::World;
-use zke_plan::{ClaimRetention, Decision, Reason};
+use zke_plan::{ClaimRetention, Decision, JobState, Reason};
 
 /// Enough rounds for several scalings.
 const ROUNDS_WITH_FAULTS: u32 = 300;
@@ -360,6 +360,42 @@ fn an_ensemble_with_retired_but_unremoved_members_becomes_ready_again() {
     world.desired.replicas = 5;
     settle(&mut world);
     world.assert_ready();
+}
+
+#[test]
+fn checks_are_discarded_if_the_source_runs_after_a_failed_import() {
+    let mut world = importing_until(|world| world.restore.is_some());
+    world.restore = world.restore.map(|(disk, ensemble, _)| (disk, ensemble, JobState::Failed));
+    run_source(&mut world);
+    assert_eq!(world.archive_check, JobState::Absent);
+    // The user deletes the failed Job.
+    world.restore = None;
+    settle(&mut world);
+    world.assert_ready();
+}
+
+/// Runs an import without faults until `is_reached` is true.
+fn importing_until(is_reached: impl Fn(&World) -> bool) -> World {
+    let mut world = World::new(0);
+    world.stop_faults();
+    world.ask_for(Some(Archive(1)));
+    let reached = (0..ROUNDS_TO_RECOVER).any(|_| {
+        world.tick();
+        reconcile(&mut world);
+        is_reached(&world)
+    });
+    assert!(reached, "{world:#?}");
+    world
+}
+
+/// Starts the servers that own the initial data, and stops them much later.
+fn run_source(world: &mut World) {
+    world.source_runs = true;
+    for _ in 0..ROUNDS_TO_RECOVER {
+        world.tick();
+        reconcile(world);
+    }
+    world.source_runs = false;
 }
 
 /// Runs until the ensemble has settled, which must happen before any pod misses its start deadline.
