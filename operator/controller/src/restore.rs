@@ -26,6 +26,8 @@ pub use crate::restore::source::Source;
 /// Annotation on a restore Job: the result of [`target`] when the Job was created. After the spec is corrected, the
 /// member gets another pod or a larger volume, and the Job is replaced too.
 const TARGET_ANNOTATION: &str = "zkensemble.dev/target";
+/// Annotation on an import Job: the position of the newest server when the Job was created.
+const POSITION_ANNOTATION: &str = "zkensemble.dev/position";
 
 /// The data that a Job reads.
 #[derive(Clone, Debug)]
@@ -58,6 +60,8 @@ pub struct Restoration {
     outdated: Vec<Job>,
     /// The data for the first member. `None` until everything is checked.
     data: Option<Data>,
+    /// The epoch and zxid of `data`, if it is the data of ZooKeeper.
+    position: Option<String>,
     pub check: JobState,
     pub restore: JobState,
     /// A restore Job for an earlier pod or volume size that did not succeed. It counts as absent, and is deleted before
@@ -65,8 +69,12 @@ pub struct Restoration {
     given_up: Option<Job>,
     /// See [`target`].
     target: Option<String>,
-    /// A message that describes the wait or the problem.
-    pub message: Option<String>,
+    /// Why the checks wait or have failed.
+    pub check_message: Option<String>,
+    /// Why the restore Job waits or has failed.
+    pub restore_message: Option<String>,
+    /// Why the imported data may be outdated. `None` if there is no import Job, or if the checks confirm its data.
+    pub unconfirmed: Option<String>,
 }
 
 impl Restoration {
@@ -89,9 +97,9 @@ impl Restoration {
         let backup = named_backup(client, ensemble, bootstrap).await?;
         let source = Source::of(bootstrap, backup.as_ref());
         let found = find(client, ensemble, bootstrap, backup).await?;
-        let restore = seed.and_then(|seed| jobs.get(&ensemble.names.restore_job(seed)));
-        let given_up = restore.filter(|job| is_outdated(job, target.as_ref()));
-        let restore = restore.filter(|_| given_up.is_none());
+        let created = seed.and_then(|seed| jobs.get(&ensemble.names.restore_job(seed)));
+        let given_up = created.filter(|job| is_outdated(job, target.as_ref()));
+        let restore = created.filter(|_| given_up.is_none());
         let mut seen =
             Self { restore: state(restore), given_up: given_up.cloned(), target, ..Self::default() };
         match found {
@@ -104,30 +112,51 @@ impl Restoration {
             ArchiveLookup::Changing(message) => {
                 let is_check = |job: &Job| job.name_any().starts_with(&ensemble.names.check_archive_job(""));
                 seen.outdated = jobs.values().filter(|job| is_check(job)).cloned().collect();
-                seen.check = if seen.outdated.is_empty() { JobState::Running } else { JobState::Absent };
-                seen.message = Some(message);
+                // Running servers are expected only before the import.
+                let blocked = if restore.is_some() { JobState::Failed } else { JobState::Running };
+                seen.check = if seen.outdated.is_empty() { blocked } else { JobState::Absent };
+                seen.check_message = Some(message);
             }
-            ArchiveLookup::NotYet(message) => (seen.check, seen.message) = (JobState::Running, Some(message)),
-            ArchiveLookup::Never(message) => (seen.check, seen.message) = (JobState::Failed, Some(message)),
+            ArchiveLookup::NotYet(message) => {
+                (seen.check, seen.check_message) = (JobState::Running, Some(message));
+            }
+            ArchiveLookup::Never(message) => {
+                (seen.check, seen.check_message) = (JobState::Failed, Some(message));
+            }
         }
         seen.source = Some(source);
         if let Some(job) = restore {
-            seen.message = explain(client, &job.name_any(), job).await?;
-            return Ok(seen);
+            seen.restore_message = explain(client, &job.name_any(), job).await?;
         }
         if seen.check == JobState::Succeeded {
             seen.choose(client, &jobs).await?;
-        } else if seen.message.is_none() {
+        } else if seen.check_message.is_none() {
             let begun = seen.checks.iter().filter_map(|(name, data)| Some((jobs.get(name)?, data)));
             let telling: Vec<_> = begun.filter(|(job, _)| state(Some(job)) == seen.check).collect();
             for (job, data) in telling {
-                seen.message = explain(client, &data.files.read_by(job), job).await?;
-                if seen.message.is_some() {
+                seen.check_message = explain(client, &data.files.read_by(job), job).await?;
+                if seen.check_message.is_some() {
                     break;
                 }
             }
         }
+        seen.unconfirmed = created.and_then(|job| seen.doubt_about(job));
         Ok(seen)
+    }
+
+    /// Returns why the data of an import Job may be outdated, and how to accept it. `None` for an archive.
+    fn doubt_about(&self, job: &Job) -> Option<String> {
+        let imported = job.annotations().get(POSITION_ANNOTATION)?;
+        let finding = match &self.position {
+            Some(position) if position == imported => return None,
+            Some(position) => format!("its claims are now at {position}"),
+            None => self.check_message.as_deref().unwrap_or("its claims cannot be checked").to_owned(),
+        };
+        let name = job.name_any();
+        Some(format!(
+            "To accept clients without later writes of ZooKeeper, stop it and delete Job {name}. The import began at \
+             {imported}, and {finding}"
+        ))
     }
 
     /// Chooses the data after everything was checked. Of several ZooKeeper servers, the most advanced one has every
@@ -153,6 +182,8 @@ impl Restoration {
             servers.push((position, data));
         }
         self.data = import::newest(&servers);
+        let newest = servers.iter().map(|(position, _)| position).max();
+        self.position = newest.map(|newest| format!("epoch {} and zxid {:#x}", newest.epoch, newest.zxid));
         Ok(())
     }
 
@@ -185,8 +216,10 @@ impl Restoration {
         }
         let data = self.data.as_ref().ok_or_else(gone)?;
         let mut job = jobs::restore(ensemble, data, ordinal, member_id, ensemble_id);
-        let annotation = self.target.iter().map(|target| (TARGET_ANNOTATION.to_owned(), target.clone()));
-        job.metadata.annotations.get_or_insert_default().extend(annotation);
+        let annotations = [(TARGET_ANNOTATION, &self.target), (POSITION_ANNOTATION, &self.position)];
+        let annotations =
+            annotations.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value.clone()?)));
+        job.metadata.annotations.get_or_insert_default().extend(annotations);
         create(client, ensemble, job).await
     }
 }
@@ -443,6 +476,21 @@ mod tests {
         for other in [ended("Complete"), active(1)] {
             assert!(!is_outdated(&other, Some(&next)));
         }
+    }
+
+    #[test]
+    fn an_import_is_confirmed_only_by_checks_with_the_same_position() {
+        let job = json!({"metadata": {"name": "shop-fill", "annotations": {POSITION_ANNOTATION: "before"}}});
+        let job: Job = serde_json::from_value(job).unwrap();
+        let at = |position: Option<&str>| Restoration {
+            position: position.map(str::to_owned),
+            ..Restoration::default()
+        };
+        assert_eq!(at(Some("before")).doubt_about(&job), None);
+        for other in [Some("after"), None] {
+            assert!(at(other).doubt_about(&job).unwrap().contains("delete Job shop-fill"), "{other:?}");
+        }
+        assert_eq!(at(None).doubt_about(&Job::default()), None, "an archive does not change");
     }
 
     #[test]

@@ -38,13 +38,20 @@ pub(crate) fn start(observed: &Observed, desired: &Desired, operation: &Operatio
 }
 
 /// Follows changes of the initial data after the first voter was chosen. Outdated checks are discarded at once, because
-/// they would look valid again after the servers of that data have stopped.
+/// they would look valid again after the servers of that data have stopped. No client is accepted while the imported
+/// data may be outdated.
 fn follow_source(observed: &Observed, desired: &Desired, operation: &Operation) -> Option<Decision> {
     if !desired.restore || observed.initialized || operation.seed.is_none() {
         return None;
     }
-    let is_due = observed.leader().is_none() && observed.archive_check == JobState::Absent;
-    is_due.then_some(Decision::Act(Step::CheckArchive))
+    let Some(leader) = observed.leader() else {
+        return (observed.archive_check == JobState::Absent).then_some(Decision::Act(Step::CheckArchive));
+    };
+    (observed.import_unconfirmed && !leader.serving).then_some(match observed.archive_check {
+        JobState::Absent => Decision::Act(Step::CheckArchive),
+        JobState::Waiting | JobState::Running => Decision::Wait(Reason::ArchivePending),
+        JobState::Succeeded | JobState::Failed => Decision::Wait(Reason::SourceChanged),
+    })
 }
 
 /// Replaces claims that never held data and do not match the spec, for example claims with a misspelt storage class.

@@ -46,6 +46,8 @@ pub struct Observed {
     pub archive_check: JobState,
     /// The Job that writes the archive to the disk that the latched operation names.
     pub restore: JobState,
+    /// A Job imports or has imported ZooKeeper's data, and no valid check shows that this data is still the newest.
+    pub import_unconfirmed: bool,
     /// The template of the spec has failed, and the last good one was restored.
     pub put_back: bool,
     /// The state of each node that is not Ready and whose member does not answer.

@@ -73,6 +73,8 @@ pub enum Reason {
     Restoring,
     /// The data is good, but could not be written to the disk.
     RestoreFailed,
+    /// After the import, ZooKeeper's files have changed, are in use, or cannot be read.
+    SourceChanged,
     /// The StatefulSet does not have the present pod template yet, or its controller has not observed it.
     TemplatePending,
     /// The pod was replaced, and its member is not back yet.
@@ -125,6 +127,7 @@ impl Reason {
             Self::ArchiveRefused => "ArchiveRefused",
             Self::Restoring => "Restoring",
             Self::RestoreFailed => "RestoreFailed",
+            Self::SourceChanged => "SourceChanged",
             Self::TemplatePending => "TemplatePending",
             Self::Renewing { .. } => "Renewing",
             Self::CanaryFailed => "CanaryFailed",
@@ -155,6 +158,7 @@ impl Reason {
                 | Self::VersionTooOld { .. }
                 | Self::ArchiveRefused
                 | Self::RestoreFailed
+                | Self::SourceChanged
                 | Self::CanaryFailed
         )
     }
@@ -282,6 +286,9 @@ impl fmt::Display for Reason {
             }
             Self::RestoreFailed => formatter
                 .write_str("the data of spec.bootstrap is valid, but copying it to the first member has failed"),
+            Self::SourceChanged => formatter.write_str(
+                "no client is accepted, because ZooKeeper may have newer data than was imported. To import again, delete this ZkEnsemble and its own claims, and create it again",
+            ),
             Self::TemplatePending => {
                 formatter.write_str("waiting for Kubernetes to process the new pod template")
             }

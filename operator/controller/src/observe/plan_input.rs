@@ -76,6 +76,7 @@ impl Observation {
             put_back: template.rejection(status).is_some(),
             archive_check: self.restoration.check,
             restore: self.restoration.restore,
+            import_unconfirmed: self.restoration.unconfirmed.is_some(),
             nodes: self.volumes.nodes.clone(),
             fault_ages: BTreeMap::new(),
             class_missing: self.volumes.class_missing,

@@ -71,12 +71,12 @@ fn user_of(claims: &[&str], sets: &[StatefulSet], pods: &[Pod]) -> Option<String
             ""
         };
         return Some(format!(
-            "StatefulSet {} still runs servers on claim {claim}: {first}scale it to 0, and the import begins",
+            "StatefulSet {} still runs servers on claim {claim}: {first}scale it to 0, and the operator continues",
             set.name_any()
         ));
     }
     let (pod, claim) = pods.iter().find_map(|pod| Some((pod.name_any(), claim_of_pod(claims, pod)?)))?;
-    Some(format!("pod {pod} still uses claim {claim}: the import begins when the pod has ended"))
+    Some(format!("pod {pod} still uses claim {claim}: the operator continues when the pod has ended"))
 }
 
 /// Whether Kubernetes would delete the data when the set is scaled down.

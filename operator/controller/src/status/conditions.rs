@@ -307,9 +307,11 @@ impl Report<'_> {
     fn explain(&self, reason: &Reason, status: &ZkEnsembleStatus) -> (&'static str, String) {
         let more = match reason {
             Reason::CanaryFailed => status.rejected.as_ref().map(|rejected| rejected.message.clone()),
-            Reason::ArchivePending | Reason::ArchiveRefused | Reason::Restoring | Reason::RestoreFailed => {
-                self.observation.restoration.message.clone()
+            Reason::ArchivePending | Reason::ArchiveRefused => {
+                self.observation.restoration.check_message.clone()
             }
+            Reason::Restoring | Reason::RestoreFailed => self.observation.restoration.restore_message.clone(),
+            Reason::SourceChanged => self.observation.restoration.unconfirmed.clone(),
             Reason::VolumesInTheWay { .. } => {
                 let name = &self.ensemble.names.name;
                 Some(format!("To see them: kubectl get pvc --selector {}={name}", zke_api::NAME_LABEL))

@@ -1,6 +1,6 @@
 //! Tests for a new ensemble that begins with the data of an archive.
 
-use zke_plan::{DiskState, JobState, OperationKind, Pod, PodState, Reason, Step};
+use zke_plan::{DiskState, JobState, Operation, OperationKind, Pod, PodState, Reason, Step};
 
 use crate::situation::{FRESH, OLD, OURS, Situation, member_id, operation, pod};
 
@@ -72,6 +72,28 @@ fn data_that_may_have_changed_is_read_again_before_it_is_restored() {
 }
 
 #[test]
+fn clients_are_accepted_only_if_the_imported_data_is_still_the_newest() {
+    let imported = |check| {
+        Situation::running(3).with(|s| {
+            s.desired.restore = true;
+            s.observed.initialized = false;
+            (s.observed.archive_check, s.observed.import_unconfirmed) = (check, true);
+            s.leader().serving = false;
+            s.operation =
+                Some(Operation { seed: Some(member_id(0)), ..operation(OperationKind::Bootstrap, 3) });
+        })
+    };
+    imported(JobState::Absent).acts(Step::CheckArchive);
+    imported(JobState::Running).waits(Reason::ArchivePending);
+    for check in [JobState::Succeeded, JobState::Failed] {
+        imported(check).waits(Reason::SourceChanged);
+        imported(check).with(|s| s.observed.import_unconfirmed = false).acts(Step::SetServing);
+        let serving = imported(check).with(|s| s.leader().serving = true);
+        serving.acts(Step::Finish { replicas: 3, config_index: 40 });
+    }
+}
+
+#[test]
 fn the_archive_is_verified_before_the_ensemble_id_is_chosen() {
     let new = |check| {
         Situation::new(3).with(|s| {
@@ -82,7 +104,7 @@ fn the_archive_is_verified_before_the_ensemble_id_is_chosen() {
     // The archive is checked before there is an ensemble id, because the spec can no longer change after that.
     new(JobState::Absent).acts(Step::CheckArchive);
     new(JobState::Failed).waits(Reason::ArchiveRefused);
-    let begun = zke_plan::Operation { ensemble_id: FRESH, ..operation(OperationKind::Bootstrap, 3) };
+    let begun = Operation { ensemble_id: FRESH, ..operation(OperationKind::Bootstrap, 3) };
     new(JobState::Succeeded).acts(Step::Begin(begun));
 }
 
@@ -108,10 +130,7 @@ fn a_disk_lost_during_a_restore_restarts_the_bootstrap_with_a_new_ensemble_id() 
         let disk = s.observed.disks.get_mut(&0).expect("a disk");
         (disk.member_id, disk.state) = (member_id(7), DiskState::Blank);
     });
-    let begun = zke_plan::Operation {
-        abandoned: Some(OURS),
-        ensemble_id: FRESH,
-        ..operation(OperationKind::Bootstrap, 3)
-    };
+    let begun =
+        Operation { abandoned: Some(OURS), ensemble_id: FRESH, ..operation(OperationKind::Bootstrap, 3) };
     lost.acts(Step::Begin(begun));
 }

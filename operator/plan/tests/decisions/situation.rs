@@ -51,6 +51,7 @@ impl Situation {
             put_back: false,
             archive_check: JobState::Absent,
             restore: JobState::Absent,
+            import_unconfirmed: false,
             nodes: BTreeMap::new(),
             fault_ages: BTreeMap::new(),
             class_missing: false,

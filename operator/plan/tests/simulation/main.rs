@@ -374,6 +374,16 @@ fn checks_are_discarded_if_the_source_runs_after_a_failed_import() {
     world.assert_ready();
 }
 
+#[test]
+fn no_client_is_accepted_while_the_source_runs_after_the_import() {
+    let mut world = importing_until(|world| world.live().is_some());
+    run_source(&mut world);
+    assert_eq!(world.serving_ensemble(), None);
+    // The servers have not changed the data.
+    settle(&mut world);
+    world.assert_ready();
+}
+
 /// Runs an import without faults until `is_reached` is true.
 fn importing_until(is_reached: impl Fn(&World) -> bool) -> World {
     let mut world = World::new(0);

@@ -274,6 +274,8 @@ impl World {
             put_back: self.stands_in().is_some(),
             archive_check: self.seen_check(),
             restore: self.seen_restore(),
+            import_unconfirmed: self.seen_restore() != JobState::Absent
+                && self.seen_check() != JobState::Succeeded,
         };
         self.fault_clocks.note(&mut observed, TICK * self.ticks as u32);
         let stateful_set_version = self.stateful_set.as_ref().map_or(0, |set| set.version);
