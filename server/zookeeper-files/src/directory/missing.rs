@@ -18,13 +18,29 @@ pub struct Loss {
     pub is_only_digest: bool,
 }
 
+/// The meaning of an unreadable snapshot whose zxid has the counter 0. A leader creates such a snapshot of its own
+/// state, but a follower may receive one in place of transactions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum EpochSnapshot {
+    Own,
+    Received,
+}
+
 impl Directory {
     /// Whether the name of any snapshot, readable or not, has a zxid between `last` and `next`. If so, transactions are
     /// missing between them. The two zxids alone do not show this, because the counter restarts in each epoch.
-    pub(super) fn has_snapshot_between(&self, last: i64, next: i64) -> bool {
-        // A leader may create a snapshot before the first transaction of its epoch.
-        let is_between = |zxid: i64| last < zxid && zxid < next && zxid as u32 != 0;
+    pub(super) fn has_snapshot_between(&self, last: i64, next: i64, assumed: EpochSnapshot) -> bool {
+        let counts = |zxid: i64| zxid as u32 != 0 || assumed == EpochSnapshot::Received;
+        let is_between = |zxid: i64| last < zxid && zxid < next && counts(zxid);
         next > last + 1 && self.snapshots.iter().any(|snapshot| is_between(snapshot.zxid))
+    }
+
+    /// Whether the replay has passed an [`EpochSnapshot`], and no digest shows that the state is complete.
+    pub(super) fn may_have_gap(&self, replay: &Replay) -> bool {
+        let is_passed = |zxid: i64| replay.begun < zxid && zxid < replay.last && zxid as u32 == 0;
+        let confirms =
+            |digest: TreeDigest| digest.zxid == replay.last && replay.tree.has_digest(digest.value);
+        self.snapshots.iter().any(|snapshot| is_passed(snapshot.zxid)) && !replay.digest.is_some_and(confirms)
     }
 
     /// Checks that the state is complete after every log was read. Returns the reason if it is not.

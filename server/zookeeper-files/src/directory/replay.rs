@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use zke_wire::{Acl, Zxid};
 
-use super::missing::Loss;
+use super::missing::{EpochSnapshot, Loss};
 use super::progress::{Progress, ProgressReader, read};
 use super::{Directory, DirectoryError, FileDamage, epoch_of};
 use crate::compression::decompressed;
@@ -41,6 +41,14 @@ impl Directory {
     /// [`DirectoryError`], if there is no state at all. If only a part is missing, the result has a
     /// [`loss`](Restored::loss).
     pub fn restore(&self, progress: &mut dyn FnMut(Progress<'_>)) -> Result<Restored, DirectoryError> {
+        self.restore_assuming(EpochSnapshot::Own, progress)
+    }
+
+    fn restore_assuming(
+        &self,
+        assumed: EpochSnapshot,
+        progress: &mut dyn FnMut(Progress<'_>),
+    ) -> Result<Restored, DirectoryError> {
         // A log that starts at counter 1 of a later epoch may still be the server's first log: see `judge`.
         if let (true, Some(first)) = (self.snapshots.is_empty(), self.logs.first())
             && first.zxid as u32 > 1
@@ -60,7 +68,12 @@ impl Directory {
         }
         // ZooKeeper 3.4 starts without a snapshot. If the log begins with the first transaction, no snapshot is needed.
         let mut replay = begun.unwrap_or_else(|| Replay::new(Snapshot { tree: fresh(), digest: None }, 0));
-        let damage = self.replay(&mut replay, progress)?;
+        let damage = self.replay(&mut replay, assumed, progress)?;
+        if assumed == EpochSnapshot::Own && self.may_have_gap(&replay) {
+            // Only the state before the gap is intact. Free the tree first, so that it is not in memory twice.
+            drop(replay);
+            return self.restore_assuming(EpochSnapshot::Received, progress);
+        }
         let without_snapshot = damage.as_ref().filter(|_| self.snapshots.is_empty());
         if let (0, Some(damage)) = (replay.last, passed_over.first().or(without_snapshot)) {
             return Err(DirectoryError::NoState { damage: damage.clone() });
@@ -84,12 +97,13 @@ impl Directory {
     fn replay(
         &self,
         replay: &mut Replay,
+        assumed: EpochSnapshot,
         progress: &mut dyn FnMut(Progress<'_>),
     ) -> Result<Option<FileDamage>, DirectoryError> {
         // Start with the last log that began before the snapshot.
         let first = self.logs.partition_point(|log| log.zxid <= replay.last).saturating_sub(1);
         for (index, file) in self.logs.iter().enumerate().skip(first) {
-            let Err(damage) = self.replay_log(replay, read(&file.path, progress)?) else { continue };
+            let Err(damage) = self.replay_log(replay, assumed, read(&file.path, progress)?) else { continue };
             // A log is named after its first transaction. If that is the next one, nothing is missing. The first
             // transaction of a new epoch does not prove this.
             if self.logs.get(index + 1).is_none_or(|next| next.zxid - 1 != replay.last) {
@@ -100,13 +114,13 @@ impl Directory {
     }
 
     /// Applies one log, up to its end or its first damage.
-    fn replay_log(&self, replay: &mut Replay, file: Bytes) -> Result<(), Damage> {
+    fn replay_log(&self, replay: &mut Replay, assumed: EpochSnapshot, file: Bytes) -> Result<(), Damage> {
         let Some(mut log) = Log::open(file)? else { return Ok(()) };
         while let Some((offset, transaction)) = log.next()? {
             let zxid = transaction.zxid;
             if zxid <= replay.begun {
                 replay.skipped = replay.skipped.max(zxid);
-            } else if replay.is_next(zxid) && !self.has_snapshot_between(replay.last, zxid) {
+            } else if replay.is_next(zxid) && !self.has_snapshot_between(replay.last, zxid, assumed) {
                 replay.apply(&transaction);
             } else {
                 let (after, found) = (Zxid(replay.last), Zxid(zxid));

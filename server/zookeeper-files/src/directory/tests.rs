@@ -8,6 +8,11 @@ use crate::snapshot::Snapshot;
 
 /// Returns a record that creates `/n-ZXID`, in the format of ZooKeeper 3.5.
 fn record(zxid: i64) -> Vec<u8> {
+    record_with(zxid, &[])
+}
+
+/// Like [`record`], with the version and the value of a digest.
+fn record_with(zxid: i64, digest: &[u8]) -> Vec<u8> {
     let path = format!("/n-{zxid}");
     let payload = [
         &[0; 12][..],
@@ -19,6 +24,7 @@ fn record(zxid: i64) -> Vec<u8> {
         // No data, no access control list, not ephemeral, the parent's cversion.
         &[0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0, 0],
         &(zxid as i32).to_be_bytes(),
+        digest,
     ]
     .concat();
     let checksum = u64::from(adler32_slice(&payload)).to_be_bytes();
@@ -160,6 +166,17 @@ fn a_new_epoch_does_not_hide_a_gap() {
     files.log(1..=10);
     files.log((1 << 32 | 1)..=(1 << 32 | 3));
     assert_eq!(files.restored(), (1 << 32 | 3, 13, None));
+    let digest = Directory::open(files.0.path(), None).unwrap().restore(&mut |_| {}).unwrap().tree.digest();
+    // A follower may have received this snapshot in place of transactions. Only a digest shows that it has not.
+    fs::write(files.path("snapshot.100000000"), "cut").unwrap();
+    let stopped = (10, 10, Some("log.100000001".to_owned()));
+    assert_eq!(files.restored(), stopped);
+    for (digest, expected) in [(digest + 1, stopped), (digest, (1 << 32 | 3, 13, None))] {
+        let digest = [&crate::transaction::DIGEST_VERSION.to_be_bytes()[..], &digest.to_be_bytes()].concat();
+        let records = [record(1 << 32 | 1), record(1 << 32 | 2), record_with(1 << 32 | 3, &digest)].concat();
+        fs::write(files.path("log.100000001"), [&crate::log::header()[..], &records].concat()).unwrap();
+        assert_eq!(files.restored(), expected);
+    }
     // The name of this snapshot shows that two transactions are missing in the log.
     fs::write(files.path("snapshot.c"), "cut").unwrap();
     assert_eq!(files.restored(), (10, 10, Some("log.100000001".to_owned())));
