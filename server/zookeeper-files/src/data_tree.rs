@@ -216,8 +216,13 @@ impl DataTree {
             (stat.cversion, stat.pzxid) = (cversion, node.stat.czxid);
         }
         match self.nodes.get_mut(path) {
-            // The snapshot contains the node, in this state or a later one.
-            Some(existing) => existing.acl = node.acl,
+            // The snapshot contains the node, in this state or a later one. Unlike ZooKeeper, undo all changes: they may
+            // be those of an earlier node with this path. The log repeats the later ones.
+            Some(existing) => {
+                let Stat { mzxid, mtime_ms, version, aversion, .. } = node.stat;
+                *existing =
+                    Node { stat: Stat { mzxid, mtime_ms, version, aversion, ..existing.stat }, ..node };
+            }
             None => {
                 // This cannot fail: the parent exists, and the reader of the log has checked the name.
                 let _ = self.add_node(path.to_owned(), node);
@@ -360,6 +365,25 @@ mod tests {
             replay(&mut tree, log());
             assert_eq!(tree, expected, "{had} of them before");
         }
+    }
+
+    /// Before ZooKeeper 3.6, the end of a session does not list its nodes, so it does not delete the later node.
+    #[test]
+    fn an_ephemeral_node_does_not_get_the_data_of_its_predecessor() {
+        let log = || {
+            [
+                create("/master", 7, 1),
+                Change::SetData { path: "/master".to_owned(), data: Some(vec![1].into()), version: 1 },
+                Change::SetAcl { path: "/master".to_owned(), acl: Arc::from([]), version: 1 },
+                Change::CloseSession { paths: Vec::new() },
+                create("/master", 8, 2),
+            ]
+        };
+        let (mut once, mut twice) = (root(), root());
+        replay(&mut once, log());
+        replay(&mut twice, log());
+        replay(&mut twice, log());
+        assert_eq!(twice, once);
     }
 
     #[test]
