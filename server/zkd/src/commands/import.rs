@@ -206,7 +206,9 @@ fn settle_owners(tree: &mut DataTree, zxid: i64) -> Outcome<usize> {
         return Err(Failure::new(Reason::InvalidRequest, message));
     }
     let before = tree.nodes().len();
-    let ended = tree.end_sessions(zxid, may_be);
+    // After a reconnect, clients are notified only of changes after the last zxid that they have seen. The new ensemble
+    // begins in a much later epoch, so it does not use this zxid.
+    let ended = tree.end_sessions(zxid.saturating_add(1), may_be);
     let deleted = before - tree.nodes().len();
     if deleted > 0 {
         eprintln!("left out {deleted} ephemeral nodes, because their sessions have ended");
@@ -385,5 +387,24 @@ impl Line {
         if self.is_shown {
             let _ = write!(io::stderr(), "\r\x1b[K");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zke_zookeeper_files::{Node, Stat};
+
+    use super::*;
+
+    #[test]
+    fn nodes_of_ended_sessions_are_deleted_after_the_last_zxid_that_clients_have_seen() {
+        let mut tree = DataTree::default();
+        for (path, ephemeral_owner) in [("", 0), ("/ended", 7)] {
+            let node = Node { data: None, acl: None, stat: Stat { ephemeral_owner, ..Stat::default() } };
+            tree.add_node(path.to_owned(), node).unwrap();
+        }
+        assert_eq!(settle_owners(&mut tree, 9).ok(), Some(0));
+        let nodes: Vec<_> = tree.nodes().map(|(path, node)| (path, node.stat.pzxid)).collect();
+        assert_eq!(nodes, [("", 10)]);
     }
 }
