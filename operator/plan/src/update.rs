@@ -132,7 +132,7 @@ fn next_victim<'a>(observed: &'a Observed, desired: &'a Desired, leader: &'a Lea
 }
 
 fn remove(observed: &Observed, desired: &Desired, leader: &Leader, victim: Victim<'_>) -> Decision {
-    if let Some(step) = resize(observed, &victim) {
+    if let Some(step) = resize(observed, leader, &victim) {
         return step;
     }
     let alone = leader.voter_sets.iter().all(|set| set.len() == 1);
@@ -172,12 +172,18 @@ fn remove(observed: &Observed, desired: &Desired, leader: &Leader, victim: Victi
     Decision::Act(Step::RemovePod { removal, by })
 }
 
-/// Returns the next step of a resize in place. It takes no member down, so it does not endanger the quorum.
-fn resize(observed: &Observed, victim: &Victim<'_>) -> Option<Decision> {
+/// Returns the next step of a resize in place.
+///
+/// A lower limit can take a member down, and a hold can delay the restart of that member. No resize begins until it
+/// works again or has a new pod.
+fn resize(observed: &Observed, leader: &Leader, victim: &Victim<'_>) -> Option<Decision> {
     let (ordinal, uid) = (victim.ordinal, victim.pod.uid.clone());
     Some(match victim.resize() {
         Resize::Impossible => return None,
-        Resize::Possible => Decision::Act(Step::ResizePod { ordinal, uid }),
+        Resize::Possible => match victims(observed, leader).find(|other| !other.works) {
+            Some(down) => Decision::Wait(Reason::Renewing { ordinal: down.ordinal }),
+            None => Decision::Act(Step::ResizePod { ordinal, uid }),
+        },
         // Before the next member is resized, this member must stay ready for as long as it would after a restart.
         Resize::Applied if victim.pod.state == PodState::Settled => {
             Decision::Act(Step::MarkResized { ordinal, uid, revision: observed.update_revision.clone()? })

@@ -388,6 +388,19 @@ fn a_resized_member_must_stay_ready_before_the_next_one_is_resized() {
             .and_modify(|pod| (pod.resize, pod.state) = (Resize::Applied, PodState::Running));
     });
     resized.waits(Reason::Resizing { ordinal: 0 });
+    // The new memory limit has ended the process of member 2, while restarts are held.
+    let killed = |state| {
+        updating(3, 0..3).with(|s| {
+            s.desired.hold = Some(Hold::OutsideWindow);
+            s.observed.pods.values_mut().for_each(|pod| pod.resize = Resize::Possible);
+            s.observed.pods.entry(2).and_modify(|pod| (pod.resize, pod.state) = (Resize::Applied, state));
+            s.observed.disks.remove(&2);
+        })
+    };
+    killed(PodState::Running).waits(Reason::Renewing { ordinal: 2 });
+    // The member gets a new pod. If that fails too, the template is rolled back as in any other update.
+    killed(PodState::Down).acts(delete(2));
+    killed(PodState::Running).with(|s| s.observed.late = [2].into()).acts(delete(2));
 }
 
 /// The leader's server works, but a sidecar keeps its pod from becoming ready.
