@@ -46,7 +46,11 @@ pub async fn examine(
         if *own == template.pods && !has_begun(pod) || !differs_only_in_amounts(own, &template.pods) {
             return None;
         }
-        let resize = match send(api, pod, changes(pod, own, &template.pods), patch_params().dry_run()).await {
+        let changes = changes(pod, own, &template.pods);
+        if restarts_server(pod, &changes) {
+            return Some((*ordinal, Resize::Impossible));
+        }
+        let resize = match send(api, pod, changes, patch_params().dry_run()).await {
             Ok(resized) if has_begun(pod) && amounts_of(&resized.spec) == amounts_of(&pod.spec) => {
                 progress(pod)
             }
@@ -57,6 +61,17 @@ pub async fn examine(
         Some((*ordinal, resize))
     });
     join_all(pods).await.into_iter().flatten().collect()
+}
+
+/// Whether the kubelet would restart the server to apply these changes. Such a restart would ignore the quorum, the
+/// budget and the update policy.
+fn restarts_server(pod: &Pod, changes: &Amounts) -> bool {
+    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    containers
+        .filter(|container| container.name == CONTAINER)
+        .flat_map(|container| container.resize_policy.iter().flatten())
+        .filter(|policy| policy.restart_policy == "RestartContainer")
+        .any(|policy| changes.keys().any(|(_, resource)| *resource == policy.resource_name))
 }
 
 /// Whether only a new pod can get the refused resources: pods/resize is unavailable or forbidden, the QoS class would
@@ -228,6 +243,22 @@ mod tests {
             let sent = changes(&pod, &template(["50m", "128Mi"]), &template(wanted));
             let sent: Vec<_> = sent.into_values().map(|amount| amount.0).collect();
             assert_eq!(sent.join(" "), expected, "{annotation:?} {present:?} {wanted:?}");
+        }
+    }
+
+    #[test]
+    fn a_resize_policy_that_restarts_the_server_prevents_a_resize_of_its_resource() {
+        for (container, policy, changed, expected) in [
+            (CONTAINER, "RestartContainer", "memory", true),
+            (CONTAINER, "RestartContainer", "cpu", false),
+            (CONTAINER, "NotRequired", "memory", false),
+            ("sidecar", "RestartContainer", "memory", false),
+        ] {
+            let policies = json!([{"resourceName": "memory", "restartPolicy": policy}]);
+            let pod = json!({"spec": {"containers": [{"name": container, "resizePolicy": policies}]}});
+            let pod: Pod = from_value(pod).unwrap();
+            let changes = Amounts::from([(("limits", changed.to_owned()), Quantity("1".to_owned()))]);
+            assert_eq!(restarts_server(&pod, &changes), expected, "{container} {policy} {changed}");
         }
     }
 

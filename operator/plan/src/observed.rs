@@ -104,7 +104,7 @@ pub struct Pod {
 /// The progress of resizing an outdated pod to the present template without a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Resize {
-    /// More than CPU and memory differ, or Kubernetes refuses the resize.
+    /// More than CPU and memory differ, or Kubernetes refuses the resize or would restart the server for it.
     #[default]
     Impossible,
     Possible,
