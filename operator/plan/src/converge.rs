@@ -44,7 +44,7 @@ pub(crate) fn scale(
         _ => OperationKind::ScaleDown,
     };
     // After voters are removed, the remaining members may hold the only copies of the data.
-    if let Some(reason) = observed.claims_being_deleted(replicas).filter(|_| replicas < voting) {
+    if let Some(reason) = observed.data_at_risk(0..replicas).filter(|_| replicas < voting) {
         return Some(Candidate { kind, replicas, next: Decision::Wait(reason) });
     }
     if latched_scaling.is_none() {

@@ -21,12 +21,10 @@ pub(crate) fn hibernate(observed: &Observed, latched: Option<&Operation>) -> Dec
     if from == Some(0) {
         return Decision::Wait(Reason::PodsEnding);
     }
-    // These volumes would be deleted with their pods. A claim without a pod is left over, and may remain for a long
-    // time.
+    // A claim without a pod is left over, and may remain for a long time.
     let has_pod = |ordinal: &u32| *ordinal < from.unwrap_or(0) || observed.pods.contains_key(ordinal);
-    let ordinals: Vec<_> = observed.leaving(u32::MAX).into_iter().filter(has_pod).collect();
-    if !ordinals.is_empty() {
-        return Decision::Wait(Reason::ClaimsBeingDeleted { ordinals });
+    if let Some(reason) = observed.data_at_risk(observed.claims.keys().copied().filter(has_pod)) {
+        return Decision::Wait(reason);
     }
     remember(observed, latched).unwrap_or(Decision::Act(Step::SetReplicas { from, to: 0 }))
 }

@@ -303,12 +303,31 @@ impl Observed {
         (!ordinals.is_empty()).then_some(Reason::ClaimsBeingDeleted { ordinals })
     }
 
-    /// Returns the pods below `replicas` that have an outdated template and may be replaced. This excludes a pod whose
-    /// claim holds data and is being deleted: the volume would be deleted with the pod.
+    /// Whether this member's data would be lost with its pod: its claim is being deleted, or its claim is lost and its
+    /// process still runs.
+    pub(crate) fn data_ends_with_pod(&self, ordinal: u32) -> bool {
+        let state = self.pods.get(&ordinal).map(|pod| pod.state);
+        let runs =
+            self.disks.contains_key(&ordinal) || matches!(state, Some(PodState::Running | PodState::Settled));
+        self.claims
+            .get(&ordinal)
+            .is_some_and(|claim| claim.initialized && (claim.leaving || claim.lost && runs))
+    }
+
+    /// Returns the reason to wait if the data of any of these members would be lost with its pod.
+    pub(crate) fn data_at_risk(&self, ordinals: impl Iterator<Item = u32>) -> Option<Reason> {
+        let (leaving, lost): (Vec<u32>, Vec<u32>) = ordinals
+            .filter(|ordinal| self.data_ends_with_pod(*ordinal))
+            .partition(|ordinal| self.claims.get(ordinal).is_some_and(|claim| claim.leaving));
+        if !leaving.is_empty() {
+            return Some(Reason::ClaimsBeingDeleted { ordinals: leaving });
+        }
+        (!lost.is_empty()).then_some(Reason::ClaimsLost { ordinals: lost })
+    }
+
+    /// Returns the pods below `replicas` that have an outdated template and may be replaced without a loss of data.
     pub(crate) fn outdated(&self, replicas: u32) -> impl Iterator<Item = (u32, &Pod)> {
-        let stays =
-            |ordinal| self.claims.get(ordinal).is_none_or(|claim| !claim.leaving || !claim.initialized);
-        let pods = self.pods.range(..replicas).filter(move |(ordinal, _)| stays(ordinal));
+        let pods = self.pods.range(..replicas).filter(|(ordinal, _)| !self.data_ends_with_pod(**ordinal));
         let pods = pods.map(|(ordinal, pod)| (*ordinal, pod));
         pods.filter(|(_, pod)| self.update_revision.is_some() && pod.revision != self.update_revision)
     }

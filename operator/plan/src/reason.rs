@@ -61,6 +61,8 @@ pub enum Reason {
     Resizing { ordinal: u32 },
     /// The claims of these members are being deleted, and the volumes remain only as long as the pods do.
     ClaimsBeingDeleted { ordinals: Vec<u32> },
+    /// The claims of these members have the phase `Lost`, and their data remains only as long as the pods do.
+    ClaimsLost { ordinals: Vec<u32> },
     /// The spec names initial data, but kept claims hold other data.
     VolumesInTheWay { ordinals: Vec<u32> },
     /// These volumes do not have the size or the attributes of the spec yet.
@@ -121,6 +123,7 @@ impl Reason {
             Self::UpdatePending(_) => "UpdatePending",
             Self::Resizing { .. } => "Resizing",
             Self::ClaimsBeingDeleted { .. } => "ClaimsBeingDeleted",
+            Self::ClaimsLost { .. } => "ClaimsLost",
             Self::VolumesInTheWay { .. } => "VolumesInTheWay",
             Self::VolumesChanging { .. } => "VolumesChanging",
             Self::ArchivePending => "ArchivePending",
@@ -153,6 +156,7 @@ impl Reason {
                 | Self::VolumeNotKept { .. }
                 | Self::StorageClassMissing
                 | Self::ClaimsBeingDeleted { .. }
+                | Self::ClaimsLost { .. }
                 | Self::VolumesInTheWay { .. }
                 | Self::NoSurvivor
                 | Self::VersionTooOld { .. }
@@ -263,6 +267,11 @@ impl fmt::Display for Reason {
             Self::ClaimsBeingDeleted { ordinals } => write!(
                 formatter,
                 "the claims of {} are marked for deletion, and each volume is deleted as soon as its pod ends: do not delete or restart these pods, back up now, then annotate the claims with zkensemble.dev/replace=true while spec.hibernate is false",
+                Pods(ordinals)
+            ),
+            Self::ClaimsLost { ordinals } => write!(
+                formatter,
+                "the claims of {} have lost their volumes, and a new pod could not read the data: do not delete or restart these pods, back up now, then annotate the claims with zkensemble.dev/replace=true while spec.hibernate is false",
                 Pods(ordinals)
             ),
             Self::VolumesInTheWay { ordinals } => write!(

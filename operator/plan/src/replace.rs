@@ -196,7 +196,8 @@ impl Replacement<'_> {
         let is_spare = last.ordinal >= desired.replicas && rest.len() as u32 + 1 >= desired.replicas;
         // After the removal, the remaining voters may hold the only copies of the data.
         let are_well = rest.iter().all(|voter| observed.in_sync(leader, *voter))
-            && observed.leaving(last.ordinal).iter().all(|ordinal| !leader.votes_at(*ordinal));
+            && !(0..last.ordinal)
+                .any(|ordinal| leader.votes_at(ordinal) && observed.data_ends_with_pod(ordinal));
         if !is_spare || !are_well || !has_quorum_without(observed, leader, *id) {
             return None;
         }

@@ -251,8 +251,8 @@ fn steady_state(
     if let Some(unusable) = observed.unusable(leader, replicas) {
         return Decision::Wait(unusable);
     }
-    if let Some(leaving) = observed.claims_being_deleted(replicas) {
-        return Decision::Wait(leaving);
+    if let Some(at_risk) = observed.data_at_risk(0..replicas) {
+        return Decision::Wait(at_risk);
     }
     let silent = observed.silent(replicas);
     if !silent.is_empty() {

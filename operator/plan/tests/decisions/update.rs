@@ -51,6 +51,28 @@ fn a_pod_whose_claim_is_marked_for_deletion_is_never_renewed() {
 }
 
 #[test]
+fn the_process_that_holds_the_data_of_a_lost_claim_is_not_ended() {
+    let lost = |members| {
+        Situation::running(members).with(|s| s.observed.claims.get_mut(&0).expect("a claim").lost = true)
+    };
+    let told = || Reason::unusable(0, zke_plan::Fault::ClaimLost);
+    lost(1).with(|s| drop(s.observed.pods.insert(0, pod(0, OLD)))).waits(told());
+    lost(3).with(|s| s.desired.replicas = 1).waits(told());
+
+    let tired = || lost(1).with(|s| s.desired.hibernate = true);
+    // One missed answer does not show that the process has ended.
+    for s in [tired(), tired().with(|s| s.observed.disks.clear())] {
+        let decision = zke_plan::plan(&s.observed, &s.desired, None);
+        assert!(matches!(&decision, Decision::Wait(reason) if reason.name() == "ClaimsLost"), "{decision:?}");
+    }
+    let ended = tired().with(|s| {
+        s.observed.disks.clear();
+        s.observed.pods.get_mut(&0).expect("a pod").state = PodState::Down;
+    });
+    ended.acts(Step::Begin(operation(OperationKind::Hibernate, 1)));
+}
+
+#[test]
 fn another_template_begins_an_update_that_remembers_the_good_one() {
     updating(3, 0..3).with(|s| s.operation = None).acts(Step::Begin(begun(3)));
     // Until the StatefulSet's controller has observed the template, it is not known which pods are outdated.
