@@ -120,11 +120,13 @@ fn choose(replacement: &Replacement<'_>) -> Decision {
         |candidate: &Candidate| candidate.kind == OperationKind::Replace && replacement.is_urgent();
     let urgent = candidates.iter().position(|candidate| candidate.has_step() && is_urgent(candidate));
     let acting = urgent.or_else(|| candidates.iter().position(Candidate::has_step)).filter(|_| !passing);
-    if acting.is_none()
-        && !changes_voters
-        && is_whole
-        && let Some(step) = maintenance_step(observed, desired, leader)
-    {
+    let maintenance = if !changes_voters && is_whole {
+        maintenance_step(observed, desired, leader)
+    } else {
+        // An existing budget may protect a change of voters that is still in flight.
+        set_budget(observed, desired, leader).filter(|_| observed.budget.min_available.is_none())
+    };
+    if let Some(step) = maintenance.filter(|_| acting.is_none()) {
         return step;
     }
     let needs_help =

@@ -281,6 +281,22 @@ fn scaling_down_transfers_leadership_first_and_deletes_pods_last() {
     grows_again.waits(Reason::PodsPending { ordinals: vec![3, 4] });
 }
 
+/// A hibernation has deleted the budget, and the new pods find no node.
+#[test]
+fn a_scaling_that_waits_creates_a_missing_budget_and_keeps_an_existing_one() {
+    let waiting = |min_available| {
+        Situation::running(3).with(|s| {
+            (s.desired.replicas, s.observed.stateful_set) = (5, Some(5));
+            s.operation = Some(operation(OperationKind::ScaleUp, 5));
+            s.observed.budget.min_available = min_available;
+        })
+    };
+    let pending = || Reason::PodsPending { ordinals: vec![3, 4] };
+    waiting(None).acts(Step::SetBudget { min_available: Some(2) });
+    waiting(None).with(|s| s.desired.budget = false).waits(pending());
+    waiting(Some(4)).waits(pending());
+}
+
 #[test]
 fn a_scale_up_that_is_reverted_halfway_becomes_a_scale_down() {
     Situation::growing()
