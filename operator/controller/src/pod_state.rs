@@ -20,7 +20,16 @@ const REVISION_LABEL: &str = "controller-revision-hash";
 /// Only the clock of this process counts, because the kubelet's clock may differ from ours by minutes. An operator that
 /// has just started therefore counts from zero.
 #[derive(Debug, Default)]
-pub struct PodClocks(BTreeMap<u32, (PodSnapshot, Instant)>);
+pub struct PodClocks(BTreeMap<u32, PodClock>);
+
+#[derive(Debug)]
+struct PodClock {
+    snapshot: PodSnapshot,
+    since: Instant,
+    /// The time at which the pod was first not ready. It is kept until the pod has been ready for the minimum time, so
+    /// that a pod that is briefly ready before each crash misses its deadline too.
+    unready_since: Option<Instant>,
+}
 
 /// The state of a pod. When any of these fields changes, the time starts again.
 #[derive(Debug, PartialEq, Eq)]
@@ -34,39 +43,64 @@ struct PodSnapshot {
     initialized: bool,
 }
 
+impl PodClock {
+    fn is_settled(&self, min_ready: Duration, now: Instant) -> bool {
+        self.snapshot.is_ready && now.duration_since(self.since) >= min_ready
+    }
+}
+
+impl PodSnapshot {
+    /// Whether nothing but the readiness differs.
+    fn has_same_deadline(&self, other: &Self) -> bool {
+        self.uid == other.uid && self.generation == other.generation && self.initialized == other.initialized
+    }
+}
+
 impl PodClocks {
     /// Records the state of the pods 0 up to `replicas`.
-    pub fn note(&mut self, pods: &BTreeMap<u32, Pod>, replicas: u32, initialized: bool, now: Instant) {
+    pub fn note(
+        &mut self,
+        pods: &BTreeMap<u32, Pod>,
+        replicas: u32,
+        initialized: bool,
+        min_ready: Duration,
+        now: Instant,
+    ) {
         let known = &mut self.0;
         known.retain(|ordinal, _| *ordinal < replicas);
         for ordinal in 0..replicas {
             let pod = pods.get(&ordinal);
             let since = pod.and_then(ready).and_then(|ready| ready.last_transition_time.as_ref());
-            let standing = PodSnapshot {
+            let snapshot = PodSnapshot {
                 uid: pod.and_then(ResourceExt::uid),
                 generation: pod.and_then(|pod| pod.metadata.generation),
                 is_ready: pod.is_some_and(is_ready),
                 since: since.map(|time| time.0),
                 initialized,
             };
-            if known.get(&ordinal).is_none_or(|(before, _)| *before != standing) {
-                known.insert(ordinal, (standing, now));
-            }
+            let before = known.get(&ordinal).filter(|before| before.snapshot.has_same_deadline(&snapshot));
+            let since =
+                before.filter(|before| before.snapshot == snapshot).map_or(now, |before| before.since);
+            let unready_since = before
+                .filter(|before| !before.is_settled(min_ready, now))
+                .and_then(|before| before.unready_since)
+                .or((!snapshot.is_ready).then_some(now));
+            known.insert(ordinal, PodClock { snapshot, since, unready_since });
         }
     }
 
-    /// Returns the members that have had no ready pod for this long.
+    /// Returns the members that have no ready pod, and have had no settled one for this long.
     pub fn late(&self, deadline: Duration, now: Instant) -> impl Iterator<Item = u32> {
-        let late = self.0.iter().filter(move |(_, (standing, since))| {
-            !standing.is_ready && now.duration_since(*since) >= deadline
+        let late = self.0.iter().filter(move |(_, clock)| {
+            !clock.snapshot.is_ready
+                && clock.unready_since.is_some_and(|since| now.duration_since(since) >= deadline)
         });
         late.map(|(ordinal, _)| *ordinal)
     }
 
     /// Returns the state of the pod in the form that the plan needs.
     pub fn seen(&self, ordinal: u32, pod: &Pod, min_ready: Duration, now: Instant) -> PodState {
-        let settled = self.0.get(&ordinal).is_some_and(|(_, since)| now.duration_since(*since) >= min_ready);
-        state(pod, settled)
+        state(pod, self.0.get(&ordinal).is_some_and(|clock| clock.is_settled(min_ready, now)))
     }
 }
 
@@ -141,7 +175,7 @@ mod tests {
         /// Returns the plan's input for member 0 at this second: the state of its pod, and whether it is late.
         fn at(&mut self, second: u64, pods: &BTreeMap<u32, Pod>) -> (Option<PodState>, bool) {
             let now = self.start + Duration::from_secs(second);
-            self.clocks.note(pods, 1, true, now);
+            self.clocks.note(pods, 1, true, MIN_READY, now);
             let seen = pods.get(&0).map(|pod| self.clocks.seen(0, pod, MIN_READY, now));
             (seen, self.clocks.late(DEADLINE, now).any(|ordinal| ordinal == 0))
         }
@@ -178,6 +212,27 @@ mod tests {
         let pending = pod("b", "{phase: Pending}");
         assert_eq!(watch.at(61, &pending), (Some(PodState::Down), false));
         assert_eq!(watch.at(121, &pending), (Some(PodState::Down), true));
+    }
+
+    #[test]
+    fn a_pod_that_is_ready_only_briefly_between_crashes_becomes_late() {
+        let (up, down) = (ready("True", "2027-01-15T08:00:00Z"), ready("False", "2027-01-15T08:00:00Z"));
+        let mut watch = Watch::new();
+        for second in [0, 20, 40] {
+            assert!(!watch.at(second, &down).1);
+            assert!(!watch.at(second + 15, &up).1);
+        }
+        assert!(watch.at(60, &down).1);
+        // The deadline starts again after the pod was ready for long enough, even if no round has observed that.
+        assert!(!watch.at(61, &up).1);
+        assert!(!watch.at(600, &down).1);
+        assert!(!watch.at(659, &down).1);
+        assert!(watch.at(660, &down).1);
+        // After a restart of the operator, the deadline of a ready pod starts when the pod is first not ready.
+        let mut watch = Watch::new();
+        watch.at(0, &up);
+        watch.at(5, &down);
+        assert!(!watch.at(64, &down).1);
     }
 
     #[test]

@@ -35,8 +35,8 @@ pub struct Observed {
     pub budget: Budget,
     /// The StatefulSet's pods, whether their process answers or not.
     pub pods: BTreeMap<u32, Pod>,
-    /// The members that have had no ready pod for longer than the spec allows for a pod's start. The pod may exist, or
-    /// the API server may refuse to create it.
+    /// The members that have no ready pod, and have had no settled one for longer than the spec allows for a pod's
+    /// start. The pod may exist, or the API server may refuse to create it.
     pub late: BTreeSet<u32>,
     /// The revision of pods that the StatefulSet creates now. `None` until the StatefulSet has the wanted template and
     /// its controller has observed it.

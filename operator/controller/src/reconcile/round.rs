@@ -263,6 +263,7 @@ impl Run<'_> {
                 &observation.pods,
                 observation.replicas().unwrap_or(0),
                 ensemble.is_initialized(),
+                Duration::from_secs(ensemble.spec.update_policy.min_ready_seconds.into()),
                 begun,
             );
             let mut observed = observation.observed(
