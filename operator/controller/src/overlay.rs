@@ -57,6 +57,13 @@ const GUARDED: [(&str, &str); 22] = [
 ];
 const PROBE: &str = "only the times and thresholds of a probe can change";
 
+/// The limit of values in an overlay, including objects and lists: enough for a thousand variables. The time for the
+/// merge grows with the square of this number.
+const VALUES_MAX: usize = 4096;
+/// The limit for the path of a value: three times the longest key of an annotation. Each value has a copy of its path,
+/// so all paths need at most 4 MiB.
+const PATH_MAX_BYTES: usize = 1024;
+
 /// The values of a template by their paths, such as `spec.containers[zkd].image`.
 type Leaves = BTreeMap<String, Value>;
 
@@ -67,6 +74,7 @@ type Leaves = BTreeMap<String, Value>;
 pub fn apply(own: &PodTemplateSpec, overlay: &Value) -> Result<PodTemplateSpec, Error> {
     let refused =
         |problem| Error::Spec(format!("spec.podTemplate is refused, and pods are not changed: {problem}"));
+    check_size(overlay).map_err(refused)?;
     let mut merged = json!(own);
     let before = leaves(&merged);
     merge(&mut merged, overlay, "").map_err(refused)?;
@@ -87,6 +95,34 @@ pub fn apply(own: &PodTemplateSpec, overlay: &Value) -> Result<PodTemplateSpec, 
         )));
     }
     Ok(pods)
+}
+
+/// Refuses an overlay that needs too much memory or time: all namespaces share the operator.
+fn check_size(overlay: &Value) -> Result<(), String> {
+    let mut pending = vec![(0, "", overlay)];
+    for _ in 0..VALUES_MAX {
+        let Some((path_bytes, field, value)) = pending.pop() else { break };
+        if path_bytes > PATH_MAX_BYTES {
+            return Err(format!(
+                "the path of a field is longer than {PATH_MAX_BYTES} bytes: use shorter names"
+            ));
+        }
+        match value {
+            Value::Object(fields) => pending.extend(
+                fields
+                    .iter()
+                    .map(|(name, value)| (path_bytes + ".".len() + name.len(), name.as_str(), value)),
+            ),
+            Value::Array(items) => pending.extend(items.iter().enumerate().map(|(position, item)| {
+                (path_bytes + "[]".len() + item_id(field, position, item).len(), "", item)
+            })),
+            _ => {}
+        }
+    }
+    if pending.is_empty() {
+        return Ok(());
+    }
+    Err(format!("it has more than {VALUES_MAX} values: move variables and scripts into a ConfigMap"))
 }
 
 /// Merges the values of the field with the name `field`.
@@ -127,6 +163,11 @@ fn list_key(field: &str) -> Option<&'static str> {
     LIST_KEYS.iter().find(|(list, _)| *list == field).map(|(_, key)| *key)
 }
 
+/// Returns what identifies an item of the list `field` in a path.
+fn item_id(field: &str, position: usize, item: &Value) -> String {
+    list_key(field).map_or_else(|| position.to_string(), |key| item[key].to_string())
+}
+
 fn leaves(template: &Value) -> Leaves {
     let mut found = Leaves::new();
     let mut pending = vec![(String::new(), "", template)];
@@ -140,7 +181,7 @@ fn leaves(template: &Value) -> Leaves {
                 );
             }
             Value::Array(items) => pending.extend(items.iter().enumerate().map(|(position, item)| {
-                let id = list_key(field).map_or_else(|| position.to_string(), |key| item[key].to_string());
+                let id = item_id(field, position, item);
                 (format!("{path}[{}]", id.trim_matches('"')), "", item)
             })),
             _ => drop(found.insert(path.trim_start_matches('.').to_owned(), value.clone())),

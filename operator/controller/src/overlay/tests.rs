@@ -79,3 +79,17 @@ fn a_refusal_names_the_field() {
         assert!(said.contains(expected), "{overlay}: {said}");
     }
 }
+
+#[test]
+fn an_overlay_with_long_paths_or_many_values_is_refused() {
+    let said = |overlay: Value| apply(&PodTemplateSpec::default(), &overlay).unwrap_err().to_string();
+    let long = "a".repeat(2000);
+    for (overlay, expected) in [
+        (json!({long.as_str(): [0]}), "longer than 1024 bytes"),
+        (json!({"spec": {"containers": [{"name": long}]}}), "longer than 1024 bytes"),
+        (json!({"a": vec![0; 5000]}), "more than 4096 values"),
+    ] {
+        let said = said(overlay);
+        assert!(said.contains(expected), "{said}");
+    }
+}
