@@ -30,20 +30,17 @@ impl Clients {
     /// If neither contains the address of the API server.
     pub async fn infer() -> anyhow::Result<Self> {
         let config = Config::infer().await?;
-        Ok(Self {
-            calls: Client::try_from(without_retries(config.clone(), ANSWER_TIMEOUT))?,
-            watches: Client::try_from(without_retries(config, WATCH_TIMEOUT))?,
-        })
+        Ok(Self { calls: client(config.clone(), ANSWER_TIMEOUT)?, watches: client(config, WATCH_TIMEOUT)? })
     }
 }
 
-fn without_retries(mut config: Config, answer_timeout: Duration) -> Config {
+fn client(mut config: Config, answer_timeout: Duration) -> kube::Result<Client> {
     config.default_retry = false;
     config.connect_timeout = Some(CONNECT_TIMEOUT);
     config.read_timeout = Some(answer_timeout);
     // The deadline counts from the request, not from the last use of the connection.
     config.reset_reader_on_write = true;
-    config
+    Client::try_from(config)
 }
 
 #[cfg(test)]
@@ -75,7 +72,7 @@ mod tests {
                 open.push(connection);
             }
         });
-        let client = Client::try_from(without_retries(Config::new(url), Duration::from_millis(200))).unwrap();
+        let client = client(Config::new(url), Duration::from_millis(200)).unwrap();
         let pods: Api<Pod> = Api::namespaced(client, "retail");
         let error =
             tokio::time::timeout(Duration::from_secs(10), pods.get("zk-0")).await.unwrap().unwrap_err();
