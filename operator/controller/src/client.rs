@@ -5,7 +5,14 @@
 
 use std::time::Duration;
 
+use axum::body::Bytes;
+use axum::http::Response;
+use http_body_util::BodyExt;
+use kube::client::{ClientBuilder, DynBody};
 use kube::{Client, Config};
+use tower::util::MapResponseLayer;
+
+use crate::oversized::Filter;
 
 /// The time limit for calls. A webhook has ten seconds by default; after that, the API server reports which one did not
 /// answer. The limit is longer, so that this report arrives.
@@ -40,7 +47,11 @@ fn client(mut config: Config, answer_timeout: Duration) -> kube::Result<Client> 
     config.read_timeout = Some(answer_timeout);
     // The deadline counts from the request, not from the last use of the connection.
     config.reset_reader_on_write = true;
-    Client::try_from(config)
+    let without_oversized = MapResponseLayer::new(|answer: Response<Box<DynBody>>| {
+        let mut filter = Filter::default();
+        answer.map(|body| body.map_frame(move |frame| frame.map_data(|part| Bytes::from(filter.pass(&part)))))
+    });
+    Ok(ClientBuilder::try_from(config)?.with_layer(&without_oversized).build())
 }
 
 #[cfg(test)]
@@ -48,13 +59,16 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use k8s_openapi::api::core::v1::Pod;
+    use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
     use kube::Api;
+    use kube::api::ListParams;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
+    use zke_api::ZkEnsemble;
 
     use super::*;
     use crate::error::{Error, Kind};
+    use crate::overlay;
 
     /// Calls a server that gives this answer to every request, or none. Returns the error and the number of requests.
     async fn call(answer: &'static str) -> (Error, usize) {
@@ -87,5 +101,32 @@ mod tests {
         let busy = "HTTP/1.1 429 Too Many Requests\r\nRetry-After: 1\r\nContent-Length: 0\r\n\r\n";
         let (refused, asked) = call(busy).await;
         assert_eq!((refused.kind(), asked), (Kind::Temporary, 1), "{}", refused.chain());
+    }
+
+    #[tokio::test]
+    async fn deep_or_large_fields_of_one_object_do_not_fail_a_list() {
+        let deep = format!("{}0{}", r#"{"a":"#.repeat(130), "}".repeat(130));
+        let large = format!(r#"{{"a":"{}"}}"#, "a".repeat(70_000));
+        let items = [deep, large, "{}".to_owned()].map(|value| {
+            let metadata = format!(r#"{{"name":"shop","managedFields":[{{"fieldsV1":{value}}}]}}"#);
+            let spec = format!(r#"{{"replicas":3,"storage":{{"size":"5Gi"}},"podTemplate":{value}}}"#);
+            format!(r#"{{"metadata":{metadata},"spec":{spec}}}"#)
+        });
+        let list = format!(r#"{{"apiVersion":"v1","kind":"List","items":[{}]}}"#, items.join(","));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
+        let router = axum::Router::new().fallback(move || std::future::ready(list.clone()));
+        let server = tokio::spawn(zke_admin::http::serve(listener, router, std::future::pending()));
+        let ensembles: Api<ZkEnsemble> = Api::all(client(Config::new(url), ANSWER_TIMEOUT).unwrap());
+        let listed = ensembles.list(&ListParams::default()).await.unwrap().items;
+        server.abort();
+
+        let has_managers: Vec<_> = listed.iter().map(|it| it.metadata.managed_fields.is_some()).collect();
+        assert_eq!(has_managers, [false, false, true]);
+        for ensemble in &listed[..2] {
+            let template = ensemble.spec.pod_template.as_ref().unwrap();
+            let said = overlay::apply(&PodTemplateSpec::default(), template).unwrap_err().to_string();
+            assert!(said.contains("more than 64 KiB or 64 levels"), "{said}");
+        }
     }
 }

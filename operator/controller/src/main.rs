@@ -37,6 +37,7 @@ mod names;
 mod network_policies;
 mod observe;
 mod overlay;
+mod oversized;
 mod ownership;
 mod pod_ids;
 mod pod_state;

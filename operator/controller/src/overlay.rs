@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::build::pod_template::CONTAINER;
 use crate::error::Error;
-use crate::live;
+use crate::{live, oversized};
 
 /// The lists that are merged by item, each with the field that identifies an item.
 const LIST_KEYS: [(&str, &str); 7] = [
@@ -63,6 +63,7 @@ const VALUES_MAX: usize = 4096;
 /// The limit for the path of a value: three times the longest key of an annotation. Each value has a copy of its path,
 /// so all paths need at most 4 MiB.
 const PATH_MAX_BYTES: usize = 1024;
+const SHRINK: &str = "move variables and scripts into a ConfigMap";
 
 /// The values of a template by their paths, such as `spec.containers[zkd].image`.
 type Leaves = BTreeMap<String, Value>;
@@ -99,6 +100,10 @@ pub fn apply(own: &PodTemplateSpec, overlay: &Value) -> Result<PodTemplateSpec, 
 
 /// Refuses an overlay that needs too much memory or time: all namespaces share the operator.
 fn check_size(overlay: &Value) -> Result<(), String> {
+    if overlay.get(oversized::MARK).is_some() {
+        let (kib, levels) = (oversized::VALUE_MAX_BYTES / 1024, oversized::LEVELS_MAX);
+        return Err(format!("it has more than {kib} KiB or {levels} levels: {SHRINK}"));
+    }
     let mut pending = vec![(0, "", overlay)];
     for _ in 0..VALUES_MAX {
         let Some((path_bytes, field, value)) = pending.pop() else { break };
@@ -122,7 +127,7 @@ fn check_size(overlay: &Value) -> Result<(), String> {
     if pending.is_empty() {
         return Ok(());
     }
-    Err(format!("it has more than {VALUES_MAX} values: move variables and scripts into a ConfigMap"))
+    Err(format!("it has more than {VALUES_MAX} values: {SHRINK}"))
 }
 
 /// Merges the values of the field with the name `field`.

@@ -1,0 +1,111 @@
+//! Replaces oversized values in the answers of the API server before they are parsed. Pure.
+//!
+//! A user can store almost any JSON in `spec.podTemplate`, and in the `managedFields` of any object. The parser refuses
+//! a whole list if one object has more than 128 levels, and a parsed value can need a hundred times the memory of its
+//! text. One object would then stop the operator for all namespaces.
+//!
+//! Nothing else is changed. A replacement is never stored: the API server keeps its own `managedFields` if a request
+//! has none, and ignores the spec in a write of the status.
+
+/// The limit for the text of a value, which then needs at most about 6 MiB when it is parsed.
+pub const VALUE_MAX_BYTES: usize = 64 * 1024;
+/// The limit for the levels of a value: half of the parser's limit. A pod template needs fewer than 20.
+pub const LEVELS_MAX: usize = 64;
+/// The only field of a `podTemplate` that was replaced.
+pub const MARK: &str = "zkensemble.dev/oversized";
+
+/// The fields without a schema, as they precede their value, each with the replacement for that value. The API server
+/// writes JSON without spaces.
+const FIELDS: [(&[u8], &[u8]); 2] =
+    [(br#""managedFields":"#, b"null"), (br#""podTemplate":"#, br#"{"zkensemble.dev/oversized":true}"#)];
+/// The length of the longest name in [`FIELDS`].
+const RECENT_BYTES: usize = FIELDS[0].0.len();
+
+/// The filter for one answer: an object, a list, or the events of a watch.
+#[derive(Default)]
+pub struct Filter {
+    /// The last bytes of the answer.
+    recent: [u8; RECENT_BYTES],
+    is_in_string: bool,
+    is_escaped: bool,
+    held: Option<Held>,
+}
+
+/// The value of one of [`FIELDS`] that has not ended yet.
+struct Held {
+    /// `None` if the value is oversized.
+    text: Option<Vec<u8>>,
+    levels: usize,
+    replacement: &'static [u8],
+}
+
+impl Filter {
+    /// Takes the next part of the answer, which may end anywhere. Returns the bytes that can be parsed.
+    pub fn pass(&mut self, part: &[u8]) -> Vec<u8> {
+        let mut passed = Vec::with_capacity(part.len());
+        for &byte in part {
+            let is_syntax = self.is_outside_strings(byte);
+            let opens = is_syntax && matches!(byte, b'{' | b'[');
+            let closes = is_syntax && matches!(byte, b'}' | b']');
+            if opens && self.held.is_none() {
+                let field = FIELDS.into_iter().find(|(name, _)| self.recent.ends_with(name));
+                self.held =
+                    field.map(|(_, replacement)| Held { text: Some(Vec::new()), levels: 0, replacement });
+            }
+            self.recent.copy_within(1.., 0);
+            self.recent[RECENT_BYTES - 1] = byte;
+            let Some(held) = &mut self.held else {
+                passed.push(byte);
+                continue;
+            };
+            held.levels = held.levels + usize::from(opens) - usize::from(closes);
+            match &mut held.text {
+                Some(text) if text.len() < VALUE_MAX_BYTES && held.levels <= LEVELS_MAX => text.push(byte),
+                _ => held.text = None,
+            }
+            if held.levels == 0 {
+                passed.extend_from_slice(held.text.as_deref().unwrap_or(held.replacement));
+                self.held = None;
+            }
+        }
+        passed
+    }
+
+    /// Notes the next byte, and returns whether it is outside of all strings.
+    fn is_outside_strings(&mut self, byte: u8) -> bool {
+        if byte == b'"' && !self.is_escaped {
+            self.is_in_string = !self.is_in_string;
+        }
+        self.is_escaped = byte == b'\\' && !self.is_escaped;
+        !self.is_in_string
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn assert_passes(answer: &str, expected: &str) {
+        for part_bytes in [1, 7, answer.len()] {
+            let mut filter = Filter::default();
+            let passed: Vec<u8> =
+                answer.as_bytes().chunks(part_bytes).flat_map(|part| filter.pass(part)).collect();
+            assert_eq!(String::from_utf8(passed).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn only_oversized_values_are_replaced_wherever_a_part_ends() {
+        let nested = |levels: usize| format!("{}{}", "[".repeat(levels), "]".repeat(levels));
+        let long = |bytes: usize| format!(r#"["{}"]"#, "a".repeat(bytes - 4));
+        let event = |value: &str| format!("{{\"managedFields\":{value},\"other\":{}}}\n", nested(100));
+        let in_string = serde_json::to_string(&event(&nested(200))).unwrap();
+        let brackets = r#"["\\","\"[","{"]"#.to_owned();
+        for kept in [nested(LEVELS_MAX), long(VALUE_MAX_BYTES), in_string, brackets] {
+            for replaced in [nested(LEVELS_MAX + 1), long(VALUE_MAX_BYTES + 1)] {
+                let answer = [event(&kept), event(&replaced), event(&kept)].concat();
+                assert_passes(&answer, &[event(&kept), event("null"), event(&kept)].concat());
+            }
+        }
+    }
+}
