@@ -384,7 +384,11 @@ fn take_sasl_options(settings: &mut Settings) -> Result<SaslOptions, ConfigError
         settings.take_matching(|setting| setting.key == "superUser" || setting.key.starts_with("superUser."));
     let super_password = settings.take("SASLAuthenticationProvider.superPassword");
     Ok(SaslOptions {
-        super_users: super_users.into_iter().map(|setting| setting.value).collect(),
+        super_users: super_users
+            .into_iter()
+            .map(|setting| setting.value)
+            .filter(|name| !name.is_empty())
+            .collect(),
         super_password: super_password.map(|setting| Secret::new(setting.value)),
         failed_clients_stay: settings.take_as("allowSaslFailedClients", Setting::bool)?.unwrap_or(false),
     })

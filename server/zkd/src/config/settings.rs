@@ -216,22 +216,26 @@ impl Settings {
 
     /// Takes a setting, whether or not it has a value.
     pub fn take_last(&mut self, key: &str) -> Option<Setting> {
-        self.take_all(|candidate| candidate == key).pop()
+        self.take_matching(|setting| setting.key == key).pop()
     }
 
     /// Takes the last setting of each key that begins with `prefix`, in order.
     pub fn take_prefixed(&mut self, prefix: &str) -> Vec<Setting> {
-        let mut taken: Vec<Setting> = Vec::new();
-        for setting in self.take_all(|candidate| candidate.starts_with(prefix)) {
-            taken.retain(|earlier| earlier.key != setting.key);
-            taken.push(setting);
-        }
-        taken
+        self.take_matching(|setting| setting.key.starts_with(prefix))
     }
 
-    /// Takes every setting that `wanted` accepts, in order.
+    /// Takes every setting that `wanted` accepts. Returns those that no later setting overrides, in order.
     pub fn take_matching(&mut self, wanted: impl Fn(&Setting) -> bool) -> Vec<Setting> {
-        self.left.extract_if(.., |setting| wanted(setting)).collect()
+        let mut taken: Vec<Setting> = Vec::new();
+        for setting in std::mem::take(&mut self.left) {
+            taken.retain(|earlier| earlier.key != setting.key);
+            if wanted(&setting) {
+                taken.push(setting);
+            } else {
+                self.left.push(setting);
+            }
+        }
+        taken
     }
 
     /// Takes a setting and reads it; `None` if it is not set.
@@ -261,9 +265,5 @@ impl Settings {
             None => format!("{origin}: {key} has no effect here: it is not a key of ZooKeeper 3.9 or of zkd"),
         };
         self.warnings.into_iter().chain(self.left.into_iter().map(warning)).collect()
-    }
-
-    fn take_all(&mut self, wanted: impl Fn(&str) -> bool) -> Vec<Setting> {
-        self.take_matching(|setting| wanted(&setting.key))
     }
 }

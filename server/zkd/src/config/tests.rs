@@ -195,10 +195,11 @@ fn keys_listed_as_honoured_are_accepted_without_a_warning() {
 #[test]
 fn the_environment_overrides_the_file() {
     let mut settings = Settings::new(&[("zookeeper.tickTime".to_owned(), "1000".to_owned())]);
-    settings.add_file(Path::new("zoo.cfg"), "tickTime=2000\nmaxClientCnxns=5\n");
+    settings.add_file(Path::new("zoo.cfg"), "tickTime=2000\nmaxClientCnxns=5\nsuperUser=old\n");
     let variables = [
         ("ZKD_TICK_TIME", "4000"),
         ("ZKD_MAX_CLIENT_CNXNS", ""),
+        ("ZKD_SUPER_USER", "new"),
         ("ZKD_LOG", "json"),
         ("ZKD_SERVICE_HOST", "10.0.0.1"),
         ("ZKD_TICKTYME", "1"),
@@ -207,6 +208,8 @@ fn the_environment_overrides_the_file() {
     settings.add_environment(variables.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
     assert_eq!(settings.take("tickTime").map(|setting| setting.value), Some("4000".to_owned()));
     assert_eq!(settings.take("maxClientCnxns").map(|setting| setting.value), Some("5".to_owned()));
+    let super_users = settings.take_matching(|setting| setting.key == "superUser");
+    assert_eq!(super_users.into_iter().map(|setting| setting.value).collect::<Vec<_>>(), ["new"]);
     let expected = [
         "ZKD_TICKTYME in the environment: TICKTYME has no effect here: it is not a key of ZooKeeper 3.9 or of zkd",
     ];

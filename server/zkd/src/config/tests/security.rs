@@ -106,3 +106,17 @@ fn a_digest_never_appears_in_a_message() {
     let error = refusal("DigestAuthenticationProvider.superDigest=secret");
     assert!(error.contains("(hidden)") && !error.contains("secret"), "{error}");
 }
+
+#[test]
+fn an_overridden_super_user_or_auth_provider_has_no_effect() {
+    let security = |lines: &str| {
+        config(&format!("dataDir=DATA\nclientPort=2181\nzke.usersFile=DATA/users\n{lines}")).security
+    };
+    let super_users = |lines: &str| security(lines).sasl_options.expect("users").super_users;
+    assert_eq!(super_users("superUser=old\nsuperUser.2=other\nsuperUser=new\n"), ["other", "new"]);
+    assert_eq!(super_users("superUser=old\nsuperUser=\n"), [""; 0]);
+    let provider = "authProvider.1=org.apache.zookeeper.server.auth.KeyAuthenticationProvider\n";
+    for last in ["org.apache.zookeeper.server.auth.IPAuthenticationProvider", "my.Provider", ""] {
+        assert!(!security(&format!("{provider}authProvider.1={last}\n")).has_key_scheme, "{last}");
+    }
+}
