@@ -160,8 +160,12 @@ extraEnvVars: {{ .name }} is ignored: write the key of zoo.cfg into ensemble.spe
 {{- if gt (int $settings.maxSessionTimeout) 0 }}
   {{- $_ := set $server "session" (dict "maxTimeout" (print $settings.maxSessionTimeout "ms")) }}
 {{- end }}
-{{- range pick $settings "sessionRequireClientSASLAuth" "enforce.auth.enabled" }}
-  {{- if eq (lower .) "true" }}{{ $_ := set $.spec.auth "requireAuthentication" true }}{{ end }}
+{{- range $key, $value := pick $settings "sessionRequireClientSASLAuth" "enforce.auth.enabled" }}
+  {{- if has (lower $value) (list "true" "yes") }}
+    {{- $_ := set $.spec.auth "requireAuthentication" true }}
+  {{- else if not (has (lower $value) (list "false" "no" "")) }}
+    {{- fail (print "cannot use " $key "=" $value ": write true or false") }}
+  {{- end }}
 {{- end }}
 {{- with get $settings "ssl.clientAuth" }}{{ $_ := set (($.values.tls).client | default dict) "auth" (lower .) }}{{ end }}
 {{- if eq (get $settings "skipACL") "yes" }}{{ $_ := set .spec.auth "enforceAcl" false }}{{ end }}

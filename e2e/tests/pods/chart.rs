@@ -36,7 +36,7 @@ secure.sendall(b'ruok')
 assert secure.recv(4) == b'imok'";
 
 /// Test cases: an argument of `--set`, a path in the spec, and the expected value there.
-const TRANSLATIONS: [(&str, &str, &str); 23] = [
+const TRANSLATIONS: [(&str, &str, &str); 24] = [
     ("replicaCount=2", "/replicas", "3"),
     ("replicaCount=0", "/hibernate", "true"),
     (
@@ -79,6 +79,7 @@ const TRANSLATIONS: [(&str, &str, &str); 23] = [
         r#""zkd""#,
     ),
     ("configuration=enforce.auth.enabled=true", "/auth/requireAuthentication", "true"),
+    ("configuration=sessionRequireClientSASLAuth=Yes", "/auth/requireAuthentication", "true"),
     ("tls.client.enabled=true,tls.client.auth=need", "/auth/requireClientCert", "true"),
     (
         "networkPolicy.allowExternal=false",
@@ -112,6 +113,9 @@ fn applications_of_bitnamis_chart_connect_unchanged() -> Result<()> {
     }
     let notes = install("--dry-run=server defaults")?;
     ensure!(!notes.contains("WARNING"), "{notes}");
+    let said =
+        format!("{:?}", install("--dry-run=server --set configuration=enforce.auth.enabled=on mistyped"));
+    ensure!(said.contains("write true or false"), "{said}");
     for (value, place, expected) in TRANSLATIONS {
         let command =
             format!("helm template zookeeper charts/zke --show-only templates/ensemble.yaml --set '{value}'");
