@@ -64,7 +64,11 @@ impl Variables {
         settings.add_environment(self.0.clone().into_iter());
         start_scripts::refuse_lost_options(settings, &file, "the variable SERVER_JVMFLAGS")?;
         // Do not trust private networks by default if the user has enabled authentication between servers.
-        if !settings.peek("quorum.auth.enableSasl").is_some_and(|asked| asked.eq_ignore_ascii_case("true")) {
+        if settings.peek("zke.trustPrivateNetworks").is_none()
+            && !settings
+                .peek("quorum.auth.enableSasl")
+                .is_some_and(|asked| asked.eq_ignore_ascii_case("true"))
+        {
             settings.add_line("ZOO_SERVERS", "zke.trustPrivateNetworks=true");
         }
         zoo_cfg::config(settings, &file, None, |data_dir| match read_myid(data_dir) {
@@ -249,6 +253,7 @@ mod tests {
         };
         assert_eq!(callers(""), Ok(Callers::Private));
         assert_eq!(callers("sslQuorum=false"), Ok(Callers::Any));
+        assert!(callers("zke.trustPrivateNetworks=false").unwrap_err().contains("write sslQuorum=true"));
         assert!(callers("quorum.auth.enableSasl=true").unwrap_err().contains("write sslQuorum=true"));
     }
 }
