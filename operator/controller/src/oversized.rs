@@ -1,11 +1,14 @@
-//! Replaces oversized values in the answers of the API server before they are parsed. Pure.
+//! Replaces oversized or unreadable values in the answers of the API server before they are parsed. Pure.
 //!
 //! A user can store almost any JSON in `spec.podTemplate`, and in the `managedFields` of any object. The parser refuses
 //! a whole list if one object has more than 128 levels, and a parsed value can need a hundred times the memory of its
-//! text. One object would then stop the operator for all namespaces.
+//! text. It also refuses times after 9999-12-30 in `managedFields`. One object would then stop the operator for all
+//! namespaces.
 //!
 //! Nothing else is changed. A replacement is never stored: the API server keeps its own `managedFields` if a request
 //! has none, and ignores the spec in a write of the status.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
 
 /// The limit for the text of a value, which then needs at most about 6 MiB when it is parsed.
 pub const VALUE_MAX_BYTES: usize = 64 * 1024;
@@ -14,12 +17,28 @@ pub const LEVELS_MAX: usize = 64;
 /// The only field of a `podTemplate` that was replaced.
 pub const MARK: &str = "zkensemble.dev/oversized";
 
-/// The fields without a schema, as they precede their value, each with the replacement for that value. The API server
-/// writes JSON without spaces.
-const FIELDS: [(&[u8], &[u8]); 2] =
-    [(br#""managedFields":"#, b"null"), (br#""podTemplate":"#, br#"{"zkensemble.dev/oversized":true}"#)];
+/// A field whose value the API server does not validate.
+struct Field {
+    /// The text before the value. The API server writes JSON without spaces.
+    name: &'static [u8],
+    is_readable: fn(&[u8]) -> bool,
+    replacement: &'static [u8],
+}
+
+const FIELDS: [Field; 2] = [
+    Field {
+        name: br#""managedFields":"#,
+        is_readable: |text| serde_json::from_slice::<Vec<ManagedFieldsEntry>>(text).is_ok(),
+        replacement: b"null",
+    },
+    Field {
+        name: br#""podTemplate":"#,
+        is_readable: |_| true,
+        replacement: br#"{"zkensemble.dev/oversized":true}"#,
+    },
+];
 /// The length of the longest name in [`FIELDS`].
-const RECENT_BYTES: usize = FIELDS[0].0.len();
+const RECENT_BYTES: usize = FIELDS[0].name.len();
 
 /// The filter for one answer: an object, a list, or the events of a watch.
 #[derive(Default)]
@@ -36,7 +55,7 @@ struct Held {
     /// `None` if the value is oversized.
     text: Option<Vec<u8>>,
     levels: usize,
-    replacement: &'static [u8],
+    field: Field,
 }
 
 impl Filter {
@@ -48,9 +67,8 @@ impl Filter {
             let opens = is_syntax && matches!(byte, b'{' | b'[');
             let closes = is_syntax && matches!(byte, b'}' | b']');
             if opens && self.held.is_none() {
-                let field = FIELDS.into_iter().find(|(name, _)| self.recent.ends_with(name));
-                self.held =
-                    field.map(|(_, replacement)| Held { text: Some(Vec::new()), levels: 0, replacement });
+                let field = FIELDS.into_iter().find(|field| self.recent.ends_with(field.name));
+                self.held = field.map(|field| Held { text: Some(Vec::new()), levels: 0, field });
             }
             self.recent.copy_within(1.., 0);
             self.recent[RECENT_BYTES - 1] = byte;
@@ -64,7 +82,8 @@ impl Filter {
                 _ => held.text = None,
             }
             if held.levels == 0 {
-                passed.extend_from_slice(held.text.as_deref().unwrap_or(held.replacement));
+                let text = held.text.as_deref().filter(|text| (held.field.is_readable)(text));
+                passed.extend_from_slice(text.unwrap_or(held.field.replacement));
                 self.held = None;
             }
         }
@@ -98,14 +117,24 @@ mod tests {
     fn only_oversized_values_are_replaced_wherever_a_part_ends() {
         let nested = |levels: usize| format!("{}{}", "[".repeat(levels), "]".repeat(levels));
         let long = |bytes: usize| format!(r#"["{}"]"#, "a".repeat(bytes - 4));
-        let event = |value: &str| format!("{{\"managedFields\":{value},\"other\":{}}}\n", nested(100));
+        let event = |value: &str| format!("{{\"podTemplate\":{value},\"other\":{}}}\n", nested(100));
         let in_string = serde_json::to_string(&event(&nested(200))).unwrap();
         let brackets = r#"["\\","\"[","{"]"#.to_owned();
         for kept in [nested(LEVELS_MAX), long(VALUE_MAX_BYTES), in_string, brackets] {
             for replaced in [nested(LEVELS_MAX + 1), long(VALUE_MAX_BYTES + 1)] {
                 let answer = [event(&kept), event(&replaced), event(&kept)].concat();
-                assert_passes(&answer, &[event(&kept), event("null"), event(&kept)].concat());
+                assert_passes(
+                    &answer,
+                    &[event(&kept), event(&format!("{{\"{MARK}\":true}}")), event(&kept)].concat(),
+                );
             }
         }
+    }
+
+    #[test]
+    fn managed_fields_with_a_time_out_of_range_are_replaced() {
+        let answer = |day: u8| format!(r#"{{"managedFields":[{{"time":"9999-12-{day}T23:59:59Z"}}]}}"#);
+        assert_passes(&answer(29), &answer(29));
+        assert_passes(&answer(31), r#"{"managedFields":null}"#);
     }
 }
