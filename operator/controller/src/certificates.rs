@@ -1,6 +1,8 @@
 //! Creates the internal CA of an ensemble and the certificates that it signs. Pure, apart from the randomness of the
 //! keys.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use rcgen::{
@@ -58,8 +60,17 @@ impl Pair {
         // `KeyPair::from_pem` reads only the first block, and `openssl ecparam -genkey` writes parameters there.
         let own = PrivateKeyDer::from_pem_slice(self.key.as_bytes())
             .map_err(|_| rcgen::Error::CouldNotParseKeyPair)?;
-        let issuer = Issuer::from_ca_cert_pem(&self.certificate, KeyPair::try_from(own.secret_der())?)?;
-        Ok(Pair { certificate: params.signed_by(key, &issuer)?.pem(), key: key.serialize_pem() })
+        let own = KeyPair::try_from(own.secret_der())?;
+        // rcgen panics for some subjects of a CA: an empty part, `?` in a PrintableString, an OID such as 2.999.1.
+        let sign = || params.signed_by(key, &Issuer::from_ca_cert_pem(&self.certificate, own)?);
+        let signed =
+            catch_unwind(AssertUnwindSafe(sign)).map_err(|_| rcgen::Error::CouldNotParseCertificate)?;
+        Ok(Pair { certificate: signed?.pem(), key: key.serialize_pem() })
+    }
+
+    /// Whether this CA can sign a certificate.
+    pub fn can_sign(&self) -> bool {
+        KeyPair::generate().and_then(|key| self.sign(&CertificateParams::default(), &key)).is_ok()
     }
 
     /// Whether members accept the certificates that this CA signs for them: the key belongs to it, and it may sign for
@@ -282,6 +293,21 @@ mod tests {
             let (certificate, key) = pem.split_once(END).unwrap();
             let ca = Pair { certificate: format!("{certificate}{END}\n"), key: key.to_owned() };
             assert!(ca.is_usable_ca(&names(), Timestamp::now()), "{pem}");
+        }
+    }
+
+    /// The subjects have `?` in a PrintableString, and an attribute with the OID 2.999.1.
+    #[test]
+    fn a_ca_whose_subject_cannot_be_encoded_is_not_usable() {
+        for pem in [include_str!("testdata/question-mark-ca.pem"), include_str!("testdata/large-oid-ca.pem")]
+        {
+            let (certificate, key) = pem.split_once(END).unwrap();
+            let ca = Pair { certificate: format!("{certificate}{END}\n"), key: key.to_owned() };
+            assert!(ca.is_matching());
+            assert!(!ca.is_usable_ca(&names(), Timestamp::now()), "{pem}");
+            let mut secret = k8s_openapi::api::core::v1::Secret::default();
+            crate::secrets::insert(secret.data.get_or_insert_default(), "ca", ca);
+            assert_eq!(crate::access::users_ca::read(&secret).unwrap_err().reason(), "SecretUnusable");
         }
     }
 }

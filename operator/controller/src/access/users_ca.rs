@@ -19,7 +19,7 @@ use crate::names::Names;
 use crate::secrets;
 
 pub fn read(secret: &Secret) -> Result<Pair, Error> {
-    let ca = secrets::pair(&secrets::data(Some(secret)), "ca").filter(Pair::is_matching);
+    let ca = secrets::pair(&secrets::data(Some(secret)), "ca").filter(|ca| ca.is_matching() && ca.can_sign());
     ca.ok_or_else(|| Error::Secret { secret: secret.name_any(), key: "ca.key" })
 }
 
