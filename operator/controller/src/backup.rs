@@ -34,7 +34,7 @@ use crate::apply::patch_params;
 use crate::backup::metrics::LastBackups;
 use crate::backup::observe::Observation;
 use crate::backup::request::Request;
-use crate::error::Error;
+use crate::error::{Error, catch_panic};
 use crate::events::publish;
 use crate::job::outcome;
 use crate::malformed;
@@ -62,7 +62,9 @@ pub async fn watch(namespaces: &[Option<&str>], context: &Arc<Context>) {
     }
     let runs = controllers.into_iter().map(|controller| {
         // Failures are logged where they occur.
-        controller.run(reconcile, after_error, context.clone()).for_each(async |_| {})
+        controller
+            .run(|object, context| catch_panic(reconcile(object, context)), after_error, context.clone())
+            .for_each(async |_| {})
     });
     join_all(runs).await;
 }

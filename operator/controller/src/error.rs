@@ -1,7 +1,9 @@
 //! The errors of a reconciliation: what was attempted, why it failed, and what the reader can do.
 
 use std::borrow::Cow;
+use std::panic::AssertUnwindSafe;
 
+use futures::FutureExt;
 use kube::core::Status;
 use zke_admin::tls::TlsError;
 
@@ -82,6 +84,10 @@ pub enum Error {
     LeaseLost { step: &'static str },
     #[error("the step {step} was skipped because the observation had become too old: observing again")]
     ObservationOutdated { step: &'static str },
+    #[error(
+        "the reconciliation failed because of a bug in the operator: {0}. Report it with the operator's log"
+    )]
+    Panic(String),
 }
 
 /// The effect of a failure on the ensemble.
@@ -125,6 +131,7 @@ impl Error {
             Self::ArchiveGone { .. } => "ArchiveGone",
             Self::LeaseLost { .. } => "LeaseLost",
             Self::ObservationOutdated { .. } => "ObservationOutdated",
+            Self::Panic(_) => "InternalError",
         }
     }
 
@@ -148,7 +155,8 @@ impl Error {
             | Self::SecretTaken { .. }
             | Self::TemplateOverridden { .. }
             | Self::Certificate(_)
-            | Self::Identity(_) => Kind::NeedsHelp,
+            | Self::Identity(_)
+            | Self::Panic(_) => Kind::NeedsHelp,
         }
     }
 
@@ -204,6 +212,23 @@ impl Error {
             Self::Refused { source, .. } => format!("{self}: {}", source.message()),
             other => with_causes(other),
         }
+    }
+}
+
+/// Turns a panic of `work` into an error. The controller runtime would end the process for all namespaces.
+///
+/// Unwinding is safe: every step is decided from a new observation, and all mutexes ignore poisoning.
+pub fn catch_panic<T>(
+    work: impl Future<Output = Result<T, Error>>,
+) -> impl Future<Output = Result<T, Error>> {
+    // An `async fn` would hold two copies of the large future.
+    let caught = AssertUnwindSafe(Box::pin(work)).catch_unwind();
+    async move {
+        caught.await.unwrap_or_else(|panic| {
+            let text = panic.downcast_ref::<String>().map(String::as_str);
+            let text = text.or(panic.downcast_ref::<&str>().copied());
+            Err(Error::Panic(text.unwrap_or("a panic without a message").to_owned()))
+        })
     }
 }
 
@@ -291,5 +316,18 @@ mod tests {
                 "applying the StatefulSet: the API server refuses it: {message}. Correct the spec, or the rule that is named here"
             )
         );
+    }
+
+    #[tokio::test]
+    async fn a_panic_becomes_an_error_of_its_reconciliation() {
+        async fn reconcile(members: u32) -> Result<u32, Error> {
+            tokio::task::yield_now().await;
+            assert!(members < 8, "{members} members");
+            Ok(members)
+        }
+        let error = catch_panic(reconcile(9)).await.unwrap_err();
+        assert_eq!(error.kind(), Kind::NeedsHelp);
+        assert!(error.chain().contains("9 members"), "{error}");
+        assert_eq!(catch_panic(reconcile(3)).await.unwrap(), 3);
     }
 }

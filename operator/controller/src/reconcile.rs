@@ -23,7 +23,7 @@ use zke_plan::{OperationKind, Step};
 use crate::act::Actor;
 use crate::build::network_policy::OperatorPods;
 use crate::ensemble::Ensemble;
-use crate::error::Error;
+use crate::error::{Error, catch_panic};
 use crate::leadership::Leadership;
 use crate::lease::LeaseValidity;
 use crate::memory::Memory;
@@ -90,7 +90,8 @@ pub async fn reconcile(
         run.resolve_pods().await?;
         run.once(finalizer).await
     };
-    match reconciled.await {
+    // A panic that is caught here appears in the status, and is retried with a back-off.
+    match catch_panic(reconciled).await {
         Ok(interval) => Ok(Action::requeue(interval)),
         Err(error) => Ok(Action::requeue(run.failed(&error, None).await)),
     }

@@ -18,7 +18,7 @@ use zke_api::{RecoveryPhase, ZkEnsemble, ZkRecovery, condition};
 use zke_plan::Consent;
 
 use crate::ensemble::Ensemble;
-use crate::error::Error;
+use crate::error::{Error, catch_panic};
 use crate::events::{event, publish};
 use crate::reconcile::Context;
 use crate::{malformed, watches};
@@ -32,7 +32,7 @@ pub type Guarded = DeserializeGuard<ZkRecovery>;
 pub async fn watch(namespaces: &[Option<&str>], context: &Arc<Context>) {
     let runs = namespaces.iter().map(|namespace| {
         watches::controller(&context.watches, *namespace)
-            .run(reconcile, after_error, context.clone())
+            .run(|object, context| catch_panic(reconcile(object, context)), after_error, context.clone())
             .for_each(async |_| {})
     });
     join_all(runs).await;

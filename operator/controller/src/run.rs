@@ -25,6 +25,7 @@ use crate::args::Args;
 use crate::build::network_policy::OperatorPods;
 use crate::certificate_expiry::CertificateExpiry;
 use crate::client::Clients;
+use crate::error::catch_panic;
 use crate::http::{Readiness, router};
 use crate::leadership::Leadership;
 use crate::lease::{Candidate, LeaseValidity};
@@ -156,7 +157,7 @@ async fn watch(args: &Args, clients: &Clients, metrics: &Metrics, memory: &Arc<M
             .reconcile_on(context.leadership.moves())
             .reconcile_on(changed)
             // Failures are logged where they occur.
-            .run(reconcile, after_error, context.clone())
+            .run(|object, context| catch_panic(reconcile(object, context)), after_error, context.clone())
             .for_each(async |_| {})
     });
     let backups = backup::watch(&namespaces, &context);

@@ -33,7 +33,7 @@ use zke_plan::schedule::{
 use zke_plan::{Cron, time_zone};
 
 use crate::apply::{patch_params, post_params};
-use crate::error::Error;
+use crate::error::{Error, catch_panic};
 use crate::events::{event, publish};
 use crate::malformed;
 use crate::metrics::schedules::GAUGES;
@@ -75,7 +75,7 @@ pub async fn watch(namespaces: &[Option<&str>], context: &Arc<Context>) {
                 Some(ObjectRef::new(name).within(&backup.namespace()?))
             })
             // Failures are logged where they occur.
-            .run(reconcile, after_error, context.clone())
+            .run(|object, context| catch_panic(reconcile(object, context)), after_error, context.clone())
             .for_each(async |_| {})
     });
     join_all(runs).await;

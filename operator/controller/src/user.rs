@@ -26,7 +26,7 @@ use crate::access::files::Files;
 use crate::access::users_ca;
 use crate::apply::apply_checked;
 use crate::ensemble::Ensemble;
-use crate::error::{Error, Kind};
+use crate::error::{Error, Kind, catch_panic};
 use crate::metadata::inherit;
 use crate::names::{FIELD_MANAGER, MANAGED_BY_LABEL};
 use crate::reconcile::Context;
@@ -47,7 +47,9 @@ type GuardedEnsemble = DeserializeGuard<ZkEnsemble>;
 /// Reconciles the users of these namespaces until the future is dropped. A single `None` means all namespaces.
 pub async fn watch(namespaces: &[Option<&str>], context: &Arc<Context>) {
     let runs = namespaces.iter().map(|namespace| {
-        controller(context, *namespace).run(reconcile, after_error, context.clone()).for_each(async |_| {})
+        controller(context, *namespace)
+            .run(|object, context| catch_panic(reconcile(object, context)), after_error, context.clone())
+            .for_each(async |_| {})
     });
     join_all(runs).await;
 }
