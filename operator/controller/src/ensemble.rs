@@ -8,7 +8,7 @@ use zke_api::{
     Auth, CA_ROTATED_AT_ANNOTATION, ClientTls, ENSEMBLE_ID_ANNOTATION, PolicyType, RESTARTED_AT_ANNOTATION,
     RetentionPolicy, TlsMode, ZkEnsemble, ZkEnsembleSpec, ZkEnsembleStatus, condition,
 };
-use zke_plan::{ClaimRetention, Desired, OperationKind, ReplacePolicy};
+use zke_plan::{ClaimRetention, Desired, ORDINALS_MAX, OperationKind, ReplacePolicy};
 
 use crate::metadata::inherit;
 use crate::names::{Names, SECURE_CLIENT_PORT};
@@ -22,7 +22,7 @@ pub struct Ensemble {
     pub uid: String,
     pub generation: i64,
     pub spec: ZkEnsembleSpec,
-    /// The status as it was read. The next status replaces it.
+    /// The status as it was read, with at most [`ORDINALS_MAX`] members. The next status replaces it.
     pub status: ZkEnsembleStatus,
     /// The version of the servers: from the spec, otherwise the one that this ensemble already has, otherwise the
     /// operator's version.
@@ -41,7 +41,11 @@ impl Ensemble {
     pub fn resolve(object: ZkEnsemble) -> Self {
         let owner = object.controller_owner_ref(&()).unwrap_or_default();
         let ZkEnsemble { metadata, spec, status } = object;
-        let status = status.unwrap_or_default();
+        let mut status = status.unwrap_or_default();
+        status.replicas = status.replicas.map(|replicas| replicas.min(ORDINALS_MAX));
+        if let Some(operation) = &mut status.operation {
+            operation.replicas = operation.replicas.min(ORDINALS_MAX);
+        }
         let version = spec
             .version
             .clone()

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use zke_api::NAME_LABEL;
-use zke_plan::MemberId;
+use zke_plan::{MemberId, ORDINALS_MAX};
 
 pub const FIELD_MANAGER: &str = "zke-operator";
 pub const MANAGED_BY_LABEL: &str = "app.kubernetes.io/managed-by";
@@ -235,7 +235,7 @@ impl Names {
 fn ordinal(suffix: &str) -> Option<u32> {
     let digits = suffix.strip_prefix('-')?;
     // A name with "07" or "+7" is not the name of a member's pod.
-    digits.parse::<u32>().ok().filter(|ordinal| ordinal.to_string() == digits)
+    digits.parse::<u32>().ok().filter(|ordinal| *ordinal < ORDINALS_MAX && ordinal.to_string() == digits)
 }
 
 fn owned((key, value): (&str, &str)) -> (String, String) {
@@ -261,7 +261,10 @@ mod tests {
         let names = Names { namespace: "ns".into(), name: "prod".into(), domain: "cluster.local".into() };
         assert_eq!(names.pod_ordinal("prod-12"), Some(12));
         assert_eq!(names.claim_ordinal("data-prod-0"), Some(0));
-        for other in ["prod", "prod-", "prod-01", "prod-+1", "prod-eu-1", "data-prod-0", "x-0"] {
+        assert_eq!(names.claim_ordinal("data-prod-1000000000"), None);
+        for other in
+            ["prod", "prod-", "prod-01", "prod-+1", "prod-eu-1", "data-prod-0", "x-0", "prod-4000000000"]
+        {
             assert_eq!(names.pod_ordinal(other), None, "{other}");
         }
     }

@@ -23,7 +23,7 @@ use kube::{Api, Client, Resource, ResourceExt};
 use zke_admin::tls::ClientIdentity;
 use zke_admin::v1::{self, LeaderStatusResponse, StatusResponse};
 use zke_api::{NAME_LABEL, ZkBackup};
-use zke_plan::{Consent, Resize};
+use zke_plan::{Consent, ORDINALS_MAX, Resize};
 
 use crate::admin::Member;
 use crate::ensemble::Ensemble;
@@ -181,7 +181,13 @@ impl Observation {
         }
     }
 
+    /// Returns the replicas of the StatefulSet, but at most [`ORDINALS_MAX`].
     pub fn replicas(&self) -> Option<u32> {
+        self.unbounded_replicas().map(|replicas| replicas.min(ORDINALS_MAX))
+    }
+
+    /// Returns the replicas of the StatefulSet. A user can set any number, so it must not be the bound of a loop.
+    pub fn unbounded_replicas(&self) -> Option<u32> {
         let spec = self.stateful_set.as_ref()?.spec.as_ref()?;
         // For Kubernetes, a missing `replicas` means 1.
         Some(u32::try_from(spec.replicas.unwrap_or(1)).unwrap_or(0))
@@ -375,5 +381,25 @@ mod tests {
             assert_eq!(in_use.taken_by_new_pods(replicas).count(), 0);
             assert_eq!(next.taken_by_new_pods(replicas).count(), blocking);
         }
+    }
+
+    #[test]
+    fn huge_counts_in_the_stateful_set_and_the_status_are_bounded() {
+        let time = "'2027-01-01T00:00:00Z'";
+        let manifest = format!(
+            "{{metadata: {{name: shop}}, spec: {{replicas: 3, storage: {{size: 5Gi}}}}, status: {{replicas: 9000, \
+             operation: {{type: Adopt, replicas: 9000, specGeneration: 1, startedAt: {time}, deadline: {time}, attempts: 0}}}}}}"
+        );
+        let ensemble = Ensemble::resolve(serde_saphyr::from_str(&manifest).unwrap());
+        assert_eq!(ensemble.status.replicas, Some(32));
+        assert_eq!(ordinals_without_claim(&ensemble, None, &BTreeMap::new()).len(), 32);
+
+        let set = serde_saphyr::from_str("{spec: {replicas: 9000, selector: {}, template: {}}}").unwrap();
+        let observation = Observation { stateful_set: Some(set), ..Observation::default() };
+        assert_eq!(observation.replicas(), Some(32));
+        let template = crate::template::WantedTemplate::of_spec(&ensemble);
+        let (clocks, now) = (pod_state::PodClocks::default(), (Instant::now(), jiff::Timestamp::UNIX_EPOCH));
+        let observed = observation.observed(&ensemble, &template, zke_plan::EnsembleId(1), &clocks, now);
+        assert_eq!(observed.stateful_set, Some(9000));
     }
 }

@@ -101,7 +101,7 @@ fn create_ensemble(observed: &Observed, desired: &Desired, operation: &Operation
     if !founded && let Some(lower) = lower_replicas(observed, operation.replicas) {
         return lower;
     }
-    let replicas = operation.replicas.max(kept).max(observed.stateful_set.unwrap_or(0));
+    let replicas = operation.replicas.max(kept).max(observed.possible_pods());
     if let Some(raise) = raise_replicas(observed, replicas) {
         return raise;
     }

@@ -42,7 +42,7 @@ fn remember(observed: &Observed, latched: Option<&Operation>) -> Option<Decision
     let wakes = latched.is_some_and(|latched| latched.kind == OperationKind::Wake);
     let good = if wakes { before } else { proven_revision(observed).or(before) };
     // Pods beyond the known members may belong to voters that a scaling has just added.
-    let replicas = known_replicas(observed, latched).max(observed.stateful_set.unwrap_or(0));
+    let replicas = known_replicas(observed, latched).max(observed.possible_pods());
     let operation = Operation::new(OperationKind::Hibernate, replicas, ensemble_id);
     Some(Decision::Act(Step::Begin(Operation { good, ..operation })))
 }

@@ -55,7 +55,7 @@ pub use fault::{Fault, FaultClocks, LOST_AFTER};
 pub use ids::{EnsembleId, InvalidId, MemberId, Revision};
 pub use observed::{
     Budget, Claim, ClaimRetention, Consent, Desired, Disk, DiskState, Hold, JobState, Leader, Log, Member,
-    NodeState, Observed, Pod, PodState, ReplacePolicy, Resize,
+    NodeState, ORDINALS_MAX, Observed, Pod, PodState, ReplacePolicy, Resize,
 };
 pub use operation::{ClaimMark, Decision, Discard, Operation, OperationKind, Removal, RemovalBy, Step};
 pub use reason::Reason;

@@ -7,6 +7,11 @@ use std::time::Duration;
 
 use crate::{EnsembleId, Fault, MemberId, Reason, Revision};
 
+/// The bound of ordinals and of numbers of members. Users can write any number into a name, a StatefulSet or a status,
+/// and each ordinal costs time and memory. A member's ordinal is below 7; the rest is room to clean up the claims of a
+/// StatefulSet that was scaled by hand.
+pub const ORDINALS_MAX: u32 = 32;
+
 /// The state found in one round of observation. What could not be observed is missing.
 #[derive(Clone, Debug)]
 pub struct Observed {
@@ -20,7 +25,7 @@ pub struct Observed {
     pub config_index: u64,
     /// A random id, for an ensemble that has none yet. The plan draws no random numbers.
     pub fresh_ensemble_id: EnsembleId,
-    /// Replicas of the StatefulSet, if it exists.
+    /// Replicas of the StatefulSet, if it exists. This is the only count that may exceed [`ORDINALS_MAX`].
     pub stateful_set: Option<u32>,
     /// The uid of the StatefulSet, if it creates other claims than the spec asks for.
     pub outdated_set: Option<String>,
@@ -264,6 +269,11 @@ impl Observed {
     /// volumes. The disks that it does not name may then hold the only copies of newer data, and must not be deleted.
     pub(crate) fn leader(&self) -> Option<&Leader> {
         self.leader.as_ref().filter(|leader| leader.config_index >= self.config_index)
+    }
+
+    /// The number of pods of the StatefulSet that may belong to members.
+    pub(crate) fn possible_pods(&self) -> u32 {
+        self.stateful_set.unwrap_or(0).min(ORDINALS_MAX)
     }
 
     /// Whether this member is in sync, or its pod is ready and only the operator cannot reach it.

@@ -51,7 +51,7 @@ fn possible_voters(observed: &Observed, latched: Option<&Operation>) -> u32 {
     };
     let mut voter_sets = observed.logs.values().flat_map(|log| &log.voter_sets);
     recorded.filter(|replicas| voter_sets.all(|set| set.len() as u32 <= *replicas)).unwrap_or_else(|| {
-        known_replicas(observed, latched).max(kept_replicas(observed)).max(observed.stateful_set.unwrap_or(0))
+        known_replicas(observed, latched).max(kept_replicas(observed)).max(observed.possible_pods())
     })
 }
 

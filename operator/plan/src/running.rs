@@ -171,7 +171,7 @@ fn cancelled_scale_up_cleanup(
 pub(crate) fn known_replicas(observed: &Observed, latched: Option<&Operation>) -> u32 {
     let known = latched.map(|latched| latched.replicas).max(observed.replicas).unwrap_or(1);
     // An abandoned operation may have made other members voters. Only the marks on their claims show that.
-    let present = observed.stateful_set.unwrap_or(0);
+    let present = observed.possible_pods();
     if (0..present).all(|ordinal| observed.late.contains(&ordinal)) {
         known.max(kept_replicas(observed))
     } else {

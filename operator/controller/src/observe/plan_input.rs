@@ -55,7 +55,7 @@ impl Observation {
             replicas: status.replicas,
             config_index: status.config_index.unwrap_or(0),
             fresh_ensemble_id,
-            stateful_set: self.replicas(),
+            stateful_set: self.unbounded_replicas(),
             outdated_set: self.outdated_set(ensemble),
             claims: self
                 .claims

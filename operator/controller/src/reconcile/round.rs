@@ -303,7 +303,8 @@ impl Run<'_> {
         template: &WantedTemplate,
         observation: &Observation,
     ) -> Result<(), Error> {
-        let (Some(live), Some(replicas)) = (&observation.stateful_set, observation.replicas()) else {
+        let (Some(live), Some(replicas)) = (&observation.stateful_set, observation.unbounded_replicas())
+        else {
             return Ok(());
         };
         let mut set = build::stateful_set::next(&self.ensemble, template, replicas, observation);

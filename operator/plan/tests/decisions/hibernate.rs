@@ -132,3 +132,14 @@ fn the_remembered_template_stays_latched_until_a_pod_was_ready_with_another_one(
         .acts(Step::PutBack { failed: revision(NEW), good: revision(OLD) });
     woken(zke_plan::PodState::Settled, &[]).acts(Step::Finish { replicas: 3, config_index: 40 });
 }
+
+#[test]
+fn a_huge_stateful_set_is_scaled_back_and_its_size_is_not_latched() {
+    let Situation { mut observed, mut desired, .. } = Situation::running(3);
+    observed.stateful_set = Some(5_000_000);
+    let scale_back = Step::SetReplicas { from: Some(5_000_000), to: 3 };
+    assert_eq!(zke_plan::plan(&observed, &desired, None), Decision::Act(scale_back));
+    desired.hibernate = true;
+    let decision = zke_plan::plan(&observed, &desired, None);
+    assert!(matches!(&decision, Decision::Act(Step::Begin(begun)) if begun.replicas == 32), "{decision:?}");
+}
