@@ -19,6 +19,9 @@ use crate::names::{ADMIN_PORT, Names};
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time limit for changes. A change waits for Raft: this is enough for a few elections and a flush of a slow disk.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The size limit for answers, which can need 28 times their size when they are decoded. A real answer has at most 500
+/// bytes for each member, and a few sentences. It lists only those retired ids that the request names.
+const ANSWER_MAX_BYTES: usize = 32 * 1024;
 
 /// A connection to one member.
 #[derive(Clone, Debug)]
@@ -28,6 +31,13 @@ pub struct Member {
 }
 
 impl Member {
+    fn new(pod: &str, channel: Channel) -> Self {
+        Self {
+            pod: pod.to_owned(),
+            client: AdminClient::new(channel).max_decoding_message_size(ANSWER_MAX_BYTES),
+        }
+    }
+
     /// Connects to a member and asks for its status, both within one deadline.
     ///
     /// # Errors
@@ -47,7 +57,7 @@ impl Member {
         let asking = async {
             let channel = tls::connect(&address, &names.uri(pod), identity).await;
             let channel = channel.map_err(|error| silent(error.into()))?;
-            let mut member = Self { pod: pod.to_owned(), client: AdminClient::new(channel) };
+            let mut member = Self::new(pod, channel);
             let status = member.status().await?;
             Ok((member, status))
         };
@@ -92,5 +102,30 @@ async fn answer<T>(
             let source = format!("no answer within {timeout:?}").into();
             Err(Error::Silent { call, pod: pod.to_owned(), source })
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::service::Routes;
+    use tonic::transport::Server;
+    use tonic::transport::server::TcpIncoming;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_huge_answer_of_a_member_is_not_decoded() {
+        // Each pair of bytes is an empty element of `StatusResponse::members`.
+        let message = [0x72_u8, 0].repeat(50_000);
+        let frame = [vec![0], 100_000_u32.to_be_bytes().to_vec(), message].concat();
+        let answer = move || std::future::ready(([("content-type", "application/grpc")], frame.clone()));
+        let routes = Routes::from(axum::Router::new().fallback(answer));
+        let incoming = TcpIncoming::bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = format!("http://{}", incoming.local_addr().unwrap());
+        let server = tokio::spawn(Server::builder().add_routes(routes).serve_with_incoming(incoming));
+        let channel = Channel::from_shared(address).unwrap().connect().await.unwrap();
+        let refusal = Member::new("zk-0", channel).status().await.map(drop).unwrap_err().chain();
+        assert!(refusal.contains("too large"), "{refusal}");
+        server.abort();
     }
 }
