@@ -1,6 +1,6 @@
 //! An ensemble with all defaults of its spec resolved. The rest of the operator uses it.
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::{Resource, ResourceExt};
 use zke_api::request::{CloseConnections, MoveLeader};
@@ -14,6 +14,10 @@ use crate::metadata::inherit;
 use crate::names::{Names, SECURE_CLIENT_PORT};
 use crate::pod_ids::PodIds;
 use crate::update_gate;
+
+/// The longest time for which an update holds a slot. The deadline is no limit, because each change of the spec extends
+/// it. This is enough for seven members that need 15 minutes each.
+const SLOT_TIME_MAX: SignedDuration = SignedDuration::from_hours(2);
 
 /// A ZkEnsemble as it was read, with its defaults resolved. The defaults are never written back to the spec.
 #[derive(Clone, Debug)]
@@ -125,11 +129,13 @@ impl Ensemble {
             .any(|id| claim.annotations().get(ENSEMBLE_ID_ANNOTATION) == Some(id))
     }
 
-    /// Whether an update is in progress and has not passed its deadline.
+    /// Whether an update is in progress, and has passed neither its deadline nor [`SLOT_TIME_MAX`].
     pub fn is_updating(&self, now: Timestamp) -> bool {
         let operation = self.status.operation.as_ref().filter(|_| !self.spec.suspend);
         operation.is_some_and(|operation| {
-            operation.type_ == OperationKind::Update.name() && now < operation.deadline.0
+            operation.type_ == OperationKind::Update.name()
+                && now < operation.deadline.0
+                && now.duration_since(operation.started_at.0) < SLOT_TIME_MAX
         })
     }
 

@@ -53,7 +53,7 @@ impl UpdateSlots {
     }
 
     /// Calls `plan`, whose argument says whether a slot is free. Holds the slot if the ensemble begins an update, or if
-    /// `is_updating` is true: an update is in progress and within its deadline.
+    /// `is_updating` is true: an update is in progress and within its time limits.
     pub fn decide(
         &self,
         uid: &str,
@@ -126,5 +126,15 @@ mod tests {
         );
         slots.release("c");
         assert!(begins("a", start + SLOT_KEPT));
+    }
+
+    #[test]
+    fn a_late_deadline_does_not_keep_a_slot_for_more_than_two_hours() {
+        let manifest = "{metadata: {name: zk}, spec: {replicas: 3, storage: {size: 5Gi}}, status: {operation: \
+                        {type: Update, replicas: 3, specGeneration: 1, attempts: 0, \
+                        startedAt: '2027-01-01T00:00:00Z', deadline: '2027-01-02T00:00:00Z'}}}";
+        let ensemble = crate::ensemble::Ensemble::resolve(serde_saphyr::from_str(manifest).unwrap());
+        let needs_slot = |time: &str| ensemble.is_updating(format!("2027-01-01T{time}:00Z").parse().unwrap());
+        assert_eq!(["01:59", "02:00"].map(needs_slot), [true, false]);
     }
 }
