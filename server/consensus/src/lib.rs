@@ -66,6 +66,7 @@ mod sequencer;
 mod serving;
 mod session_clock;
 mod shares;
+mod snapshot_repair;
 mod snapshots;
 mod sole_member;
 mod space;

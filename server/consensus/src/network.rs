@@ -27,6 +27,7 @@ use crate::log_room::LogRoom;
 use crate::member::Member;
 use crate::pacing::SharedFollowers;
 use crate::peer::{FrameStream, Hello, StreamKind, Transport as _};
+use crate::snapshot_repair::SnapshotRepair;
 use crate::snapshots::SnapshotHandle;
 use crate::transfer;
 use crate::transfer_frame::Header;
@@ -49,6 +50,7 @@ pub struct Network<R: AsyncRuntime> {
     unreachable_members: Arc<UnreachableMembers>,
     followers: SharedFollowers<R>,
     log_room: Arc<LogRoom>,
+    repair: Arc<SnapshotRepair<R>>,
 }
 
 impl<R: AsyncRuntime> Network<R> {
@@ -57,8 +59,16 @@ impl<R: AsyncRuntime> Network<R> {
         addresses: Arc<Addresses<R>>,
         followers: SharedFollowers<R>,
         log_room: Arc<LogRoom>,
+        repair: SnapshotRepair<R>,
     ) -> Network<R> {
-        Network { member, addresses, unreachable_members: Arc::default(), followers, log_room }
+        Network {
+            member,
+            addresses,
+            unreachable_members: Arc::default(),
+            followers,
+            log_room,
+            repair: Arc::new(repair),
+        }
     }
 }
 
@@ -74,6 +84,7 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network<R> {
             unreachable_members: self.unreachable_members.clone(),
             followers: self.followers.clone(),
             log_room: self.log_room.clone(),
+            repair: self.repair.clone(),
             target: MemberId(target),
             node: node.clone(),
             appends: Arc::default(),
@@ -88,6 +99,7 @@ pub struct PeerClient<R: AsyncRuntime> {
     unreachable_members: Arc<UnreachableMembers>,
     followers: SharedFollowers<R>,
     log_room: Arc<LogRoom>,
+    repair: Arc<SnapshotRepair<R>>,
     target: MemberId,
     node: PeerNode,
     /// The append stream, which stays open between heartbeats. openraft uses it for one operation at a time, so the
@@ -206,10 +218,18 @@ impl<R: AsyncRuntime> NetSnapshot<TypeConfig<R>> for PeerClient<R> {
     ) -> Result<SnapshotResponse<TypeConfig<R>>, StreamingError<TypeConfig<R>>> {
         let send = async {
             let begun = R::Instant::now();
-            let file = snapshot.snapshot.outgoing().await?;
+            let file = snapshot.snapshot.outgoing().await;
+            if file.is_err() {
+                self.repair.attempt().await;
+            }
+            let file = file?;
             let stream = transfer::in_time::<R, _>(self.open(StreamKind::Snapshot)).await??;
             let header = Header::of(vote, snapshot.meta, file.fingerprint());
-            let vote = transfer::send::<R>(stream, header, &file).await?;
+            let sent = transfer::send::<R>(stream, header, &file).await;
+            if sent.is_err() && file.is_suspect() {
+                self.repair.attempt().await;
+            }
+            let vote = sent?;
             // Keep the handle, so that the entries after the snapshot are not purged. The member gets as much time to
             // receive them as the transfer took.
             let (handle, took) = (snapshot.snapshot, begun.elapsed());

@@ -6,6 +6,7 @@
 
 use std::io::{self, Read, Write};
 use std::mem;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -93,6 +94,28 @@ impl Snapshots {
         };
         let (meta, last) = self.worker.run(build).await??;
         Ok(Snapshot { meta, snapshot: self.handle(last) })
+    }
+
+    /// Checks the newest snapshot. If it cannot be read, writes a new one from memory, and logs the outcome. To stop
+    /// instead could lose the last copy of the data, because a start needs the newest snapshot.
+    ///
+    /// Raft is not notified: it gets the new file from [`Snapshots::current`], and purges the log after its own next
+    /// snapshot. If no entry was applied since the damaged file was written, the new file takes its name.
+    pub(crate) async fn replace_damaged(&self, replica: Arc<Replica>) {
+        let files = self.files.clone();
+        // On the thread for transfers, a large file would delay the transfers to other members.
+        let Ok(Err(error)) = self.worker.run(move || files.verify_newest()).await else { return };
+        tracing::error!(
+            error = &error as &dyn std::error::Error,
+            "cannot read the newest snapshot: writing a new one from memory. Check the disk"
+        );
+        match self.build(replica).await {
+            Ok(_) => tracing::info!("replaced the damaged snapshot"),
+            Err(error) => tracing::error!(
+                error = &error as &dyn std::error::Error,
+                "cannot replace the damaged snapshot, so this member may not start again. Check the volume"
+            ),
+        }
     }
 
     /// Writes a snapshot of the current state to a file that is deleted when its reader is dropped. Raft does not use
@@ -198,7 +221,12 @@ impl SnapshotHandle {
             Ok::<_, io::Error>((file.fingerprint()?, file))
         };
         let (fingerprint, file) = self.transfers.run(open).await??;
-        Ok(Outgoing { file, fingerprint, transfers: self.transfers.clone() })
+        Ok(Outgoing {
+            file,
+            fingerprint,
+            transfers: self.transfers.clone(),
+            is_suspect: AtomicBool::new(false),
+        })
     }
 }
 
@@ -207,6 +235,7 @@ pub(crate) struct Outgoing {
     file: Arc<dyn DynSnapshotSource>,
     fingerprint: SnapshotFingerprint,
     transfers: Worker,
+    is_suspect: AtomicBool,
 }
 
 impl Outgoing {
@@ -217,8 +246,16 @@ impl Outgoing {
     /// The next bytes of the file for one frame. Empty at the end of the file.
     pub(crate) async fn piece(&self, offset: u64) -> io::Result<Bytes> {
         let file = self.file.clone();
-        let piece = self.transfers.run(move || file.chunk(offset, CHUNK_BYTES)).await??;
-        Ok(Bytes::from(piece))
+        let piece = self.transfers.run(move || file.chunk(offset, CHUNK_BYTES)).await?;
+        let is_last = offset + CHUNK_BYTES as u64 >= self.fingerprint.file_bytes;
+        self.is_suspect.store(is_last || piece.is_err(), Relaxed);
+        piece.map(Bytes::from)
+    }
+
+    /// Whether this file can be the reason for a failed transfer: a read failed, or the last piece was read. The
+    /// receiver checks the file after that piece, and only closes the stream if it is damaged.
+    pub(crate) fn is_suspect(&self) -> bool {
+        self.is_suspect.load(Relaxed)
     }
 }
 
@@ -270,6 +307,8 @@ type Next<'a> = &'a mut dyn FnMut(&mut Vec<u8>) -> bool;
 /// A [`SnapshotStore`] on any kind of disk.
 trait Files: Send + Sync {
     fn newest(&self) -> io::Result<Option<LogId>>;
+    /// Reads and checks the whole newest snapshot, if there is one.
+    fn verify_newest(&self) -> io::Result<()>;
     fn read(&self, last: LogId) -> io::Result<(SnapshotMeta, Box<dyn Read + Send>)>;
     fn source(&self, last: LogId) -> io::Result<Arc<dyn DynSnapshotSource>>;
     /// Writes what `next` appends to its buffer, until `next` returns true.
@@ -287,6 +326,11 @@ trait Files: Send + Sync {
 impl<D: Disk> Files for SnapshotStore<D> {
     fn newest(&self) -> io::Result<Option<LogId>> {
         Ok(self.list().map_err(io::Error::other)?.first().copied())
+    }
+
+    fn verify_newest(&self) -> io::Result<()> {
+        let Some(last) = Files::newest(self)? else { return Ok(()) };
+        self.verify(last).map(|_| ()).map_err(io::Error::other)
     }
 
     fn read(&self, last: LogId) -> io::Result<(SnapshotMeta, Box<dyn Read + Send>)> {

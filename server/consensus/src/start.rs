@@ -28,6 +28,7 @@ use crate::promises::Promises;
 use crate::proposals::Proposals;
 use crate::replica::{Observer, Replica};
 use crate::shares;
+use crate::snapshot_repair::SnapshotRepair;
 use crate::snapshots::{self, Snapshots};
 use crate::sole_member::SoleMember;
 use crate::space::Space;
@@ -158,7 +159,9 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
         flushes: flushes.clone(),
     };
     let log_room = volume_watch.log_room.clone();
-    let network = Network::new(member.clone(), addresses.clone(), followers.clone(), log_room.clone());
+    let repair = SnapshotRepair::new(snapshots.clone(), replica.clone());
+    let network =
+        Network::new(member.clone(), addresses.clone(), followers.clone(), log_room.clone(), repair);
     let state_machine =
         StateMachine::new(replica.clone(), snapshots.clone(), apply, sole_member.clone(), log_room);
     let reader = log.reader();

@@ -106,6 +106,11 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {
+        if let Ok(current) = self.snapshots.current() {
+            return Ok(current);
+        }
+        // An error stops Raft. No entries are applied until the new snapshot is written.
+        self.snapshots.replace_damaged(self.replica.clone()).await;
         self.snapshots.current()
     }
 }

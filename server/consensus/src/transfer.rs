@@ -127,7 +127,10 @@ pub(crate) async fn receive<R: AsyncRuntime>(
     if in_time::<R, _>(incoming.recv()).await?.is_some() {
         return Err(io::Error::other("there are more bytes of a snapshot than were announced"));
     }
-    working::<R, _>(outgoing, file.finish(&header.meta)).await
+    let stored = working::<R, _>(outgoing, file.finish(&header.meta)).await;
+    stored.inspect_err(
+        |error| tracing::warn!(%error, "cannot use the received snapshot: the leader sends it again"),
+    )
 }
 
 /// Waits for room on the volume, then starts to receive. A refusal would only make the leader try again at once.

@@ -94,6 +94,32 @@ fn one_transfer_is_enough_although_newer_snapshots_are_written_meanwhile() {
 }
 
 #[test]
+fn a_leader_replaces_its_damaged_snapshot_from_memory() {
+    // In the header, in the content, and in the trailer.
+    let places: [fn(usize) -> usize; 3] = [|_| 20, |bytes| bytes / 2, |bytes| bytes - 16];
+    for place in places {
+        let options = Options { snapshot_entries: SNAPSHOT_ENTRIES, keep_entries: 4, ..Options::default() };
+        world::run_with(1, options, move |world| async move {
+            let behind = left_behind(&world).await;
+            let leader = world.leader().expect("two members are a quorum");
+            let snapshots = world.files(leader).into_iter().filter(|file| file.starts_with("snapshot-"));
+            let newest = snapshots.max().expect("a snapshot was taken");
+            world.flip(leader, &newest, place(world.file_bytes(leader, &newest)), 0);
+            world.boot(behind).await;
+            world
+                .wait_until("the snapshot arrives", Duration::from_secs(5), || {
+                    world.exists(behind, "/large-0")
+                })
+                .await;
+            assert_eq!(world.leader(), Some(leader));
+            world.end(leader, End::Kill).await;
+            assert!(world.starts(leader).await, "its newest snapshot is still damaged");
+            world.wait_equal(DEADLINE).await;
+        });
+    }
+}
+
+#[test]
 fn a_write_that_takes_seconds_to_reach_the_followers_is_applied() {
     for seed in SEEDS {
         world::run(seed, move |world| async move {
