@@ -56,9 +56,10 @@ struct TermState<R: AsyncRuntime> {
     term: u64,
     sequencer: Sequencer,
     sessions: SessionClock,
-    /// The link to each origin. The map is sorted, so that a simulation notifies the links in the same order in every
-    /// run.
-    links: BTreeMap<Origin, mpsc::Sender<Bytes>>,
+    /// The open links of each origin. It uses only one, but the hello of an abandoned dial can arrive later, so all are
+    /// notified. The limits of the peer port bound their number. The map is sorted, so that a simulation notifies the
+    /// links in the same order in every run.
+    links: BTreeMap<Origin, Vec<mpsc::Sender<Bytes>>>,
     /// Gets the result of each append; see [`Leadership::await_append_results`].
     append_results: mpsc::Sender<(Origin, AppendResult<R>)>,
     sync: SyncTracker,
@@ -74,9 +75,14 @@ struct TermState<R: AsyncRuntime> {
 }
 
 impl<R: AsyncRuntime> TermState<R> {
+    /// Returns all links, each with its origin.
+    fn all_links(&self) -> impl Iterator<Item = (&Origin, &mpsc::Sender<Bytes>)> {
+        self.links.iter().flat_map(|(origin, links)| links.iter().map(move |link| (origin, link)))
+    }
+
     /// Returns the links of these members.
     fn links_of(&self, members: &BTreeSet<MemberId>) -> Vec<mpsc::Sender<Bytes>> {
-        let links = self.links.iter().filter(|(origin, _)| members.contains(&origin.member));
+        let links = self.all_links().filter(|(origin, _)| members.contains(&origin.member));
         links.map(|(_, link)| link.clone()).collect()
     }
 
@@ -86,12 +92,11 @@ impl<R: AsyncRuntime> TermState<R> {
         if self.holding {
             return Vec::new();
         }
-        let TermState { links, sequencer, .. } = self;
         let resume = |(origin, link): (&Origin, &mpsc::Sender<Bytes>)| {
-            let next_sequence = sequencer.next(*origin)?;
+            let next_sequence = self.sequencer.next(*origin)?;
             Some((link.clone(), FromLeader::Resume { next_sequence }.encode()))
         };
-        links.iter().filter_map(resume).collect()
+        self.all_links().filter_map(resume).collect()
     }
 }
 
@@ -157,11 +162,11 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// Returns the other voters that are linked to this leader now and have not reported a volume without room.
     pub(crate) fn voters_with_room(&self) -> BTreeSet<MemberId> {
         let state = self.state.lock();
-        let Some(TermState { links, low_on_space, .. }) = &*state else { return BTreeSet::new() };
-        let linked = links.iter().filter(|(_, link)| !link.is_closed()).map(|(origin, _)| origin.member);
+        let Some(state) = &*state else { return BTreeSet::new() };
+        let linked = state.all_links().filter(|(_, link)| !link.is_closed()).map(|(origin, _)| origin.member);
         let voters: BTreeSet<MemberId> = self.core.raft.voter_ids().map(MemberId).collect();
         let me = self.core.member.id();
-        linked.filter(|id| *id != me && voters.contains(id) && !low_on_space.contains(id)).collect()
+        linked.filter(|id| *id != me && voters.contains(id) && !state.low_on_space.contains(id)).collect()
     }
 
     /// Returns the number of comparisons in which members had different states while this member led.

@@ -97,13 +97,15 @@ impl<R: AsyncRuntime> Leadership<R> {
             let mark = self.core.replica.summary().mark(origin);
             let resume = self.in_term(term, |state| {
                 let next_sequence = state.sequencer.resolved(origin, appended, mark)?;
-                let link = state.links.get(&origin)?.clone();
-                Some((link, FromLeader::Resume { next_sequence }.encode()))
+                let links = state.links.get(&origin)?.clone();
+                Some((links, FromLeader::Resume { next_sequence }.encode()))
             });
             let Some(resume) = resume else { return };
-            if let Some((link, frame)) = resume {
-                // If the link is closed, the member is notified when it connects again.
-                let _ = link.send(frame).await;
+            if let Some((links, frame)) = resume {
+                // If a link is closed, the member is notified when it connects again.
+                for link in links {
+                    let _ = link.send(frame.clone()).await;
+                }
             }
         }
     }

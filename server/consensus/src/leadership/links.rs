@@ -40,7 +40,10 @@ impl<R: AsyncRuntime> Leadership<R> {
         let ended = self.clone().answer_link(origin, newest_apply_level, stream).await;
         if let Some(state) = self.state.lock().as_mut() {
             // The member detects the end of the link only after all its senders are dropped.
-            state.links.retain(|_, link| !link.same_channel(&outgoing));
+            state.links.retain(|_, links| {
+                links.retain(|link| !link.same_channel(&outgoing));
+                !links.is_empty()
+            });
         }
         ended
     }
@@ -54,7 +57,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         let Some(term) = self.wait_begun().await else { return Ok(()) };
         let mark = self.core.replica.summary().mark(origin);
         let next_sequence = self.in_term(term, |state| {
-            state.links.insert(origin, stream.outgoing.clone());
+            state.links.entry(origin).or_default().push(stream.outgoing.clone());
             state.apply_levels.insert(origin.member, newest_apply_level);
             state.sequencer.resume_at(origin, mark)
         });

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use zke_consensus::peer::{FrameStream, Hello, StreamKind};
 use zke_sim::commands::delete;
 use zke_sim::world::End;
 use zke_sim::{World, world};
+use zke_tree::newest_apply_level;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 const SEEDS: std::ops::Range<u64> = 0..3;
@@ -42,6 +44,38 @@ fn a_member_whose_digest_differs_shuts_down_and_does_not_restart() {
             assert!(world.serves(other), "seed {seed}");
         });
     }
+}
+
+#[test]
+fn a_member_is_still_notified_after_its_abandoned_link_has_ended() {
+    world::run(1, move |world| async move {
+        let leader = world.start_with_session(3).await;
+        let wrong = (leader + 1) % 3;
+        world.wait_all_serving(DEADLINE).await;
+        // The hello of a dial that has timed out arrives after that of the link in use.
+        let identity = world.member(wrong).status().identity;
+        let hello = Hello {
+            kind: StreamKind::Link,
+            ensemble: identity.ensemble,
+            from: identity.member,
+            from_name: world.node(wrong).name,
+            from_incarnation: identity.incarnation,
+            newest_apply_level: newest_apply_level(),
+            to: Some(world.member(leader).status().identity.member),
+        };
+        let (near, far) = FrameStream::pair();
+        let Ok(serving) = world.member(leader).accept(hello, None, far) else {
+            panic!("the link is refused")
+        };
+        world.spawn(serving);
+        world.sleep(Duration::from_millis(10)).await;
+        drop(near);
+
+        damage(&world, wrong);
+        write(&world, leader).await;
+        assert!(world.holds_within(DEADLINE, || !world.is_well(wrong)).await, "the member did not stop");
+        world.end(wrong, End::Kill).await;
+    });
 }
 
 #[test]
