@@ -29,7 +29,7 @@ use crate::handshakes::Handshakes;
 pub use unsent::Unsent;
 
 /// Probes, Prometheus and people need only a few connections. Most file descriptors must remain free for other uses.
-const CONNECTIONS_MAX: usize = 128;
+pub const CONNECTIONS_MAX: usize = 128;
 /// Maximum size of the headers of a request. Browsers send the cookies of all ports of `localhost`.
 const HEADER_BYTES_MAX: usize = 64 << 10;
 /// Time limit for finishing pending responses when the server stops.

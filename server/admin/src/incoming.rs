@@ -31,7 +31,7 @@ use crate::tls::{self, HANDSHAKE_TIMEOUT, PeerInfo, TlsError};
 
 /// Maximum number of connections that have not started HTTP/2 yet. Members and the operator start it within
 /// milliseconds.
-const HANDSHAKES_MAX: usize = 64;
+pub const HANDSHAKES_MAX: usize = 64;
 /// Maximum number of connections that have completed the handshake. A member has at most six to each other member, and
 /// the operator has one or two.
 const CONNECTIONS_MAX: usize = 256;

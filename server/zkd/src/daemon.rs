@@ -59,9 +59,15 @@ impl Daemon {
         config: Config,
         access: Access,
     ) -> Arc<Self> {
-        let by_files = open_files::raise().saturating_sub(open_files::RESERVED);
-        let slots =
-            ConnectionSlots::new(by_files, config.max_cnxns, config.max_client_cnxns, Arc::clone(&stats));
+        let files_max = open_files::raise();
+        let reserved = open_files::reserved(&config, files_max);
+        let slots = ConnectionSlots::new(
+            files_max - reserved,
+            reserved,
+            config.max_cnxns,
+            config.max_client_cnxns,
+            Arc::clone(&stats),
+        );
         let random = Box::new(rand::fill::<[u8]>);
         let options = config.client_options.clone();
         let clients = Clients::new(member, hub, stats, options, Arc::clone(&access.known), random);

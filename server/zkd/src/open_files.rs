@@ -1,9 +1,41 @@
 //! Raises the limit on open files, which also limits connections, to the system's maximum at the start.
+//! Divides it between clients and other uses, because Raft stops if it cannot open a file.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use zke_admin::http::CONNECTIONS_MAX;
+use zke_admin::incoming::HANDSHAKES_MAX;
 
-/// File descriptors reserved for log segments, snapshots, peers, admin and HTTP connections, with a margin.
-pub const RESERVED: usize = 256;
+use crate::config::{Config, Ensemble};
+use crate::workers;
+
+/// File descriptors for 8 GiB of log segments, and 32 for snapshots, listening sockets and administrators.
+const FILES: usize = 128 + 32;
+/// File descriptors of a tokio runtime.
+const PER_RUNTIME: usize = 4;
+/// Connections with eight other members: at most six in each direction.
+const PEER_CONNECTIONS: usize = 8 * 12;
+
+/// Returns how many of `limit` file descriptors clients must not use. Clients get at least a quarter, so that a low
+/// limit on a machine with many cores does not refuse them all.
+pub(crate) fn reserved(config: &Config, limit: usize) -> usize {
+    let http_ports = usize::from(config.admin_http.is_some()) + usize::from(config.metrics_http.is_some());
+    let members = match config.ensemble {
+        Ensemble::Standalone => 0,
+        Ensemble::ZooCfg { .. } => PEER_CONNECTIONS + HANDSHAKES_MAX,
+        // The admin API has a port too.
+        Ensemble::Managed(_) => PEER_CONNECTIONS + 2 * HANDSHAKES_MAX,
+    };
+    // Raft and the listeners have one runtime each.
+    let needed = FILES + (workers::count() + 2) * PER_RUNTIME + http_ports * CONNECTIONS_MAX + members;
+    let available = limit - limit / 4;
+    if needed > available {
+        tracing::warn!(
+            "the limit of {limit} open files is too low: this server needs up to {needed} besides its clients, and \
+             stops if it cannot open a file. Raise the limit (ulimit -n, or LimitNOFILE of systemd)"
+        );
+    }
+    needed.min(available)
+}
 
 /// Raises the limit as far as this process may and returns it.
 pub fn raise() -> usize {

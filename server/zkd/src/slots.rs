@@ -17,8 +17,6 @@ use zke_admin::handshakes::{Handshake, Handshakes};
 use zke_front::refusal_log::Reason;
 use zke_front::stats::Stats;
 
-use crate::open_files;
-
 /// Maximum number of unfinished connections in the process: all clients of a failed member may connect at once. Each
 /// holds about 20 KiB of buffers for TLS and its first message, 80 MiB in total.
 const UNFINISHED_MAX: usize = 4_096;
@@ -26,6 +24,8 @@ const UNFINISHED_MAX: usize = 4_096;
 pub struct ConnectionSlots {
     /// Connections that the limit on open files allows.
     by_files: usize,
+    /// The rest of that limit, for the log.
+    reserved_files: usize,
     /// `maxCnxns`: the limit for all addresses together.
     in_all_max: Option<NonZeroU32>,
     taken: Mutex<SlotState>,
@@ -68,6 +68,7 @@ pub struct ConnectionSlot {
 impl ConnectionSlots {
     pub fn new(
         by_files: usize,
+        reserved_files: usize,
         in_all_max: Option<NonZeroU32>,
         per_address_max: Option<NonZeroU32>,
         stats: Arc<Stats>,
@@ -78,7 +79,7 @@ impl ConnectionSlots {
             per_address: HashMap::new(),
             unfinished: Handshakes::new(UNFINISHED_MAX),
         };
-        Arc::new(Self { by_files, in_all_max, taken: Mutex::new(taken), stats })
+        Arc::new(Self { by_files, reserved_files, in_all_max, taken: Mutex::new(taken), stats })
     }
 
     /// Changes `maxClientCnxns` for new connections. No connection is closed.
@@ -128,7 +129,7 @@ impl ConnectionSlots {
         match self.in_all_max {
             Some(max) if connections >= max.get() as usize => Some(Reason::Connections { max }),
             _ if connections >= self.by_files => {
-                Some(Reason::OpenFiles { connections: self.by_files, reserved: open_files::RESERVED })
+                Some(Reason::OpenFiles { connections: self.by_files, reserved: self.reserved_files })
             }
             _ => None,
         }
@@ -190,7 +191,7 @@ mod tests {
     use super::*;
 
     fn slots(by_files: usize, per_address_max: u32) -> Arc<ConnectionSlots> {
-        ConnectionSlots::new(by_files, None, NonZeroU32::new(per_address_max), Arc::default())
+        ConnectionSlots::new(by_files, 0, None, NonZeroU32::new(per_address_max), Arc::default())
     }
 
     fn from(host: u8) -> IpAddr {
@@ -223,7 +224,7 @@ mod tests {
     #[test]
     fn the_limit_that_is_reached_is_named() {
         let take_all = |by_files, in_all| {
-            let slots = ConnectionSlots::new(by_files, NonZeroU32::new(in_all), None, Arc::default());
+            let slots = ConnectionSlots::new(by_files, 0, NonZeroU32::new(in_all), None, Arc::default());
             let clients = (1..=2).map(|host| slots.take(from(host)).expect("a free place"));
             let mut clients: Vec<_> = clients.collect();
             assert!(clients.iter_mut().all(ConnectionSlot::finish));

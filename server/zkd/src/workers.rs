@@ -39,9 +39,8 @@ impl Workers {
     /// # Errors
     /// A system error if the limit on threads or file descriptors is reached.
     pub fn start() -> io::Result<Workers> {
-        let count = thread::available_parallelism().map_or(1, usize::from);
         let stop = CancellationToken::new();
-        let workers = (0..count).map(|_| Worker::start(stop.clone())).collect::<io::Result<_>>()?;
+        let workers = (0..count()).map(|_| Worker::start(stop.clone())).collect::<io::Result<_>>()?;
         Ok(Workers { workers, _stop: stop.drop_guard() })
     }
 
@@ -51,6 +50,11 @@ impl Workers {
         let worker = fewest.unwrap_or(&self.workers[0]);
         (&worker.runtime, worker.place.clone())
     }
+}
+
+/// Returns the number of threads that serve clients.
+pub(crate) fn count() -> usize {
+    thread::available_parallelism().map_or(1, usize::from)
 }
 
 impl Worker {

@@ -12,6 +12,7 @@ mod encryption;
 mod fetch;
 mod local_sessions;
 mod members;
+mod process;
 mod read_only;
 mod reconfig;
 mod recovery;

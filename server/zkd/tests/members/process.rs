@@ -1,0 +1,41 @@
+//! One real process and its environment: the limit on open files, standard error, and signals.
+
+use std::fs;
+use std::net::TcpStream;
+
+use tempfile::TempDir;
+use zke_kit::ports::free_ports;
+use zke_kit::server::{self, Server};
+
+use crate::fetch::get;
+
+/// Configures a server that `script` starts in a shell. `$0` is the path of a file `own` in `dir`.
+fn server_in_shell(dir: &TempDir, script: &str, settings: &str) -> Server {
+    let own = dir.path().join("own").display().to_string();
+    let mut command = vec!["sh".to_owned(), "-c".to_owned(), script.to_owned(), own];
+    command.extend(server::zkd(env!("CARGO_BIN_EXE_zkd")));
+    Server::alone(command, &dir.path().join("data"), settings).unwrap()
+}
+
+#[test]
+fn files_can_still_be_opened_when_all_ports_are_full() {
+    assert!(zkd::open_files::raise() > 2_000, "this test needs a higher `ulimit -Hn`");
+    let (dir, ports) = (TempDir::new().unwrap(), free_ports(2).unwrap());
+    let settings = format!(
+        "maxClientCnxns=0\nadmin.enableServer=true\nadmin.serverPort={}\nmetricsProvider.httpPort={}\n\
+         metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
+        ports[0], ports[1]
+    );
+    let mut server = server_in_shell(&dir, r#"ulimit -n 1024 && exec "$@""#, &settings);
+    server.start().unwrap();
+    let mut silent = Vec::new();
+    for port in ports {
+        silent.extend((0..128).map(|_| TcpStream::connect(("127.0.0.1", port)).unwrap()));
+        // After the answer, all earlier connections have been accepted.
+        get(([127, 0, 0, 1], port).into(), "/metrics");
+    }
+    silent.extend((0..1_024).map(|_| TcpStream::connect(server.address).unwrap()));
+    server.wait_serving().unwrap();
+    let open = fs::read_dir(format!("/proc/{}/fd", server.pid().unwrap())).unwrap().count();
+    assert!((512..960).contains(&open), "{open} files are open, with {} connections", silent.len());
+}
