@@ -8,7 +8,7 @@ use std::process::{Command, ExitCode};
 use anyhow::Context as _;
 use clap::Parser as _;
 use zkd::commands;
-use zkd::config::{CommandLine, Config};
+use zkd::config::{Arguments, CommandLine, Config};
 use zkd::logging;
 use zkd::start::{self, StopReason};
 
@@ -20,12 +20,19 @@ fn main() -> anyhow::Result<ExitCode> {
     if let Some(command) = command {
         return Ok(commands::run(command));
     }
-    logging::init();
+    logging::init().context("cannot start the thread that writes the log")?;
+    let Err(error) = run(&serve) else { return Ok(ExitCode::SUCCESS) };
+    // Returning the error would wait forever if standard error is blocked.
+    logging::finish(&format!("Error: {error:?}\n"));
+    Ok(ExitCode::FAILURE)
+}
+
+fn run(arguments: &Arguments) -> anyhow::Result<()> {
     use_small_pages();
     // Read the path now, because the system no longer reports it after an upgrade has replaced the file.
     let program = env::current_exe();
-    match start::run(Config::load(&serve)?)? {
-        StopReason::Stopped => Ok(ExitCode::SUCCESS),
+    match start::run(Config::load(arguments)?)? {
+        StopReason::Stopped => Ok(()),
         StopReason::Restart => restart(&program.context("cannot find this program to start it again")?),
     }
 }
@@ -39,6 +46,6 @@ fn use_small_pages() {
 }
 
 /// Replaces this process with a new run of the same program. Returns only on failure.
-fn restart(program: &Path) -> anyhow::Result<ExitCode> {
+fn restart(program: &Path) -> anyhow::Result<()> {
     Err(Command::new(program).args(env::args_os().skip(1)).exec()).context("cannot start this program again")
 }

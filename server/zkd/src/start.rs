@@ -2,6 +2,7 @@
 //!
 //! Raft and the streams between members have a runtime of their own, so that no burst of clients delays a heartbeat.
 
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -38,7 +39,7 @@ use crate::config::{
 use crate::daemon::Daemon;
 use crate::tls::{TlsError, member};
 use crate::workers::{self, Workers};
-use crate::{conversion, http, listener, old_data, peer_port, reconfig_ports, shutdown};
+use crate::{conversion, http, listener, logging, old_data, peer_port, reconfig_ports, shutdown};
 
 /// The number of threads for Raft. On one thread, tasks wake each other without a system call. With two threads, a
 /// single write on three members took a tenth more CPU, and was answered in 0.49 ms instead of 0.46. Long tasks run on
@@ -69,18 +70,18 @@ pub enum StopReason {
     Restart,
 }
 
-/// Runs a server until it is asked to stop, or cannot continue.
+/// Runs a server until it is asked to stop, or cannot continue. Without an error, the log is written when this returns.
 pub fn run(loaded: Loaded) -> anyhow::Result<StopReason> {
     abort_on_panic();
     let Loaded { config, warnings } = loaded;
-    crate::logging::set_filter(config.log_filter.as_deref());
+    logging::set_filter(config.log_filter.as_deref());
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     if config.security.skips_acl {
         tracing::warn!("skipACL=yes: every client may read and change all nodes");
     }
     let raft = runtime("raft", RAFT_THREADS)?;
     let front = runtime(workers::NAME, FRONT_THREADS)?;
-    let outcome = front.block_on(serve(config, &raft));
+    let outcome = front.block_on(serve(config, &raft)).inspect(|_| logging::finish(""));
     // Remaining tasks, such as peer streams or a blocked read of a mounted file, end with the process.
     raft.shutdown_background();
     front.shutdown_background();
@@ -90,12 +91,19 @@ pub fn run(loaded: Loaded) -> anyhow::Result<StopReason> {
 /// Makes a panic end the process, except on client threads, where it ends one connection. Without its log, apply or
 /// Raft thread, the process would look alive but answer nothing. After an exit, the other members take over at once.
 fn abort_on_panic() {
-    let report = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        report(panic);
-        if std::thread::current().name() != Some(workers::NAME) {
+    // The default hook would wait forever if standard error is blocked.
+    std::panic::set_hook(Box::new(|panic| {
+        let (thread, backtrace) = (std::thread::current(), Backtrace::capture());
+        let name = thread.name().unwrap_or("<unnamed>");
+        let report = match backtrace.status() {
+            BacktraceStatus::Captured => format!("thread '{name}' {panic}\n{backtrace}\n"),
+            _ => format!("thread '{name}' {panic}\n"),
+        };
+        if name != workers::NAME {
+            logging::finish(&report);
             std::process::abort();
         }
+        logging::put(&report);
     }));
 }
 

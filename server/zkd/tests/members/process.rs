@@ -3,6 +3,7 @@
 use std::fs;
 use std::net::TcpStream;
 
+use rustix::fs::{Mode, OFlags};
 use tempfile::TempDir;
 use zke_kit::ports::free_ports;
 use zke_kit::server::{self, Server};
@@ -38,4 +39,15 @@ fn files_can_still_be_opened_when_all_ports_are_full() {
     server.wait_serving().unwrap();
     let open = fs::read_dir(format!("/proc/{}/fd", server.pid().unwrap())).unwrap().count();
     assert!((512..960).contains(&open), "{open} files are open, with {} connections", silent.len());
+}
+
+#[test]
+fn a_server_stops_although_its_standard_error_is_blocked() {
+    let dir = TempDir::new().unwrap();
+    let mut server = server_in_shell(&dir, r#"mkfifo "$0" && exec "$@" 2<>"$0""#, "");
+    server.start().unwrap();
+    let pipe =
+        rustix::fs::open(dir.path().join("own"), OFlags::WRONLY | OFlags::NONBLOCK, Mode::empty()).unwrap();
+    while rustix::io::write(&pipe, b"x").is_ok() {}
+    server.shut_down().unwrap();
 }
