@@ -4,10 +4,10 @@
 //! the converted one. The sessions continue. No client is served before the process has restarted.
 
 use anyhow::{Context, bail};
+use tokio_util::sync::CancellationToken;
 use zke_consensus::{InitialServer, MemberHandle};
 use zke_storage::{Identity, RealDisk};
 
-use crate::shutdown;
 use crate::start::{StopReason, random_ensemble_id};
 
 /// Converts a standalone disk. A disk without data becomes blank. A disk with data begins the ensemble after all other
@@ -17,6 +17,7 @@ pub(crate) async fn to_ensemble(
     disk: &RealDisk,
     listed: &[InitialServer],
     answer_peers: impl FnOnce(),
+    signalled: &CancellationToken,
 ) -> anyhow::Result<StopReason> {
     let waiting = async {
         // A disk without data does not answer, because the others would record that an ensemble exists.
@@ -29,9 +30,7 @@ pub(crate) async fn to_ensemble(
         Ok(true)
     };
     let has_data = tokio::select! {
-        signal = shutdown::requested() => {
-            return signal.map(|_| StopReason::Stopped).context("cannot wait for signals");
-        }
+        () = signalled.cancelled() => return Ok(StopReason::Stopped),
         reason = member.failed() => bail!("this server must stop: {reason}"),
         has_data = waiting => has_data?,
     };

@@ -2,23 +2,33 @@
 
 use std::io;
 
+use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio_util::sync::CancellationToken;
 
-/// Waits for a stop signal and returns its name. A second signal does not kill the process. That is not needed, because
-/// every wait during the shutdown is bounded.
+/// Handles signals for as long as `runtime` runs. Returns a token that a stop signal cancels. A second signal does not
+/// kill the process. That is not needed, because every wait during the shutdown is bounded.
 ///
 /// # Errors
 /// If the system refuses to install a handler.
-pub async fn requested() -> io::Result<&'static str> {
+pub fn listen(runtime: &Runtime) -> io::Result<CancellationToken> {
+    let _entered = runtime.enter();
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     // Administrators of ZooKeeper send `kill -3` for a thread dump, often to all servers. By default it ends a process.
     let mut quit = signal(SignalKind::quit())?;
-    loop {
-        tokio::select! {
-            _ = terminate.recv() => return Ok("SIGTERM"),
-            _ = interrupt.recv() => return Ok("SIGINT"),
-            Some(()) = quit.recv() => tracing::warn!("SIGQUIT is ignored: zkd has no thread dump. SIGTERM stops it"),
-        }
-    }
+    let signalled = CancellationToken::new();
+    let token = signalled.clone();
+    runtime.spawn(async move {
+        let signal = loop {
+            tokio::select! {
+                _ = terminate.recv() => break "SIGTERM",
+                _ = interrupt.recv() => break "SIGINT",
+                Some(()) = quit.recv() => tracing::warn!("SIGQUIT is ignored: zkd has no thread dump. SIGTERM stops it"),
+            }
+        };
+        tracing::info!(signal, "stopping");
+        token.cancel();
+    });
+    Ok(signalled)
 }

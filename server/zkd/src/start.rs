@@ -81,7 +81,10 @@ pub fn run(loaded: Loaded) -> anyhow::Result<StopReason> {
     }
     let raft = runtime("raft", RAFT_THREADS)?;
     let front = runtime(workers::NAME, FRONT_THREADS)?;
-    let outcome = front.block_on(serve(config, &raft)).inspect(|_| logging::finish(""));
+    let signalled = shutdown::listen(&front).context("cannot wait for signals")?;
+    let outcome = front.block_on(serve(config, &raft, &signalled)).inspect(|_| logging::finish(""));
+    // A signal cancels a restart. Check this after all waits, because the next run does not get the signal.
+    let outcome = outcome.map(|reason| if signalled.is_cancelled() { StopReason::Stopped } else { reason });
     // Remaining tasks, such as peer streams or a blocked read of a mounted file, end with the process.
     raft.shutdown_background();
     front.shutdown_background();
@@ -113,7 +116,7 @@ fn runtime(name: &str, threads: usize) -> anyhow::Result<Runtime> {
     builder.build().with_context(|| format!("cannot start the {name} runtime"))
 }
 
-async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<StopReason> {
+async fn serve(config: Config, raft: &Runtime, signalled: &CancellationToken) -> anyhow::Result<StopReason> {
     let stats = Arc::new(Stats::default());
     let hub = Arc::new(Hub::new(Arc::clone(&stats)));
     // Load these files before the disk is changed, because an error in them needs a manual fix.
@@ -125,10 +128,9 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<StopReason> {
     // A socket belongs to the runtime that binds it. Heartbeats must not wait for the runtime of the clients, nor stop
     // with it.
     let own = members.clone();
-    let peers = raft
-        .spawn(async move { own.bind().await })
-        .await
-        .context("cannot open the port for other servers")??;
+    let binding = raft.spawn(async move { own.bind().await });
+    let Some(bound) = signalled.run_until_cancelled(binding).await else { return Ok(StopReason::Stopped) };
+    let peers = bound.context("cannot open the port for other servers")??;
     let (disk, log_disk) =
         open_disks(&config).context("cannot open the data directory").context("cannot start this server")?;
     stats.flushes.get_or_init(|| log_disk.flushes());
@@ -136,14 +138,18 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<StopReason> {
         Ok(()) => {
             let setup = setup(&config, &members, disk.clone(), log_disk, Arc::clone(&hub), security.clone());
             let starting = raft.spawn(MemberHandle::start(setup));
-            starting.await.context("cannot start the member")?
+            // The disk is safe at every point of a start, as after a crash.
+            let Some(started) = signalled.run_until_cancelled(starting).await else {
+                return Ok(StopReason::Stopped);
+            };
+            started.context("cannot start the member")?
         }
         Err(error) => Err(error),
     };
     let member = match started {
         Ok(member) => member,
         Err(StartError::Storage(error)) if error.damage().is_some() && members.managed().is_some() => {
-            return serve_corrupt(&config, &members, &disk, error).await;
+            return serve_corrupt(&config, &members, &disk, error, signalled).await;
         }
         Err(StartError::Storage(error @ (StorageError::Missing { .. } | StorageError::Foreign { .. }))) => {
             return Err(error).context(format!(
@@ -162,7 +168,7 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<StopReason> {
     };
     match (&members, known.get(&disk_member).map(|node| node.name.as_str())) {
         (Membership::Servers { .. }, Some(ALONE_NAME)) => {
-            return conversion::to_ensemble(&member, &disk, &members.listed(), answer_peers).await;
+            return conversion::to_ensemble(&member, &disk, &members.listed(), answer_peers, signalled).await;
         }
         (Membership::Alone, Some(name)) if known.len() == 1 && name.starts_with("server.") => {
             return conversion::to_standalone(&member, &disk).await;
@@ -208,8 +214,7 @@ async fn serve(config: Config, raft: &Runtime) -> anyhow::Result<StopReason> {
 
     let mut reset = None;
     let outcome = tokio::select! {
-        signal = shutdown::requested() => {
-            tracing::info!(signal = signal.context("cannot wait for signals")?, "stopping");
+        () = signalled.cancelled() => {
             leave(&member, clients).await;
             Ok(StopReason::Stopped)
         }
@@ -281,13 +286,14 @@ async fn serve_corrupt(
     members: &Membership,
     disk: &RealDisk,
     error: StorageError,
+    signalled: &CancellationToken,
 ) -> anyhow::Result<StopReason> {
     tracing::error!(%error, "the disk is corrupt: only the admin API is available");
     let (resets, mut requested_resets) = mpsc::channel(1);
     let administration =
         admin::serve(Disk::Corrupt(error.to_string()), members.clone(), config.data_dir.clone(), resets);
     tokio::select! {
-        signal = shutdown::requested() => signal.map(|_| StopReason::Stopped).context("cannot wait for signals"),
+        () = signalled.cancelled() => Ok(StopReason::Stopped),
         served = administration => served.map(|()| StopReason::Stopped),
         Some(reset) = requested_resets.recv() => Ok(reset.record(disk).map(|()| StopReason::Restart)?),
         () = http::serve_corrupt(config.admin_http.as_ref(), error.to_string()) => bail!("cannot serve probes"),

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::TcpStream;
+use std::time::{Duration, Instant};
 
 use rustix::fs::{Mode, OFlags};
 use tempfile::TempDir;
@@ -50,4 +51,21 @@ fn a_server_stops_although_its_standard_error_is_blocked() {
         rustix::fs::open(dir.path().join("own"), OFlags::WRONLY | OFlags::NONBLOCK, Mode::empty()).unwrap();
     while rustix::io::write(&pipe, b"x").is_ok() {}
     server.shut_down().unwrap();
+}
+
+#[test]
+fn sigterm_is_handled_while_the_server_starts() {
+    let dir = TempDir::new().unwrap();
+    // No machine has these addresses, so the server waits for its own.
+    let settings = "sslQuorum=false\nserver.1=192.0.2.1:2888:3888\nserver.2=192.0.2.2:2888:3888";
+    let mut server = server_in_shell(&dir, r#"exec "$@""#, settings);
+    server.number(1).unwrap();
+    server.launch().unwrap();
+    let begun = Instant::now();
+    while !server.log().contains("trying again every second") {
+        assert!(begun.elapsed() < server::SERVE_LIMIT, "it does not wait for its address");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    server.shut_down().unwrap();
+    assert!(server.log().contains("SIGTERM"));
 }
