@@ -224,6 +224,13 @@ fn the_first_stream_after_a_new_issue_uses_the_new_certificate() {
     fs::write(dir.join("prod-0.crt"), certificate).unwrap();
     fs::write(dir.join("prod-0.key"), key).unwrap();
     fs::write(dir.join(LOWEST_ISSUE_FILE), "1").unwrap();
+    // The server keeps its certificate for a moment. Other connections show when it has loaded the new one.
+    let is_loaded = || {
+        let hello = hello(StreamKind::TransferLeader, member_id, member_id);
+        operator.runtime.block_on(transport_with_files(&dir).open(member.clone(), hello)).is_ok()
+    };
+    let mut attempts = (0..200).inspect(|_| std::thread::sleep(Duration::from_millis(50)));
+    assert!(attempts.any(|_| is_loaded()), "the server still has its old certificate");
     hand_over().unwrap();
 }
 

@@ -18,7 +18,7 @@ use zke_consensus::grpc::{GrpcTransport, Security, SharedTransport, StoreTls};
 use zke_consensus::peer::Transport as _;
 
 use crate::members::Members;
-use crate::reconfig::{ENABLED, client, reconfig, wait_until};
+use crate::reconfig::{ENABLED, client, reconfig};
 use crate::streams::probe;
 
 /// Writes a self-signed certificate: one file with its key, and one without the key for trust stores.
@@ -98,10 +98,13 @@ fn a_trusted_certificate_for_another_host_is_refused_without_fips_mode() {
     let trusted = ["member.pem", "application.pem"].map(|file| fs::read(folder.path().join(file)).unwrap());
     fs::write(folder.path().join("trusted.pem"), trusted.concat()).unwrap();
     let at = folder.path().display();
-    let members = Members::start_configured(&format!(
-        "{ENABLED}sslQuorum=true\nfips-mode=false\nssl.quorum.keyStore.location={at}/member-key.pem\n\
-         ssl.quorum.trustStore.location={at}/trusted.pem\n"
-    ));
+    let lines = |of: &str| {
+        format!(
+            "{ENABLED}sslQuorum=true\nfips-mode=false\nquorumListenOnAllIPs=true\n\
+             ssl.quorum.keyStore.location={at}/{of}-key.pem\nssl.quorum.trustStore.location={at}/trusted.pem\n"
+        )
+    };
+    let mut members = Members::start_configured(&lines("member"));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let is_answered = |name| {
         let transport = SharedTransport(GrpcTransport::new(caller(folder.path(), name)));
@@ -110,8 +113,8 @@ fn a_trusted_certificate_for_another_host_is_refused_without_fips_mode() {
     };
     assert!(is_answered("member") && !is_answered("application"));
 
-    // The call comes from 127.0.0.1, so only this line makes the host of the certificate known.
-    let line = "server.4=127.0.0.9:1:2:observer;127.0.0.9:3";
-    client(&members, 0).call(reconfig(Some(line), None)).unwrap();
-    wait_until("the added host is accepted", || is_answered("application"));
+    // The new server calls from 127.0.0.1, so only its line makes the host of its certificate known.
+    let line = members.start_fourth(&lines("application"), "observer").replacen("127.0.0.1", "127.0.0.9", 1);
+    client(&members, 0).call(reconfig(Some(&line), None)).unwrap();
+    members[3].wait_serving().unwrap();
 }
