@@ -13,10 +13,10 @@ use zke_tree::{EnsembleId, MemberId, NewEnsembleError, State};
 
 use crate::admin_error::{AdminError, failed, precondition};
 use crate::handle::MemberHandle;
+use crate::shares;
 use crate::snapshots::{self, Snapshots};
 use crate::types::{PeerNode, RaftMembership, RaftSnapshotMeta, RaftStoredMembership, log_id};
 use crate::worker::Worker;
-use crate::{shares, space};
 
 /// The parameters of a restoration.
 #[derive(Clone, Debug)]
@@ -133,7 +133,7 @@ pub fn stage_recovery(
 ) -> Result<(), AdminError> {
     begin(&mut state, sessions, 0).map_err(failed)?;
     let store = SnapshotStore::open(disk.clone(), snapshots::KEEP).map_err(failed)?;
-    store.make_room(space::snapshot_bytes(&state)).map_err(failed)?;
+    store.make_room(state.snapshot_bytes()).map_err(failed)?;
     stage(&Snapshots::new(store, Worker::Inline, Worker::Inline), state, member, node)
 }
 
@@ -168,7 +168,7 @@ fn stage_if_it_fits(
     node: PeerNode,
 ) -> Result<(), AdminError> {
     let volume_bytes = snapshots.volume_bytes().map_err(failed)?;
-    let tree_bytes = space::snapshot_bytes(&state);
+    let tree_bytes = state.snapshot_bytes();
     if !shares::holds(volume_bytes, tree_bytes) {
         let needed_mib = shares::volume_bytes_for(tree_bytes).div_ceil(1 << 20);
         return Err(AdminError::VolumeTooSmall { volume_mib: volume_bytes >> 20, needed_mib });

@@ -10,14 +10,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use zke_tree::{Command, MemberId, Proposal, State};
+use zke_tree::{Command, MemberId, Proposal};
 use zke_wire::ErrorCode;
 
 use crate::link_frame::ToLeader;
 use crate::shares::Shares;
 
-/// A generous estimate of the size of a node in a snapshot, without its path and data.
-const NODE_BYTES: u64 = 128;
 /// The error for writes that are refused for lack of space. ZooKeeper has no code for this, and this one is the
 /// closest.
 const REFUSED: ErrorCode = ErrorCode::QuotaExceeded;
@@ -27,9 +25,6 @@ pub(crate) struct Space {
     low: AtomicBool,
     /// The size limits for the log and the snapshots, as of the last check.
     shares: Mutex<Shares>,
-    /// An upper limit for the size of the next snapshot: its size at the last check, plus everything that was
-    /// proposed since then.
-    snapshot_bytes: AtomicU64,
     /// Notifies the link to the leader of a change.
     changed: Notify,
     /// The number of writes that were refused while this member led.
@@ -41,7 +36,6 @@ impl Space {
         Space {
             low: AtomicBool::new(false),
             shares: Mutex::new(shares),
-            snapshot_bytes: AtomicU64::new(0),
             changed: Notify::new(),
             refused: AtomicU64::new(0),
         }
@@ -57,19 +51,6 @@ impl Space {
 
     pub(crate) fn shares(&self) -> Shares {
         *self.shares.lock()
-    }
-
-    /// Adds the size of a proposal. Returns whether the tree is too large for more writes. `snapshot_bytes` is called
-    /// only if the estimate exceeds the limit.
-    pub(crate) fn is_outgrown(&self, proposed_bytes: usize, snapshot_bytes: impl FnOnce() -> u64) -> bool {
-        let limit = self.shares().snapshot_bytes_max;
-        let before = self.snapshot_bytes.fetch_add(proposed_bytes as u64, Relaxed);
-        if before.saturating_add(proposed_bytes as u64) <= limit {
-            return false;
-        }
-        let now = snapshot_bytes();
-        self.snapshot_bytes.store(now, Relaxed);
-        now > limit
     }
 
     pub(crate) fn is_low(&self) -> bool {
@@ -88,7 +69,6 @@ impl Space {
     /// Records the result of a check. Returns true if this changes whether the tree is too large.
     pub(crate) fn note(&self, shares: Shares, snapshot_bytes: u64) -> bool {
         *self.shares.lock() = shares;
-        self.snapshot_bytes.store(snapshot_bytes, Relaxed);
         self.set_low(is_low(shares, snapshot_bytes, self.is_low()))
     }
 
@@ -100,11 +80,6 @@ impl Space {
         }
         before != low
     }
-}
-
-/// The approximate size of a snapshot of `state`.
-pub(crate) fn snapshot_bytes(state: &State) -> u64 {
-    state.approximate_data_size() + NODE_BYTES * state.node_count() as u64
 }
 
 /// Whether a tree with a snapshot of `bytes` is too large for `shares`. After it was too large, it must be
@@ -136,8 +111,8 @@ pub(crate) fn refuse(proposal: &mut Proposal, grows: &[bool]) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use zke_tree::{Now, Origin, Settings, WriteOp};
-    use zke_wire::SessionId;
+    use zke_tree::{Now, Origin, Settings, State, WriteOp};
+    use zke_wire::{Acl, Id, SessionId};
 
     use super::*;
 
@@ -193,16 +168,69 @@ mod tests {
         assert!(is_low(Shares { snapshot_bytes_max: 0, ..shares }, 1, false), "others filled the volume");
     }
 
+    /// Returns the state after 200 sessions have each applied the result of `command`.
+    fn state_after(apply_level: u32, command: fn(SessionId) -> Command) -> State {
+        let raises = (2..=apply_level).map(|to| Command::RaiseApplyLevel { to });
+        let of_sessions = (1..=200).map(SessionId).flat_map(|session| {
+            [Command::CreateSession { session, password: [1; 16], timeout_ms: 4_000 }, command(session)]
+        });
+        let mut state = State::new();
+        for (incarnation, command) in (1..).zip(raises.chain(of_sessions)) {
+            let proposal = Proposal {
+                now: Now::default(),
+                settings: Settings::default(),
+                origin: Origin { member: MemberId(7), incarnation },
+                first_sequence: 1,
+                commands: vec![command],
+            };
+            state.apply(&proposal, &mut |_, applied| assert!(applied.result.is_ok(), "{:?}", applied.result));
+        }
+        state
+    }
+
     #[test]
-    fn proposed_bytes_count_as_growth_until_the_tree_is_measured() {
-        let tree_bytes = || snapshot_bytes(&State::new());
-        let limit = tree_bytes() + 10;
-        let shares =
-            |snapshot_bytes_max| Shares { snapshot_after_bytes: 1, log_bytes_max: 1, snapshot_bytes_max };
-        let space = Space::new(shares(limit));
-        // All of the data replaced older data.
-        assert!((0..100).all(|_| !space.is_outgrown(1_000, tree_bytes)));
-        *space.shares.lock() = shares(limit - 11);
-        assert!(space.is_outgrown(1, tree_bytes));
+    fn the_estimate_is_an_upper_bound_of_a_snapshot_and_less_than_twice_its_size() {
+        fn users(number: i64) -> Vec<Id> {
+            (0..10).map(|user| Id::new("digest", format!("{number}-{user:0200}:x"))).collect()
+        }
+        fn create(session: SessionId, identities: Vec<Id>, ids: Vec<Id>) -> Command {
+            const EPHEMERAL: i32 = 1;
+            // The permissions make the lists of all sessions differ.
+            let first = i32::try_from(session.0).expect("a small number");
+            let acl = (first..).zip(ids).map(|(perms, id)| Acl { perms, id }).collect();
+            let path = format!("/{}", session.0);
+            let op = WriteOp::Create { path, data: None, acl, flags: EPHEMERAL, with_stat: false };
+            Command::Client { session, attach_epoch: 0, identities, op }
+        }
+        let shapes: [fn(SessionId) -> Command; 7] = [
+            |session| create(session, Vec::new(), users(session.0)),
+            |session| create(session, Vec::new(), vec![Id::new("world", "anyone"); 100]),
+            |session| create(session, users(session.0), vec![Id::new("auth", ""); 3]),
+            |session| create(session, users(0), vec![Id::new("auth", ""); 3]),
+            |session| Command::Identify { session, attach_epoch: 0, identities: users(session.0) },
+            |session| Command::Identify { session, attach_epoch: 0, identities: users(0) },
+            |_| Command::KeepTime {},
+        ];
+        for (shape, command) in shapes.into_iter().enumerate() {
+            for apply_level in [1, 2] {
+                let mut state = state_after(apply_level, command);
+                for step in ["with sessions", "after their end"] {
+                    let (mut snapshot, mut out) = (state.snapshot_begin(), Vec::new());
+                    while !state.snapshot_next(&mut snapshot, &mut out, 1_000) {}
+                    let (real, estimate) = (out.len() as u64, state.snapshot_bytes());
+                    let case = format!("shape {shape} at level {apply_level} {step}");
+                    assert!((real..2 * real).contains(&estimate), "{case}: {estimate} for {real} bytes");
+                    let close = |id| Command::CloseSession { session: SessionId(id), attach_epoch: 0 };
+                    let proposal = Proposal {
+                        now: Now::default(),
+                        settings: Settings::default(),
+                        origin: Origin { member: MemberId(8), incarnation: 1 },
+                        first_sequence: 1,
+                        commands: (1..=200).map(close).collect(),
+                    };
+                    state.apply(&proposal, &mut |_, _| {});
+                }
+            }
+        }
     }
 }

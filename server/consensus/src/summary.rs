@@ -9,8 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use zke_tree::{Age, Command, MemberId, Origin, Proposal, State};
 use zke_wire::Zxid;
 
-use crate::space;
-
 /// Small facts about the state, copied after each entry.
 pub(crate) struct StateSummary {
     pub serving: bool,
@@ -20,7 +18,7 @@ pub(crate) struct StateSummary {
     /// The age of the ensemble. `None` before apply level 2.
     pub age: Option<Age>,
     pub ttl_nodes: usize,
-    /// The approximate size of a snapshot.
+    /// An upper bound of the size of a snapshot.
     pub snapshot_bytes: u64,
     retired: BTreeSet<MemberId>,
     marks: BTreeMap<Origin, u64>,
@@ -35,7 +33,7 @@ impl StateSummary {
             last_zxid: state.last_zxid(),
             age: state.now().age,
             ttl_nodes: state.ttl_nodes(),
-            snapshot_bytes: space::snapshot_bytes(state),
+            snapshot_bytes: state.snapshot_bytes(),
             retired: state.retired().clone(),
             marks: state.marks().collect(),
         }
@@ -55,7 +53,7 @@ impl StateSummary {
         self.last_zxid = state.last_zxid();
         self.age = state.now().age;
         self.ttl_nodes = state.ttl_nodes();
-        self.snapshot_bytes = space::snapshot_bytes(state);
+        self.snapshot_bytes = state.snapshot_bytes();
         self.marks.insert(proposal.origin, state.mark(proposal.origin));
     }
 

@@ -7,6 +7,7 @@ use crate::access_list::{AccessList, Group};
 use crate::arena::Slot;
 use crate::capture::Capture;
 use crate::interned::Interned;
+use crate::list_record::{entries_bytes, group_bytes};
 
 /// A reference to a list in the table. It is valid only on this member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -24,11 +25,18 @@ pub(crate) struct AclTable {
     pub capture: Capture<Arc<AccessList>>,
     /// Total size of all lists after expansion.
     written_bytes: u64,
+    record_bytes: u64,
 }
 
 impl AclTable {
     pub fn new() -> Self {
-        Self { lists: Interned::new(), groups: Interned::new(), capture: Capture::new(), written_bytes: 0 }
+        Self {
+            lists: Interned::new(),
+            groups: Interned::new(),
+            capture: Capture::new(),
+            written_bytes: 0,
+            record_bytes: 0,
+        }
     }
 
     /// One more than the highest index that was ever used.
@@ -39,6 +47,11 @@ impl AclTable {
     /// Total size of all lists after their entries are expanded.
     pub fn written_bytes(&self) -> u64 {
         self.written_bytes
+    }
+
+    /// An upper bound of the size of all entries and groups in a snapshot that does not expand them.
+    pub fn record_bytes(&self) -> u64 {
+        self.record_bytes
     }
 
     pub fn get(&self, acl: AclRef) -> &Arc<AccessList> {
@@ -57,6 +70,7 @@ impl AclTable {
         }
         let acl = self.with_shared_group(acl);
         self.written_bytes += acl.written_bytes() as u64;
+        self.record_bytes += entries_bytes(&acl);
         let slot = self.lists.insert(acl);
         self.capture.slot_filled(slot);
         AclRef(slot)
@@ -71,8 +85,11 @@ impl AclTable {
     pub fn release(&mut self, acl: AclRef) {
         let Some(list) = self.lists.release(acl.0) else { return };
         self.written_bytes -= list.written_bytes() as u64;
-        if !list.group().members().is_empty() {
-            self.groups.release_equal(list.group());
+        self.record_bytes -= entries_bytes(&list);
+        if !list.group().members().is_empty()
+            && let Some(group) = self.groups.release_equal(list.group())
+        {
+            self.record_bytes -= group_bytes(&group);
         }
         if self.capture.must_keep(acl.0) {
             self.capture.keep(acl.0, list);
@@ -95,7 +112,10 @@ impl AclTable {
             return acl;
         }
         let slot = self.groups.share_equal(acl.group());
-        let slot = slot.unwrap_or_else(|| self.groups.insert(acl.group().clone()));
+        let slot = slot.unwrap_or_else(|| {
+            self.record_bytes += group_bytes(acl.group());
+            self.groups.insert(acl.group().clone())
+        });
         let shared = self.groups.get(slot);
         if !Arc::ptr_eq(acl.group(), shared) {
             // Copies the entries if the caller still uses the list.
@@ -144,6 +164,6 @@ mod tests {
         assert!(Arc::ptr_eq(table.get(second).group(), table.get(third).group()));
         table.release(second);
         table.release(third);
-        assert_eq!((table.groups.at(0), table.written_bytes), (None, 0));
+        assert_eq!((table.groups.at(0), table.written_bytes, table.record_bytes), (None, 0, 0));
     }
 }

@@ -61,9 +61,9 @@ impl<T: Eq + Hash> Interned<T> {
     }
 
     /// Like [`release`](Self::release), for the stored value that equals `value`.
-    pub fn release_equal(&mut self, value: &Arc<T>) {
+    pub fn release_equal(&mut self, value: &Arc<T>) -> Option<Arc<T>> {
         let slot = self.find(value).expect("a value is kept as long as it has users");
-        self.release(slot);
+        self.release(slot)
     }
 
     pub fn get(&self, slot: Slot) -> &Arc<T> {

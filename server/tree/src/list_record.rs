@@ -32,6 +32,28 @@ pub(crate) fn write_out(out: &mut Vec<u8>, index: u32, list: &AccessList) {
     }
 }
 
+/// An upper bound of the size of a list's entries in version 2.
+pub(crate) fn entries_bytes(list: &AccessList) -> u64 {
+    /// The permissions and the kind of an entry.
+    const ENTRY_BYTES: u64 = 5;
+    let named = |entry: &Entry| match &entry.who {
+        Grantee::One(one) => principal_bytes(one),
+        Grantee::Anyone | Grantee::Group => 0,
+    };
+    list.entries().iter().map(|entry| ENTRY_BYTES + named(entry)).sum()
+}
+
+/// An upper bound of the size of a group's members in version 2.
+pub(crate) fn group_bytes(group: &Group) -> u64 {
+    group.members().iter().map(principal_bytes).sum()
+}
+
+fn principal_bytes(one: &Principal) -> u64 {
+    /// The two lengths, and the number of a shared identity.
+    const NUMBERS_BYTES: usize = 10;
+    (NUMBERS_BYTES + one.scheme.name().len() + one.id.len()) as u64
+}
+
 /// Writes the lists of one snapshot in version 2.
 #[derive(Default)]
 pub(crate) struct ListWriter {

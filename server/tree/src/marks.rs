@@ -54,6 +54,11 @@ impl Marks {
         self.last_sequence.retain(|origin, _| origin.member != member || origin.incarnation >= oldest);
     }
 
+    /// The size of what [`write`](Self::write) appends, without the two counts.
+    pub fn record_bytes(&self) -> u64 {
+        (24 * self.last_sequence.len() + 16 * self.oldest_incarnation.len()) as u64
+    }
+
     pub fn write(&self, out: &mut Vec<u8>) {
         out.put_varint(self.last_sequence.len() as u64);
         for (origin, &sequence) in &self.last_sequence {

@@ -72,12 +72,13 @@ pub(crate) struct Sessions {
     /// command that contained it, and is removed with its last session. The memory of all lists is therefore bounded by
     /// the bytes that connected clients have sent.
     lists: BTreeMap<Arc<[Id]>, usize>,
+    list_bytes: u64,
     digest: u64,
 }
 
 impl Sessions {
     pub fn new() -> Self {
-        Self { by_id: BTreeMap::new(), lists: BTreeMap::new(), digest: 0 }
+        Self { by_id: BTreeMap::new(), lists: BTreeMap::new(), list_bytes: 0, digest: 0 }
     }
 
     pub fn len(&self) -> usize {
@@ -86,6 +87,11 @@ impl Sessions {
 
     pub fn digest(&self) -> u64 {
         self.digest
+    }
+
+    /// An upper bound of the size of all lists of identities in a snapshot.
+    pub fn list_bytes(&self) -> u64 {
+        self.list_bytes
     }
 
     pub fn get(&self, id: SessionId) -> Option<&Session> {
@@ -119,14 +125,14 @@ impl Sessions {
         // The identities belonged to the previous connection.
         let identities = session.identities.take();
         self.digest = self.digest.wrapping_add(session.digest());
-        release(&mut self.lists, identities);
+        self.list_bytes -= release(&mut self.lists, identities);
         Ok(session)
     }
 
     pub fn remove(&mut self, id: SessionId) -> Option<Session> {
         let mut session = self.by_id.remove(&id)?;
         self.digest = self.digest.wrapping_sub(session.digest());
-        release(&mut self.lists, session.identities.take());
+        self.list_bytes -= release(&mut self.lists, session.identities.take());
         Some(session)
     }
 
@@ -159,13 +165,16 @@ impl Sessions {
     pub fn identify(&mut self, id: SessionId, attach_epoch: u32, identities: &[Id]) -> Result<(), ErrorCode> {
         self.check(id, attach_epoch)?;
         let stored = self.lists.get_key_value(identities);
+        if stored.is_none() {
+            self.list_bytes += record_bytes(identities);
+        }
         let shared: Arc<[Id]> = stored.map_or_else(|| identities.into(), |(list, _)| Arc::clone(list));
         *self.lists.entry(Arc::clone(&shared)).or_default() += 1;
         if let Some(session) = self.by_id.get_mut(&id) {
             self.digest = self.digest.wrapping_sub(session.digest());
             let before = session.identities.replace(shared);
             self.digest = self.digest.wrapping_add(session.digest());
-            release(&mut self.lists, before);
+            self.list_bytes -= release(&mut self.lists, before);
         }
         Ok(())
     }
@@ -208,15 +217,23 @@ impl Sessions {
     }
 }
 
-/// Subtracts one session from a list, and removes the list if that was its last session.
-fn release(lists: &mut BTreeMap<Arc<[Id]>, usize>, identities: Option<Arc<[Id]>>) {
-    let Some(identities) = identities else { return };
-    if let Entry::Occupied(mut sessions) = lists.entry(identities) {
-        *sessions.get_mut() -= 1;
-        if *sessions.get() == 0 {
-            sessions.remove();
-        }
-    }
+/// Subtracts one session from a list, and removes the list if that was its last session. Returns the size of the
+/// removed list, or 0.
+fn release(lists: &mut BTreeMap<Arc<[Id]>, usize>, identities: Option<Arc<[Id]>>) -> u64 {
+    let Some(identities) = identities else { return 0 };
+    let Entry::Occupied(mut sessions) = lists.entry(identities) else { return 0 };
+    *sessions.get_mut() -= 1;
+    if *sessions.get() == 0 { record_bytes(&sessions.remove_entry().0) } else { 0 }
+}
+
+/// An upper bound of the size of a list in a snapshot.
+fn record_bytes(identities: &[Id]) -> u64 {
+    /// The header of the frame, and the numbers of identities and sessions.
+    const LIST_BYTES: usize = 16;
+    /// The two lengths of an identity.
+    const LENGTHS_BYTES: usize = 8;
+    let texts: usize = identities.iter().map(|one| LENGTHS_BYTES + one.scheme.len() + one.id.len()).sum();
+    (LIST_BYTES + texts) as u64
 }
 
 #[cfg(test)]

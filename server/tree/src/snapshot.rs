@@ -46,6 +46,14 @@ pub(crate) mod kind {
 /// millions of them in one step would block writers although hardly any bytes are written.
 const SLOTS_PER_STEP: usize = 65_536;
 
+/// The most that a node adds to a snapshot, without its path and data: 98 bytes for its record, 21 for the numbers at
+/// the start of its list, and the header of a frame.
+const NODE_BYTES: u64 = 128;
+/// The size of a session in `SESSIONS` and `IDENTITIES`.
+const SESSION_BYTES: u64 = 40;
+/// An upper bound of the frames and fields that every snapshot has once.
+const FIXED_BYTES: u64 = 256;
+
 /// A snapshot in progress. Dropping it cancels the snapshot. The state then releases the kept values at its next
 /// change.
 pub struct Snapshot {
@@ -63,6 +71,26 @@ pub struct Snapshot {
 }
 
 impl State {
+    /// An upper bound of the size of a snapshot that begins now. It is kept up to date, so this call is cheap.
+    ///
+    /// The limit of the tree relies on it: whatever is added to a snapshot must be counted here.
+    pub fn snapshot_bytes(&self) -> u64 {
+        let (facts, acls) = (&self.facts, &self.tree.acls);
+        let config_bytes = facts.overwritten_config.as_ref().map_or(0, Bytes::len);
+        let head = FIXED_BYTES + (facts.retired.len() * size_of::<u64>() + config_bytes) as u64;
+        let sessions = SESSION_BYTES * self.sessions.len() as u64 + self.sessions.list_bytes();
+        let lists = if self.expands_lists() { acls.written_bytes() } else { acls.record_bytes() };
+        let nodes = NODE_BYTES * self.tree.len() as u64 + self.tree.size_bytes();
+        head + sessions + self.marks.record_bytes() + lists + nodes
+    }
+
+    /// Whether a snapshot has version 1. At the first apply level, members of the previous version may still have to
+    /// read it.
+    fn expands_lists(&self) -> bool {
+        self.facts.apply_level < BOUNDED_APPLY_LEVEL
+            && self.tree.acls.written_bytes() <= WRITTEN_OUT_MAX_BYTES
+    }
+
     /// Starts a snapshot of the current state. Copies the small tables. Small nodes are copied when
     /// they change, and large ones are shared.
     ///
@@ -71,10 +99,7 @@ impl State {
     pub fn snapshot_begin(&mut self) -> Snapshot {
         let handle = Arc::new(());
         self.tree.capture.begin(self.tree.nodes.end(), &handle);
-        // At the first apply level, members of the previous version may still have to read the snapshot.
-        let written_out = self.facts.apply_level < BOUNDED_APPLY_LEVEL
-            && self.tree.acls.written_bytes() <= WRITTEN_OUT_MAX_BYTES;
-        let version = if written_out {
+        let version = if self.expands_lists() {
             // A dropped snapshot may have left its capture, which this one must not continue.
             self.tree.acls.capture.end();
             VERSION_WRITTEN_OUT

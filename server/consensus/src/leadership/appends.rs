@@ -122,8 +122,9 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// Returns the batch as it is written into the log, and the number of refused writes. If there is little room,
     /// writes that would grow the tree are replaced by refusals.
     async fn without_growth(&self, batch: Bytes) -> Result<(Bytes, usize), CorruptProposal> {
-        let refuses = self.space.is_outgrown(batch.len(), || self.core.replica.summary().snapshot_bytes)
-            || self.is_short_of_space();
+        // Use the size after the last applied entry. The length of a batch says little about the growth that it causes.
+        let snapshot_bytes = self.core.replica.summary().snapshot_bytes;
+        let refuses = snapshot_bytes > self.space.shares().snapshot_bytes_max || self.is_short_of_space();
         if !refuses {
             return Ok((batch, 0));
         }

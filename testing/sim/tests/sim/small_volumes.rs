@@ -8,6 +8,7 @@ use zke_sim::commands::{create, create_with, delete, write};
 use zke_sim::world::End;
 use zke_sim::{World, world};
 use zke_tree::{Command, WriteOp};
+use zke_wire::{Acl, Id, SessionId, perms};
 
 const DEADLINE: Duration = Duration::from_secs(20);
 /// The time until a change is detected. A member checks its volume twice a second.
@@ -19,6 +20,8 @@ const VOLUME_BYTES: u64 = 32 * SEGMENT_BYTES;
 const NODE: &str = "/node";
 /// The number of concurrent writes on one member.
 const AT_ONCE: usize = 20;
+/// The size of a large node. An ACL can have at most 64 KiB.
+const NODE_BYTES: usize = 60 << 10;
 
 fn seeds() -> std::ops::Range<u64> {
     0..std::env::var("ZKE_SIM_SEEDS").map_or(1, |text| text.parse().expect("a number"))
@@ -116,14 +119,26 @@ fn a_slow_disk_of_a_follower_delays_no_write_on_a_small_volume() {
 
 #[test]
 fn a_tree_grows_up_to_its_limit_and_can_shrink() {
-    const NODE_BYTES: usize = 64 << 10;
+    grow_and_shrink(|path| create_with(path, vec![b'x'; NODE_BYTES]));
+}
+
+#[test]
+fn acls_count_towards_the_limit_of_the_tree() {
+    grow_and_shrink(|path| {
+        let id = Id::new("digest", format!("{path}{}:x", "x".repeat(NODE_BYTES)));
+        let acl = vec![Acl::open(), Acl { perms: perms::ALL, id }];
+        write(WriteOp::Create { path, data: None, acl, flags: 0, with_stat: false })
+    });
+}
+
+fn grow_and_shrink(create_large: fn(String) -> Command) {
     for (seed, members) in ensembles() {
         world::run(seed, move |world| async move {
             start(&world, members).await;
             let path = |node: usize| format!("/{node}");
             let mut taken = 0;
             while taken < 1_000 {
-                world.propose_and_wait(0, create_with(path(taken), vec![b'x'; NODE_BYTES])).await;
+                world.propose_and_wait(0, create_large(path(taken))).await;
                 if !world.exists(0, &path(taken)) {
                     break;
                 }
@@ -131,6 +146,11 @@ fn a_tree_grows_up_to_its_limit_and_can_shrink() {
             }
             let tree_bytes = (taken * NODE_BYTES) as u64;
             assert!((VOLUME_BYTES / 5..VOLUME_BYTES / 2).contains(&tree_bytes), "{taken} nodes were taken");
+            let (session, password, timeout_ms) = (SessionId(7), [7; 16], 600_000);
+            world.propose_and_wait(0, Command::CreateSession { session, password, timeout_ms }).await;
+            world.propose_and_wait(0, Command::AttachSession { session, password, timeout_ms }).await;
+            let attach_epoch = world.member(0).state().read().session(session).map(|it| it.attach_epoch);
+            assert_eq!(attach_epoch, Some(1), "a client can connect and reconnect");
             // Writes that do not grow the tree succeed, and there is space for all the snapshots
             // that they cause.
             overwrite_often(&world, 0, 4, 1_000).await;
