@@ -22,7 +22,7 @@ use crate::batch_check::NOT_THE_LEADER;
 /// ms.
 pub const BACKLOG_COMMANDS_MAX: usize = 16_384;
 /// Extra room in a full backlog for urgent commands: enough for all sessions that expire at one check.
-const URGENT_COMMANDS_MAX: usize = 4_096;
+const URGENT_COMMANDS_MAX: usize = 8_192;
 /// Size of the waiting commands at which new ones are refused, for few but large writes. One more command,
 /// limited by jute.maxbuffer, can exceed it.
 pub const BACKLOG_BYTES_MAX: usize = 64 << 20;

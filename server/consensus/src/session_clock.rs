@@ -20,12 +20,16 @@ use zke_wire::SessionId;
 
 use crate::lease::renew_interval_ms;
 
-/// Maximum number of sessions and ephemeral nodes that are deleted at one tick of the session clock. Thousands of
-/// clients may disconnect at once, and each expiry blocks other writes for some microseconds. The rest expires at later
-/// ticks.
+/// Maximum number of sessions and ephemeral nodes that are deleted at one tick of the session clock, for the most
+/// overdue sessions. Thousands of clients may disconnect at once, and each expiry blocks other writes for some
+/// microseconds. The rest expires at later ticks.
 const ENDINGS_MAX: usize = 20_000;
-/// How much a session counts towards [`ENDINGS_MAX`], in addition to its nodes. So at most 4,000 sessions expire at one
-/// tick, a quarter of the proposal backlog. A session that does not fit into the backlog gets a full timeout again.
+/// The additional number for the sessions with the fewest nodes. Otherwise the large sessions of one client would delay
+/// the release of the locks of all others.
+const SMALL_ENDINGS_MAX: usize = ENDINGS_MAX / 2;
+/// How much a session counts towards these limits, in addition to its nodes. So at most 6,000 sessions expire at one
+/// tick, for which the proposal backlog has extra room. A session that does not fit into the backlog gets a full
+/// timeout again.
 const SESSION_ENDINGS: usize = 5;
 
 /// The data of a replicated session that the clock needs.
@@ -121,13 +125,14 @@ impl SessionClock {
         // The most overdue session comes first. Otherwise a session with many nodes would wait as long as other
         // sessions keep expiring.
         due.sort_unstable_by_key(|(end_ms, session)| (*end_ms, session.id));
+        // The first session expires even if it exceeds the limit alone.
+        let overdue = count_within(&due, ENDINGS_MAX).max(1).min(due.len());
+        let rest = &mut due[overdue..];
+        rest.sort_by_key(|(_, session)| session.ephemerals);
+        let smallest = count_within(rest, SMALL_ENDINGS_MAX);
+        due.truncate(overdue + smallest);
         let mut expired = Vec::new();
-        let mut endings = 0;
-        for (_, SessionTiming { id, timeout_ms, attach_epoch, ephemerals }) in due {
-            endings += SESSION_ENDINGS + ephemerals;
-            if endings > ENDINGS_MAX && !expired.is_empty() {
-                break;
-            }
+        for (_, SessionTiming { id, timeout_ms, attach_epoch, .. }) in due {
             expired.push((id, attach_epoch));
             self.deadlines
                 .insert(id, Deadline { reporter: self.reporter(id), ..self.full(timeout_ms, attach_epoch) });
@@ -176,6 +181,16 @@ impl SessionClock {
     }
 }
 
+/// Returns how many of the first sessions in `due` have at most `endings_max` endings together.
+fn count_within(due: &[(u64, SessionTiming)], endings_max: usize) -> usize {
+    let mut endings = 0;
+    let too_many = due.iter().position(|(_, session)| {
+        endings += SESSION_ENDINGS + session.ephemerals;
+        endings > endings_max
+    });
+    too_many.unwrap_or(due.len())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -200,7 +215,7 @@ mod tests {
             sessions.retain(|session| !expired.contains(&session.id.0));
             ended.push(expired);
         }
-        assert_eq!(ended, [vec![0], vec![1, 2], vec![3], vec![4]]);
+        assert_eq!(ended, [vec![0, 2, 4], vec![1], vec![3]]);
     }
 
     #[test]
@@ -213,6 +228,20 @@ mod tests {
             clock.advance(500, 500, sessions).contains(&(large.id, 0))
         });
         assert_eq!(ended, Some(2));
+    }
+
+    #[test]
+    fn a_small_session_expires_on_time_although_larger_ones_are_more_overdue() {
+        for (count, ephemerals) in [(90, ENDINGS_MAX), (5_000, 10)] {
+            let mut clock = SessionClock::new(0);
+            let small = SessionTiming { ephemerals: 1, ..session(count, 500, 0) };
+            let larger = (0..count).map(|id| SessionTiming { ephemerals, ..session(id, 400, 0) });
+            let sessions: Vec<SessionTiming> = larger.chain([small]).collect();
+            clock.advance(0, 500, &sessions);
+            let expired = clock.advance(500, 500, &sessions);
+            assert!(expired.contains(&(small.id, 0)), "{count} sessions with {ephemerals} nodes");
+            assert!(expired.len() < sessions.len() / 2);
+        }
     }
 
     #[test]

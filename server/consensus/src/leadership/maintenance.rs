@@ -22,7 +22,7 @@ const EXPIRED_NAMED_MAX: usize = 100;
 
 impl<R: AsyncRuntime> Leadership<R> {
     /// Expires sessions, deletes containers and TTL nodes, and samples which members are in sync, until the term ends.
-    /// A session expires at most one interval late.
+    /// A session expires at most one interval late, unless more are due than the session clock ends at one tick.
     pub(crate) async fn run_maintenance(&self, term: u64) {
         let interval_ms = renew_interval_ms(self.core.options.lease_ms());
         let (mut before, mut before_ms) = (R::Instant::now(), self.core.clock.boot_ms());
