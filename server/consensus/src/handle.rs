@@ -158,9 +158,20 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     }
 
     /// Like [`propose`](Self::propose), with a command that must be applied before it. Returns the sequence
-    /// number of `second`. After `Busy`, `first` may have been proposed, so it must be harmless alone.
+    /// number of `second`. After `Busy`, neither was proposed.
     pub fn propose_after(&self, first: Command, second: Command) -> Result<u64, Busy> {
         self.parts.core.proposals.propose_after(first, second)
+    }
+
+    /// Like [`propose`](Self::propose), but also if the backlog is full. Call this at most once for each connection with
+    /// a session. That is a bound, because no session is attached while the backlog is full.
+    pub fn propose_last(&self, command: Command) {
+        self.parts.core.proposals.accept(command);
+    }
+
+    /// Whether the tree is too large for this member's volume.
+    pub fn is_low_on_space(&self) -> bool {
+        self.parts.space.is_low()
     }
 
     /// Replaces a proposed command by a refusal, unless it is applied. A copy that was already sent to a leader may

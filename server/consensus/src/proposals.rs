@@ -48,13 +48,17 @@ impl Proposals {
     }
 
     /// Proposes a command together with one that must be applied before it, so that one entry can contain
-    /// both. Returns the sequence number of the second. If there is room only for the first, it stays
-    /// proposed.
+    /// both. Returns the sequence number of the second. Either both are accepted or none.
     pub fn propose_after(&self, first: Command, second: Command) -> Result<u64, Busy> {
         self.change(|proposer| {
             proposer.propose(first)?;
-            proposer.propose(second)
+            Ok(proposer.accept(second))
         })
+    }
+
+    /// See [`Proposer::accept`].
+    pub fn accept(&self, command: Command) -> u64 {
+        self.change(|proposer| proposer.accept(command))
     }
 
     /// Proposes a command and returns a receiver for its result. The receiver fails only if the process ends
@@ -149,6 +153,18 @@ mod tests {
     use zke_tree::MemberId;
 
     use super::*;
+
+    /// A connection withdraws only identities that it has recorded as proposed.
+    #[test]
+    fn identities_and_their_write_are_accepted_together_or_not_at_all() {
+        let proposals = Proposals::new(Origin { member: MemberId(7), incarnation: 3 });
+        let mut last = proposals.propose(Command::KeepTime {}).expect("there is room");
+        while let Ok(sequence) = proposals.propose_after(Command::KeepTime {}, Command::KeepTime {}) {
+            last = sequence;
+        }
+        assert_eq!(proposals.outstanding().end, last + 1);
+        assert_eq!(proposals.accept(Command::KeepTime {}), last + 1, "a withdrawal needs no room");
+    }
 
     #[test]
     fn a_writer_that_waits_for_room_continues_when_a_batch_is_sent() {

@@ -124,7 +124,9 @@ impl Proposer {
         }
     }
 
-    fn accept(&mut self, command: Command) -> u64 {
+    /// Like [`propose`](Self::propose), but also if the backlog is full. The caller must bound the number of such
+    /// commands.
+    pub fn accept(&mut self, command: Command) -> u64 {
         self.waiting_bytes += command.size_hint();
         self.waiting.push_back(command);
         self.next_sequence += 1;

@@ -165,16 +165,17 @@ impl Connection {
 
     /// Removes the identities of a disconnected client from the replicated state, where they would stay until its
     /// session ends. Otherwise a client that connects again and again could fill the memory of all members. The few
-    /// bytes that most clients have are not worth a log entry.
+    /// bytes that most clients have are not worth a log entry, unless snapshots have no room for them.
     pub fn withdraw_identities<R: AsyncRuntime>(&self, member: &MemberHandle<R>) {
-        const FEW_BYTES: usize = 1 << 10;
+        /// Enough for an address, the subject of a certificate and a few users.
+        const FEW_BYTES: usize = 256;
+        let kept_bytes_max = if member.is_low_on_space() { 0 } else { FEW_BYTES };
         let inner = self.inner.lock();
         let Some(AttachedSession { id: session, epoch: attach_epoch, .. }) = inner.session else { return };
         let in_log = &inner.identities.as_slice()[..inner.identities_in_log.unwrap_or(0).into()];
-        if in_log.iter().map(|identity| identity.scheme.len() + identity.id.len()).sum::<usize>() > FEW_BYTES
-        {
-            // If there is no room for another proposal, the identities stay.
-            let _ = member.propose(Command::Identify { session, attach_epoch, identities: Vec::new() });
+        let bytes: usize = in_log.iter().map(|identity| identity.scheme.len() + identity.id.len()).sum();
+        if bytes > kept_bytes_max {
+            member.propose_last(Command::Identify { session, attach_epoch, identities: Vec::new() });
         }
     }
 

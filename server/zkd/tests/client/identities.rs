@@ -157,7 +157,9 @@ fn identities_are_removed_from_the_state_when_their_connection_closes() {
         sleep(Duration::from_millis(10));
     }
     let (mut client, granted) = Raw::connect(server.address);
-    client.call(raw::auth("digest", &format!("{}:a", "ann".repeat(1_000)))).unwrap();
+    for user in 0..20 {
+        client.call(raw::auth("digest", &format!("{user}:a"))).unwrap();
+    }
     client.call(own("/ann")).unwrap();
     let kept = || {
         let state = state.read();
@@ -166,7 +168,7 @@ fn identities_are_removed_from_the_state_when_their_connection_closes() {
         let op = WriteOp::Check { path: String::new(), version: -1 };
         state.writer(&Command::Write { session, attach_epoch, op }).len()
     };
-    assert_eq!(kept(), 2);
+    assert_eq!(kept(), 21);
     drop(client);
     while kept() > 0 {
         sleep(Duration::from_millis(10));
