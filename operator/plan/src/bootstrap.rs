@@ -1,7 +1,7 @@
 //! The start of an ensemble, with new or kept volumes, until it serves clients.
 
 use crate::converge::{converge, finish, mark_claims};
-use crate::decide::{kept_replicas, raise_replicas};
+use crate::decide::{kept_replicas, raise_replicas, replicas_for};
 use crate::leaderless::without_leader;
 use crate::replace::due_fault;
 use crate::{
@@ -97,7 +97,9 @@ fn create_ensemble(observed: &Observed, desired: &Desired, operation: &Operation
     // Until a leader reports the membership, any volume may hold the ensemble's data, also a volume beyond
     // `operation.replicas`.
     let founded = operation.kind == OperationKind::Adopt || operation.seed.is_some();
-    let kept = if founded { kept_replicas(observed) } else { 0 };
+    // Until a first voter is chosen, a mark does not indicate data.
+    let kept =
+        if founded { kept_replicas(observed) } else { replicas_for(observed, |claim| !claim.created_empty) };
     if !founded && let Some(lower) = lower_replicas(observed, operation.replicas) {
         return lower;
     }

@@ -9,7 +9,9 @@ use crate::recover::recover;
 use crate::replace::with_surge;
 use crate::running::run;
 use crate::template::renew_stuck;
-use crate::{Decision, Desired, EnsembleId, Observed, Operation, OperationKind, PodState, Reason, Step};
+use crate::{
+    Claim, Decision, Desired, EnsembleId, Observed, Operation, OperationKind, PodState, Reason, Step,
+};
 
 /// Returns the next step.
 ///
@@ -112,7 +114,12 @@ fn marked(observed: &Observed) -> impl Iterator<Item = (u32, EnsembleId)> {
     observed.claims.iter().filter_map(|(ordinal, claim)| Some((*ordinal, claim.ensemble_id?)))
 }
 
-/// Returns the number of members, assuming that each marked claim belongs to one.
+/// Returns the number of members, assuming that each claim that may hold data belongs to one.
 pub(crate) fn kept_replicas(observed: &Observed) -> u32 {
-    marked(observed).map(|(ordinal, _)| ordinal + 1).max().unwrap_or(0)
+    replicas_for(observed, Claim::may_hold_data)
+}
+
+/// Returns the number of pods that is needed to mount each of the `wanted` claims.
+pub(crate) fn replicas_for(observed: &Observed, wanted: impl Fn(&Claim) -> bool) -> u32 {
+    observed.claims.iter().rfind(|(_, claim)| wanted(claim)).map_or(0, |(ordinal, _)| ordinal + 1)
 }

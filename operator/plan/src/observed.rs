@@ -357,6 +357,13 @@ impl Observed {
     }
 }
 
+impl Claim {
+    /// Whether the volume may hold the data of a member. A claim that was restored from a snapshot has no marks.
+    pub(crate) fn may_hold_data(&self) -> bool {
+        self.ensemble_id.is_some() || !self.created_empty
+    }
+}
+
 impl Leader {
     /// The member whose pod has this ordinal.
     pub fn member_at(&self, ordinal: u32) -> Option<MemberId> {

@@ -14,8 +14,8 @@ use crate::replace::discard;
 use crate::running::known_replicas;
 use crate::template::{has_ready_pod, roll_back};
 use crate::{
-    ClaimRetention, Decision, Desired, DiskState, EnsembleId, Fault, Leader, NodeState, Observed, Operation,
-    OperationKind, PodState, Reason, Step,
+    Claim, ClaimRetention, Decision, Desired, DiskState, EnsembleId, Fault, Leader, NodeState, ORDINALS_MAX,
+    Observed, Operation, OperationKind, PodState, Reason, Step,
 };
 
 /// Returns the next step of a recovery. `None` if there is none.
@@ -43,15 +43,20 @@ pub(crate) fn recover(
 /// Returns the number of members that may be voters. Each of them has to answer, or be fenced.
 ///
 /// The status has this number, unless an operation was interrupted or a log shows more voters. Then any pod and any
-/// marked claim may belong to a voter, also a claim that was kept after a scaling.
+/// claim with data may belong to a voter, also a claim that was kept after a scaling. The result is never below the
+/// number of voters in a log, because their claims may be missing or lack our labels.
 fn possible_voters(observed: &Observed, latched: Option<&Operation>) -> u32 {
     let recorded = match latched {
         Some(latched) => (latched.kind == OperationKind::Recover).then_some(latched.replicas),
         None => observed.replicas,
     };
-    let mut voter_sets = observed.logs.values().flat_map(|log| &log.voter_sets);
-    recorded.filter(|replicas| voter_sets.all(|set| set.len() as u32 <= *replicas)).unwrap_or_else(|| {
-        known_replicas(observed, latched).max(kept_replicas(observed)).max(observed.possible_pods())
+    let voter_sets = observed.logs.values().flat_map(|log| &log.voter_sets);
+    let logged = voter_sets.map(|set| set.len() as u32).max().unwrap_or(0).min(ORDINALS_MAX);
+    recorded.filter(|replicas| logged <= *replicas).unwrap_or_else(|| {
+        known_replicas(observed, latched)
+            .max(kept_replicas(observed))
+            .max(observed.possible_pods())
+            .max(logged)
     })
 }
 
@@ -59,10 +64,7 @@ fn possible_voters(observed: &Observed, latched: Option<&Operation>) -> u32 {
 fn choose_survivor(observed: &Observed, desired: &Desired, replicas: u32, old_id: EnsembleId) -> Decision {
     let may_hold_data = |ordinal: &u32| {
         observed.foreign_claims.contains(ordinal)
-            || observed
-                .claims
-                .get(ordinal)
-                .is_some_and(|claim| claim.ensemble_id.is_some() || !claim.created_empty)
+            || observed.claims.get(ordinal).is_some_and(Claim::may_hold_data)
     };
     let silent: Vec<_> = observed.silent(replicas).into_iter().filter(may_hold_data).collect();
     let unknown: Vec<_> =

@@ -170,7 +170,7 @@ fn cancelled_scale_up_cleanup(
 /// Returns the number of members that may be needed to elect a leader.
 pub(crate) fn known_replicas(observed: &Observed, latched: Option<&Operation>) -> u32 {
     let known = latched.map(|latched| latched.replicas).max(observed.replicas).unwrap_or(1);
-    // An abandoned operation may have made other members voters. Only the marks on their claims show that.
+    // An abandoned operation may have made other members voters. Only their claims show that.
     let present = observed.possible_pods();
     if (0..present).all(|ordinal| observed.late.contains(&ordinal)) {
         known.max(kept_replicas(observed))

@@ -54,6 +54,25 @@ fn volumes_without_marks_are_identified_by_their_disks() {
     restored().with(|s| drop(s.observed.claims.insert(0, claim(0, Some(FRESH), false)))).waits(conflict);
 }
 
+/// Claims 1 and 2 were restored from snapshots. They may be a majority of an ensemble.
+#[test]
+fn claims_without_marks_get_pods_unless_they_were_created_empty() {
+    let restored = |created_empty| {
+        Situation::new(1).with(|s| {
+            let unmarked = |ordinal| Claim { created_empty, ..claim(ordinal, None, false) };
+            s.observed.claims = [(1, unmarked(1)), (2, unmarked(2))].into();
+        })
+    };
+    let kept = |s: &mut Situation| s.observed.claims.extend([(0, claim(0, Some(OURS), true))]);
+    restored(false).with(kept).acts(Step::Begin(operation(OperationKind::Adopt, 3)));
+    restored(true).with(kept).acts(Step::Begin(operation(OperationKind::Adopt, 1)));
+    // No claim has a mark, so a new ensemble has begun.
+    let begun = restored(false).with(|s| {
+        (s.observed.ensemble_id, s.operation) = (Some(OURS), Some(operation(OperationKind::Bootstrap, 1)));
+    });
+    begun.acts(Step::SetReplicas { from: None, to: 3 });
+}
+
 #[test]
 fn a_disk_of_another_ensemble_stops_everything() {
     let foreign = Disk { ensemble_id: Some(OTHER), ..disk(2, DiskState::Member) };

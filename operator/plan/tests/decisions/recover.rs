@@ -70,6 +70,17 @@ fn a_recovery_waits_for_a_silent_member_with_a_foreign_claim() {
 }
 
 #[test]
+fn a_recovery_starts_a_pod_for_each_voter_in_the_logs() {
+    let alone = Situation::running(1).with(|s| {
+        (s.observed.leader, s.observed.consent) = (None, Some(Consent { survivor: None }));
+        s.observed.pods.values_mut().for_each(|pod| pod.state = PodState::Running);
+        s.observed.logs = [(0, log(5, 900))].into();
+        s.operation = Some(operation(OperationKind::Adopt, 1));
+    });
+    alone.acts(Step::SetReplicas { from: Some(1), to: 5 });
+}
+
+#[test]
 fn a_majority_with_its_data_is_not_recovered() {
     let intact = lost().with(|s| {
         s.observed.disks.insert(2, disk(2, DiskState::Member));
