@@ -162,8 +162,13 @@ impl Observation {
     }
 
     /// Asks the leader with the highest term for its view of the membership. It answers after its own read barrier.
+    /// Leaders of other ensembles are ignored, also of the one from before a recovery.
     async fn ask_leader(&mut self, ensemble: &Ensemble) {
-        let leading = self.answers.iter().filter(|(_, answer)| answer.role() == v1::Role::Leader);
+        let ours = ensemble.status.ensemble_id.as_ref();
+        let leading = self
+            .answers
+            .iter()
+            .filter(|(_, answer)| answer.role() == v1::Role::Leader && Some(&answer.ensemble_id) == ours);
         let Some(ordinal) = leading.max_by_key(|(_, answer)| answer.term).map(|(ordinal, _)| *ordinal) else {
             return;
         };

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::bootstrap::{start, verify_archive};
 use crate::hibernate::hibernate;
-use crate::recover::recover;
+use crate::recover::{former_majority, recover};
 use crate::replace::with_surge;
 use crate::running::run;
 use crate::template::renew_stuck;
@@ -30,7 +30,9 @@ pub fn plan(observed: &Observed, desired: &Desired, operation: Option<&Operation
     if let Some(adopt) = adopt_unmarked(observed, desired, operation) {
         return adopt;
     }
-    if let Some(conflict) = foreign(observed, ensemble_id, operation) {
+    if let Some(conflict) =
+        foreign(observed, ensemble_id, operation).or_else(|| former_majority(observed, operation))
+    {
         return Decision::Wait(conflict);
     }
     let desired = &with_surge(observed, desired);

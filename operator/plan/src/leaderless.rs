@@ -1,6 +1,6 @@
 //! Finds out why there is no leader, as far as the operator can see.
 
-use crate::{DiskState, EnsembleId, Fault, Observed, Reason};
+use crate::{Disk, DiskState, EnsembleId, Fault, Observed, Reason};
 
 /// Returns the reason why there is no leader. `replicas` is the number of known members.
 pub(crate) fn without_leader(observed: &Observed, replicas: u32) -> Reason {
@@ -36,10 +36,19 @@ pub(crate) fn without_leader(observed: &Observed, replicas: u32) -> Reason {
 
 /// Whether the disks that answer are a majority of the voters in the newest log. `None` if no log is known.
 pub(crate) fn has_majority(observed: &Observed, ensemble_id: EnsembleId) -> Option<bool> {
+    has_majority_among(observed, ensemble_id, |_| true)
+}
+
+/// Like [`has_majority`], but only the disks that satisfy `counts` have a vote.
+pub(crate) fn has_majority_among(
+    observed: &Observed,
+    ensemble_id: EnsembleId,
+    counts: impl Fn(&Disk) -> bool,
+) -> Option<bool> {
     let disks = observed.disks.iter().filter(|(_, disk)| disk.ensemble_id == Some(ensemble_id));
     let newest = disks
         .filter_map(|(ordinal, _)| observed.logs.get(ordinal))
         .max_by_key(|log| (log.term, log.index))?;
-    let answers = |id| observed.disks.values().any(|disk| disk.member_id == id);
+    let answers = |id| observed.disks.values().any(|disk| disk.member_id == id && counts(disk));
     Some(newest.voter_sets.iter().all(|set| set.iter().filter(|id| answers(**id)).count() * 2 > set.len()))
 }

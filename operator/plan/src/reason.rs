@@ -30,6 +30,9 @@ pub enum Reason {
     MembershipUnclear { ordinal: u32 },
     /// A disk or claim belongs to another ensemble.
     IdentityConflict { ordinal: u32, found: EnsembleId, expected: Option<EnsembleId> },
+    /// A majority of an ensemble from before a recovery has returned. `ordinals` omits the survivor of a recovery that
+    /// is in progress.
+    FormerMajority { ordinals: Vec<u32>, found: EnsembleId },
     /// The first voter's disk was lost before any client was served.
     SeedLost,
     /// According to the claims the ensemble has served clients, but every disk is blank.
@@ -104,7 +107,7 @@ impl Reason {
             Self::NotInSync { .. } => "NotInSync",
             Self::BudgetPending => "BudgetPending",
             Self::MembershipUnclear { .. } => "MembershipUnclear",
-            Self::IdentityConflict { .. } => "IdentityConflict",
+            Self::IdentityConflict { .. } | Self::FormerMajority { .. } => "IdentityConflict",
             Self::SeedLost => "SeedLost",
             Self::DataLost => "DataLost",
             Self::Faulty { fault: Fault::DiskBlank | Fault::ClaimLost, .. } => "DiskLost",
@@ -142,6 +145,7 @@ impl Reason {
         matches!(
             self,
             Self::IdentityConflict { .. }
+                | Self::FormerMajority { .. }
                 | Self::SeedLost
                 | Self::DataLost
                 | Self::Faulty {
@@ -202,6 +206,11 @@ impl fmt::Display for Reason {
                     ": delete the claims that do not belong here, or give the ZkEnsemble another name",
                 )
             }
+            Self::FormerMajority { ordinals, found } => write!(
+                formatter,
+                "the volumes of {} have the data of ensemble {found} from before a recovery. That ensemble has a majority again and may accept writes, so nothing is changed: choose which data to keep, as \"If the old majority returns\" in docs/repair.md describes",
+                Pods(ordinals)
+            ),
             Self::SeedLost => formatter.write_str(
                 "the first member's volume was lost before any client was served: delete this ZkEnsemble's claims and pods to start again",
             ),

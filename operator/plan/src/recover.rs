@@ -1,21 +1,23 @@
 //! Recovers an ensemble whose majority is lost permanently, after a person has accepted the loss of data.
 //!
 //! First the lost members are fenced: their claims and pods are deleted, and their volumes are kept. Every remaining
-//! disk must answer, and together they must not be a majority, so the old ensemble can never commit again. Then the
-//! disk with the newest log begins an ensemble under a new id. The other disks set their data aside, and join as new
-//! members.
+//! disk must answer, and together they must not be a majority, so they cannot commit again. Then the disk with the
+//! newest log begins an ensemble under a new id. The other disks set their data aside, and join as new members.
+//!
+//! A member that answers with a blank disk is not fenced, so its original disk can be mounted again later. If a majority
+//! of the old ensemble returns in this way, it accepts writes. That is reported, and its data is not changed.
 
 use std::cmp::Reverse;
 
 use crate::converge::{finish, mark_claims};
 use crate::decide::{kept_replicas, raise_replicas};
-use crate::leaderless::has_majority;
+use crate::leaderless::{has_majority, has_majority_among};
 use crate::replace::discard;
 use crate::running::known_replicas;
 use crate::template::{has_ready_pod, roll_back};
 use crate::{
-    Claim, ClaimRetention, Decision, Desired, DiskState, EnsembleId, Fault, Leader, NodeState, ORDINALS_MAX,
-    Observed, Operation, OperationKind, PodState, Reason, Step,
+    Claim, ClaimRetention, Decision, Desired, Disk, DiskState, EnsembleId, Fault, Leader, NodeState,
+    ORDINALS_MAX, Observed, Operation, OperationKind, PodState, Reason, Step,
 };
 
 /// Returns the next step of a recovery. `None` if there is none.
@@ -148,6 +150,19 @@ fn serve(observed: &Observed, begun: &Operation, leader: &Leader) -> Decision {
             }
             step => step,
         }
+    })
+}
+
+/// Finds disks that are a majority of an ensemble from before a recovery. They may have acknowledged writes since then,
+/// so only a person can choose which data to keep.
+pub(crate) fn former_majority(observed: &Observed, latched: Option<&Operation>) -> Option<Reason> {
+    let survivor = latched.and_then(|latched| latched.seed);
+    observed.former_ids.iter().find_map(|&found| {
+        let votes = |disk: &Disk| disk.state == DiskState::Member && disk.ensemble_id == Some(found);
+        let disks = observed.disks.iter().filter(|(_, disk)| votes(disk) && Some(disk.member_id) != survivor);
+        let ordinals: Vec<_> = disks.map(|(ordinal, _)| *ordinal).collect();
+        let may_elect = !ordinals.is_empty() && has_majority_among(observed, found, votes)?;
+        may_elect.then_some(Reason::FormerMajority { ordinals, found })
     })
 }
 

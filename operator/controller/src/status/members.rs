@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::{Resource, ResourceExt};
 use zke_admin::v1::{DiskState, LeaderStatusResponse, StatusResponse};
 use zke_api::{ENSEMBLE_ID_ANNOTATION, LogEnd, MemberRole, MemberState, MemberStatus, ZkEnsembleStatus};
-use zke_plan::MemberId;
+use zke_plan::{EnsembleId, MemberId};
 
 use crate::ensemble::Ensemble;
 use crate::observe::Observation;
@@ -78,10 +78,19 @@ pub(super) fn members(ensemble: &Ensemble, observation: &Observation, now: Times
                 // value does not change the status again and again.
                 log: answer.filter(|answer| view.is_none() && !answer.ready).and_then(log_end),
                 low_on_space: answer.is_some_and(|answer| answer.low_on_space).then_some(true),
-                message: diagnosis::of_member(observation, ordinal, now),
+                message: answer
+                    .and_then(|answer| describe_other_ensemble(ensemble, answer))
+                    .or_else(|| diagnosis::of_member(observation, ordinal, now)),
             }
         })
         .collect()
+}
+
+/// Returns a message if the disk belongs to another ensemble. Such a member may be ready, but it serves other data.
+fn describe_other_ensemble(ensemble: &Ensemble, answer: &StatusResponse) -> Option<String> {
+    let (ours, found) =
+        (ensemble.status.ensemble_id.as_ref()?, answer.ensemble_id.parse::<EnsembleId>().ok()?);
+    (answer.ensemble_id != *ours).then(|| format!("its volume has the data of another ensemble, {found}"))
 }
 
 /// Returns the last log entry of a member that could survive a recovery.

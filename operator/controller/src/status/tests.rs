@@ -116,6 +116,19 @@ fn conditions(status: &ZkEnsembleStatus) -> Vec<(&str, &str, &str)> {
 }
 
 #[test]
+fn members_that_serve_another_ensemble_do_not_make_this_one_available() {
+    let other = "0000000000000000000000000000000b";
+    let mut observation = observation(&[0, 1, 2]);
+    observation.leader = None;
+    for ordinal in [1, 2] {
+        observation.answers.get_mut(&ordinal).unwrap().ensemble_id = other.to_owned();
+    }
+    let status = next(&ensemble(), &observation, &Decision::Wait(Reason::NoLeader), now());
+    assert!(conditions(&status).contains(&("Available", "False", "NoLeader")), "{status:?}");
+    assert!(status.members[1].message.as_ref().is_some_and(|message| message.contains(other)), "{status:?}");
+}
+
+#[test]
 fn a_broken_sidecar_degrades_an_ensemble() {
     let mut observation = observation(&[0, 1, 2]);
     let pod = "status: {containerStatuses: [{name: agent, state: {waiting: {reason: ErrImagePull}}}]}";

@@ -1,8 +1,8 @@
 //! Tests for the conditions that must hold before a recovery chooses a survivor.
 
 use zke_plan::{
-    ClaimRetention, Consent, Discard, Disk, DiskState, Log, MemberId, NodeState, Operation, OperationKind,
-    PodState, Reason, Step,
+    ClaimRetention, Consent, Decision, Discard, Disk, DiskState, Log, MemberId, NodeState, Operation,
+    OperationKind, PodState, Reason, Step, plan,
 };
 
 use crate::situation::{FRESH, OTHER, OURS, Situation, claim, disk, ids, member_id, operation};
@@ -96,6 +96,42 @@ fn a_disk_of_the_old_ensemble_that_returns_sets_its_data_aside() {
         s.observed.disks.insert(3, Disk { ensemble_id: Some(OTHER), ..disk(3, DiskState::Member) });
     });
     returned.acts(Step::SetAside { ordinal: 3, member_id: member_id(3) });
+}
+
+#[test]
+fn a_majority_of_the_old_ensemble_that_returns_is_reported_and_keeps_its_data() {
+    let returned = |ordinals: std::ops::Range<u32>, state| {
+        Situation::running(5).with(|s| {
+            s.observed.former_ids.insert(OTHER);
+            for ordinal in ordinals {
+                s.observed.disks.insert(ordinal, Disk { ensemble_id: Some(OTHER), ..disk(ordinal, state) });
+                s.observed.logs.insert(ordinal, log(5, 900));
+            }
+        })
+    };
+    let reports = |s: Situation, members: &str| match plan(&s.observed, &s.desired, s.operation.as_ref()) {
+        Decision::Wait(reason) if reason.name() == "IdentityConflict" && reason.needs_help() => {
+            assert!(reason.to_string().contains(members), "{reason}");
+        }
+        other => panic!("{other:?}"),
+    };
+    reports(returned(2..5, DiskState::Member), "members 2, 3, 4 ");
+    reports(returned(2..5, DiskState::Member).with(|s| s.observed.leader = None), "members 2, 3, 4 ");
+    // These disks cannot elect a leader.
+    returned(3..5, DiskState::Member).acts(Step::SetAside { ordinal: 3, member_id: member_id(3) });
+    returned(2..5, DiskState::Retired).acts(Step::SetAside { ordinal: 2, member_id: member_id(2) });
+
+    let recovering = |ordinals| {
+        returned(ordinals, DiskState::Member).with(|s| {
+            s.observed.leader = None;
+            s.observed.disks.retain(|_, disk| disk.ensemble_id == Some(OTHER));
+            let (seed, abandoned) = (Some(member_id(0)), Some(OTHER));
+            s.operation = Some(Operation { seed, abandoned, ..operation(OperationKind::Recover, 5) });
+        })
+    };
+    recovering(0..2).acts(Step::Recover { ordinal: 0, member_id: member_id(0), ensemble_id: OURS });
+    // The message must not advise deleting the claim of the survivor.
+    reports(recovering(0..3), "members 1, 2 ");
 }
 
 #[test]
