@@ -11,7 +11,7 @@ use crate::running::{Candidate, set_budget};
 use crate::update::pending_removal;
 use crate::{
     Claim, ClaimMark, ClaimRetention, Decision, Desired, Disk, DiskState, EnsembleId, Fault, Leader,
-    MemberId, Observed, Operation, OperationKind, Reason, Step, min_available,
+    MemberId, Observed, Operation, OperationKind, PodState, Reason, Step, min_available,
 };
 
 /// Returns the scaling that the spec asks for. `None` when the membership is as wanted and nothing is left to remove.
@@ -71,7 +71,15 @@ fn obstacle(
     let ordinals: Vec<_> = (0..stay)
         .filter(|ordinal| Some(*ordinal) == renewed || !observed.is_healthy(leader, *ordinal))
         .collect();
-    observed.unusable(leader, stay).or((!ordinals.is_empty()).then_some(Reason::NotInSync { ordinals }))
+    // A single member cannot try a template without an outage, so the member that tries it now is kept until it is
+    // ready or has missed its deadline.
+    let mut updated = observed.pods.values().filter(|pod| pod.revision == observed.update_revision);
+    let is_proven = updated.any(|pod| pod.state == PodState::Settled);
+    let canary = renewed.filter(|ordinal| replicas == 1 && !is_proven && !observed.late.contains(ordinal));
+    observed
+        .unusable(leader, stay)
+        .or((!ordinals.is_empty()).then_some(Reason::NotInSync { ordinals }))
+        .or(canary.map(|ordinal| Reason::Renewing { ordinal }))
 }
 
 /// Marks claims before their disks are used, so that a kept volume always shows to which ensemble it belongs.

@@ -197,6 +197,28 @@ fn the_template_is_rolled_back_if_the_first_updated_member_does_not_become_ready
 }
 
 #[test]
+fn a_scale_down_to_one_member_waits_for_the_first_updated_member() {
+    let shrinking = || canary(PodState::Down).with(|s| s.desired.replicas = 1);
+    let in_time = || shrinking().with(|s| s.observed.late.clear());
+    in_time().waits(Reason::Renewing { ordinal: 2 });
+    shrinking().acts(Step::PutBack { failed: revision(NEW), good: revision(OLD) });
+
+    // Fewer members may make room for a pod that finds no node.
+    let scale_down = |replicas, ordinal| {
+        let (good, removal) = (Some(revision(OLD)), Some(removal(ordinal)));
+        Step::Begin(Operation { good, removal, ..operation(OperationKind::ScaleDown, replicas) })
+    };
+    in_time().with(|s| drop(s.observed.pods.insert(1, pod(1, NEW)))).acts(scale_down(1, 2));
+    let five = updating(5, 0..4).with(|s| {
+        s.desired.replicas = 3;
+        s.operation.as_mut().expect("begun").removal = Some(removal(4));
+        s.observed.pods.get_mut(&4).expect("a pod").state = PodState::Down;
+        s.observed.disks.remove(&4);
+    });
+    five.acts(scale_down(3, 4));
+}
+
+#[test]
 fn after_a_rollback_the_failed_pod_is_replaced_and_the_reason_is_kept() {
     let roll_back = |state| {
         canary(state).with(|s| {
