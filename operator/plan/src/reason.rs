@@ -86,6 +86,8 @@ pub enum Reason {
     Renewing { ordinal: u32 },
     /// The template of the spec failed on the first member, and the last good one was restored.
     CanaryFailed,
+    /// The addresses of these voters do not match `spec.clusterDomain`, and are not changed.
+    ClusterDomainDiffers { ordinals: Vec<u32> },
 }
 
 impl Reason {
@@ -137,6 +139,7 @@ impl Reason {
             Self::TemplatePending => "TemplatePending",
             Self::Renewing { .. } => "Renewing",
             Self::CanaryFailed => "CanaryFailed",
+            Self::ClusterDomainDiffers { .. } => "ClusterDomainDiffers",
         }
     }
 
@@ -168,6 +171,7 @@ impl Reason {
                 | Self::RestoreFailed
                 | Self::SourceChanged
                 | Self::CanaryFailed
+                | Self::ClusterDomainDiffers { .. }
         )
     }
 }
@@ -315,6 +319,11 @@ impl fmt::Display for Reason {
             }
             Self::CanaryFailed => formatter.write_str(
                 "the first updated member did not become ready, so the others were not restarted and the last good template was put back: change the spec, or change the annotation zkensemble.dev/restartedAt to try the same spec again",
+            ),
+            Self::ClusterDomainDiffers { ordinals } => write!(
+                formatter,
+                "spec.clusterDomain differs from the domain that works for {}, so clients, backups and new members may get addresses that do not exist: correct spec.clusterDomain. If the new domain works too, annotate the claims of these members with zkensemble.dev/replace=true, one at a time",
+                Pods(ordinals)
             ),
         }
     }

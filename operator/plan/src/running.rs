@@ -275,9 +275,13 @@ fn steady_state(
 fn unmet_requirement(observed: &Observed, desired: &Desired, leader: &Leader) -> Option<Reason> {
     let changing = observed.claims.range(..leader.voting_replicas()).filter(|(_, claim)| claim.changing);
     let ordinals: Vec<_> = changing.map(|(ordinal, _)| *ordinal).collect();
+    let mut moved: Vec<_> =
+        leader.members.values().filter(|member| member.moved).map(|member| member.ordinal).collect();
+    moved.sort_unstable();
     let reasons = [
         observed.update_revision.is_none().then_some(Reason::TemplatePending),
         observed.put_back.then_some(Reason::CanaryFailed),
+        (!moved.is_empty()).then_some(Reason::ClusterDomainDiffers { ordinals: moved }),
         observed.class_missing.then_some(Reason::StorageClassMissing),
         (!ordinals.is_empty()).then_some(Reason::VolumesChanging { ordinals }),
         held_update(observed, desired, leader).map(Reason::UpdatePending),

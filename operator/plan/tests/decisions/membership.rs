@@ -386,6 +386,15 @@ fn a_corrected_cluster_domain_updates_the_addresses_of_unreachable_members() {
 }
 
 #[test]
+fn a_cluster_domain_that_differs_from_that_of_serving_voters_is_reported() {
+    let changed = Situation::running(3)
+        .with(|s| s.leader().members.values_mut().for_each(|member| member.moved = true));
+    let decision = plan(&changed.observed, &changed.desired, None);
+    let Decision::Wait(reason) = &decision else { panic!("{decision:?}") };
+    assert_eq!((reason.name(), reason.needs_help()), ("ClusterDomainDiffers", true));
+}
+
+#[test]
 fn claims_of_a_misspelt_storage_class_are_replaced_when_it_is_corrected() {
     let corrected = |pods| {
         Situation::bootstrapping(None).with(|s| {

@@ -273,7 +273,11 @@ fn disks_that_were_retired_before_they_received_a_membership_are_used_again() {
     });
     assert!(are_added, "{world:#?}");
     world.desired.replicas = 3;
-    settle(&mut world);
+    let is_reported = (0..ROUNDS_TO_RECOVER).any(|_| {
+        world.tick();
+        matches!(reconcile(&mut world), Decision::Wait(reason) if reason.name() == "ClusterDomainDiffers")
+    });
+    assert!(is_reported, "{world:#?}");
     (world.wrong_domain, world.desired.replicas) = (false, 5);
     settle(&mut world);
     world.assert_ready();
