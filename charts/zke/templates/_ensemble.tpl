@@ -91,6 +91,14 @@ persistence.enabled is false, but members need volumes: claims are created, and 
     {{- if include "zke.isOwn" (list $.root .) }}{{ $served = dig "spec" "selector" "zkensemble.dev/name" $served . }}{{ end }}
   {{- end }}
 {{- end }}
+{{- if and .root.Release.IsUpgrade (.root.Capabilities.APIVersions.Has "zkensemble.dev/v1alpha1") }}
+  {{- /* After a failed upgrade, the selector may name a ZkEnsemble that was never created. */}}
+  {{- $owned := list }}
+  {{- range (lookup "zkensemble.dev/v1alpha1" "ZkEnsemble" $namespace "").items }}
+    {{- if and (include "zke.isOwn" (list $.root .)) (not .metadata.deletionTimestamp) }}{{ $owned = append $owned .metadata.name }}{{ end }}
+  {{- end }}
+  {{- if and $owned (not (has $served $owned)) }}{{ $served = first $owned }}{{ end }}
+{{- end }}
 {{- if and $served (ne $served (include "zke.ensemble" .root)) }}
   {{- if not .own.bootstrap }}
     {{- fail (print "the ZkEnsemble " $served " would be replaced by an empty one. Set ensemble.name to " $served) }}

@@ -199,3 +199,23 @@ fn passwords_of_the_chart_stay_with_their_users() -> Result<()> {
     assert_eq!(upgrade("b;c;d", own)?, (third, of_client));
     Ok(())
 }
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test"]
+fn a_refused_upgrade_of_the_chart_does_not_change_which_ensemble_is_protected() -> Result<()> {
+    let scenario = Scenario::open("chart-refused")?;
+    let upgrade = |values: &str| {
+        let helm = "helm upgrade --install --namespace chart-refused shop charts/zke --set replicaCount=0";
+        typed(&scenario, &format!("{helm} --set {values}"))
+    };
+    upgrade("ensemble.name=a")?;
+    // Helm changes the selector of the Service before the API server refuses the ZkEnsemble.
+    let archive = "ensemble.spec.bootstrap.restore.persistentVolumeClaim";
+    let mistyped =
+        format!("ensemble.name=b,{archive}.claimName=vault,{archive}.path=a,resources.limits.memory=512m");
+    let said = format!("{:?}", upgrade(&mistyped));
+    ensure!(said.contains("write 512Mi"), "{said}");
+    let said = format!("{:?}", upgrade("ensemble.name=b"));
+    ensure!(said.contains("Set ensemble.name to a"), "{said}");
+    upgrade("ensemble.name=a").map(drop)
+}
