@@ -36,6 +36,7 @@ image:
   pullSecrets: []
 
 # 1, 3, 5 or 7. Use 3 or more in production. 0 removes all pods and keeps the data.
+# Under Argo CD, 0 also sets the number of members to 1: set ensemble.spec.hibernate to true instead.
 replicaCount: 1
 
 # A change of these three restarts no member.

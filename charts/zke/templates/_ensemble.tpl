@@ -7,7 +7,10 @@
 {{- if not (regexMatch "^[0-9]+$" (toString .values.replicaCount)) }}{{ fail "replicaCount must be 1, 3, 5 or 7" }}{{ end }}
 {{- $asked := int64 .values.replicaCount }}
 {{- $replicas := div $asked 2 | mul 2 | add1 | min 7 }}
-{{- if and $asked (ne $asked $replicas) }}
+{{- if and (not $asked) (.root.Capabilities.APIVersions.Has "zkensemble.dev/v1alpha1") }}
+  {{- /* `zke resume` ends the hibernation with this number of members. */}}
+  {{- $replicas = lookup "zkensemble.dev/v1alpha1" "ZkEnsemble" (include "zke.namespace" .root) $name | dig "spec" "replicas" $replicas }}
+{{- else if and $asked (ne $asked $replicas) }}
 replicaCount is {{ $asked }}, but {{ $replicas }} members are created: an ensemble has 1, 3, 5 or 7.
 {{- end }}
 {{- $_ := merge .spec (dict "replicas" $replicas "hibernate" (not $asked)) (pick .values "clusterDomain") }}

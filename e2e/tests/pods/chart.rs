@@ -219,3 +219,15 @@ fn a_refused_upgrade_of_the_chart_does_not_change_which_ensemble_is_protected() 
     ensure!(said.contains("Set ensemble.name to a"), "{said}");
     upgrade("ensemble.name=a").map(drop)
 }
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test"]
+fn a_replica_count_of_zero_keeps_the_number_of_members() -> Result<()> {
+    let scenario = Scenario::open("chart-zero")?;
+    let helm = "helm upgrade --install --namespace chart-zero shop charts/zke";
+    for count in [3, 0] {
+        typed(&scenario, &format!("{helm} --set ensemble.spec.suspend=true,replicaCount={count}"))?;
+        assert_eq!(scenario.json("get zke shop-zookeeper")?["spec"]["replicas"], 3, "{count}");
+    }
+    Ok(())
+}
