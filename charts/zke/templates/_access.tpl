@@ -10,6 +10,12 @@ auth: clients without a password are refused, because the root node has no ACL. 
   {{- else }}
 auth: as with Bitnami's chart, clients without a password can connect. To refuse them, set ensemble.spec.auth.requireAuthentication.
   {{- end }}
+  {{- $client := .values.auth.client }}
+  {{- $areGiven := or (.own.auth).usersSecretRef $client.existingSecret (and $client.clientPassword (or $client.serverPasswords (not $client.serverUsers))) }}
+  {{- /* Without a cluster, `lookup` does not even return an empty list. */}}
+  {{- if not (or $areGiven (lookup "v1" "Service" (include "zke.namespace" .root) "")) }}
+auth: generated passwords change with each render, because helm template and Argo CD read no Secrets. Set auth.client.clientPassword and serverPasswords, or ensemble.spec.auth.usersSecretRef.name.
+  {{- end }}
 {{- end }}
 {{- end }}
 

@@ -231,3 +231,19 @@ fn a_replica_count_of_zero_keeps_the_number_of_members() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test"]
+fn the_chart_warns_if_it_cannot_keep_generated_passwords() -> Result<()> {
+    let scenario = Scenario::open("chart-render")?;
+    let warns = |arguments: &str| {
+        let helm = "helm template --namespace chart-render shop charts/zke";
+        let auth = "--set auth.client.enabled=true,auth.client.clientUser=a";
+        let objects = typed(&scenario, &format!("{helm} {auth} {arguments}"));
+        objects.map(|objects| objects.contains("generated passwords change"))
+    };
+    assert!(warns("")?);
+    assert!(!warns("--set auth.client.clientPassword=secret")?);
+    assert!(!warns("--dry-run=server")?);
+    Ok(())
+}
