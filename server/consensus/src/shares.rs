@@ -45,6 +45,12 @@ impl Shares {
             snapshot_bytes_max: volume_bytes.saturating_sub(others) / 2,
         }
     }
+
+    /// The size up to which sessions may be added to a full tree. Two snapshots then take a quarter of the log's share,
+    /// so the next one still fits when it is due.
+    pub(crate) fn sessions_bytes_max(self) -> u64 {
+        self.log_bytes_max / 8
+    }
 }
 
 /// Whether this tree would be too large for a volume of `free_bytes`.

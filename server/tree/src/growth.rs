@@ -9,10 +9,13 @@ use crate::command::{Command, WriteOp};
 use crate::state::State;
 
 impl State {
-    /// Whether `command` would make the tree larger than it is now. Creating and closing sessions
-    /// never counts: a client needs a session to delete data.
-    pub fn would_grow(&self, command: &Command) -> bool {
-        command.client_write().is_some_and(|(_, op)| self.grows_by(op))
+    /// Whether `command` would make the tree larger than it is now. A client needs a session to delete data, so a new
+    /// session counts only if sessions already need more than `sessions_bytes_max` in a snapshot.
+    pub fn would_grow(&self, command: &Command, sessions_bytes_max: u64) -> bool {
+        match command {
+            Command::CreateSession { .. } => self.sessions_bytes() > sessions_bytes_max,
+            _ => command.client_write().is_some_and(|(_, op)| self.grows_by(op)),
+        }
     }
 
     fn grows_by(&self, op: &WriteOp) -> bool {
@@ -63,18 +66,18 @@ mod tests {
             WriteOp::Multi { ops: vec![delete("/b"), create("/a")] },
         ];
         for op in grows {
-            assert!(state.would_grow(&client(op.clone())), "{op:?}");
+            assert!(state.would_grow(&client(op.clone()), 0), "{op:?}");
         }
         let fits = [delete("/a"), set("/zookeeper/quota", b""), WriteOp::Multi { ops: vec![delete("/b")] }];
         for op in fits {
-            assert!(!state.would_grow(&client(op.clone())), "{op:?}");
+            assert!(!state.would_grow(&client(op.clone()), 0), "{op:?}");
         }
         let write = Command::Write { session: SessionId(1), attach_epoch: 1, op: create("/a") };
-        assert!(state.would_grow(&write));
+        assert!(state.would_grow(&write, 0));
         let identify = Command::Identify { session: SessionId(1), attach_epoch: 1, identities: Vec::new() };
-        assert!(!state.would_grow(&identify), "later writes need it");
+        assert!(!state.would_grow(&identify, 0), "later writes need it");
         let close = Command::CloseSession { session: SessionId(1), attach_epoch: 1 };
         let begin = Command::CreateSession { session: SessionId(1), password: [0; 16], timeout_ms: 4_000 };
-        assert!(!state.would_grow(&close) && !state.would_grow(&begin));
+        assert!(!state.would_grow(&close, 0) && !state.would_grow(&begin, 0));
     }
 }

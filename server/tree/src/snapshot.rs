@@ -78,10 +78,14 @@ impl State {
         let (facts, acls) = (&self.facts, &self.tree.acls);
         let config_bytes = facts.overwritten_config.as_ref().map_or(0, Bytes::len);
         let head = FIXED_BYTES + (facts.retired.len() * size_of::<u64>() + config_bytes) as u64;
-        let sessions = SESSION_BYTES * self.sessions.len() as u64 + self.sessions.list_bytes();
         let lists = if self.expands_lists() { acls.written_bytes() } else { acls.record_bytes() };
         let nodes = NODE_BYTES * self.tree.len() as u64 + self.tree.size_bytes();
-        head + sessions + self.marks.record_bytes() + lists + nodes
+        head + self.sessions_bytes() + self.marks.record_bytes() + lists + nodes
+    }
+
+    /// The part of [`State::snapshot_bytes`] for sessions and their identities.
+    pub(crate) fn sessions_bytes(&self) -> u64 {
+        SESSION_BYTES * self.sessions.len() as u64 + self.sessions.list_bytes()
     }
 
     /// Whether a snapshot has version 1. At the first apply level, members of the previous version may still have to

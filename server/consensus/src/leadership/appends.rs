@@ -124,13 +124,15 @@ impl<R: AsyncRuntime> Leadership<R> {
     async fn without_growth(&self, batch: Bytes) -> Result<(Bytes, usize), CorruptProposal> {
         // Use the size after the last applied entry. The length of a batch says little about the growth that it causes.
         let snapshot_bytes = self.core.replica.summary().snapshot_bytes;
-        let refuses = snapshot_bytes > self.space.shares().snapshot_bytes_max || self.is_short_of_space();
+        let shares = self.space.shares();
+        let refuses = snapshot_bytes > shares.snapshot_bytes_max || self.is_short_of_space();
         if !refuses {
             return Ok((batch, 0));
         }
         let mut proposal = Proposal::decode(batch.clone())?;
         let grows = |state: &State| {
-            proposal.commands.iter().map(|command| state.would_grow(command)).collect::<Vec<_>>()
+            let grows = |command| state.would_grow(command, shares.sessions_bytes_max());
+            proposal.commands.iter().map(grows).collect::<Vec<_>>()
         };
         let grows = self.core.replica.peek::<R, _>(grows).await;
         let refused = space::refuse(&mut proposal, &grows);

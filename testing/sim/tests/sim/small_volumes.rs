@@ -131,6 +131,28 @@ fn acls_count_towards_the_limit_of_the_tree() {
     });
 }
 
+#[test]
+fn a_flood_of_sessions_does_not_use_up_the_room_for_snapshots() {
+    world::run(0, |world| async move {
+        start(&world, 1).await;
+        for node in 0..60 {
+            world.propose_and_wait(0, create_with(format!("/{node}"), vec![b'x'; NODE_BYTES])).await;
+        }
+        for id in 100..20_100 {
+            let begin =
+                Command::CreateSession { session: SessionId(id), password: [7; 16], timeout_ms: 600_000 };
+            if id % 500 == 0 {
+                world.propose_and_wait(0, begin).await;
+            } else {
+                world.member(0).propose(begin).expect("the backlog has room");
+            }
+        }
+        world.propose_and_wait(0, delete("/0")).await;
+        let sessions = world.member(0).state().read().session_count();
+        assert!((5_000..10_000).contains(&sessions), "{sessions} sessions were accepted");
+    });
+}
+
 fn grow_and_shrink(create_large: fn(String) -> Command) {
     for (seed, members) in ensembles() {
         world::run(seed, move |world| async move {
