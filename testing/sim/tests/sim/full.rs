@@ -137,6 +137,24 @@ fn reads_continue_when_no_member_has_room_for_entries() {
     }
 }
 
+#[test]
+fn a_member_that_restarts_with_room_no_longer_counts_as_full() {
+    for seed in 0..3 {
+        world::run(seed, move |world| async move {
+            let leader = world.start_with_session(MEMBERS).await;
+            let followers = [(leader + 1) % MEMBERS, (leader + 2) % MEMBERS];
+            fill(&world, &followers, true).await;
+            for follower in followers {
+                world.end(follower, End::Kill).await;
+                world.set_full(follower, false);
+                world.boot(follower).await;
+                world.wait_serving(follower, DEADLINE).await;
+            }
+            assert!(grows(&world, "/after").await && world.leader() == Some(leader), "seed {seed}");
+        });
+    }
+}
+
 /// Such a follower still applies entries, but in bursts, so its lag is sometimes below the limit.
 #[test]
 fn a_follower_whose_disk_hangs_disconnects_its_clients_only_once() {

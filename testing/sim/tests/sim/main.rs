@@ -11,6 +11,7 @@ mod flipped_bits;
 mod flushes;
 mod full;
 mod levels;
+mod liveness;
 mod log_size;
 mod mutants;
 mod points;

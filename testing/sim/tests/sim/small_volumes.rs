@@ -153,6 +153,25 @@ fn a_flood_of_sessions_does_not_use_up_the_room_for_snapshots() {
     });
 }
 
+/// All members report that they are short of space, but the logs of the followers have room.
+#[test]
+fn a_leader_with_a_full_volume_hands_over_although_the_tree_is_at_its_limit() {
+    world::run(0, |world| async move {
+        start(&world, 3).await;
+        for node in 0..60 {
+            world.propose_and_wait(0, create_with(format!("/{node}"), vec![b'x'; NODE_BYTES])).await;
+        }
+        world.sleep(NOTICED).await;
+        let leader = world.leader().expect("writes have succeeded");
+        world.set_full(leader, true);
+        let nowhere = format!("/{}", "x".repeat(NODE_BYTES));
+        for _ in 0..100 {
+            world.propose_and_wait((leader + 1) % 3, delete(&nowhere)).await;
+        }
+        assert_ne!(world.leader(), Some(leader));
+    });
+}
+
 fn grow_and_shrink(create_large: fn(String) -> Command) {
     for (seed, members) in ensembles() {
         world::run(seed, move |world| async move {
