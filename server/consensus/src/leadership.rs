@@ -5,6 +5,7 @@
 
 mod appends;
 mod apply_level;
+mod growth;
 mod hand_over;
 mod links;
 mod maintenance;
@@ -32,7 +33,8 @@ use crate::sole_member::SoleMember;
 use crate::space::Space;
 use crate::sync_tracker::SyncTracker;
 
-use appends::{APPENDS_UNRESOLVED_MAX, AppendResult};
+use appends::{APPENDS_UNRESOLVED_MAX, Unresolved};
+use growth::UnappliedGrowth;
 
 /// The time between two checks whether leadership has ended. No notification is sent if it ends before the leader's
 /// duties have begun.
@@ -61,7 +63,8 @@ struct TermState<R: AsyncRuntime> {
     /// links in the same order in every run.
     links: BTreeMap<Origin, Vec<mpsc::Sender<Bytes>>>,
     /// Gets the result of each append; see [`Leadership::await_append_results`].
-    append_results: mpsc::Sender<(Origin, AppendResult<R>)>,
+    append_results: mpsc::Sender<Unresolved<R>>,
+    growth: UnappliedGrowth,
     sync: SyncTracker,
     /// Whether new proposals are held back because leadership is being handed over. The next leader gets them.
     holding: bool,
@@ -128,6 +131,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             sessions: SessionClock::new(self.core.options.lease_ms()),
             links: BTreeMap::new(),
             append_results,
+            growth: UnappliedGrowth::default(),
             sync: SyncTracker::default(),
             holding: false,
             low_on_space: BTreeSet::new(),

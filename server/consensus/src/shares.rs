@@ -67,6 +67,12 @@ pub(crate) fn holds(volume_bytes: u64, tree_bytes: u64) -> bool {
     tree_bytes <= limit + limit / 6
 }
 
+/// The amount by which the last accepted writes may take the tree beyond its `limit`. It is at most one segment, so that
+/// two snapshots stay within the spare space, and more than 1 MiB from a volume of 64 MiB on.
+pub(crate) fn excess_bytes_max(limit: u64) -> u64 {
+    (limit / 16).min(SEGMENT_BYTES_MAX)
+}
+
 /// The size of a volume on which a tree of `tree_bytes` is below its limit. From 64 MiB on, the limit is more than a
 /// quarter of the volume.
 pub(crate) fn volume_bytes_for(tree_bytes: u64) -> u64 {

@@ -4,9 +4,56 @@
 //! it is the same on all members.
 
 use bytes::Bytes;
+use zke_wire::{Acl, Id};
 
 use crate::command::{Command, WriteOp};
+use crate::snapshot::{NODE_BYTES, SESSION_BYTES};
 use crate::state::State;
+
+/// The most that one byte of an encoded proposal adds to [`State::snapshot_bytes`]. The shortest valid create has 19
+/// bytes and adds 145. Like [`Command::growth_bytes`], it does not include the identities that `auth` stands for.
+pub const GROWTH_PER_BYTE_MAX: u64 = 8;
+
+/// The longest suffix of a sequential node.
+const SUFFIX_BYTES: u64 = 11;
+/// The most that a snapshot needs for an identity or an entry of an ACL besides its text, or for the start of a list.
+const ID_BYTES: u64 = 16;
+
+impl Command {
+    /// An upper bound of what the command adds to [`State::snapshot_bytes`], without the identities that `auth` stands
+    /// for. With a `state`, the data that a write replaces there is subtracted.
+    pub fn growth_bytes(&self, state: Option<&State>) -> u64 {
+        match self {
+            Command::CreateSession { .. } => SESSION_BYTES,
+            Command::Identify { identities, .. } => ID_BYTES + identities.iter().map(id_bytes).sum::<u64>(),
+            _ => self.client_write().map_or(0, |(_, op)| op_bytes(op, state)),
+        }
+    }
+}
+
+fn op_bytes(op: &WriteOp, state: Option<&State>) -> u64 {
+    let data_bytes = |data: &Option<Bytes>| data.as_ref().map_or(0, Bytes::len) as u64;
+    let acl_bytes = |acl: &[Acl]| acl.iter().map(|entry| id_bytes(&entry.id)).sum::<u64>();
+    match op {
+        WriteOp::Create { path, data, acl, .. }
+        | WriteOp::CreateContainer { path, data, acl, .. }
+        | WriteOp::CreateTtl { path, data, acl, .. } => {
+            NODE_BYTES + path.len() as u64 + SUFFIX_BYTES + data_bytes(data) + acl_bytes(acl)
+        }
+        WriteOp::SetAcl { acl, .. } => ID_BYTES + acl_bytes(acl),
+        WriteOp::SetData { path, data, .. } => {
+            let there = state.and_then(|state| Some(state.tree.stat(state.tree.find(path)?).data_length));
+            data_bytes(data).saturating_sub(u64::try_from(there.unwrap_or(0)).unwrap_or(0))
+        }
+        // A reconfig is allowed: the server list is short, and a new member may provide the missing space.
+        WriteOp::Delete { .. } | WriteOp::Check { .. } | WriteOp::Reconfig(_) => 0,
+        WriteOp::Multi { ops } => ops.iter().map(|op| op_bytes(op, state)).sum(),
+    }
+}
+
+fn id_bytes(id: &Id) -> u64 {
+    ID_BYTES + (id.scheme.len() + id.id.len()) as u64
+}
 
 impl State {
     /// Whether `command` would make the tree larger than it is now. A client needs a session to delete data, so a new
@@ -14,23 +61,7 @@ impl State {
     pub fn would_grow(&self, command: &Command, sessions_bytes_max: u64) -> bool {
         match command {
             Command::CreateSession { .. } => self.sessions_bytes() > sessions_bytes_max,
-            _ => command.client_write().is_some_and(|(_, op)| self.grows_by(op)),
-        }
-    }
-
-    fn grows_by(&self, op: &WriteOp) -> bool {
-        match op {
-            WriteOp::Create { .. }
-            | WriteOp::CreateContainer { .. }
-            | WriteOp::CreateTtl { .. }
-            | WriteOp::SetAcl { .. } => true,
-            WriteOp::SetData { path, data, .. } => {
-                let there = self.tree.find(path).map_or(0, |place| self.tree.stat(place).data_length);
-                data.as_ref().map_or(0, Bytes::len) > usize::try_from(there).unwrap_or(0)
-            }
-            // A reconfig is allowed: the server list is short, and a new member may provide the missing space.
-            WriteOp::Delete { .. } | WriteOp::Check { .. } | WriteOp::Reconfig(_) => false,
-            WriteOp::Multi { ops } => ops.iter().any(|op| self.grows_by(op)),
+            _ => command.client_write().is_some_and(|(_, op)| op_bytes(op, Some(self)) > 0),
         }
     }
 }

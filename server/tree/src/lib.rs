@@ -68,6 +68,7 @@ pub use command::{Command, RAISE_EPOCH_MAX, WriteOp};
 pub use configuration::{CONFIG_PATH, Configuration, Reconfig};
 pub use event::{Applied, Event, Reply, Table};
 pub use expired_nodes::ExpiredNodes;
+pub use growth::GROWTH_PER_BYTE_MAX;
 pub use ids::{EnsembleId, LogIndex, MemberId, Origin, ParseIdError, Term};
 pub use level::{ApplyLevelTooNew, OLDEST_APPLY_LEVEL, expect_apply_level, newest_apply_level};
 pub use new_ensemble::{EPOCH_MARGIN, FIRST_INDEX, NewEnsembleError};

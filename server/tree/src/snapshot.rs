@@ -48,9 +48,9 @@ const SLOTS_PER_STEP: usize = 65_536;
 
 /// The most that a node adds to a snapshot, without its path and data: 98 bytes for its record, 21 for the numbers at
 /// the start of its list, and the header of a frame.
-const NODE_BYTES: u64 = 128;
+pub(crate) const NODE_BYTES: u64 = 128;
 /// The size of a session in `SESSIONS` and `IDENTITIES`.
-const SESSION_BYTES: u64 = 40;
+pub(crate) const SESSION_BYTES: u64 = 40;
 /// An upper bound of the frames and fields that every snapshot has once.
 const FIXED_BYTES: u64 = 256;
 

@@ -8,13 +8,14 @@ use bytes::Bytes;
 use openraft::AsyncRuntime;
 use openraft::raft::ClientWriteResult;
 use tokio::sync::{mpsc, oneshot};
-use zke_tree::{CorruptProposal, MemberId, Origin, Proposal, State};
+use zke_tree::{Command, CorruptProposal, GROWTH_PER_BYTE_MAX, MemberId, Origin, Proposal, State};
 
 use super::{Leadership, TermState};
 use crate::batch_check;
 use crate::core::detach;
 use crate::link_frame::FromLeader;
 use crate::sequencer::Verdict;
+use crate::shares::excess_bytes_max;
 use crate::space;
 use crate::types::{CommittedLeaderId, Completion, Payload, TypeConfig};
 
@@ -27,8 +28,23 @@ pub(super) const REFUSAL_PAUSE: Duration = Duration::from_millis(10);
 /// The pause before a link is closed because its member sent a batch that must not be in the log.
 const WRONG_BATCH_PAUSE: Duration = Duration::from_millis(500);
 
-/// The result of one append, once it is known.
-pub(super) type AppendResult<R> = oneshot::Receiver<ClientWriteResult<TypeConfig<R>>>;
+/// An append whose result is not known yet.
+pub(super) struct Unresolved<R: AsyncRuntime> {
+    origin: Origin,
+    growth_bytes: u64,
+    result: oneshot::Receiver<ClientWriteResult<TypeConfig<R>>>,
+}
+
+/// A batch as it is written into the log.
+struct Measured {
+    encoded: Bytes,
+    /// The number of writes that were replaced by refusals.
+    refused: usize,
+    /// An upper bound of what the batch adds to the tree.
+    growth_bytes: u64,
+    /// The most that this batch and all unapplied ones may add together.
+    room_bytes: u64,
+}
 
 impl<R: AsyncRuntime> Leadership<R> {
     /// Appends a batch if it is the next one of its origin. Returns the sequence number from which the origin must
@@ -57,29 +73,35 @@ impl<R: AsyncRuntime> Leadership<R> {
                 }
             }
         };
-        let (encoded, refused) = self.without_growth(encoded).await.map_err(io::Error::other)?;
-        let (completion, append_result) = Completion::channel();
-        let append_results = {
+        let Some(results) = self.in_term(term, |state| state.append_results.clone()) else { return Ok(None) };
+        let Ok(place) = results.reserve().await else { return Ok(None) };
+        let Measured { encoded, refused, growth_bytes, room_bytes } =
+            self.measure(term, encoded).await.map_err(io::Error::other)?;
+        // No `await` until the append is queued: the room must still be valid, and every counted append must be resolved.
+        {
             let mut state = self.state.lock();
             let Some(state) = state.as_mut().filter(|state| state.term == term && !state.holding) else {
                 return Ok(None);
             };
+            let is_next = state.sequencer.next(origin) == Some(span.0);
+            if state.growth.is_paused() || is_next && !state.growth.admit(origin, growth_bytes, room_bytes) {
+                // Drop the batch. Every origin is asked to resend when the pause ends.
+                return Ok(None);
+            }
             match state.sequencer.offer(origin, span.0, span.1) {
                 Verdict::Drop => return Ok(None),
                 Verdict::ResumeAt(next) => return Ok(Some(next)),
-                Verdict::Append => state.append_results.clone(),
+                Verdict::Append => {}
             }
-        };
-        self.space.count_refused(refused);
-        let stamped = Proposal::stamp(&encoded, self.now(), self.core.options.settings);
-        // From here on, the result has to be awaited: a dropped completion counts as refused.
-        let queued = append_results.send((origin, append_result)).await.is_ok();
-        let stamped = stamped.map_err(io::Error::other)?;
-        if queued {
-            let write = self.core.raft.write(Payload(stamped));
-            let write = write.with_leader(CommittedLeaderId::new(term)).responder(completion);
-            write.await.map_err(io::Error::other)?;
         }
+        self.space.count_refused(refused);
+        // From here on, the result has to be awaited: a dropped completion counts as refused.
+        let (completion, result) = Completion::channel();
+        place.send(Unresolved { origin, growth_bytes, result });
+        let stamped = Proposal::stamp(&encoded, self.now(), self.core.options.settings);
+        let write = self.core.raft.write(Payload(stamped.map_err(io::Error::other)?));
+        let write = write.with_leader(CommittedLeaderId::new(term)).responder(completion);
+        write.await.map_err(io::Error::other)?;
         Ok(None)
     }
 
@@ -87,12 +109,15 @@ impl<R: AsyncRuntime> Leadership<R> {
     pub(super) async fn await_append_results(
         self: Arc<Self>,
         term: u64,
-        mut append_results: mpsc::Receiver<(Origin, AppendResult<R>)>,
+        mut append_results: mpsc::Receiver<Unresolved<R>>,
     ) {
-        while let Some((origin, append_result)) = append_results.recv().await {
-            let appended = matches!(append_result.await, Ok(Ok(_)));
+        while let Some(Unresolved { origin, growth_bytes, result }) = append_results.recv().await {
+            let appended = matches!(result.await, Ok(Ok(_)));
             if !appended {
                 R::sleep(REFUSAL_PAUSE).await;
+            }
+            if self.in_term(term, |state| state.growth.resolved(growth_bytes)) == Some(true) {
+                self.resume_proposals();
             }
             let mark = self.core.replica.summary().mark(origin);
             let resume = self.in_term(term, |state| {
@@ -119,24 +144,52 @@ impl<R: AsyncRuntime> Leadership<R> {
         }
     }
 
-    /// Returns the batch as it is written into the log, and the number of refused writes. If there is little room,
-    /// writes that would grow the tree are replaced by refusals.
-    async fn without_growth(&self, batch: Bytes) -> Result<(Bytes, usize), CorruptProposal> {
-        // Use the size after the last applied entry. The length of a batch says little about the growth that it causes.
-        let snapshot_bytes = self.core.replica.summary().snapshot_bytes;
+    /// Finds out how much a batch can grow the tree, and replaces the writes for which there is no room by refusals.
+    /// Far from the limit, it neither decodes the batch nor waits for the state.
+    async fn measure(&self, term: u64, encoded: Bytes) -> Result<Measured, CorruptProposal> {
         let shares = self.space.shares();
-        let refuses = snapshot_bytes > shares.snapshot_bytes_max || self.is_short_of_space();
-        if !refuses {
-            return Ok((batch, 0));
-        }
-        let mut proposal = Proposal::decode(batch.clone())?;
-        let grows = |state: &State| {
-            let grows = |command| state.would_grow(command, shares.sessions_bytes_max());
-            proposal.commands.iter().map(grows).collect::<Vec<_>>()
+        let (limit, is_short) = (shares.snapshot_bytes_max, self.is_short_of_space());
+        let free_bytes = limit.saturating_sub(self.core.replica.summary().snapshot_bytes);
+        let rough = |growth_bytes: u64| {
+            let is_far = self.in_term(term, |state| state.growth.is_far(growth_bytes, free_bytes));
+            (!is_short && is_far == Some(true)).then(|| Measured {
+                encoded: encoded.clone(),
+                refused: 0,
+                growth_bytes,
+                room_bytes: free_bytes,
+            })
         };
-        let grows = self.core.replica.peek::<R, _>(grows).await;
-        let refused = space::refuse(&mut proposal, &grows);
-        Ok((if refused == 0 { batch } else { proposal.encode() }, refused))
+        if let Some(measured) = rough(GROWTH_PER_BYTE_MAX * encoded.len() as u64) {
+            return Ok(measured);
+        }
+        let mut proposal = Proposal::decode(encoded.clone())?;
+        if let Some(measured) =
+            rough(proposal.commands.iter().map(|command| command.growth_bytes(None)).sum())
+        {
+            return Ok(measured);
+        }
+        let exact = |state: &State| {
+            // A full tree needs no pause, because all growth is refused.
+            let is_full = is_short || state.snapshot_bytes() > limit;
+            let room_bytes =
+                if is_full { u64::MAX } else { limit + excess_bytes_max(limit) - state.snapshot_bytes() };
+            let mut growth_bytes: u64 = 0;
+            let is_refused = |command: &Command| {
+                let bytes = command.growth_bytes(Some(state));
+                let lacks_room = is_full || growth_bytes + bytes > room_bytes;
+                let is_refused = lacks_room && state.would_grow(command, shares.sessions_bytes_max());
+                if !is_refused {
+                    growth_bytes += bytes;
+                }
+                is_refused
+            };
+            let refusals: Vec<bool> = proposal.commands.iter().map(is_refused).collect();
+            (refusals, growth_bytes, room_bytes)
+        };
+        let (refusals, growth_bytes, room_bytes) = self.core.replica.peek::<R, _>(exact).await;
+        let refused = space::refuse(&mut proposal, &refusals);
+        let encoded = if refused == 0 { encoded } else { proposal.encode() };
+        Ok(Measured { encoded, refused, growth_bytes, room_bytes })
     }
 
     /// Whether this member leads, and it or a majority of the voters has reported little room.

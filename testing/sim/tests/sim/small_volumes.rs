@@ -172,6 +172,69 @@ fn a_leader_with_a_full_volume_hands_over_although_the_tree_is_at_its_limit() {
     });
 }
 
+/// Starts three members whose tree is 100 to 160 KiB below its limit. Returns that limit.
+async fn start_nearly_full(world: &World) -> u64 {
+    start(world, 3).await;
+    let status = || world.member(0).status();
+    let limit = status().snapshot_bytes_max;
+    for node in 0..(limit - (100 << 10) - status().snapshot_bytes) / NODE_BYTES as u64 {
+        world.propose_and_wait(0, create_with(format!("/{node}"), vec![b'x'; NODE_BYTES])).await;
+    }
+    limit
+}
+
+/// Proposes the commands on each of three members at the same time, and waits until all members have applied them.
+async fn propose_on_all(world: &World, commands: impl Fn(usize) -> Vec<Command>) {
+    let last = [0, 1, 2].map(|member| {
+        commands(member).into_iter().map(|command| world.propose(member, command)).max().expect("some")
+    });
+    for (member, last) in last.into_iter().enumerate() {
+        world.wait_own(member, last).await;
+    }
+    world.wait_equal(DEADLINE).await;
+}
+
+#[test]
+fn writes_in_flight_do_not_use_up_the_room_for_snapshots() {
+    const SEQUENTIAL: i32 = 2;
+    // In the first case, each multi exceeds the room. In the second case, only their sum does.
+    for (creates, multis) in [(20_000, 1), (800, 12)] {
+        world::run(0, move |world| async move {
+            let limit = start_nearly_full(&world).await;
+            let (path, acl) = (format!("{NODE}/"), vec![Acl::open()]);
+            let op = WriteOp::Create { path, data: None, acl, flags: SEQUENTIAL, with_stat: false };
+            let multi = write(WriteOp::Multi { ops: vec![op; creates] });
+            propose_on_all(&world, |_| vec![multi.clone(); multis]).await;
+            let bytes = world.member(0).status().snapshot_bytes;
+            assert!(bytes <= limit + SEGMENT_BYTES, "the tree has {bytes} bytes, and its limit is {limit}");
+            assert_eq!(bytes > limit, multis > 1, "multis that fit are accepted");
+            world.propose_and_wait(0, delete("/0")).await;
+        });
+    }
+}
+
+#[test]
+fn writes_in_flight_are_not_refused_while_the_tree_stays_below_its_limit() {
+    world::run(0, |world| async move {
+        start_nearly_full(&world).await;
+        let before = world.member(0).status().snapshot_bytes;
+        // The writes of one member fit into the room even without the deletes, but those of all members do not.
+        propose_on_all(&world, |member| {
+            let path = format!("/of-{member}");
+            let large = create_with(path.as_str(), vec![b'x'; 1 << 10]);
+            let kept = |number| create(format!("{path}-{number}"));
+            (0..50)
+                .flat_map(|number| [large.clone(), overwrite(2 << 10), delete(&path), kept(number)])
+                .collect()
+        })
+        .await;
+        for (member, number) in (0..3).flat_map(|member| (0..50).map(move |number| (member, number))) {
+            assert!(world.exists(0, &format!("/of-{member}-{number}")), "create {number} of member {member}");
+        }
+        assert!(world.member(0).status().snapshot_bytes < before + (50 << 10));
+    });
+}
+
 fn grow_and_shrink(create_large: fn(String) -> Command) {
     for (seed, members) in ensembles() {
         world::run(seed, move |world| async move {
