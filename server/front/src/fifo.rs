@@ -124,7 +124,7 @@ impl<W, R> Fifo<W, R> {
         match self.waiting.pop_front() {
             Some(QueuedRequest::Write(request)) => {
                 self.writes -= 1;
-                self.free_if_empty();
+                self.free_unused();
                 Ok(request)
             }
             _ => Err(OutOfOrder),
@@ -139,7 +139,7 @@ impl<W, R> Fifo<W, R> {
             QueuedRequest::Sync(number, _) => *number <= reached,
             QueuedRequest::Cheap(..) => true,
         })?;
-        self.free_if_empty();
+        self.free_unused();
         match ready {
             QueuedRequest::Write(_) | QueuedRequest::Expensive(_) => None,
             QueuedRequest::Sync(_, request) => Some(request),
@@ -171,10 +171,12 @@ impl<W, R> Fifo<W, R> {
         }
     }
 
-    /// Frees the memory of an empty queue. Most connections have no pending request most of the time.
-    fn free_if_empty(&mut self) {
+    /// Frees unused memory, and all memory of an empty queue. Most connections have no pending request most of the time.
+    fn free_unused(&mut self) {
         if self.waiting.is_empty() {
             self.waiting = VecDeque::new();
+        } else {
+            zke_tree::shrink_queue(&mut self.waiting);
         }
     }
 

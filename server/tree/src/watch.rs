@@ -16,6 +16,7 @@ use zke_wire::{EventKind, Id, WatcherEvent, Zxid, perms};
 use crate::acl::Requester;
 use crate::event::{Event, Table};
 use crate::path_map::{PathKey, PathMap};
+use crate::shrink::smaller_table;
 use crate::state::State;
 
 /// The number of watches that [`WatchTable::remove_some`] removes from each table in one call. A connection can have
@@ -364,6 +365,8 @@ impl<W: Copy + Eq + Hash> Watches<W> {
         let was_there = watchers.remove(&watcher);
         if watchers.is_empty() {
             self.by_path.remove(key);
+        } else if let Some(capacity) = smaller_table::<W>(watchers.len(), watchers.allocation_size()) {
+            watchers.shrink_to(capacity);
         }
         was_there
     }
@@ -377,9 +380,10 @@ impl<W: Copy + Eq + Hash> Watches<W> {
         held.bytes -= bytes;
         if held.paths.is_empty() {
             self.by_watcher.remove(&watcher);
-        } else if held.paths.len() < held.paths.capacity() / 8 {
-            // Shrink the table, because the memory limits count only the watches, not its unused capacity.
-            held.paths.shrink_to(2 * held.paths.len(), |path| path.hash);
+        } else if let Some(capacity) =
+            smaller_table::<PathKey>(held.paths.len(), held.paths.allocation_size())
+        {
+            held.paths.shrink_to(capacity, |path| path.hash);
         }
         self.count -= 1;
         self.bytes -= bytes;
@@ -427,6 +431,14 @@ mod tests {
         (0..10_000).for_each(|number| watches.arm_data(&format!("/{number}"), 1));
         (1..10_000).for_each(|number| drop(watches.data.take(&format!("/{number}"))));
         assert!(watches.data.by_watcher[&1].paths.allocation_size() < 1 << 10);
+    }
+
+    #[test]
+    fn a_path_does_not_keep_the_memory_of_removed_watchers() {
+        let mut watches = WatchTable::<u64>::new();
+        (0..10_000).for_each(|watcher| watches.arm_data("/a", watcher));
+        (1..10_000).for_each(|watcher| watches.remove_watcher(watcher));
+        assert!(watches.data.take("/a").allocation_size() < 1 << 10);
     }
 
     #[test]

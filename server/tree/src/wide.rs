@@ -11,6 +11,7 @@ use std::{iter, vec};
 use foldhash::fast::FixedState;
 
 use crate::arena::Slot;
+use crate::shrink::shrink;
 
 /// The number of children from which the names of a node are always stored as [`ChildNames`]. Reading fewer through the
 /// links takes less than a millisecond.
@@ -140,6 +141,7 @@ impl Chunk {
         if name.len() > SHORT_MAX_BYTES {
             let index = self.long.iter().position(|(other, _)| *other == slot);
             self.long.swap_remove(index.expect(ADDED));
+            shrink(&mut self.long);
             return;
         }
         let mut place = 0;
@@ -151,6 +153,7 @@ impl Chunk {
             place = next;
         }
         self.short.drain(place..=place + name.len());
+        shrink(&mut self.short);
     }
 
     /// Returns the name at a place, and the place of the next one. The first place is 0. Long names
@@ -252,6 +255,18 @@ mod tests {
             wide.removed(parent, (slot(child), &name(child)), children.len() as u32);
         }
         assert!(wide.names(parent).is_none(), "it still counts as wide");
+    }
+
+    #[test]
+    fn a_chunk_does_not_keep_the_memory_of_removed_names() {
+        for length in [SHORT_MAX_BYTES, SHORT_MAX_BYTES + 1] {
+            let name = |child: u32| format!("{child:0length$}");
+            let mut chunk = Chunk::default();
+            (0..CHUNK_SLOTS).for_each(|child| chunk.add((slot(child), &name(child))));
+            (1..CHUNK_SLOTS).for_each(|child| chunk.remove((slot(child), &name(child))));
+            let bytes = chunk.short.capacity() + chunk.long.capacity() * size_of::<(Slot, Arc<str>)>();
+            assert!(bytes < 1 << 10, "{bytes} bytes for a name of {length}");
+        }
     }
 
     #[test]

@@ -79,6 +79,7 @@ impl Unsent {
             };
             if !more && let Some((_, text)) = self.earlier.pop_front() {
                 *self.counted(&text) -= text.len();
+                zke_tree::shrink_queue(&mut self.earlier);
             }
             return messages;
         }
@@ -112,6 +113,20 @@ mod tests {
 
     use super::super::SharedEvents;
     use super::*;
+
+    #[test]
+    fn the_queue_does_not_keep_the_memory_of_sent_texts() {
+        let events = Arc::new(SharedEvents::new(&[], &[], &Arc::default()));
+        let list = Arc::new(EventList { numbers: vec![0], cost: 1 });
+        let mut unsent = Unsent::default();
+        for _ in 0..1_000 {
+            unsent.push_text(LongText::Events(EventText::new(events.clone(), vec![list.clone()])));
+        }
+        while !unsent.is_empty() {
+            unsent.take(&[], &mut BytesMut::new());
+        }
+        assert!(unsent.earlier.capacity() < 10);
+    }
 
     #[test]
     fn events_that_are_not_sent_are_still_checked_in_pieces() {
