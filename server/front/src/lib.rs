@@ -32,6 +32,7 @@ mod partial_request;
 pub mod pending;
 mod quota_log;
 mod read_ahead;
+mod read_buffer;
 pub mod reads;
 pub mod refusal_log;
 pub mod replies;

@@ -26,6 +26,7 @@ use crate::identity::AuthError;
 use crate::options::Options;
 use crate::partial_request::PartialRequest;
 use crate::read_ahead::{AHEAD_MAX_BYTES, ReadAhead};
+use crate::read_buffer::release_buffer;
 use crate::refusal_log::Reason;
 use crate::requests::{self, Action, Read};
 use crate::stats::Stats;
@@ -156,17 +157,21 @@ async fn requests<R: AsyncRuntime>(
     let mut want = READ_MIN_BYTES;
     let mut partial_request = PartialRequest::<R>::new(&clients.stats);
     let mut ahead = ReadAhead::default();
+    // An upper bound of the buffer's allocation. Its capacity does not include the frames that were taken from it.
+    let mut buffer_bytes = 0;
     loop {
+        buffer_bytes = buffer.capacity().max(buffer_bytes);
         let received = Instant::now();
         let mut frames = 0;
         loop {
             match clients.frames.next(buffer) {
                 Ok(Some(frame)) => {
                     frames += 1;
-                    let stop = match handle(clients, connection, frame.clone(), received) {
+                    let stop = match handle(clients, connection, frame.clone(), buffer_bytes, received) {
                         Ok(stop) => stop,
                         Err(wait) => {
-                            let handled = wait_and_handle(wait, clients, connection, frame, received);
+                            let handled =
+                                wait_and_handle(wait, clients, connection, frame, buffer_bytes, received);
                             let touch = || clients.hub.touch(connection);
                             let stop =
                                 Box::pin(ahead.during(connection.hold_back(handled), from, touch)).await;
@@ -192,6 +197,10 @@ async fn requests<R: AsyncRuntime>(
             count_received(clients, connection, frames);
             clients.hub.touch(connection);
             connection.output_follows();
+        }
+        if buffer.is_empty() {
+            // Frees the memory of earlier requests, once they are answered.
+            (*buffer, buffer_bytes) = (BytesMut::new(), 0);
         }
         partial_request.set(buffer, frames > 0);
         if !partial_request.has_room().await {
@@ -256,8 +265,6 @@ async fn receive(
         let room = buffer.capacity() - buffer.len();
         return from.read_buf(buffer).await.map(|bytes| Received { bytes, room });
     }
-    // Frees the memory of earlier requests, once they are answered.
-    *buffer = BytesMut::new();
     poll_fn(|context| {
         ARRIVED.with_borrow_mut(|arrived| {
             let room = arrived.len();
@@ -299,6 +306,7 @@ async fn wait_and_handle<R: AsyncRuntime>(
     clients: &Clients<R>,
     connection: &Arc<Connection>,
     frame: Bytes,
+    buffer_bytes: usize,
     received: Instant,
 ) -> Option<Stop> {
     loop {
@@ -324,7 +332,7 @@ async fn wait_and_handle<R: AsyncRuntime>(
         if !goes_on {
             return Some(Stop::NoMore);
         }
-        match handle(clients, connection, frame.clone(), received) {
+        match handle(clients, connection, frame.clone(), buffer_bytes, received) {
             Ok(stop) => return stop,
             Err(again) => wait = again,
         }
@@ -339,6 +347,7 @@ fn handle<R: AsyncRuntime>(
     clients: &Clients<R>,
     connection: &Arc<Connection>,
     frame: Bytes,
+    buffer_bytes: usize,
     received: Instant,
 ) -> Result<Option<Stop>, Wait> {
     if !connection.has_room_now(clients.options.outstanding_max).ok_or(Wait::Room)? {
@@ -390,6 +399,7 @@ fn handle<R: AsyncRuntime>(
             return Ok(Some(Stop::NoMore));
         }
         Action::Write(mut op) => {
+            release_buffer(&mut op, bytes, buffer_bytes);
             empty_unserved_lists(&mut op, &|scheme| {
                 scheme != "world" && clients.auth_config().lacks_scheme(scheme)
             });
