@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn an_entry_is_accepted_if_it_fits_the_log_limit_or_the_log_is_empty() {
-        let shares = Shares { snapshot_after_bytes: 50, log_bytes_max: 100, snapshot_bytes_max: 1 };
+        let shares = Shares { snapshot_after_bytes: 50, log_bytes_max: 100, ..Shares::of(0, 1, 1) };
         let filling = |bytes| FillLevel { bytes, lacks_room: false, segment_bytes_max: u64::MAX };
         for (bytes, entry, takes) in
             [(0, 10, true), (90, 10, true), (91, 10, false), (0, 500, true), (1, 500, false)]

@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn a_log_that_is_short_of_space_keeps_no_entries_covered_by_a_snapshot() {
-        let shares = Shares { snapshot_after_bytes: 100, log_bytes_max: 300, snapshot_bytes_max: 1 };
+        let shares = Shares { snapshot_after_bytes: 100, log_bytes_max: 300, ..Shares::of(0, 1, 1) };
         assert_eq!(Limits::of(shares, false), Limits { after_snapshot: 100, kept: 50 });
         assert_eq!(Limits::of(shares, true), Limits { after_snapshot: 1, kept: 0 });
     }

@@ -29,6 +29,9 @@ pub(crate) struct Shares {
     pub log_bytes_max: u64,
     /// The snapshot size at which the tree cannot grow any more.
     pub snapshot_bytes_max: u64,
+    /// The size up to which sessions may be added to a full tree. Two snapshots then take a quarter of the log's share,
+    /// so the next one still fits when it is due.
+    pub sessions_bytes_max: u64,
 }
 
 impl Shares {
@@ -43,13 +46,8 @@ impl Shares {
             snapshot_after_bytes: (log_bytes_max / 2).min(snapshot_after_bytes_max).max(segment_bytes),
             log_bytes_max,
             snapshot_bytes_max: volume_bytes.saturating_sub(others) / 2,
+            sessions_bytes_max: log_bytes_max / 8,
         }
-    }
-
-    /// The size up to which sessions may be added to a full tree. Two snapshots then take a quarter of the log's share,
-    /// so the next one still fits when it is due.
-    pub(crate) fn sessions_bytes_max(self) -> u64 {
-        self.log_bytes_max / 8
     }
 }
 

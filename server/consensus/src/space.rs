@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn an_oversized_tree_counts_as_too_large_until_it_is_a_margin_below_its_limit() {
-        let shares = Shares { snapshot_after_bytes: 1, log_bytes_max: 1, snapshot_bytes_max: 1600 };
+        let shares = Shares { snapshot_bytes_max: 1600, ..Shares::of(0, 1, 1) };
         for (bytes, was_low, low) in
             [(1600, false, false), (1601, false, true), (1501, true, true), (1500, true, false)]
         {

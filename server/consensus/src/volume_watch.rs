@@ -60,7 +60,8 @@ impl<D: Disk> Volumes<D> {
             Ok::<_, StorageError>(Shares::of(volume_bytes, self.segment_bytes, self.snapshot_after_bytes_max))
         };
         // If the log and the snapshots are on one volume, both disks give the same limits.
-        Ok(Shares { snapshot_bytes_max: of(&self.disk)?.snapshot_bytes_max, ..of(&self.log_disk)? })
+        let Shares { snapshot_after_bytes, log_bytes_max, .. } = of(&self.log_disk)?;
+        Ok(Shares { snapshot_after_bytes, log_bytes_max, ..of(&self.disk)? })
     }
 }
 

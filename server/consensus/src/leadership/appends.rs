@@ -177,7 +177,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             let is_refused = |command: &Command| {
                 let bytes = command.growth_bytes(Some(state));
                 let lacks_room = is_full || growth_bytes + bytes > room_bytes;
-                let is_refused = lacks_room && state.would_grow(command, shares.sessions_bytes_max());
+                let is_refused = lacks_room && state.would_grow(command, shares.sessions_bytes_max);
                 if !is_refused {
                     growth_bytes += bytes;
                 }
