@@ -163,7 +163,8 @@ impl<R: AsyncRuntime> LeaderLink<R> {
             leader_applied: 0,
         };
         let mut metrics = self.core.raft.server_metrics();
-        if self.space.is_low() && outgoing.send(self.space.report().encode()).await.is_err() {
+        // The leader may still have the report of an earlier link or process.
+        if outgoing.send(self.space.report().encode()).await.is_err() {
             return in_flight;
         }
         // The first request is sent at once, because a member must not wait for a lease after a failover.

@@ -22,7 +22,7 @@ pub enum ToLeader {
     Barrier { id: u64 },
     /// Requests a serving lease. `sent_ms` is a time of the sender's own clock, and is returned unchanged.
     Lease { sent_ms: u64, touched: Vec<SessionId> },
-    /// Whether the sender is short of space on its volumes. Not sent by a member that always had enough.
+    /// Whether the sender is short of space on its volumes.
     Space { low: bool },
     /// The digest of the sender's state.
     State(DigestReport),
