@@ -10,6 +10,8 @@
 //!
 //! [`Timer`] is pure: the caller supplies what was received and how long this process slept.
 
+mod backoff;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -19,6 +21,8 @@ use openraft::{AsyncRuntime, ServerState};
 
 use crate::checks::{CHECK_INTERVAL_MS, CHECK_INTERVAL_MS_MAX, HEARTBEAT_INTERVAL_MS};
 use crate::core::Core;
+
+use backoff::Backoff;
 
 /// The silence of a leader, in milliseconds, after which another member may lead. A leader that hangs has to be
 /// replaced before the serving leases of the members end, 1 s after it hangs at the earliest.
@@ -34,7 +38,7 @@ const TURN_MS: u64 = 60;
 const LAST_SLEEP_MS: u64 = 100;
 /// The time without an answer from a quorum, in milliseconds, after which a leader stops its heartbeats. A leader that
 /// can send but not receive would otherwise prevent the election of a working one.
-const QUORUM_SILENCE_MS_MAX: u64 = 1_000;
+pub(crate) const QUORUM_SILENCE_MS_MAX: u64 = 1_000;
 /// The length of each phase, in milliseconds, while a leader without a quorum alternately pauses and resumes its
 /// heartbeats. It resumes them in case no other leader could be elected. A phase is longer than the turns of nine
 /// members plus an election.
@@ -47,6 +51,14 @@ struct RaftObservation {
     /// The time since a quorum last acknowledged this leader, or since this follower last received a message from a
     /// leader or gave its vote.
     heard_ms_ago: Option<u64>,
+}
+
+impl RaftObservation {
+    /// Whether there is a leader that was recently in contact with this member, or with a quorum.
+    fn has_leader(self) -> bool {
+        matches!(self.role, Role::Leader | Role::Follower { leader_known: true, .. })
+            && self.heard_ms_ago.is_some_and(|ms| ms < LEADER_SILENCE_MS_MAX)
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -81,8 +93,9 @@ struct Timer {
 }
 
 impl Timer {
-    /// Does one check after a sleep of `slept_ms`. Returns the next action and the maximum time to sleep.
-    fn check(&mut self, slept_ms: u64, seen: RaftObservation) -> (Advice, u64) {
+    /// Does one check after a sleep of `slept_ms`. Returns the next action and the maximum time to sleep. `slowdown` is
+    /// the result of [`Backoff::factor`].
+    fn check(&mut self, slept_ms: u64, slowdown: u64, seen: RaftObservation) -> (Advice, u64) {
         if std::mem::discriminant(&self.role) != std::mem::discriminant(&seen.role) {
             *self = Timer { role: seen.role, ..Timer::default() };
         }
@@ -95,19 +108,19 @@ impl Timer {
             }
             Role::Alone => (Advice::AskForVotes, CHECK_INTERVAL_MS),
             Role::Follower { leader_known, turn } => {
-                let silence_ms = if leader_known { LEADER_SILENCE_MS_MAX } else { VOTE_SILENCE_MS_MAX };
-                let turn_ms = turn * TURN_MS;
+                let (vote_ms, turn_ms) = (slowdown * VOTE_SILENCE_MS_MAX, slowdown * turn * TURN_MS);
+                let silence_ms = if leader_known { LEADER_SILENCE_MS_MAX.max(vote_ms) } else { vote_ms };
                 self.ask_again_ms = if self.silent_ms < silence_ms + turn_ms {
                     silence_ms + turn_ms
                 } else {
                     // Granting a vote resets the silence timer. If the vote was saved slowly, this check measures a
                     // long silence again.
-                    self.ask_again_ms.min(self.silent_ms + VOTE_SILENCE_MS_MAX + turn_ms)
+                    self.ask_again_ms.min(self.silent_ms + vote_ms + turn_ms)
                 };
                 let advice = if self.silent_ms < self.ask_again_ms {
                     Advice::Nothing
                 } else {
-                    self.ask_again_ms = self.silent_ms + VOTE_SILENCE_MS_MAX + turn_ms;
+                    self.ask_again_ms = self.silent_ms + vote_ms + turn_ms;
                     Advice::AskForVotes
                 };
                 (advice, self.sleep_ms())
@@ -140,12 +153,15 @@ impl<R: AsyncRuntime> Core<R> {
     /// Sends heartbeats or asks for votes when they are due. Returns when Raft has stopped, or when this disk is
     /// retired, because no member answers a retired one.
     async fn run_election_timer(&self) {
-        let mut timer = Timer::default();
+        let (mut timer, mut backoff) = (Timer::default(), Backoff::default());
         let mut slept_ms = 0;
         let mut metrics = self.raft.server_metrics();
         while !self.is_stopping() && !self.member.is_retired() {
             let step = async {
-                let (advice, sleep_ms) = timer.check(slept_ms, self.read_raft().await?);
+                let seen = self.read_raft().await?;
+                let term = self.raft.server_metrics().borrow_watched().vote.leader_id.term;
+                let slowdown = backoff.factor(slept_ms, term, seen.has_leader());
+                let (advice, sleep_ms) = timer.check(slept_ms, slowdown, seen);
                 let raft = self.raft.trigger();
                 let done = match advice {
                     Advice::Nothing => Ok(()),
@@ -248,7 +264,7 @@ mod tests {
         let (mut timer, mut now_ms, mut slept_ms) = (Timer::default(), 0, 0);
         let mut advised = Vec::new();
         while now_ms <= ms {
-            let (advice, next_ms) = timer.check(slept_ms, seen_at(now_ms));
+            let (advice, next_ms) = timer.check(slept_ms, 1, seen_at(now_ms));
             if advice != Advice::Nothing {
                 advised.push((now_ms, advice));
             }
@@ -287,16 +303,16 @@ mod tests {
         let late = advice(3_000, 200, |now_ms| follower(0, now_ms % 800));
         assert_eq!(late, []);
         let mut timer = Timer::default();
-        timer.check(0, follower(0, 0));
-        assert_eq!(timer.check(100, follower(0, 60_000)).0, Advice::Nothing);
+        timer.check(0, 1, follower(0, 0));
+        assert_eq!(timer.check(100, 1, follower(0, 60_000)).0, Advice::Nothing);
     }
 
     #[test]
     fn a_member_that_was_paused_waits_for_messages_before_it_requests_votes() {
         for heard_ms in 0..HEARTBEAT_INTERVAL_MS {
             let mut timer = Timer::default();
-            let (_, sleep_ms) = timer.check(heard_ms, follower(0, heard_ms));
-            let (advice, last_ms) = timer.check(sleep_ms, follower(0, 60_000));
+            let (_, sleep_ms) = timer.check(heard_ms, 1, follower(0, heard_ms));
+            let (advice, last_ms) = timer.check(sleep_ms, 1, follower(0, 60_000));
             assert!(
                 advice == Advice::Nothing && last_ms >= LAST_SLEEP_MS,
                 "{heard_ms}: {advice:?}, {last_ms}"
@@ -322,9 +338,9 @@ mod tests {
             heard_ms_ago: Some(heard_ms),
         };
         let mut timer = Timer::default();
-        assert_eq!(timer.check(600_000, seen(600_000)), (Advice::AskForVotes, 150));
-        assert_eq!(timer.check(150, seen(180)), (Advice::Nothing, 150));
-        assert_eq!(timer.check(150, seen(330)), (Advice::AskForVotes, 150));
+        assert_eq!(timer.check(600_000, 1, seen(600_000)), (Advice::AskForVotes, 150));
+        assert_eq!(timer.check(150, 1, seen(180)), (Advice::Nothing, 150));
+        assert_eq!(timer.check(150, 1, seen(330)), (Advice::AskForVotes, 150));
     }
 
     #[test]

@@ -54,6 +54,7 @@ mod membership;
 mod network;
 mod options;
 mod pacing;
+mod patient_runtime;
 pub mod peer;
 mod probe;
 mod promises;

@@ -149,13 +149,10 @@ impl<R: AsyncRuntime> PeerClient<R> {
         opened.inspect_err(|error| self.member.on_refusal(error))
     }
 
-    /// Sends one request and returns its answer, within the deadline that openraft sets.
-    async fn call(&self, kind: StreamKind, request: Bytes, deadline: Duration) -> Rpc<R, Bytes> {
+    /// Sends one request and returns its answer. openraft ends the call after its deadline.
+    async fn call(&self, kind: StreamKind, request: Bytes) -> Rpc<R, Bytes> {
         let call = async { self.open(kind).await?.call(request).await };
-        match R::timeout(deadline, call).await {
-            Ok(answer) => answer.map_err(unreachable::<R>),
-            Err(_) => Err(unreachable::<R>(io::ErrorKind::TimedOut.into())),
-        }
+        call.await.map_err(unreachable::<R>)
     }
 }
 
@@ -177,19 +174,18 @@ impl<R: AsyncRuntime> NetVote<TypeConfig<R>> for PeerClient<R> {
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig<R>>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Rpc<R, VoteResponse<TypeConfig<R>>> {
-        let answer = self.call(StreamKind::Vote, codec::encode_vote_request(&rpc), option.hard_ttl()).await?;
+        let answer = self.call(StreamKind::Vote, codec::encode_vote_request(&rpc)).await?;
         codec::decode_vote_response(answer).map_err(garbled::<R>)
     }
 
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<TypeConfig<R>>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Rpc<R, VoteResponse<TypeConfig<R>>> {
-        let answer =
-            self.call(StreamKind::PreVote, codec::encode_vote_request(&rpc), option.hard_ttl()).await?;
+        let answer = self.call(StreamKind::PreVote, codec::encode_vote_request(&rpc)).await?;
         codec::decode_vote_response(answer).map_err(garbled::<R>)
     }
 }
@@ -198,10 +194,9 @@ impl<R: AsyncRuntime> NetTransferLeader<TypeConfig<R>> for PeerClient<R> {
     async fn transfer_leader(
         &mut self,
         req: TransferLeaderRequest<TypeConfig<R>>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Rpc<R, TransferLeaderResponse<TypeConfig<R>>> {
-        let answer =
-            self.call(StreamKind::TransferLeader, codec::encode_transfer(&req), option.hard_ttl()).await?;
+        let answer = self.call(StreamKind::TransferLeader, codec::encode_transfer(&req)).await?;
         codec::decode_transfer_response(answer).map_err(garbled::<R>)
     }
 }

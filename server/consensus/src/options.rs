@@ -9,8 +9,9 @@ use zke_wire::Server;
 /// The time after a quorum acknowledged a leader in which no other member can be elected, in milliseconds. A leader
 /// that was killed cannot be replaced earlier.
 pub const LEADER_LEASE_MS: u64 = 200;
-/// openraft's time limit for the answer to a vote request, in milliseconds. This is the longest time that it accepts.
-const VOTE_DEADLINE_MS: u64 = LEADER_LEASE_MS - 1;
+/// The longest time limit for the answer to a vote request that openraft accepts, in milliseconds.
+/// [`crate::patient_runtime`] replaces it.
+pub(crate) const CONFIGURED_VOTE_DEADLINE_MS: u64 = LEADER_LEASE_MS - 1;
 /// openraft's time limit for the answer to a heartbeat, in milliseconds. A late answer still proves that no other
 /// member led when the heartbeat was sent. `network/appends.rs` gives up earlier.
 const HEARTBEAT_DEADLINE_MS: u64 = 5_000;
@@ -90,7 +91,7 @@ impl Options {
             enable_heartbeat: false,
             enable_elect: false,
             quorum_loss_probe_interval: None,
-            election_timeout_min: VOTE_DEADLINE_MS,
+            election_timeout_min: CONFIGURED_VOTE_DEADLINE_MS,
             election_timeout_max: LEADER_LEASE_MS,
             heartbeat_interval: 1,
             heartbeat_min_interval: None,

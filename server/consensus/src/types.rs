@@ -15,6 +15,8 @@ use openraft::{AsyncRuntime, OptionalSend, RaftTypeConfig};
 use tokio::sync::oneshot;
 use zke_wire::Server;
 
+use crate::patient_runtime::PatientRuntime;
+
 /// The type configuration of openraft for the runtime `R`.
 pub struct TypeConfig<R>(PhantomData<fn() -> R>);
 
@@ -28,7 +30,7 @@ impl<R: AsyncRuntime> RaftTypeConfig for TypeConfig<R> {
     type Vote = Vote<Self::LeaderId>;
     type Payload = EntryPayload<Payload, u64, PeerNode>;
     type Entry = Entry<CommittedLeaderId, Self::Payload>;
-    type AsyncRuntime = R;
+    type AsyncRuntime = PatientRuntime<R>;
     type Responder<T>
         = Completion<T>
     where
