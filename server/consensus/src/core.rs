@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use openraft::async_runtime::Instant;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::{AsyncRuntime, LinearizerOption, Raft, ReadPolicy};
+use openraft::{AsyncRuntime, LinearizerOption, Raft};
 use tokio::sync::Notify;
 
 use crate::checks::Checks;
 use crate::clock::Clock;
+use crate::elections::QUORUM_SILENCE_MS_MAX;
 use crate::member::Member;
 use crate::options::Options;
 use crate::pacing::SharedFollowers;
@@ -120,7 +121,8 @@ impl<R: AsyncRuntime> Core<R> {
         if zke_tree::fault::is_on("deposed-sync") {
             return Some(self.replica.applied_index());
         }
-        let asked = LinearizerOption::from(ReadPolicy::ReadIndex);
+        // A leader without a quorum pauses its heartbeats, so that another one can be elected. A barrier must not send any.
+        let asked = LinearizerOption::new(Some(Duration::ZERO), self.has_recent_quorum());
         #[cfg(feature = "fault")]
         let impatient = asked.clone();
         let asked = asked.with_wait_timeout(BARRIER_WAIT);
@@ -134,6 +136,11 @@ impl<R: AsyncRuntime> Core<R> {
             }
         }
         None
+    }
+
+    /// Whether a quorum has recently accepted this member as its leader.
+    pub(crate) fn has_recent_quorum(&self) -> bool {
+        self.quorum_confirmed().is_some_and(|at| at.elapsed() < Duration::from_millis(QUORUM_SILENCE_MS_MAX))
     }
 
     /// Returns the latest time after which a quorum still accepted this member as its leader.

@@ -184,11 +184,9 @@ pub(crate) async fn run<R: AsyncRuntime>(
         let restart_helps = !full && !core.is_its_own_quorum();
         let disk_hangs = !full && flush_ms > HANG_MS_MAX;
         match watch.check(elapsed_ms, flush_ms, core.raft.is_leader(), restart_helps) {
-            // Without room for the pending entries, a successor could not even serve reads. `volume_watch` hands over
-            // as soon as another member has room.
-            Advice::GoOn | Advice::HandOver if !disk_hangs && leadership.is_short_of_space() => {}
-            Advice::GoOn if is_new => leadership.request_transfer().await,
-            Advice::GoOn => {}
+            Advice::GoOn if !is_new => {}
+            Advice::GoOn | Advice::HandOver if !disk_hangs && !leadership.can_be_succeeded() => {}
+            Advice::GoOn => leadership.request_transfer().await,
             Advice::HandOver => {
                 tracing::error!("a disk flush is taking too long; trying to hand over leadership");
                 leadership.request_transfer().await;

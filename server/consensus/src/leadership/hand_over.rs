@@ -114,6 +114,15 @@ impl<R: AsyncRuntime> Leadership<R> {
         }
     }
 
+    /// Whether another member could be elected now, and commit. After a hand-over, this leader sends no heartbeats and
+    /// grants no leases, even if the hand-over fails.
+    pub(crate) fn can_be_succeeded(&self) -> bool {
+        let metrics = self.core.raft.metrics().borrow_watched().clone();
+        let has_uncommitted = metrics.last_log_index > metrics.local_committed.map(|log_id| log_id.index);
+        // The followers may have no room for these entries, and a successor needs them to commit its first one.
+        self.core.has_recent_quorum() && !(has_uncommitted && self.is_short_of_space())
+    }
+
     fn successor(&self) -> Option<u64> {
         let me = self.core.member.id().0;
         let (matched, with_room) = (self.core.matched(), self.voters_with_room());

@@ -76,14 +76,23 @@ impl World {
         self.inner.machines.lock()[member].disk = disk;
     }
 
+    /// Returns a copy of a machine's disk, like a snapshot of its volume.
+    pub fn copy_disk(&self, member: usize) -> SimDisk {
+        self.disk(member).fork().crash()
+    }
+
     /// Replaces the disk of a machine with a new, empty one.
     pub fn lose_disk(&self, member: usize) {
+        self.replace_disk(member, SimDisk::new(self.inner.seed ^ self.inner.chronicle.now_us()));
+    }
+
+    pub fn replace_disk(&self, member: usize, disk: SimDisk) {
         let mut machines = self.inner.machines.lock();
         assert!(
             machines[member].process.is_none(),
             "a disk can be replaced only after its process has ended"
         );
-        machines[member].disk = SimDisk::new(self.inner.seed ^ self.inner.chronicle.now_us());
+        machines[member].disk = disk;
     }
 
     /// Removes all free space from a member's volume, or makes its space unlimited.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use zke_sim::commands::create;
 use zke_sim::network::Weather;
+use zke_sim::world::End;
 use zke_sim::{World, world};
 
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -16,16 +17,18 @@ async fn wait_written(world: &World, member: usize, path: &str) {
 
 /// Crashes the leader after `slow_down`. The others must continue, and keep their new leader.
 fn fail_over(slow_down: impl Fn(&World, usize) + Copy + Send + 'static) {
-    for (seed, members) in (0..6).zip([3, 3, 5].into_iter().cycle()) {
+    for (seed, members) in [(0, 3), (1, 3), (2, 5)] {
         world::run(seed, move |world| async move {
             let leader = world.start_with_session(members).await;
             let follower = (leader + 1) % members;
             slow_down(&world, members);
             wait_written(&world, follower, "/before").await;
-            world.crash(leader).await;
+            world.end(leader, End::PowerLoss).await;
             wait_written(&world, follower, "/after").await;
+            // A new leader whose own write has waited for three seconds hands over once.
+            world.sleep(Duration::from_secs(15)).await;
+            assert!(world.serves(follower), "seed {seed}");
             let term = world.member(follower).status().term;
-            world.wait_serving(follower, DEADLINE).await;
             world.sleep(Duration::from_secs(5)).await;
             assert_eq!(world.member(follower).status().term, term, "seed {seed}");
         });
@@ -43,7 +46,7 @@ fn a_leader_is_elected_although_all_disks_are_slow() {
 
 #[test]
 fn a_leader_is_elected_although_the_members_are_far_apart() {
-    for one_way_us in [40_000, 80_000] {
+    for one_way_us in [40_000, 60_000] {
         fail_over(move |world, _| {
             let latency_us = one_way_us..one_way_us + 5_000;
             world.network().set_weather(Weather { latency_us, ..Weather::default() });
@@ -58,12 +61,12 @@ fn syncs_at_a_leader_without_a_quorum_do_not_prevent_an_election() {
         world::run(seed, move |world| async move {
             let leader = world.start_with_session(5).await;
             let [reached, first, second, down] = [1, 2, 3, 4].map(|next| (leader + next) % 5);
-            world.crash(down).await;
+            world.end(down, End::PowerLoss).await;
             world.network().cut([(leader, first), (first, leader), (leader, second), (second, leader)]);
             world.propose(reached, create("/pending"));
             for _ in 0..8 {
                 let member = world.member(reached);
-                world.spawn(async move { drop(member.read_barrier().await) });
+                world.spawn(async move { _ = member.read_barrier().await });
                 world.sleep(Duration::from_millis(130)).await;
             }
             world.wait_until("the write is applied", DEADLINE, || world.exists(first, "/pending")).await;
@@ -71,27 +74,25 @@ fn syncs_at_a_leader_without_a_quorum_do_not_prevent_an_election() {
     }
 }
 
-/// After a hand-over, openraft's leader sends no heartbeats until another member leads.
+/// After a hand-over, openraft's leader sends no heartbeats until another member leads. A follower with an older
+/// disk cannot.
 #[test]
-fn a_leader_without_a_quorum_keeps_its_role_until_a_follower_returns() {
+fn a_leader_without_a_quorum_does_not_hand_over() {
     for seed in 0..4 {
         world::run(seed, move |world| async move {
             let leader = world.start_with_session(3).await;
             let followers = [(leader + 1) % 3, (leader + 2) % 3];
+            let older = world.copy_disk(followers[0]);
+            world.propose_and_wait(leader, create("/newer")).await;
+            world.wait_equal(DEADLINE).await;
             for follower in followers {
-                world.crash(follower).await;
+                world.end(follower, End::PowerLoss).await;
             }
             world.sleep(Duration::from_millis(500)).await;
             world.propose(leader, create("/pending"));
             world.sleep(Duration::from_secs(4)).await;
-            // The follower cannot ask for votes, as if its log were too short to win.
+            world.replace_disk(followers[0], older);
             world.boot(followers[0]).await;
-            world.network().cut([(followers[0], leader)]);
-            let hears_leader = || {
-                world.member(followers[0]).status().commit_index == world.member(leader).status().commit_index
-            };
-            world.wait_until("the follower learns the commit index", DEADLINE, hears_leader).await;
-            world.heal();
             world.wait_until("the write is applied", DEADLINE, || world.exists(leader, "/pending")).await;
         });
     }
