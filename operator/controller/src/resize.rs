@@ -50,13 +50,14 @@ pub async fn examine(
         if restarts_server(pod, &changes) {
             return Some((*ordinal, Resize::Impossible));
         }
+        let possible = if lowers_limit(pod, &changes) { Resize::Possible } else { Resize::Harmless };
         let resize = match send(api, pod, changes, patch_params().dry_run()).await {
             Ok(resized) if has_begun(pod) && amounts_of(&resized.spec) == amounts_of(&pod.spec) => {
                 progress(pod)
             }
             Err(kube::Error::Api(status)) if needs_restart(&status) => Resize::Impossible,
             // If the resize itself fails too, it is reported and retried.
-            _ => Resize::Possible,
+            _ => possible,
         };
         Some((*ordinal, resize))
     });
@@ -72,6 +73,14 @@ fn restarts_server(pod: &Pod, changes: &Amounts) -> bool {
         .flat_map(|container| container.resize_policy.iter().flatten())
         .filter(|policy| policy.restart_policy == "RestartContainer")
         .any(|policy| changes.keys().any(|(_, resource)| *resource == policy.resource_name))
+}
+
+/// Whether these changes lower a limit of the pod, or add one.
+fn lowers_limit(pod: &Pod, changes: &Amounts) -> bool {
+    let present = amounts_of(&pod.spec);
+    changes.iter().any(|(key, amount)| {
+        key.0 == "limits" && present.get(key).is_none_or(|own| amount.as_billionths() < own.as_billionths())
+    })
 }
 
 /// Whether only a new pod can get the refused resources: pods/resize is unavailable or forbidden, the QoS class would
@@ -259,6 +268,21 @@ mod tests {
             let pod: Pod = from_value(pod).unwrap();
             let changes = Amounts::from([(("limits", changed.to_owned()), Quantity("1".to_owned()))]);
             assert_eq!(restarts_server(&pod, &changes), expected, "{container} {policy} {changed}");
+        }
+    }
+
+    #[test]
+    fn only_a_lower_or_a_new_limit_can_take_a_member_down() {
+        let containers = json!([{"name": CONTAINER, "resources": {"limits": {"memory": "1Gi"}}}]);
+        let pod: Pod = from_value(json!({"spec": {"containers": containers}})).unwrap();
+        for (kind, resource, amount, expected) in [
+            ("limits", "memory", "512Mi", true),
+            ("limits", "memory", "2Gi", false),
+            ("limits", "cpu", "1", true),
+            ("requests", "memory", "512Mi", false),
+        ] {
+            let changes = Amounts::from([((kind, resource.to_owned()), Quantity(amount.to_owned()))]);
+            assert_eq!(lowers_limit(&pod, &changes), expected, "{kind} {resource} {amount}");
         }
     }
 

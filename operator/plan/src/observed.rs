@@ -112,7 +112,10 @@ pub enum Resize {
     /// More than CPU and memory differ, or Kubernetes refuses the resize or would restart the server for it.
     #[default]
     Impossible,
+    /// The resize lowers or adds a limit, which can take the member down.
     Possible,
+    /// The resize is possible, and neither lowers nor adds a limit.
+    Harmless,
     /// The node has not applied the new CPU and memory yet.
     Pending,
     Applied,

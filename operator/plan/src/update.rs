@@ -123,8 +123,10 @@ fn next_victim<'a>(observed: &'a Observed, desired: &'a Desired, leader: &'a Lea
     let may_begin = |victim: &Victim<'_>| may_spare || !victim.works || victim.resize() != Resize::Impossible;
     due_victims(observed, desired, leader).filter(may_begin).min_by_key(|victim| {
         let has_begun = matches!(victim.resize(), Resize::Pending | Resize::Applied);
-        let (leads, is_resizable) =
-            (victim.member_id == leader.member_id, victim.resize() == Resize::Possible);
+        let (leads, is_resizable) = (
+            victim.member_id == leader.member_id,
+            matches!(victim.resize(), Resize::Possible | Resize::Harmless),
+        );
         let matched = leader.members.get(&victim.member_id).map_or(0, |member| member.matched_index);
         let is_ready = victim.pod.state == PodState::Settled;
         (victim.works, !has_begun, leads, is_resizable, is_ready, matched, u32::MAX - victim.ordinal)
@@ -174,16 +176,18 @@ fn remove(observed: &Observed, desired: &Desired, leader: &Leader, victim: Victi
 
 /// Returns the next step of a resize in place.
 ///
-/// A lower limit can take a member down, and a hold can delay the restart of that member. No resize begins until it
-/// works again or has a new pod.
+/// A lower limit can take a member down, so no limit is lowered while a voter does not work. Other resizes do not wait:
+/// a higher limit may keep the remaining members running.
 fn resize(observed: &Observed, leader: &Leader, victim: &Victim<'_>) -> Option<Decision> {
     let (ordinal, uid) = (victim.ordinal, victim.pod.uid.clone());
+    let is_down = |other: &u32| leader.votes_at(*other) && !observed.works(leader, *other);
     Some(match victim.resize() {
         Resize::Impossible => return None,
-        Resize::Possible => match victims(observed, leader).find(|other| !other.works) {
-            Some(down) => Decision::Wait(Reason::Renewing { ordinal: down.ordinal }),
+        Resize::Possible => match (0..leader.voting_replicas()).find(is_down) {
+            Some(down) => Decision::Wait(Reason::Renewing { ordinal: down }),
             None => Decision::Act(Step::ResizePod { ordinal, uid }),
         },
+        Resize::Harmless => Decision::Act(Step::ResizePod { ordinal, uid }),
         // Before the next member is resized, this member must stay ready for as long as it would after a restart.
         Resize::Applied if victim.pod.state == PodState::Settled => {
             Decision::Act(Step::MarkResized { ordinal, uid, revision: observed.update_revision.clone()? })

@@ -447,6 +447,21 @@ fn a_resized_member_must_stay_ready_before_the_next_one_is_resized() {
     killed(PodState::Running).with(|s| s.observed.late = [2].into()).acts(delete(2));
 }
 
+/// Member 2 got a new pod after a drain, and the lower memory limit has ended its process.
+#[test]
+fn no_limit_is_lowered_while_a_voter_does_not_work() {
+    let drained = |resize| {
+        updating(3, 0..2).with(|s| {
+            s.observed.pods.range_mut(..2).for_each(|(_, pod)| pod.resize = resize);
+            s.observed.pods.get_mut(&2).expect("a pod").state = PodState::Down;
+            s.observed.disks.remove(&2);
+        })
+    };
+    drained(Resize::Possible).waits(Reason::Renewing { ordinal: 2 });
+    // A higher limit may keep the other members running.
+    drained(Resize::Harmless).acts(Step::ResizePod { ordinal: 1, uid: format!("{OLD}-1") });
+}
+
 /// The leader's server works, but a sidecar keeps its pod from becoming ready.
 #[test]
 fn a_leader_with_the_failed_template_is_replaced_without_becoming_ready() {
