@@ -228,8 +228,14 @@ pub fn is_created_empty(claim: &PersistentVolumeClaim, set: Option<&StatefulSet>
     began_empty(claim) && (is_unbound || is_new)
 }
 
+/// Whether any StatefulSet has created the claim with an empty volume. Such a claim is marked before it gets data. A
+/// claim that was created by hand, or has lost its annotations, may hold data without marks.
+pub fn is_from_template(claim: &PersistentVolumeClaim) -> bool {
+    claim.annotations().contains_key(CREATED_FOR_ANNOTATION) && began_empty(claim)
+}
+
 /// Whether the claim has no volume yet, or has a volume that was created empty for it, at any time.
-pub fn began_empty(claim: &PersistentVolumeClaim) -> bool {
+fn began_empty(claim: &PersistentVolumeClaim) -> bool {
     let Some(spec) = &claim.spec else { return false };
     let is_chosen = spec.data_source.is_some() || spec.data_source_ref.is_some() || spec.selector.is_some();
     !is_chosen && (spec.volume_name.is_none() || is_provisioned(claim))

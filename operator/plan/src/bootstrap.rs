@@ -99,7 +99,7 @@ fn create_ensemble(observed: &Observed, desired: &Desired, operation: &Operation
     let founded = operation.kind == OperationKind::Adopt || operation.seed.is_some();
     // Until a first voter is chosen, a mark does not indicate data.
     let kept =
-        if founded { kept_replicas(observed) } else { replicas_for(observed, |claim| !claim.created_empty) };
+        if founded { kept_replicas(observed) } else { replicas_for(observed, Claim::may_hold_older_data) };
     if !founded && let Some(lower) = lower_replicas(observed, operation.replicas) {
         return lower;
     }

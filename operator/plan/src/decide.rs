@@ -118,7 +118,7 @@ fn marked(observed: &Observed) -> impl Iterator<Item = (u32, EnsembleId)> {
 
 /// Returns the number of members, assuming that each claim that may hold data belongs to one.
 pub(crate) fn kept_replicas(observed: &Observed) -> u32 {
-    replicas_for(observed, Claim::may_hold_data)
+    replicas_for(observed, |claim| claim.ensemble_id.is_some() || claim.may_hold_older_data())
 }
 
 /// Returns the number of pods that is needed to mount each of the `wanted` claims.

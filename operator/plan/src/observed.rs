@@ -158,6 +158,9 @@ pub struct Claim {
     pub leaving: bool,
     /// The claim has no volume yet, or one that was created for the present StatefulSet, so it never held other data.
     pub created_empty: bool,
+    /// A StatefulSet, perhaps an earlier one, has created the claim with an empty volume, and the claim still has the
+    /// annotations of the template.
+    pub from_template: bool,
     /// The volume does not have the size or the attributes of the spec yet.
     pub changing: bool,
     /// The claim must be replaced to match the spec, for example because of its storage class.
@@ -364,6 +367,11 @@ impl Claim {
     /// Whether the volume may hold the data of a member. A claim that was restored from a snapshot has no marks.
     pub(crate) fn may_hold_data(&self) -> bool {
         self.ensemble_id.is_some() || !self.created_empty
+    }
+
+    /// Whether the volume may hold data that is older than the present StatefulSet, even without a marked ensemble id.
+    pub(crate) fn may_hold_older_data(&self) -> bool {
+        !self.created_empty && (self.initialized || !self.from_template)
     }
 }
 

@@ -126,6 +126,7 @@ impl Observation {
             leaving: claim.metadata.deletion_timestamp.is_some(),
             restored: source.zip(restored_from).is_some_and(|(source, mark)| source.is_of(mark)),
             created_empty: claims::is_created_empty(claim, self.stateful_set.as_ref()),
+            from_template: claims::is_from_template(claim),
             changing: claims::is_changing(&ensemble.spec.storage, claim),
             // The present StatefulSet would create another outdated claim.
             outdated: claims::is_outdated(&ensemble.spec.storage, claim) && !self.is_next_set_refused,

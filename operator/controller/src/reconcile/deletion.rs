@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use zke_api::{ENSEMBLE_ID_ANNOTATION, NAME_LABEL, ZkEnsemble};
 
 use crate::apply::patch_params;
-use crate::claims::{CREATED_FOR_ANNOTATION, began_empty};
+use crate::claims::is_from_template;
 use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::ownership::Ownership;
@@ -84,8 +84,7 @@ fn with_owner(claim: &PersistentVolumeClaim, owner: &OwnerReference) -> Option<V
 /// continued with that data. An unmarked claim may hold such data too, if no StatefulSet has created it or its volume
 /// existed before.
 fn is_own(ensemble: &Ensemble, claim: &PersistentVolumeClaim) -> bool {
-    let has = |annotation: &str| claim.annotations().contains_key(annotation);
-    let is_new = has(CREATED_FOR_ANNOTATION) && !has(ENSEMBLE_ID_ANNOTATION) && began_empty(claim);
+    let is_new = is_from_template(claim) && !claim.annotations().contains_key(ENSEMBLE_ID_ANNOTATION);
     ensemble.names.claim_ordinal(&claim.name_any()).is_some()
         && ensemble.ownership(&claim.metadata, None) == Ownership::Ours
         && (ensemble.has_marked(claim) || is_new)
@@ -94,6 +93,7 @@ fn is_own(ensemble: &Ensemble, claim: &PersistentVolumeClaim) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::claims::CREATED_FOR_ANNOTATION;
 
     fn ensemble() -> Ensemble {
         let manifest = "{apiVersion: zkensemble.dev/v1alpha1, kind: ZkEnsemble, metadata: {name: shop, uid: u}, \

@@ -73,6 +73,24 @@ fn claims_without_marks_get_pods_unless_they_were_created_empty() {
     begun.acts(Step::SetReplicas { from: None, to: 3 });
 }
 
+/// An earlier ensemble of five members never began, because only three pods found a node.
+#[test]
+fn unused_claims_of_an_earlier_stateful_set_do_not_block_the_bootstrap() {
+    let seed = member_id(0);
+    let reinstalled = |chosen, initialized| {
+        Situation::bootstrapping(chosen).with(|s| {
+            let left =
+                |ordinal| (ordinal, Claim { from_template: true, ..claim(ordinal, None, initialized) });
+            s.observed.claims.extend([3, 4].map(left));
+        })
+    };
+    let latched = Operation { seed: Some(seed), ..operation(OperationKind::Bootstrap, 3) };
+    reinstalled(None, false).acts(Step::Begin(latched));
+    reinstalled(Some(seed), false).acts(Step::Bootstrap { ordinal: 0, member_id: seed, ensemble_id: OURS });
+    // Only one of the marks was lost.
+    reinstalled(None, true).acts(Step::SetReplicas { from: Some(3), to: 5 });
+}
+
 #[test]
 fn a_disk_of_another_ensemble_stops_everything() {
     let foreign = Disk { ensemble_id: Some(OTHER), ..disk(2, DiskState::Member) };
