@@ -29,6 +29,9 @@ struct PodClock {
     /// The time at which the pod was first not ready. It is kept until the pod has been ready for the minimum time, so
     /// that a pod that is briefly ready before each crash misses its deadline too.
     unready_since: Option<Instant>,
+    /// Added to the deadline: the minimum ready time, if the pod has been ready after `unready_since`. That time may be
+    /// longer than the deadline.
+    extension: Duration,
 }
 
 /// The state of a pod. When any of these fields changes, the time starts again.
@@ -81,11 +84,14 @@ impl PodClocks {
             let before = known.get(&ordinal).filter(|before| before.snapshot.has_same_deadline(&snapshot));
             let since =
                 before.filter(|before| before.snapshot == snapshot).map_or(now, |before| before.since);
-            let unready_since = before
-                .filter(|before| !before.is_settled(min_ready, now))
-                .and_then(|before| before.unready_since)
-                .or((!snapshot.is_ready).then_some(now));
-            known.insert(ordinal, PodClock { snapshot, since, unready_since });
+            let unsettled =
+                before.filter(|before| before.unready_since.is_some() && !before.is_settled(min_ready, now));
+            let unready_since =
+                unsettled.and_then(|before| before.unready_since).or((!snapshot.is_ready).then_some(now));
+            let extension = unsettled.map_or(Duration::ZERO, |before| {
+                if before.snapshot.is_ready { min_ready } else { before.extension }
+            });
+            known.insert(ordinal, PodClock { snapshot, since, unready_since, extension });
         }
     }
 
@@ -93,7 +99,9 @@ impl PodClocks {
     pub fn late(&self, deadline: Duration, now: Instant) -> impl Iterator<Item = u32> {
         let late = self.0.iter().filter(move |(_, clock)| {
             !clock.snapshot.is_ready
-                && clock.unready_since.is_some_and(|since| now.duration_since(since) >= deadline)
+                && clock
+                    .unready_since
+                    .is_some_and(|since| now.duration_since(since) >= deadline + clock.extension)
         });
         late.map(|(ordinal, _)| *ordinal)
     }
@@ -222,9 +230,12 @@ mod tests {
             assert!(!watch.at(second, &down).1);
             assert!(!watch.at(second + 15, &up).1);
         }
-        assert!(watch.at(60, &down).1);
+        // A pod that has been ready also gets the time that it needs to become settled.
+        assert!(!watch.at(60, &down).1);
+        assert!(!watch.at(69, &down).1);
+        assert!(watch.at(70, &down).1);
         // The deadline starts again after the pod was ready for long enough, even if no round has observed that.
-        assert!(!watch.at(61, &up).1);
+        assert!(!watch.at(71, &up).1);
         assert!(!watch.at(600, &down).1);
         assert!(!watch.at(659, &down).1);
         assert!(watch.at(660, &down).1);
