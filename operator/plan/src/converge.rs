@@ -11,7 +11,7 @@ use crate::running::{Candidate, set_budget};
 use crate::update::pending_removal;
 use crate::{
     Claim, ClaimMark, ClaimRetention, Decision, Desired, Disk, DiskState, EnsembleId, Fault, Leader,
-    MemberId, Observed, Operation, OperationKind, PodState, Reason, Step, min_available,
+    MemberId, Observed, Operation, OperationKind, PodState, Reason, Resize, Step, min_available,
 };
 
 /// Returns the scaling that the spec asks for. `None` when the membership is as wanted and nothing is left to remove.
@@ -75,7 +75,13 @@ fn obstacle(
     // ready or has missed its deadline.
     let mut updated = observed.pods.values().filter(|pod| pod.revision == observed.update_revision);
     let is_proven = updated.any(|pod| pod.state == PodState::Settled);
-    let canary = renewed.filter(|ordinal| replicas == 1 && !is_proven && !observed.late.contains(ordinal));
+    let resized = observed.outdated(u32::MAX).filter_map(|(ordinal, pod)| {
+        (leader.votes_at(ordinal) && matches!(pod.resize, Resize::Pending | Resize::Applied))
+            .then_some(ordinal)
+    });
+    let canary = resized
+        .chain(renewed)
+        .find(|ordinal| replicas == 1 && !is_proven && !observed.late.contains(ordinal));
     observed
         .unusable(leader, stay)
         .or((!ordinals.is_empty()).then_some(Reason::NotInSync { ordinals }))

@@ -219,6 +219,21 @@ fn a_scale_down_to_one_member_waits_for_the_first_updated_member() {
 }
 
 #[test]
+fn a_scale_down_to_one_member_waits_for_the_first_resized_member() {
+    for resize in [Resize::Pending, Resize::Applied] {
+        let shrinking = updating(3, 0..3).with(|s| {
+            s.desired.replicas = 1;
+            s.observed.pods.values_mut().for_each(|pod| pod.resize = Resize::Possible);
+            s.observed.pods.entry(2).and_modify(|pod| (pod.resize, pod.state) = (resize, PodState::Running));
+        });
+        shrinking.waits(Reason::Resizing { ordinal: 2 });
+        let proven = shrinking.with(|s| drop(s.observed.pods.insert(1, pod(1, NEW))));
+        let begun = Operation { good: Some(revision(OLD)), ..operation(OperationKind::ScaleDown, 1) };
+        proven.acts(Step::Begin(begun));
+    }
+}
+
+#[test]
 fn after_a_rollback_the_failed_pod_is_replaced_and_the_reason_is_kept() {
     let roll_back = |state| {
         canary(state).with(|s| {
