@@ -7,10 +7,17 @@
 {{- if not (regexMatch "^[0-9]+$" (toString .values.replicaCount)) }}{{ fail "replicaCount must be 1, 3, 5 or 7" }}{{ end }}
 {{- $asked := int64 .values.replicaCount }}
 {{- $replicas := div $asked 2 | mul 2 | add1 | min 7 }}
-{{- if and (not $asked) (.root.Capabilities.APIVersions.Has "zkensemble.dev/v1alpha1") }}
+{{- if not $asked }}
   {{- /* `zke resume` ends the hibernation with this number of members. */}}
-  {{- $replicas = lookup "zkensemble.dev/v1alpha1" "ZkEnsemble" (include "zke.namespace" .root) $name | dig "spec" "replicas" $replicas }}
-{{- else if and $asked (ne $asked $replicas) }}
+  {{- $live := dict }}
+  {{- if .root.Capabilities.APIVersions.Has "zkensemble.dev/v1alpha1" }}
+    {{- $live = lookup "zkensemble.dev/v1alpha1" "ZkEnsemble" (include "zke.namespace" .root) $name }}
+  {{- end }}
+  {{- $replicas = dig "spec" "replicas" $replicas $live }}
+  {{- if not (or $live .own.replicas) }}
+replicaCount is 0 and no ZkEnsemble was found, so `zke resume` would keep only 1 member: end the hibernation by setting replicaCount.
+  {{- end }}
+{{- else if ne $asked $replicas }}
 replicaCount is {{ $asked }}, but {{ $replicas }} members are created: an ensemble has 1, 3, 5 or 7.
 {{- end }}
 {{- $_ := merge .spec (dict "replicas" $replicas "hibernate" (not $asked)) (pick .values "clusterDomain") }}

@@ -225,8 +225,13 @@ fn a_refused_upgrade_of_the_chart_does_not_change_which_ensemble_is_protected() 
 fn a_replica_count_of_zero_keeps_the_number_of_members() -> Result<()> {
     let scenario = Scenario::open("chart-zero")?;
     let helm = "helm upgrade --install --namespace chart-zero shop charts/zke";
+    let warning = "WARNING: replicaCount is 0";
+    let notes = typed(&scenario, &format!("{helm} --dry-run=server --set replicaCount=0"))?;
+    ensure!(notes.contains(warning), "{notes}");
     for count in [3, 0] {
-        typed(&scenario, &format!("{helm} --set ensemble.spec.suspend=true,replicaCount={count}"))?;
+        let notes =
+            typed(&scenario, &format!("{helm} --set ensemble.spec.suspend=true,replicaCount={count}"))?;
+        ensure!(!notes.contains(warning), "{notes}");
         assert_eq!(scenario.json("get zke shop-zookeeper")?["spec"]["replicas"], 3, "{count}");
     }
     Ok(())
