@@ -34,7 +34,7 @@ use crate::space::Space;
 use crate::sync_tracker::SyncTracker;
 
 use appends::{APPENDS_UNRESOLVED_MAX, Unresolved};
-use growth::UnappliedGrowth;
+use growth::GrowthQueue;
 
 /// The time between two checks whether leadership has ended. No notification is sent if it ends before the leader's
 /// duties have begun.
@@ -48,6 +48,7 @@ pub(crate) struct Leadership<R: AsyncRuntime> {
     sole_member: Arc<SoleMember>,
     /// `None` while this member does not lead.
     state: Mutex<Option<TermState<R>>>,
+    growth_queue: GrowthQueue,
     /// Notified when a term begins or ends.
     changed: Notify,
     /// The number of comparisons in which members had different states while this member led.
@@ -64,7 +65,8 @@ struct TermState<R: AsyncRuntime> {
     links: BTreeMap<Origin, Vec<mpsc::Sender<Bytes>>>,
     /// Gets the result of each append; see [`Leadership::await_append_results`].
     append_results: mpsc::Sender<Unresolved<R>>,
-    growth: UnappliedGrowth,
+    /// An upper bound of what the appends whose result is not known yet can add to the tree.
+    growth_bytes: u64,
     sync: SyncTracker,
     /// Whether new proposals are held back because leadership is being handed over. The next leader gets them.
     holding: bool,
@@ -116,6 +118,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             log_room,
             sole_member,
             state: Mutex::new(None),
+            growth_queue: GrowthQueue::new(),
             changed: Notify::new(),
             disagreements: AtomicU64::new(0),
         }
@@ -131,7 +134,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             sessions: SessionClock::new(self.core.options.lease_ms()),
             links: BTreeMap::new(),
             append_results,
-            growth: UnappliedGrowth::default(),
+            growth_bytes: 0,
             sync: SyncTracker::default(),
             holding: false,
             low_on_space: BTreeSet::new(),
@@ -149,6 +152,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     pub(crate) fn end(&self) {
         self.sole_member.set(false);
         *self.state.lock() = None;
+        self.growth_queue.drained.notify_waiters();
         self.changed.notify_waiters();
     }
 

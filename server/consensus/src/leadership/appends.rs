@@ -8,15 +8,14 @@ use bytes::Bytes;
 use openraft::AsyncRuntime;
 use openraft::raft::ClientWriteResult;
 use tokio::sync::{mpsc, oneshot};
-use zke_tree::{Command, CorruptProposal, GROWTH_PER_BYTE_MAX, MemberId, Origin, Proposal, State};
+use zke_tree::{Origin, Proposal};
 
+use super::growth::Measured;
 use super::{Leadership, TermState};
 use crate::batch_check;
 use crate::core::detach;
 use crate::link_frame::FromLeader;
 use crate::sequencer::Verdict;
-use crate::shares::excess_bytes_max;
-use crate::space;
 use crate::types::{CommittedLeaderId, Completion, Payload, TypeConfig};
 
 /// Maximum number of appends whose result is not known yet. A member sends at most four batches at a time, and there
@@ -33,17 +32,6 @@ pub(super) struct Unresolved<R: AsyncRuntime> {
     origin: Origin,
     growth_bytes: u64,
     result: oneshot::Receiver<ClientWriteResult<TypeConfig<R>>>,
-}
-
-/// A batch as it is written into the log.
-struct Measured {
-    encoded: Bytes,
-    /// The number of writes that were replaced by refusals.
-    refused: usize,
-    /// An upper bound of what the batch adds to the tree.
-    growth_bytes: u64,
-    /// The most that this batch and all unapplied ones may add together.
-    room_bytes: u64,
 }
 
 impl<R: AsyncRuntime> Leadership<R> {
@@ -75,23 +63,17 @@ impl<R: AsyncRuntime> Leadership<R> {
         };
         let Some(results) = self.in_term(term, |state| state.append_results.clone()) else { return Ok(None) };
         let Ok(place) = results.reserve().await else { return Ok(None) };
-        let Measured { encoded, refused, growth_bytes, room_bytes } =
-            self.measure(term, encoded).await.map_err(io::Error::other)?;
-        // No `await` until the append is queued: the room must still be valid, and every counted append must be resolved.
-        {
-            let mut state = self.state.lock();
-            let Some(state) = state.as_mut().filter(|state| state.term == term && !state.holding) else {
-                return Ok(None);
-            };
-            let is_next = state.sequencer.next(origin) == Some(span.0);
-            if state.growth.is_paused() || is_next && !state.growth.admit(origin, growth_bytes, room_bytes) {
-                // Drop the batch. Every origin is asked to resend when the pause ends.
-                return Ok(None);
-            }
-            match state.sequencer.offer(origin, span.0, span.1) {
-                Verdict::Drop => return Ok(None),
-                Verdict::ResumeAt(next) => return Ok(Some(next)),
-                Verdict::Append => {}
+        let admitted = self.admit(term, encoded).await.map_err(io::Error::other)?;
+        let Some(Measured { encoded, refused, growth_bytes, .. }) = admitted else { return Ok(None) };
+        // No `await` until the append is queued, because its growth is counted until it is resolved.
+        let offer = |state: &mut TermState<R>| {
+            (!state.holding).then(|| state.sequencer.offer(origin, span.0, span.1))
+        };
+        match self.in_term(term, offer).flatten() {
+            Some(Verdict::Append) => {}
+            verdict => {
+                self.release_growth(term, growth_bytes);
+                return Ok(if let Some(Verdict::ResumeAt(next)) = verdict { Some(next) } else { None });
             }
         }
         self.space.count_refused(refused);
@@ -116,9 +98,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             if !appended {
                 R::sleep(REFUSAL_PAUSE).await;
             }
-            if self.in_term(term, |state| state.growth.resolved(growth_bytes)) == Some(true) {
-                self.resume_proposals();
-            }
+            self.release_growth(term, growth_bytes);
             let mark = self.core.replica.summary().mark(origin);
             let resume = self.in_term(term, |state| {
                 let next_sequence = state.sequencer.resolved(origin, appended, mark)?;
@@ -142,64 +122,5 @@ impl<R: AsyncRuntime> Leadership<R> {
             // Send in a separate task, because a busy link must not delay the others. The task ends with the link.
             detach::<R>(async move { drop(link.send(frame).await) });
         }
-    }
-
-    /// Finds out how much a batch can grow the tree, and replaces the writes for which there is no room by refusals.
-    /// Far from the limit, it neither decodes the batch nor waits for the state.
-    async fn measure(&self, term: u64, encoded: Bytes) -> Result<Measured, CorruptProposal> {
-        let shares = self.space.shares();
-        let (limit, is_short) = (shares.snapshot_bytes_max, self.is_short_of_space());
-        let free_bytes = limit.saturating_sub(self.core.replica.summary().snapshot_bytes);
-        let rough = |growth_bytes: u64| {
-            let is_far = self.in_term(term, |state| state.growth.is_far(growth_bytes, free_bytes));
-            (!is_short && is_far == Some(true)).then(|| Measured {
-                encoded: encoded.clone(),
-                refused: 0,
-                growth_bytes,
-                room_bytes: free_bytes,
-            })
-        };
-        if let Some(measured) = rough(GROWTH_PER_BYTE_MAX * encoded.len() as u64) {
-            return Ok(measured);
-        }
-        let mut proposal = Proposal::decode(encoded.clone())?;
-        if let Some(measured) =
-            rough(proposal.commands.iter().map(|command| command.growth_bytes(None)).sum())
-        {
-            return Ok(measured);
-        }
-        let exact = |state: &State| {
-            // A full tree needs no pause, because all growth is refused.
-            let is_full = is_short || state.snapshot_bytes() > limit;
-            let room_bytes =
-                if is_full { u64::MAX } else { limit + excess_bytes_max(limit) - state.snapshot_bytes() };
-            let mut growth_bytes: u64 = 0;
-            let is_refused = |command: &Command| {
-                let bytes = command.growth_bytes(Some(state));
-                let lacks_room = is_full || growth_bytes + bytes > room_bytes;
-                let is_refused = lacks_room && state.would_grow(command, shares.sessions_bytes_max);
-                if !is_refused {
-                    growth_bytes += bytes;
-                }
-                is_refused
-            };
-            let refusals: Vec<bool> = proposal.commands.iter().map(is_refused).collect();
-            (refusals, growth_bytes, room_bytes)
-        };
-        let (refusals, growth_bytes, room_bytes) = self.core.replica.peek::<R, _>(exact).await;
-        let refused = space::refuse(&mut proposal, &refusals);
-        let encoded = if refused == 0 { encoded } else { proposal.encode() };
-        Ok(Measured { encoded, refused, growth_bytes, room_bytes })
-    }
-
-    /// Whether this member leads, and it or a majority of the voters has reported little room.
-    pub(crate) fn is_short_of_space(&self) -> bool {
-        let state = self.state.lock();
-        // This is checked for every batch, and the set is nearly always empty.
-        let Some(low) = state.as_ref().map(|state| &state.low_on_space).filter(|low| !low.is_empty()) else {
-            return false;
-        };
-        let voters = self.core.raft.voter_ids().map(MemberId).collect();
-        space::refuses_growth(self.core.member.id(), &voters, low)
     }
 }

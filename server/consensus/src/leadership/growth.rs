@@ -1,69 +1,138 @@
-//! Counts how much the batches that are appended, but not applied yet, can add to the tree.
+//! Keeps the tree within its limit, including what the batches that are appended, but not applied yet, can add to it.
 //!
-//! The count is an upper bound, so it never causes a refusal. A batch that does not fit beside the others is dropped,
-//! and is sent again after they are applied. Pure, and valid for one term: a term begins after all earlier entries are
-//! applied.
+//! That growth is an upper bound, so it never causes a refusal. A batch that does not fit beside the others waits until
+//! they are applied. The count is valid for one term: a term begins after all earlier entries are applied.
 
-use std::collections::BTreeSet;
+use std::pin::pin;
 
-use zke_tree::Origin;
+use bytes::Bytes;
+use openraft::AsyncRuntime;
+use tokio::sync::{Notify, Semaphore};
+use zke_tree::{Command, CorruptProposal, GROWTH_PER_BYTE_MAX, MemberId, Proposal, State};
 
-/// The possible growth of the tree by the appends whose result is not known yet.
-#[derive(Debug, Default)]
-pub(super) struct UnappliedGrowth {
-    bytes: u64,
-    /// Whether all batches are dropped until `bytes` is 0. If a small batch overtook a large one, its origin would send
-    /// both again at once.
-    is_paused: bool,
-    /// The origins whose next batch did not fit. Rough bounds of other batches must not take its room again.
-    waiting: BTreeSet<Origin>,
+use super::Leadership;
+use crate::shares::excess_bytes_max;
+use crate::space;
+
+/// A batch as it is written into the log.
+pub(super) struct Measured {
+    pub encoded: Bytes,
+    /// The number of writes that were replaced by refusals.
+    pub refused: usize,
+    /// An upper bound of what the batch adds to the tree.
+    pub growth_bytes: u64,
+    /// The most that this batch and all unapplied ones may add together.
+    room_bytes: u64,
 }
 
-impl UnappliedGrowth {
-    /// Whether a rough bound of `bytes` is good enough for a batch, if the tree is `free_bytes` below its limit. The
-    /// other half of the room remains for batches that are measured exactly.
-    pub(super) fn is_far(&self, bytes: u64, free_bytes: u64) -> bool {
-        self.waiting.is_empty() && self.bytes + bytes <= free_bytes / 2
-    }
+/// The batches that wait for room in the tree: at most one for each link.
+pub(super) struct GrowthQueue {
+    /// Held by the batch that has waited longest, so that no member can delay the others without a limit.
+    turn: Semaphore,
+    /// Notified when no growth is unapplied, and when a term ends.
+    pub drained: Notify,
+}
 
-    pub(super) fn is_paused(&self) -> bool {
-        self.is_paused
+impl GrowthQueue {
+    pub(super) fn new() -> GrowthQueue {
+        GrowthQueue { turn: Semaphore::new(1), drained: Notify::new() }
     }
+}
 
-    /// Counts the next batch of `origin`, if the applied tree has room for it and the others. Otherwise pauses.
-    pub(super) fn admit(&mut self, origin: Origin, bytes: u64, room_bytes: u64) -> bool {
-        if bytes > 0 && self.bytes > 0 && self.bytes + bytes > room_bytes {
-            self.is_paused = true;
-            self.waiting.insert(origin);
-            return false;
+impl<R: AsyncRuntime> Leadership<R> {
+    /// Waits until a batch fits into the tree, and counts its growth until [`Leadership::release_growth`]. That takes at
+    /// most one commit for each link. Returns `None` if the term has ended.
+    pub(super) async fn admit(&self, term: u64, encoded: Bytes) -> Result<Option<Measured>, CorruptProposal> {
+        let GrowthQueue { turn, drained } = &self.growth_queue;
+        let mut own_turn = None;
+        loop {
+            let drained = pin!(drained.notified());
+            let measured = self.measure(term, encoded.clone()).await?;
+            let Measured { growth_bytes, room_bytes, .. } = measured;
+            let is_first = own_turn.is_some() || turn.available_permits() > 0;
+            let is_admitted = self.in_term(term, |state| {
+                let fits = state.growth_bytes == 0 || state.growth_bytes + growth_bytes <= room_bytes;
+                let is_admitted = growth_bytes == 0 || is_first && fits;
+                state.growth_bytes += if is_admitted { growth_bytes } else { 0 };
+                is_admitted
+            });
+            match is_admitted {
+                None => return Ok(None),
+                Some(true) => return Ok(Some(measured)),
+                Some(false) if own_turn.is_none() => own_turn = Some(turn.acquire().await),
+                Some(false) => drained.await,
+            }
         }
-        self.bytes += bytes;
-        self.waiting.remove(&origin);
-        true
     }
 
-    /// Removes a batch that was applied, or refused by Raft. Returns true if this ends a pause.
-    pub(super) fn resolved(&mut self, bytes: u64) -> bool {
-        self.bytes -= bytes;
-        self.bytes == 0 && std::mem::take(&mut self.is_paused)
+    /// Ends the counting of a batch that was applied, or not appended.
+    pub(super) fn release_growth(&self, term: u64, growth_bytes: u64) {
+        let left_bytes = self.in_term(term, |state| {
+            state.growth_bytes -= growth_bytes;
+            state.growth_bytes
+        });
+        if left_bytes == Some(0) {
+            self.growth_queue.drained.notify_waiters();
+        }
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use zke_tree::MemberId;
+    /// Finds out how much a batch can grow the tree, and replaces the writes for which there is no room by refusals.
+    /// Far from the limit, it neither decodes the batch nor waits for the state.
+    async fn measure(&self, term: u64, encoded: Bytes) -> Result<Measured, CorruptProposal> {
+        let shares = self.space.shares();
+        let (limit, is_short) = (shares.snapshot_bytes_max, self.is_short_of_space());
+        let free_bytes = limit.saturating_sub(self.core.replica.summary().snapshot_bytes);
+        let rough = |growth_bytes: u64| {
+            // The other half of the room remains for batches that are measured exactly.
+            let is_far = self.in_term(term, |state| state.growth_bytes + growth_bytes <= free_bytes / 2);
+            (!is_short && is_far == Some(true)).then(|| Measured {
+                encoded: encoded.clone(),
+                refused: 0,
+                growth_bytes,
+                room_bytes: free_bytes,
+            })
+        };
+        if let Some(measured) = rough(GROWTH_PER_BYTE_MAX * encoded.len() as u64) {
+            return Ok(measured);
+        }
+        let mut proposal = Proposal::decode(encoded.clone())?;
+        if let Some(measured) =
+            rough(proposal.commands.iter().map(|command| command.growth_bytes(None)).sum())
+        {
+            return Ok(measured);
+        }
+        let exact = |state: &State| {
+            // On a full tree no batch waits, because all growth is refused.
+            let is_full = is_short || state.snapshot_bytes() > limit;
+            let room_bytes =
+                if is_full { u64::MAX } else { limit + excess_bytes_max(limit) - state.snapshot_bytes() };
+            let mut growth_bytes: u64 = 0;
+            let is_refused = |command: &Command| {
+                let bytes = command.growth_bytes(Some(state));
+                let lacks_room = is_full || growth_bytes + bytes > room_bytes;
+                let is_refused = lacks_room && state.would_grow(command, shares.sessions_bytes_max);
+                if !is_refused {
+                    growth_bytes += bytes;
+                }
+                is_refused
+            };
+            let refusals: Vec<bool> = proposal.commands.iter().map(is_refused).collect();
+            (refusals, growth_bytes, room_bytes)
+        };
+        let (refusals, growth_bytes, room_bytes) = self.core.replica.peek::<R, _>(exact).await;
+        let refused = space::refuse(&mut proposal, &refusals);
+        let encoded = if refused == 0 { encoded } else { proposal.encode() };
+        Ok(Measured { encoded, refused, growth_bytes, room_bytes })
+    }
 
-    use super::*;
-
-    #[test]
-    fn a_batch_that_does_not_fit_waits_until_the_others_are_applied() {
-        let [one, other] = [1, 2].map(|id| Origin { member: MemberId(id), incarnation: 1 });
-        let mut growth = UnappliedGrowth::default();
-        assert!(growth.is_far(50, 100) && !growth.is_far(51, 100));
-        assert!(growth.admit(one, 60, 100) && growth.admit(one, 40, 100) && growth.admit(one, 0, 10));
-        assert!(!growth.admit(other, 1, 100) && growth.is_paused());
-        assert_eq!([60, 40, 0].map(|bytes| growth.resolved(bytes)), [false, true, false]);
-        assert!(!growth.is_paused() && !growth.is_far(1, 100));
-        assert!(growth.admit(other, 1, 100) && growth.is_far(1, 100));
+    /// Whether this member leads, and it or a majority of the voters has reported little room.
+    pub(crate) fn is_short_of_space(&self) -> bool {
+        let state = self.state.lock();
+        // This is checked for every batch, and the set is nearly always empty.
+        let Some(low) = state.as_ref().map(|state| &state.low_on_space).filter(|low| !low.is_empty()) else {
+            return false;
+        };
+        let voters = self.core.raft.voter_ids().map(MemberId).collect();
+        space::refuses_growth(self.core.member.id(), &voters, low)
     }
 }

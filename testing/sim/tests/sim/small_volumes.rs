@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use zke_sim::commands::{create, create_with, delete, write};
+use zke_sim::network::Weather;
 use zke_sim::world::End;
 use zke_sim::{World, world};
 use zke_tree::{Command, WriteOp};
@@ -211,6 +212,23 @@ fn writes_in_flight_do_not_use_up_the_room_for_snapshots() {
             world.propose_and_wait(0, delete("/0")).await;
         });
     }
+}
+
+#[test]
+fn large_writes_at_the_leader_of_a_nearly_full_tree_do_not_block_other_members() {
+    world::run(0, |world| async move {
+        start_nearly_full(&world).await;
+        let leader = world.leader().expect("writes have succeeded");
+        let follower = (leader + 1) % 3;
+        world.network().set_weather(Weather { latency_us: 2_000..2_100, ..Weather::default() });
+        // Each of these writes needs most of the room, and then fails.
+        let large = create_with(NODE, vec![b'x'; 200 << 10]);
+        let last = (0..100).map(|_| world.propose(leader, large.clone())).max().expect("some");
+        world.sleep(Duration::from_millis(20)).await;
+        world.propose_and_wait(follower, create("/small")).await;
+        assert!(world.member(leader).status().outstanding_proposals > 50, "it has waited for the others");
+        world.wait_own(leader, last).await;
+    });
 }
 
 #[test]
