@@ -21,6 +21,8 @@ trait Files: Send + Sync {
     fn filling(&self) -> FillLevel;
     /// See [`LogReader::last`].
     fn last(&self) -> Option<LogId>;
+    /// See [`LogReader::purged`].
+    fn purged(&self) -> Option<LogId>;
     /// See [`LogReader::bytes_after`].
     fn bytes_after(&self, index: u64) -> u64;
     /// See [`LogReader::last_before`].
@@ -44,6 +46,10 @@ impl<D: Disk> Files for DiskFiles<D> {
 
     fn last(&self) -> Option<LogId> {
         self.log.last()
+    }
+
+    fn purged(&self) -> Option<LogId> {
+        self.log.purged()
     }
 
     fn bytes_after(&self, index: u64) -> u64 {
@@ -203,6 +209,11 @@ impl LogRoom {
     /// Whether the log must become shorter now.
     pub(crate) fn is_short(&self) -> bool {
         self.is_wanted() || self.files.filling().lacks_room
+    }
+
+    /// The index up to which the log is purged.
+    pub(crate) fn purged_index(&self) -> Option<u64> {
+        self.files.purged().map(|id| id.index)
     }
 
     /// See [`LogReader::bytes_after`].

@@ -107,7 +107,7 @@ impl Snapshots {
         let Ok(Err(error)) = self.worker.run(move || files.verify_newest()).await else { return };
         tracing::error!(
             error = &error as &dyn std::error::Error,
-            "cannot read the newest snapshot: writing a new one from memory. Check the disk"
+            "cannot read the newest snapshot: writing a new one from memory. If that succeeds, the member need not be replaced, but check its disk"
         );
         match self.build(replica).await {
             Ok(_) => tracing::info!("replaced the damaged snapshot"),

@@ -106,11 +106,17 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {
-        if let Ok(current) = self.snapshots.current() {
-            return Ok(current);
-        }
+        let purged = self.log_room.purged_index();
+        let index = |snapshot: &RaftSnapshot| snapshot.meta.last_log_id.map(|log_id| log_id.index);
         // An error stops Raft. No entries are applied until the new snapshot is written.
-        self.snapshots.replace_damaged(self.replica.clone()).await;
+        match self.snapshots.current() {
+            Ok(current) if current.as_ref().and_then(index) >= purged => return Ok(current),
+            Ok(_) => {
+                tracing::error!("the newest snapshot was deleted: writing a new one from memory");
+                self.snapshots.build(self.replica.clone()).await?;
+            }
+            Err(_) => self.snapshots.replace_damaged(self.replica.clone()).await,
+        }
         self.snapshots.current()
     }
 }

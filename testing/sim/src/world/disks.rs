@@ -29,6 +29,12 @@ impl World {
         self.note(format!("bit {bit} of byte {byte} of {file} flips at member {member}"));
     }
 
+    /// Deletes a file from a machine's disk.
+    pub fn remove(&self, member: usize, file: &str) {
+        self.disk(member).remove(file).expect("the file exists");
+        self.note(format!("{file} is deleted at member {member}"));
+    }
+
     pub(super) fn flushes(&self, member: usize) -> Flushes {
         self.inner.machines.lock()[member].flushes.clone()
     }

@@ -95,8 +95,9 @@ fn one_transfer_is_enough_although_newer_snapshots_are_written_meanwhile() {
 
 #[test]
 fn a_leader_replaces_its_damaged_snapshot_from_memory() {
-    // In the header, in the content, and in the trailer.
-    let places: [fn(usize) -> usize; 3] = [|_| 20, |bytes| bytes / 2, |bytes| bytes - 16];
+    // In the header, in the content, and in the trailer. `None` deletes the file.
+    let places: [fn(usize) -> Option<usize>; 4] =
+        [|_| Some(20), |bytes| Some(bytes / 2), |bytes| Some(bytes - 16), |_| None];
     for place in places {
         let options = Options { snapshot_entries: SNAPSHOT_ENTRIES, keep_entries: 4, ..Options::default() };
         world::run_with(1, options, move |world| async move {
@@ -104,7 +105,10 @@ fn a_leader_replaces_its_damaged_snapshot_from_memory() {
             let leader = world.leader().expect("two members are a quorum");
             let snapshots = world.files(leader).into_iter().filter(|file| file.starts_with("snapshot-"));
             let newest = snapshots.max().expect("a snapshot was taken");
-            world.flip(leader, &newest, place(world.file_bytes(leader, &newest)), 0);
+            match place(world.file_bytes(leader, &newest)) {
+                Some(byte) => world.flip(leader, &newest, byte, 0),
+                None => world.remove(leader, &newest),
+            }
             world.boot(behind).await;
             world
                 .wait_until("the snapshot arrives", Duration::from_secs(5), || {
