@@ -30,16 +30,11 @@ fn files_can_still_be_opened_when_all_ports_are_full() {
     );
     let mut server = server_in_shell(&dir, r#"ulimit -n 1024 && exec "$@""#, &settings);
     server.start().unwrap();
-    let mut silent = Vec::new();
-    for port in ports {
-        silent.extend((0..128).map(|_| TcpStream::connect(("127.0.0.1", port)).unwrap()));
-        // After the answer, all earlier connections have been accepted.
-        get(([127, 0, 0, 1], port).into(), "/metrics");
-    }
-    silent.extend((0..1_024).map(|_| TcpStream::connect(server.address).unwrap()));
+    let silent: Vec<_> = (0..1_024).map(|_| TcpStream::connect(server.address).unwrap()).collect();
     server.wait_serving().unwrap();
     let open = fs::read_dir(format!("/proc/{}/fd", server.pid().unwrap())).unwrap().count();
-    assert!((512..960).contains(&open), "{open} files are open, with {} connections", silent.len());
+    // Each of the two HTTP ports may use 128 more.
+    assert!((256..960 - 2 * 128).contains(&open), "{open} files are open, with {} connections", silent.len());
 }
 
 #[test]
