@@ -169,6 +169,12 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         self.parts.core.proposals.accept(command);
     }
 
+    /// The size of the identities that this member's connections may store in the state. It is small enough that nine
+    /// members stay within the room that a full tree has for sessions.
+    pub fn identities_bytes_max(&self) -> u64 {
+        self.parts.space.shares().sessions_bytes_max / 16
+    }
+
     /// Whether the tree is too large for this member's volume.
     pub fn is_low_on_space(&self) -> bool {
         self.parts.space.is_low()

@@ -35,7 +35,7 @@ use zke_wire::{ConnectRequest, Id, Response, SessionId, Zxid};
 use crate::activity::Activity;
 use crate::client_origin::ClientOrigin;
 use crate::fifo::Fifo;
-use crate::identity::Identities;
+use crate::identity::{self, Identities};
 use crate::pending::Pending;
 use crate::reads;
 use crate::requests::Read;
@@ -404,28 +404,37 @@ impl Connection {
         let closes = op.is_none();
         let identities = inner.identities.as_slice();
         let known = inner.identities_in_log;
+        // Identities are only ever added, so their number tells which ones are new.
+        let added = &identities[known.map_or(identities.len(), usize::from)..];
+        let added_bytes = identity::bytes(added);
+        // Snapshots have limited room for identities. Beyond that, each write carries them.
+        let are_stored = known.is_some()
+            && (added.is_empty()
+                || self.stats.identities_bytes.get() + added_bytes <= member.identities_bytes_max());
         let mut identify = None;
         let command = match op {
             None => Command::CloseSession { session, attach_epoch },
             Some(mut op) => {
                 op.empty_invalid_lists(identities);
-                match known {
-                    None => Command::Client { session, attach_epoch, identities: identities.to_vec(), op },
-                    Some(known) => {
-                        // Identities are only ever added, so it is enough to compare their number.
-                        if usize::from(known) != identities.len() {
-                            let identities = identities.to_vec();
-                            identify = Some(Command::Identify { session, attach_epoch, identities });
-                        }
-                        Command::Write { session, attach_epoch, op }
-                    }
+                if are_stored {
+                    identify = (!added.is_empty()).then(|| Command::Identify {
+                        session,
+                        attach_epoch,
+                        identities: identities.to_vec(),
+                    });
+                    Command::Write { session, attach_epoch, op }
+                } else {
+                    Command::Client { session, attach_epoch, identities: identities.to_vec(), op }
                 }
             }
         };
         // There are at most 64 identities.
         let identified = identify.as_ref().map(|_| identities.len() as u8);
         pending.propose(member, self, identify, command)?;
-        inner.identities_in_log = identified.or(known);
+        if identified.is_some() {
+            inner.identities_in_log = identified;
+            self.stats.identities_bytes.add(added_bytes);
+        }
         inner.fifo.push_write(ProposedWrite { arrival, closes });
         inner.waits(arrival, &self.stats);
         Ok(())

@@ -218,6 +218,11 @@ fn is_multiple(text: &[u8], of: &[u8]) -> bool {
     matches!((number(text), number(of)), (Some(number), Some(of)) if of == 0 || number.wrapping_rem(of) == 0)
 }
 
+/// The size of the text of these identities.
+pub(crate) fn bytes(identities: &[Id]) -> u64 {
+    identities.iter().map(|identity| (identity.scheme.len() + identity.id.len()) as u64).sum()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

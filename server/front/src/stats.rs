@@ -28,6 +28,8 @@ pub struct Stats {
     /// Requests that were read from a socket and are not answered yet.
     pub outstanding: Gauge,
     pub outstanding_bytes: Gauge,
+    /// The size of the identities that open connections have stored in the replicated state.
+    pub(crate) identities_bytes: Gauge,
     /// Size of long requests that have arrived only in part.
     pub half_sent_bytes: Gauge,
     /// Size of answers and events that were not written to a socket yet.
@@ -106,6 +108,7 @@ impl Default for Stats {
             bytes_sent: Counter::default(),
             outstanding: Gauge::default(),
             outstanding_bytes: Gauge::default(),
+            identities_bytes: Gauge::default(),
             half_sent_bytes: Gauge::default(),
             unwritten_bytes: Gauge::default(),
             answers_waiting: Gauge::default(),

@@ -9,7 +9,7 @@ use super::{AttachedSession, CloseStage, Connection, Inner};
 use crate::auth_config::AuthConfig;
 use crate::clients::Random;
 use crate::endings::{Cause, CloseReason};
-use crate::identity::{AuthError, Identities};
+use crate::identity::{self, AuthError, Identities};
 use crate::options::SaslOptions;
 use crate::sasl::{Passwords, SaslError, Step};
 use crate::token::{TokenError, Tokens};
@@ -168,12 +168,13 @@ impl Connection {
     /// bytes that most clients have are not worth a log entry, unless snapshots have no room for them.
     pub fn withdraw_identities<R: AsyncRuntime>(&self, member: &MemberHandle<R>) {
         /// Enough for an address, the subject of a certificate and a few users.
-        const FEW_BYTES: usize = 256;
+        const FEW_BYTES: u64 = 256;
         let kept_bytes_max = if member.is_low_on_space() { 0 } else { FEW_BYTES };
         let inner = self.inner.lock();
         let Some(AttachedSession { id: session, epoch: attach_epoch, .. }) = inner.session else { return };
         let in_log = &inner.identities.as_slice()[..inner.identities_in_log.unwrap_or(0).into()];
-        let bytes: usize = in_log.iter().map(|identity| identity.scheme.len() + identity.id.len()).sum();
+        let bytes = identity::bytes(in_log);
+        self.stats.identities_bytes.sub(bytes);
         if bytes > kept_bytes_max {
             member.propose_last(Command::Identify { session, attach_epoch, identities: Vec::new() });
         }

@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use zke_client::{new_session, raw};
 use zke_sim::commands::{create, create_with, delete, write};
+use zke_sim::connection::Connection;
 use zke_sim::network::Weather;
 use zke_sim::world::End;
 use zke_sim::{World, world};
@@ -151,6 +153,26 @@ fn a_flood_of_sessions_does_not_use_up_the_room_for_snapshots() {
         world.propose_and_wait(0, delete("/0")).await;
         let sessions = world.member(0).state().read().session_count();
         assert!((5_000..10_000).contains(&sessions), "{sessions} sessions were accepted");
+    });
+}
+
+#[test]
+fn identities_of_open_sessions_do_not_use_up_the_room_for_snapshots() {
+    world::run(0, |world| async move {
+        let limit = start_nearly_full(&world).await;
+        let mut connections = Vec::new();
+        for client in 0..30 {
+            let opened = Connection::open(&world, client, client % 3, new_session(30_000)).await;
+            connections.push(opened.expect("a member serves"));
+        }
+        for (client, connection) in connections.iter_mut().enumerate() {
+            connection.call(&[raw::auth("digest", &format!("{client}{}:x", "x".repeat(30_000)))]).await;
+            let replies = connection.call(&[raw::delete(&format!("/{client}"))]).await;
+            assert_eq!(replies.len(), 1);
+            world.propose_and_wait(0, create_with(format!("/{client}"), vec![b'x'; NODE_BYTES])).await;
+            assert!(world.exists(0, &format!("/{client}")), "identities fill the tree");
+        }
+        assert!(world.member(0).status().snapshot_bytes <= limit);
     });
 }
 
