@@ -169,7 +169,7 @@ fn progress(pod: &Pod) -> Resize {
     let applied = containers
         .find(|container| container.name == CONTAINER)
         .and_then(|container| container.resources.as_ref());
-    let Some(applied) = applied.map(amounts) else { return Resize::Impossible };
+    let Some(applied) = applied.map(amounts) else { return Resize::Failed };
     let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let has_failed = conditions.any(|condition| {
         let is_current = condition.observed_generation.is_none()
@@ -179,7 +179,7 @@ fn progress(pod: &Pod) -> Resize {
     });
     match amounts_of(&pod.spec).iter().all(|(key, amount)| has_amount(&applied, key, amount)) {
         true => Resize::Applied,
-        false if has_failed => Resize::Impossible,
+        false if has_failed => Resize::Failed,
         false => Resize::Pending,
     }
 }
@@ -303,9 +303,9 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_room_makes_a_resize_impossible_but_an_old_refusal_does_not() {
+    fn a_node_without_room_makes_a_resize_fail_but_an_old_refusal_does_not() {
         for (applied, refused_generation, expected) in
-            [("2048Mi", 1, Resize::Applied), ("1Gi", 1, Resize::Pending), ("1Gi", 2, Resize::Impossible)]
+            [("2048Mi", 1, Resize::Applied), ("1Gi", 1, Resize::Pending), ("1Gi", 2, Resize::Failed)]
         {
             let container =
                 |memory| json!([{"name": CONTAINER, "resources": {"requests": {"memory": memory}}}]);

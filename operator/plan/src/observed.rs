@@ -119,6 +119,8 @@ pub enum Resize {
     /// The node has not applied the new CPU and memory yet.
     Pending,
     Applied,
+    /// The pod's spec has the new CPU and memory, but the node has refused them or does not report them.
+    Failed,
 }
 
 /// The state of a pod, as the kubelet reports it.

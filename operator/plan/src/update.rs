@@ -74,7 +74,7 @@ struct Victim<'a> {
 
 impl Victim<'_> {
     fn resize(&self) -> Resize {
-        if self.works { self.pod.resize } else { Resize::Impossible }
+        if self.works && self.pod.resize != Resize::Failed { self.pod.resize } else { Resize::Impossible }
     }
 
     /// Returns the reason why this restart must wait. Only restarts of healthy members wait, and never after a failed
@@ -182,7 +182,7 @@ fn resize(observed: &Observed, leader: &Leader, victim: &Victim<'_>) -> Option<D
     let (ordinal, uid) = (victim.ordinal, victim.pod.uid.clone());
     let is_down = |other: &u32| leader.votes_at(*other) && !observed.works(leader, *other);
     Some(match victim.resize() {
-        Resize::Impossible => return None,
+        Resize::Impossible | Resize::Failed => return None,
         Resize::Possible => match (0..leader.voting_replicas()).find(is_down) {
             Some(down) => Decision::Wait(Reason::Renewing { ordinal: down }),
             None => Decision::Act(Step::ResizePod { ordinal, uid }),

@@ -44,7 +44,7 @@ impl Pod {
             None => Resize::Possible,
             Some((_, since)) if ticks < since + 2 => Resize::Pending,
             // The pod's node has no room for the resize.
-            Some(_) if self.uid.is_multiple_of(3) => Resize::Impossible,
+            Some(_) if self.uid.is_multiple_of(3) => Resize::Failed,
             Some(_) => Resize::Applied,
         }
     }
