@@ -60,6 +60,8 @@ pub enum Reason {
     MajorityIntact,
     /// Healthy members have an outdated template, and may not restart now.
     UpdatePending(Hold),
+    /// The node has not resized this pod, and the member may not restart now.
+    ResizeFailed { ordinal: u32, hold: Hold },
     /// The node has not applied the new CPU and memory of this pod yet.
     Resizing { ordinal: u32 },
     /// The claims of these members are being deleted, and the volumes remain only as long as the pods do.
@@ -125,7 +127,7 @@ impl Reason {
             Self::NoSurvivor => "NoSurvivor",
             Self::VersionTooOld { .. } => "VersionTooOld",
             Self::MajorityIntact => "MajorityIntact",
-            Self::UpdatePending(_) => "UpdatePending",
+            Self::UpdatePending(_) | Self::ResizeFailed { .. } => "UpdatePending",
             Self::Resizing { .. } => "Resizing",
             Self::ClaimsBeingDeleted { .. } => "ClaimsBeingDeleted",
             Self::ClaimsLost { .. } => "ClaimsLost",
@@ -272,6 +274,11 @@ impl fmt::Display for Reason {
             ),
             Self::UpdatePending(Hold::OtherUpdates) => formatter.write_str(
                 "members restart after the updates of other ensembles, because of maxConcurrentUpdates in the operator's chart",
+            ),
+            Self::ResizeFailed { ordinal, hold } => write!(
+                formatter,
+                "the resize of member {ordinal} has failed: see the conditions of its pod. Unless you revert spec.resources, {}",
+                Self::UpdatePending(*hold)
             ),
             Self::Resizing { ordinal } => write!(
                 formatter,

@@ -284,7 +284,7 @@ fn unmet_requirement(observed: &Observed, desired: &Desired, leader: &Leader) ->
         (!moved.is_empty()).then_some(Reason::ClusterDomainDiffers { ordinals: moved }),
         observed.class_missing.then_some(Reason::StorageClassMissing),
         (!ordinals.is_empty()).then_some(Reason::VolumesChanging { ordinals }),
-        held_update(observed, desired, leader).map(Reason::UpdatePending),
+        held_update(observed, desired, leader),
     ];
     reasons.into_iter().flatten().next()
 }

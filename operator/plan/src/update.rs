@@ -90,16 +90,29 @@ impl Victim<'_> {
 }
 
 /// Returns why outdated members are not restarted now.
-pub(crate) fn held_update(observed: &Observed, desired: &Desired, leader: &Leader) -> Option<Hold> {
-    victims(observed, leader).find_map(|victim| victim.hold(observed, desired))
+pub(crate) fn held_update(observed: &Observed, desired: &Desired, leader: &Leader) -> Option<Reason> {
+    let hold = victims(observed, leader).find_map(|victim| victim.hold(observed, desired))?;
+    Some(match failed_resize(observed, leader) {
+        Some(ordinal) => Reason::ResizeFailed { ordinal, hold },
+        None => Reason::UpdatePending(hold),
+    })
 }
 
+fn failed_resize(observed: &Observed, leader: &Leader) -> Option<u32> {
+    victims(observed, leader).find(|victim| victim.pod.resize == Resize::Failed).map(|victim| victim.ordinal)
+}
+
+/// Returns the outdated voters that may be updated now. After a failed resize, no other limit is lowered until a new
+/// pod has tried it: a refused limit stays in the pod's spec, and the node can apply it at any time.
 fn due_victims<'a>(
     observed: &'a Observed,
     desired: &'a Desired,
     leader: &'a Leader,
 ) -> impl Iterator<Item = Victim<'a>> {
-    victims(observed, leader).filter(|victim| victim.hold(observed, desired).is_none())
+    let may_lower = failed_resize(observed, leader).is_none();
+    victims(observed, leader)
+        .filter(|victim| victim.hold(observed, desired).is_none())
+        .filter(move |victim| may_lower || victim.resize() != Resize::Possible)
 }
 
 /// Returns the voters whose pods have an outdated template. A new pod does not help a member whose node is not ready.

@@ -2,7 +2,7 @@
 
 use zke_plan::{
     Budget, Decision, Disk, DiskState, Hold, MemberId, Operation, OperationKind, PodState, Reason, Removal,
-    RemovalBy, Resize, Step,
+    RemovalBy, Resize, Step, plan,
 };
 
 use crate::situation::{NEW, OLD, Situation, disk, member_id, operation, pod, revision};
@@ -62,7 +62,7 @@ fn the_process_that_holds_the_data_of_a_lost_claim_is_not_ended() {
     let tired = || lost(1).with(|s| s.desired.hibernate = true);
     // One missed answer does not show that the process has ended.
     for s in [tired(), tired().with(|s| s.observed.disks.clear())] {
-        let decision = zke_plan::plan(&s.observed, &s.desired, None);
+        let decision = plan(&s.observed, &s.desired, None);
         assert!(matches!(&decision, Decision::Wait(reason) if reason.name() == "ClaimsLost"), "{decision:?}");
     }
     let ended = tired().with(|s| {
@@ -475,6 +475,25 @@ fn no_limit_is_lowered_while_a_voter_does_not_work() {
     drained(Resize::Possible).waits(Reason::Renewing { ordinal: 2 });
     // A higher limit may keep the other members running.
     drained(Resize::Harmless).acts(Step::ResizePod { ordinal: 1, uid: format!("{OLD}-1") });
+}
+
+/// The node of member 2 has refused a memory limit below the usage. The next start of the container would apply it.
+#[test]
+fn no_limit_is_lowered_while_the_resize_of_another_voter_has_failed() {
+    let refused = |others, hold| {
+        updating(3, 0..3).with(|s| {
+            s.desired.hold = hold;
+            s.observed.pods.values_mut().for_each(|pod| pod.resize = others);
+            s.observed.pods.get_mut(&2).expect("a pod").resize = Resize::Failed;
+        })
+    };
+    let held = refused(Resize::Possible, Some(Hold::Manual));
+    let decision = plan(&held.observed, &held.desired, None);
+    let Decision::Wait(reason) = &decision else { panic!("{decision:?}") };
+    assert!(reason.to_string().contains("the resize of member 2 has failed"), "{reason}");
+    refused(Resize::Possible, None).acts(evict(2));
+    refused(Resize::Harmless, Some(Hold::Manual))
+        .acts(Step::ResizePod { ordinal: 1, uid: format!("{OLD}-1") });
 }
 
 /// The leader's server works, but a sidecar keeps its pod from becoming ready.
