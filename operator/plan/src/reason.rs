@@ -199,7 +199,7 @@ impl fmt::Display for Reason {
             Self::MembershipUnclear { ordinal } => {
                 write!(
                     formatter,
-                    "the leader and the volume of member {ordinal} disagree on whether it belongs to the ensemble: waiting until they agree"
+                    "the leader and the volume of member {ordinal} disagree on whether it belongs to the ensemble: waiting until they agree. If the other volumes were restored from snapshots, they never agree, and this volume may hold newer writes. To continue without these writes, annotate its claim with zkensemble.dev/replace=true"
                 )
             }
             Self::IdentityConflict { ordinal, found, expected } => {

@@ -273,6 +273,13 @@ fn a_leader_with_an_outdated_membership_is_followed_only_after_a_user_has_accept
         .waits(Reason::MembershipOutdated);
 }
 
+/// A leader that was restored from a snapshot never learns of the members that were added after the snapshot.
+#[test]
+fn an_unclear_membership_names_the_way_out_and_its_risk() {
+    let message = Reason::MembershipUnclear { ordinal: 3 }.to_string();
+    assert!(message.contains("zkensemble.dev/replace=true") && message.contains("newer writes"), "{message}");
+}
+
 #[test]
 fn scaling_down_transfers_leadership_first_and_deletes_pods_last() {
     let shrinking = || {
