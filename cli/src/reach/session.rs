@@ -201,7 +201,10 @@ fn lost(cause: impl ToString, is_granted: bool) -> Error {
 pub fn refused(what: &str, code: ErrorCode) -> Error {
     let (exit, why) = match code {
         ErrorCode::NoNode => (Exit::NotFound, "it does not exist"),
-        ErrorCode::NoAuth => (Exit::Denied, "an ACL forbids it: log in with --user, --zk-user or --super"),
+        ErrorCode::NoAuth => (
+            Exit::Denied,
+            "an ACL forbids it: log in as a user that it allows (--user, --zk-user), or with --super",
+        ),
         ErrorCode::AuthFailed => (Exit::Denied, "the server refuses these credentials"),
         ErrorCode::SessionClosedRequireSaslAuth => {
             (Exit::Denied, "the server requires a valid login: see zke --help")
