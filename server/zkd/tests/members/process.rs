@@ -9,8 +9,6 @@ use tempfile::TempDir;
 use zke_kit::ports::free_ports;
 use zke_kit::server::{self, Server};
 
-use crate::fetch::get;
-
 /// Configures a server that `script` starts in a shell. `$0` is the path of a file `own` in `dir`.
 fn server_in_shell(dir: &TempDir, script: &str, settings: &str) -> Server {
     let own = dir.path().join("own").display().to_string();
