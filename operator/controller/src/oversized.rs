@@ -1,6 +1,7 @@
 //! Replaces oversized or unreadable values in the answers of the API server before they are parsed. Pure.
 //!
-//! A user can store almost any JSON in `spec.podTemplate`, and in the `managedFields` of any object. The parser refuses
+//! A user can store almost any JSON in `spec.podTemplate`, in the `data` of a ControllerRevision, and
+//! in the `managedFields` of any object. The parser refuses
 //! a whole list if one object has more than 128 levels, and a parsed value can need a hundred times the memory of its
 //! text. It also refuses times after 9999-12-30 in `managedFields`. One object would then stop the operator for all
 //! namespaces.
@@ -14,6 +15,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
 pub const VALUE_MAX_BYTES: usize = 64 * 1024;
 /// The limit for the levels of a value: half of the parser's limit. A pod template needs fewer than 20.
 pub const LEVELS_MAX: usize = 64;
+/// The limit for the objects and lists in a value: twice the number in the largest pod template.
+const OBJECTS_MAX: usize = 8 * 1024;
 /// The only field of a `podTemplate` that was replaced.
 pub const MARK: &str = "zkensemble.dev/oversized";
 
@@ -21,21 +24,26 @@ pub const MARK: &str = "zkensemble.dev/oversized";
 struct Field {
     /// The text before the value. The API server writes JSON without spaces.
     name: &'static [u8],
+    max_bytes: usize,
     is_readable: fn(&[u8]) -> bool,
     replacement: &'static [u8],
 }
 
-const FIELDS: [Field; 2] = [
+const FIELDS: [Field; 3] = [
     Field {
         name: br#""managedFields":"#,
+        max_bytes: VALUE_MAX_BYTES,
         is_readable: |text| serde_json::from_slice::<Vec<ManagedFieldsEntry>>(text).is_ok(),
         replacement: b"null",
     },
     Field {
         name: br#""podTemplate":"#,
+        max_bytes: VALUE_MAX_BYTES,
         is_readable: |_| true,
         replacement: br#"{"zkensemble.dev/oversized":true}"#,
     },
+    // The data of a Secret or a ConfigMap is one object, and always passes. The API server limits its size.
+    Field { name: br#""data":"#, max_bytes: usize::MAX, is_readable: |_| true, replacement: b"null" },
 ];
 /// The length of the longest name in [`FIELDS`].
 const RECENT_BYTES: usize = FIELDS[0].name.len();
@@ -55,6 +63,7 @@ struct Held {
     /// `None` if the value is oversized.
     text: Option<Vec<u8>>,
     levels: usize,
+    objects: usize,
     field: Field,
 }
 
@@ -68,7 +77,7 @@ impl Filter {
             let closes = is_syntax && matches!(byte, b'}' | b']');
             if opens && self.held.is_none() {
                 let field = FIELDS.into_iter().find(|field| self.recent.ends_with(field.name));
-                self.held = field.map(|field| Held { text: Some(Vec::new()), levels: 0, field });
+                self.held = field.map(|field| Held { text: Some(Vec::new()), levels: 0, objects: 0, field });
             }
             self.recent.copy_within(1.., 0);
             self.recent[RECENT_BYTES - 1] = byte;
@@ -77,8 +86,10 @@ impl Filter {
                 continue;
             };
             held.levels = held.levels + usize::from(opens) - usize::from(closes);
+            held.objects += usize::from(opens);
+            let is_simple = held.levels <= LEVELS_MAX && held.objects <= OBJECTS_MAX;
             match &mut held.text {
-                Some(text) if text.len() < VALUE_MAX_BYTES && held.levels <= LEVELS_MAX => text.push(byte),
+                Some(text) if text.len() < held.field.max_bytes && is_simple => text.push(byte),
                 _ => held.text = None,
             }
             if held.levels == 0 {
@@ -129,6 +140,13 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn data_is_replaced_for_its_number_of_objects_and_not_for_its_size() {
+        let secret = format!(r#"{{"data":{{"key":"{}"}}}}"#, "a".repeat(2 * VALUE_MAX_BYTES));
+        assert_passes(&secret, &secret);
+        assert_passes(&format!(r#"{{"data":[{}0]}}"#, "{},".repeat(OBJECTS_MAX)), r#"{"data":null}"#);
     }
 
     #[test]
