@@ -299,6 +299,7 @@ spec:
                       required:
                       - name
                       type: object
+                    maxItems: 1024
                     type: array
                   repository:
                     default: ghcr.io/zkensemble/zkd
@@ -443,11 +444,13 @@ spec:
                                   values:
                                     items:
                                       type: string
+                                    maxItems: 1024
                                     type: array
                                 required:
                                 - key
                                 - operator
                                 type: object
+                              maxItems: 1024
                               type: array
                             matchLabels:
                               additionalProperties:
@@ -474,11 +477,13 @@ spec:
                                   values:
                                     items:
                                       type: string
+                                    maxItems: 1024
                                     type: array
                                 required:
                                 - key
                                 - operator
                                 type: object
+                              maxItems: 1024
                               type: array
                             matchLabels:
                               additionalProperties:
@@ -544,11 +549,13 @@ spec:
                                   values:
                                     items:
                                       type: string
+                                    maxItems: 1024
                                     type: array
                                 required:
                                 - key
                                 - operator
                                 type: object
+                              maxItems: 1024
                               type: array
                             matchLabels:
                               additionalProperties:
@@ -575,11 +582,13 @@ spec:
                                   values:
                                     items:
                                       type: string
+                                    maxItems: 1024
                                     type: array
                                 required:
                                 - key
                                 - operator
                                 type: object
+                              maxItems: 1024
                               type: array
                             matchLabels:
                               additionalProperties:
@@ -783,6 +792,7 @@ spec:
                             the value should be empty, otherwise just a regular string.
                           type: string
                       type: object
+                    maxItems: 1024
                     type: array
                   topologySpreadConstraints:
                     description: >-
@@ -823,11 +833,13 @@ spec:
                                       array must be empty. This array is replaced during a strategic merge patch.
                                     items:
                                       type: string
+                                    maxItems: 1024
                                     type: array
                                 required:
                                 - key
                                 - operator
                                 type: object
+                              maxItems: 1024
                               type: array
                             matchLabels:
                               additionalProperties:
@@ -846,6 +858,7 @@ spec:
                             This is a beta field and requires the MatchLabelKeysInPodTopologySpread feature gate to be enabled (enabled by default).
                           items:
                             type: string
+                          maxItems: 1024
                           type: array
                         maxSkew:
                           description: "MaxSkew describes the degree to which pods may be unevenly distributed. When `whenUnsatisfiable=DoNotSchedule`, it is the maximum permitted difference between the number of matching pods in the target topology and the global minimum. The global minimum is the minimum number of matching pods in an eligible domain or zero if the number of eligible domains is less than MinDomains. For example, in a 3-zone cluster, MaxSkew is set to 1, and pods with the same labelSelector spread as 2/2/1: In this case, the global minimum is 1. | zone1 | zone2 | zone3 | |  P P  |  P P  |   P   | - if MaxSkew is 1, incoming pod can only be scheduled to zone3 to become 2/2/2; scheduling it onto zone1(zone2) would make the ActualSkew(3-1) on zone1(zone2) violate MaxSkew(1). - if MaxSkew is 2, incoming pod can be scheduled onto any zone. When `whenUnsatisfiable=ScheduleAnyway`, it is used to give higher precedence to topologies that satisfy it. It's a required field. Default value is 1 and 0 is not allowed."
@@ -893,6 +906,7 @@ spec:
                       - topologyKey
                       - whenUnsatisfiable
                       type: object
+                    maxItems: 1024
                     type: array
                 type: object
               server:

@@ -1,10 +1,16 @@
 //! The CustomResourceDefinitions, as objects and as the files in `crds/` and in the operator's chart.
 
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{CustomResourceDefinition, JSON};
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
+    CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray,
+};
 use kube::CustomResourceExt;
 use serde_json::json;
 
 use crate::{ZkBackup, ZkBackupSchedule, ZkEnsemble, ZkRecovery, ZkUser};
+
+/// The limit for lists in a spec that have none of their own. Without it, one object with 300,000 empty items
+/// exhausts the memory of the operator.
+const ITEMS_MAX: i64 = 1_024;
 
 /// Every kind that the operator serves.
 pub fn crds() -> Vec<CustomResourceDefinition> {
@@ -12,6 +18,7 @@ pub fn crds() -> Vec<CustomResourceDefinition> {
         .into_iter()
         .map(without_empty_names)
         .map(with_status_of_new_objects)
+        .map(with_bounded_lists)
         .collect()
 }
 
@@ -50,6 +57,20 @@ fn with_status_of_new_objects(mut crd: CustomResourceDefinition) -> CustomResour
     crd
 }
 
+fn with_bounded_lists(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
+    fn bound(schema: &mut JSONSchemaProps) {
+        if let Some(JSONSchemaPropsOrArray::Schema(item)) = &mut schema.items {
+            schema.max_items.get_or_insert(ITEMS_MAX);
+            bound(item);
+        }
+        schema.properties.iter_mut().flat_map(|fields| fields.values_mut()).for_each(bound);
+    }
+    let schemas = crd.spec.versions.iter_mut().filter_map(|version| version.schema.as_mut());
+    let objects = schemas.filter_map(|schema| schema.open_api_v3_schema.as_mut()?.properties.as_mut());
+    objects.filter_map(|properties| properties.get_mut("spec")).for_each(bound);
+    crd
+}
+
 #[cfg(test)]
 mod tests {
     use std::path::Path;
@@ -72,6 +93,17 @@ mod tests {
             }
             let files = std::fs::read_dir(path).unwrap().count();
             assert_eq!(files, render().len(), "{folder} has a file of no kind");
+        }
+    }
+
+    #[test]
+    fn every_list_in_a_spec_has_a_limit() {
+        fn check(schema: &serde_json::Value) {
+            assert!(schema["type"] != "array" || schema["maxItems"].is_number(), "no limit: {schema}");
+            schema.as_object().into_iter().flat_map(|fields| fields.values()).for_each(check);
+        }
+        for crd in crds() {
+            check(&json!(crd)["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]);
         }
     }
 
