@@ -254,6 +254,23 @@ fn large_writes_at_the_leader_of_a_nearly_full_tree_do_not_block_other_members()
 }
 
 #[test]
+fn writes_that_wait_for_room_in_the_tree_do_not_end_the_leases() {
+    world::run(0, |world| async move {
+        start_nearly_full(&world).await;
+        // Each of these writes needs most of the room, and then fails.
+        let large = create_with(NODE, vec![b'x'; 200 << 10]);
+        for member in 0..3 {
+            world.set_flush_time_ms(member, Some(200..210));
+            (0..24).for_each(|_| _ = world.propose(member, large.clone()));
+        }
+        while (0..3).any(|member| world.member(member).status().outstanding_proposals > 0) {
+            assert_eq!([0, 1, 2].map(|member| world.serves(member)), [true; 3]);
+            world.sleep(Duration::from_millis(10)).await;
+        }
+    });
+}
+
+#[test]
 fn writes_in_flight_are_not_refused_while_the_tree_stays_below_its_limit() {
     world::run(0, |world| async move {
         start_nearly_full(&world).await;
