@@ -21,12 +21,16 @@ use crate::core::detach;
 use crate::lease::LeaseRequests;
 use crate::link_frame::{FromLeader, ToLeader};
 use crate::peer::FrameStream;
+use crate::proposer::{BATCHES_IN_FLIGHT_MAX, Batch};
 
 /// The pause between two attempts to grant a serving lease while no quorum has acknowledged this leader recently.
 const QUORUM_PAUSE: Duration = Duration::from_millis(50);
 /// Maximum number of barriers in progress for one link. A member asks again only after it was answered, so there is
 /// usually one.
 const BARRIERS_OPEN_MAX: usize = 16;
+/// Maximum number of batches of one link that are received and not appended yet: those in flight, and a resent copy of
+/// each.
+const BATCHES_WAITING_MAX: usize = 2 * BATCHES_IN_FLIGHT_MAX;
 
 impl<R: AsyncRuntime> Leadership<R> {
     /// Serves the leader's end of a member's link.
@@ -52,7 +56,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         self: Arc<Self>,
         origin: Origin,
         newest_apply_level: u32,
-        mut stream: FrameStream,
+        stream: FrameStream,
     ) -> io::Result<()> {
         let Some(term) = self.wait_begun().await else { return Ok(()) };
         let mark = self.core.replica.summary().mark(origin);
@@ -63,7 +67,30 @@ impl<R: AsyncRuntime> Leadership<R> {
         });
         let Some(next_sequence) = next_sequence else { return Ok(()) };
         self.raise_apply_level(term);
-        send(&stream.outgoing, FromLeader::Resume { next_sequence }).await?;
+        let outgoing = stream.outgoing.clone();
+        send(&outgoing, FromLeader::Resume { next_sequence }).await?;
+        // A batch can wait for several commits, which is longer than a lease lasts.
+        let (batches, mut received) = mpsc::channel::<Batch>(BATCHES_WAITING_MAX);
+        let appends = async {
+            while let Some(Batch { first_sequence, last_sequence, encoded }) = received.recv().await {
+                let next = self.append(term, origin, (first_sequence, last_sequence), encoded).await?;
+                if let Some(next_sequence) = next {
+                    send(&outgoing, FromLeader::Resume { next_sequence }).await?;
+                }
+            }
+            Ok(())
+        };
+        tokio::try_join!(biased; self.answer_frames(term, origin, stream, batches), appends).map(drop)
+    }
+
+    /// Answers the frames of a link until the link or the term ends. Passes proposals to `batches`.
+    async fn answer_frames(
+        self: &Arc<Self>,
+        term: u64,
+        origin: Origin,
+        mut stream: FrameStream,
+        batches: mpsc::Sender<Batch>,
+    ) -> io::Result<()> {
         let barriers = Arc::new(tokio::sync::Semaphore::new(BARRIERS_OPEN_MAX));
         let mut leases = LeaseRequests::new();
         let mut reported_index = 0;
@@ -102,10 +129,8 @@ impl<R: AsyncRuntime> Leadership<R> {
             }
             match message {
                 ToLeader::Propose { first_sequence, last_sequence, encoded } => {
-                    let next = self.append(term, origin, (first_sequence, last_sequence), encoded).await?;
-                    if let Some(next_sequence) = next {
-                        send(&stream.outgoing, FromLeader::Resume { next_sequence }).await?;
-                    }
+                    let batch = Batch { first_sequence, last_sequence, encoded };
+                    batches.send(batch).await.map_err(io::Error::other)?;
                 }
                 ToLeader::Barrier { id } => {
                     let Ok(permit) = barriers.clone().acquire_owned().await else { return Ok(()) };
