@@ -58,7 +58,8 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             return Ok(());
         }
         let voters: BTreeMap<u64, PeerNode> = voters.into_iter().map(|(id, node)| (id.0, node)).collect();
-        parts.core.raft.initialize(voters).await.map_err(failed)
+        parts.core.raft.initialize(voters).await.map_err(failed)?;
+        parts.core.wait_for_membership(LogIndex(0)).await
     }
 
     /// Allows the leader of `ensemble` to add this blank disk. If the disk is retired, the process restarts

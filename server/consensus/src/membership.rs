@@ -141,8 +141,19 @@ impl<R: AsyncRuntime> Core<R> {
             Precondition::LastMembershipLogId { last_membership_log_id: expected };
         let change = self.raft.change_membership_if(members, true, [guard]);
         let changed = R::timeout(CHANGE_DEADLINE, change).await.map_err(|_| AdminError::Timeout)?;
-        changed.map_err(failed)?;
-        Ok(config_index(&self.membership()))
+        let index = LogIndex(changed.map_err(failed)?.log_id.index);
+        self.wait_for_membership(index).await?;
+        Ok(index)
+    }
+
+    /// Waits until the membership of the log entry `index`, or a later one, is visible to other calls and streams. Raft
+    /// answers a change before it publishes the membership.
+    pub(crate) async fn wait_for_membership(&self, index: LogIndex) -> Result<(), AdminError> {
+        let mut metrics = self.raft.server_metrics();
+        let published = metrics
+            .wait_until(|metrics| metrics.membership_config.log_id().is_some_and(|id| id.index >= index.0));
+        R::timeout(CHANGE_DEADLINE, published).await.map_err(|_| AdminError::Timeout)?.map_err(failed)?;
+        Ok(())
     }
 
     /// Proposes a command and waits until it is applied here.
