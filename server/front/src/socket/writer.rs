@@ -1,0 +1,44 @@
+//! Sends the queued bytes of one connection to its client, in their order. This module never reads from the socket.
+
+use bytes::BytesMut;
+use tokio::io::{AsyncWrite, AsyncWriteExt as _};
+use tokio::task::yield_now;
+use zke_consensus::AsyncRuntime;
+
+use crate::clients::Clients;
+use crate::connection::{Connection, Outbox};
+
+/// Writes the queued bytes. Returns true when the connection ends and everything is written, or false if the peer
+/// has closed the connection.
+pub(super) async fn write<R: AsyncRuntime>(
+    clients: &Clients<R>,
+    connection: &Connection,
+    mut to: impl AsyncWrite + Unpin + Send,
+) -> bool {
+    let mut out = BytesMut::new();
+    loop {
+        match connection.take_outbox(&mut out, || clients.uptime()) {
+            Outbox::Wait => connection.output().await,
+            Outbox::Yield => yield_now().await,
+            Outbox::End => return true,
+            Outbox::Write => {
+                let mut rest = &out[..];
+                while !rest.is_empty() {
+                    match to.write(rest).await {
+                        Ok(0) | Err(_) => return false,
+                        Ok(len) => rest = &rest[len..],
+                    }
+                    if !rest.is_empty() {
+                        connection.record_partial_write(clients.uptime());
+                    }
+                }
+                // TLS buffers the bytes that the socket did not accept, until it is flushed. TCP has nothing to flush.
+                if to.flush().await.is_err() {
+                    return false;
+                }
+                clients.stats.bytes_sent.add(out.len() as u64);
+                out.clear();
+            }
+        }
+    }
+}
