@@ -30,6 +30,7 @@ use crate::secrets::{self, Data};
 use crate::user;
 use files::{Files, ServerCertificate};
 use in_use::Recorded;
+use sources::Field;
 
 /// Annotation on a pod: the revision of the Secret that the member should read. The kubelet updates mounted Secrets
 /// when a pod changes, and otherwise only once a minute.
@@ -107,15 +108,14 @@ impl Reader<'_> {
             Ok(())
         };
         let own = own.await;
-        let foreign =
-            self.named("tls.client.clientCASecretRef", &tls.client_ca_secret_ref, sources::client_cas);
+        let foreign = self.named(Field::ClientCas, &tls.client_ca_secret_ref, sources::client_cas);
         [own, foreign.await.map(|cas| files.foreign_cas = cas)]
     }
 
     async fn read_users(&self, auth: &Auth, Files { users, .. }: &mut Files) -> [Result<(), Error>; 4] {
         let (super_user, listed, tokens, requested) = tokio::join!(
-            self.named(sources::SUPER_USER_FIELD, &auth.super_digest_secret_ref, sources::super_user),
-            self.named("auth.usersSecretRef", &auth.users_secret_ref, sources::passwords),
+            self.named(Field::SuperUser, &auth.super_digest_secret_ref, sources::super_user),
+            self.named(Field::Users, &auth.users_secret_ref, sources::passwords),
             self.read_tokens(auth.service_accounts.as_ref(), &mut users.tokens),
             user::credentials_of_all(self.client, self.ensemble),
         );
@@ -156,10 +156,10 @@ impl Reader<'_> {
         if let Some(manager) = &tls.cert_manager {
             let issued =
                 cert_manager::request(self.client, self.ensemble, &manager.issuer_ref, &hosts).await?;
-            return self.named("tls.client.certManager", &Some(issued), read).await;
+            return self.named(Field::CertManager, &Some(issued), read).await;
         }
         if tls.secret_ref.is_some() {
-            return self.named("tls.client.secretRef", &tls.secret_ref, read).await;
+            return self.named(Field::Certificate, &tls.secret_ref, read).await;
         }
         let pair = users_ca::for_members(ca, known.map(|known| &known.pair), &hosts, self.now)?;
         Ok(Some(ServerCertificate { pair, ca: Some(ca.certificate.clone()) }))
@@ -187,7 +187,7 @@ impl Reader<'_> {
     /// Reads the Secret that a field of the spec names. `None` if the field is absent.
     async fn named<T>(
         &self,
-        field: &'static str,
+        field: Field,
         reference: &Option<SecretRef>,
         read: impl FnOnce(&Data) -> Result<T, String>,
     ) -> Result<Option<T>, Error> {
@@ -206,7 +206,11 @@ impl Reader<'_> {
             Some(secret) => sources::content(secret, field).and_then(|data| read(&data)),
             None => Err("it does not exist".to_owned()),
         };
-        content.map(Some).map_err(|problem| Error::Source { secret: name.clone(), field, problem })
+        content.map(Some).map_err(|problem| Error::Source {
+            secret: name.clone(),
+            field: field.path(),
+            problem,
+        })
     }
 }
 

@@ -194,7 +194,7 @@ fn to_raft(id: LogId) -> RaftLogId {
     log_id(id.term, id.index)
 }
 
-fn from_raft(id: RaftLogId) -> LogId {
+pub(crate) fn from_raft(id: RaftLogId) -> LogId {
     LogId { term: codec::term_of(&id), index: id.index }
 }
 

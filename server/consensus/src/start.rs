@@ -19,7 +19,7 @@ use crate::core::Core;
 use crate::flush_watch::{Flushes, IsFull};
 use crate::followers::Followers;
 use crate::log_room::LogRoom;
-use crate::log_store::LogStore;
+use crate::log_store::{LogStore, from_raft};
 use crate::member::Member;
 use crate::network::Network;
 use crate::options::Options;
@@ -239,17 +239,12 @@ fn expect_snapshot(purged: Option<LogId>, applied: Option<RaftLogId>) -> Result<
 }
 
 /// Removes all entries if the log conflicts with the `snapshot`. Raft then purges the log up to the snapshot.
-///
-/// A received snapshot is durable before Raft removes such entries, and the process can end in between. No committed
-/// entry is lost: the snapshot contains those before the conflict, and there are none after it.
 fn without_conflict<D: Disk>(mut log: Log<D>, snapshot: Option<RaftLogId>) -> Result<Log<D>, StorageError> {
     let reader = log.reader();
-    let (Some(snapshot), Some(last)) = (snapshot, reader.last()) else { return Ok(log) };
-    let index = snapshot.index.min(last.index);
-    let Some(entry) = reader.entries(index..index + 1, usize::MAX)?.pop() else { return Ok(log) };
-    let found = log_id(entry.id.term, index);
-    let conflicts = if index == snapshot.index { found != snapshot } else { found > snapshot };
-    if conflicts {
+    if let Some(snapshot) = snapshot
+        && let Some(found) = reader.conflict_with(from_raft(snapshot))?
+    {
+        let found = log_id(found.term, found.index);
         tracing::info!(%found, %snapshot, "removing uncommitted entries that conflict with the snapshot");
         log.truncate_after(reader.purged());
         log.flush()?;

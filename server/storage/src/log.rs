@@ -221,6 +221,18 @@ impl<D: Disk> LogReader<D> {
         self.view.entries(range, max_bytes)
     }
 
+    /// Returns the entry that conflicts with a snapshot up to `snapshot`, if there is one: another entry at the same
+    /// index, or a last entry with a lower index and a higher term.
+    ///
+    /// A received snapshot is durable before such entries are removed, and the process can end in between. The log is
+    /// then not needed: the snapshot contains the committed entries before the conflict, and there are none after it.
+    pub fn conflict_with(&self, snapshot: LogId) -> Result<Option<LogId>, StorageError> {
+        let Some(last) = self.last() else { return Ok(None) };
+        let index = snapshot.index.min(last.index);
+        let found = self.entries(index..index + 1, usize::MAX)?.pop().map(|entry| entry.id);
+        Ok(found.filter(|found| if index == snapshot.index { *found != snapshot } else { *found > snapshot }))
+    }
+
     /// Whether the entry at `index` and all after it can be read without the disk.
     pub fn is_in_memory(&self, index: u64) -> bool {
         self.view.is_in_memory(index)

@@ -21,14 +21,35 @@ use crate::user::USER_LABEL;
 const SOURCE_MAX_BYTES: usize = 64 << 10;
 const PASSWORD_MAX_BYTES: usize = 512;
 
-/// The only field that may name the Secret of a ZkUser.
-pub const SUPER_USER_FIELD: &str = "auth.superDigestSecretRef";
+/// A field of the spec that leads to a Secret.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Field {
+    /// The only field that may name the Secret of a ZkUser.
+    SuperUser,
+    Users,
+    Certificate,
+    CertManager,
+    ClientCas,
+}
+
+impl Field {
+    /// The path below `spec`, for messages.
+    pub fn path(self) -> &'static str {
+        match self {
+            Field::SuperUser => "auth.superDigestSecretRef",
+            Field::Users => "auth.usersSecretRef",
+            Field::Certificate => "tls.client.secretRef",
+            Field::CertManager => "tls.client.certManager",
+            Field::ClientCas => "tls.client.clientCASecretRef",
+        }
+    }
+}
 
 /// Returns the content of the Secret that `field` names. A ZkUser can take the name of any missing Secret, so its
 /// Secret must not supply other users, a CA or the members' certificate.
-pub fn content(secret: Secret, field: &str) -> Result<Data, String> {
+pub fn content(secret: Secret, field: Field) -> Result<Data, String> {
     match secret.labels().get(USER_LABEL) {
-        Some(user) if field != SUPER_USER_FIELD => Err(format!(
+        Some(user) if field != Field::SuperUser => Err(format!(
             "it was written for ZkUser {user}: create your own Secret, without the label {USER_LABEL}"
         )),
         _ => Ok(secret.data.unwrap_or_default()),
@@ -170,8 +191,8 @@ mod tests {
     fn the_secret_of_a_user_can_supply_only_the_super_user() {
         let mut written = Secret::default();
         written.labels_mut().insert(USER_LABEL.to_owned(), "eve".to_owned());
-        assert!(content(written.clone(), SUPER_USER_FIELD).is_ok());
-        for field in ["auth.usersSecretRef", "tls.client.secretRef", "tls.client.clientCASecretRef"] {
+        assert!(content(written.clone(), Field::SuperUser).is_ok());
+        for field in [Field::Users, Field::Certificate, Field::CertManager, Field::ClientCas] {
             assert!(content(written.clone(), field).unwrap_err().contains("ZkUser eve"));
             assert!(content(Secret::default(), field).is_ok());
         }

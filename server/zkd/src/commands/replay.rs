@@ -23,10 +23,8 @@ pub(crate) fn replayed<D: Disk>(disk: &D, log_disk: &D, identity: &Identity) -> 
     if let Some(purged) = log.recovered.purged.filter(|purged| begun.is_none_or(|begun| begun < *purged)) {
         return Err(InspectError::Gap { purged: purged.index });
     }
-    // A received snapshot is durable before the entries that conflict with it are removed. They were never committed.
     if let Some(begun) = begun
-        && let Some(entry) = log.reader.entries(begun.index..begun.index + 1, ENTRIES_BYTES)?.pop()
-        && entry.id != begun
+        && log.reader.conflict_with(begun)?.is_some()
     {
         return Ok(state);
     }
