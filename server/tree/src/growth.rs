@@ -7,6 +7,8 @@ use bytes::Bytes;
 use zke_wire::{Acl, Id};
 
 use crate::command::{Command, WriteOp};
+use crate::list_record::{ENTRY_BYTES, NUMBERS_BYTES};
+use crate::session::{LENGTHS_BYTES, LIST_BYTES};
 use crate::snapshot::{NODE_BYTES, SESSION_BYTES};
 use crate::state::State;
 
@@ -16,16 +18,20 @@ pub const GROWTH_PER_BYTE_MAX: u64 = 8;
 
 /// The longest suffix of a sequential node.
 const SUFFIX_BYTES: u64 = 11;
-/// The most that a snapshot needs for an identity or an entry of an ACL besides its text, or for the start of a list.
+/// The most that a snapshot needs for an identity or an entry of an ACL besides its text, or for the start of an ACL.
 const ID_BYTES: u64 = 16;
+const _: () = assert!(ID_BYTES >= ENTRY_BYTES + NUMBERS_BYTES && ID_BYTES >= LENGTHS_BYTES);
 
 impl Command {
-    /// An upper bound of what the command adds to [`State::snapshot_bytes`], without the identities that `auth` stands
-    /// for. With a `state`, the data that a write replaces there is subtracted.
+    /// An upper bound of what a write or a command for a session adds to [`State::snapshot_bytes`]. With a `state`, the
+    /// data that a write replaces there is subtracted.
+    ///
+    /// It does not include the identities that `auth` stands for, the mark of a new origin, a longer text of a quota's
+    /// usage, and the server list, which is kept when a client overwrites its node.
     pub fn growth_bytes(&self, state: Option<&State>) -> u64 {
         match self {
             Command::CreateSession { .. } => SESSION_BYTES,
-            Command::Identify { identities, .. } => ID_BYTES + identities.iter().map(id_bytes).sum::<u64>(),
+            Command::Identify { identities, .. } => LIST_BYTES + identities.iter().map(id_bytes).sum::<u64>(),
             _ => self.client_write().map_or(0, |(_, op)| op_bytes(op, state)),
         }
     }

@@ -14,6 +14,11 @@ use hashbrown::{HashMap, HashSet};
 use crate::access_list::{AccessList, Entry, Grantee, Group, Principal};
 use crate::codec::{BufMutExt, Malformed, Reader};
 
+/// The size of the permissions and the kind of an entry in version 2.
+pub(crate) const ENTRY_BYTES: u64 = 5;
+/// The most that version 2 needs for an identity besides its text: two lengths, and the number of a shared identity.
+pub(crate) const NUMBERS_BYTES: u64 = 10;
+
 mod who {
     pub const ANYONE: u8 = 0;
     pub const GROUP: u8 = 1;
@@ -34,8 +39,6 @@ pub(crate) fn write_out(out: &mut Vec<u8>, index: u32, list: &AccessList) {
 
 /// An upper bound of the size of a list's entries in version 2.
 pub(crate) fn entries_bytes(list: &AccessList) -> u64 {
-    /// The permissions and the kind of an entry.
-    const ENTRY_BYTES: u64 = 5;
     let named = |entry: &Entry| match &entry.who {
         Grantee::One(one) => principal_bytes(one),
         Grantee::Anyone | Grantee::Group => 0,
@@ -49,9 +52,7 @@ pub(crate) fn group_bytes(group: &Group) -> u64 {
 }
 
 fn principal_bytes(one: &Principal) -> u64 {
-    /// The two lengths, and the number of a shared identity.
-    const NUMBERS_BYTES: usize = 10;
-    (NUMBERS_BYTES + one.scheme.name().len() + one.id.len()) as u64
+    NUMBERS_BYTES + (one.scheme.name().len() + one.id.len()) as u64
 }
 
 /// Writes the lists of one snapshot in version 2.

@@ -226,14 +226,16 @@ fn release(lists: &mut BTreeMap<Arc<[Id]>, usize>, identities: Option<Arc<[Id]>>
     if *sessions.get() == 0 { record_bytes(&sessions.remove_entry().0) } else { 0 }
 }
 
+/// The most that a snapshot needs for a list besides its identities: the header of the frame, and the numbers of
+/// identities and sessions.
+pub(crate) const LIST_BYTES: u64 = 16;
+/// The most that a snapshot needs for the two lengths of an identity.
+pub(crate) const LENGTHS_BYTES: u64 = 8;
+
 /// An upper bound of the size of a list in a snapshot.
 fn record_bytes(identities: &[Id]) -> u64 {
-    /// The header of the frame, and the numbers of identities and sessions.
-    const LIST_BYTES: usize = 16;
-    /// The two lengths of an identity.
-    const LENGTHS_BYTES: usize = 8;
-    let texts: usize = identities.iter().map(|one| LENGTHS_BYTES + one.scheme.len() + one.id.len()).sum();
-    (LIST_BYTES + texts) as u64
+    let texts = identities.iter().map(|one| LENGTHS_BYTES + (one.scheme.len() + one.id.len()) as u64);
+    LIST_BYTES + texts.sum::<u64>()
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 mod determinism;
 mod ensemble;
+mod growth;
 mod identities;
 mod lists;
 mod model;
