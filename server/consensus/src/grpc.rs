@@ -101,7 +101,8 @@ struct KeptChannel {
     channel: Channel,
     /// The IP addresses of the member before the channel was opened.
     sockets: Vec<SocketAddr>,
-    /// The files before the channel was opened. It also uses them when it reconnects.
+    /// This member's CA and certificate, read before the channel was opened; `None` without TLS. The channel reconnects
+    /// with the same files, so it is replaced when they change.
     files: Option<PublicFiles>,
 }
 

@@ -76,10 +76,11 @@ fn write_lines() {
     }
 }
 
-/// The way of a line to standard error.
+/// Selects how a line is written to standard error.
 enum Output {
+    /// Through the queue, so that a blocked standard error does not block the caller.
     Queued,
-    /// For the audit log, which has its own thread and queue, and counts its own losses.
+    /// Without the queue. For the audit log, which has its own thread and queue, and counts its own losses.
     Direct,
 }
 
