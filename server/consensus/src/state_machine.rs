@@ -113,7 +113,7 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
             Ok(current) if current.as_ref().and_then(index) >= purged => return Ok(current),
             Ok(_) => {
                 tracing::error!("the newest snapshot was deleted: writing a new one from memory");
-                self.snapshots.build(self.replica.clone()).await?;
+                build_with_reserve(&self.snapshots, &self.replica, &self.log_room).await?;
             }
             Err(_) => self.snapshots.replace_damaged(self.replica.clone()).await,
         }
@@ -154,17 +154,11 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<TypeConfig<R>> for Builder {
     async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
         let mut waits = false;
         loop {
-            let built = self.snapshots.build(self.replica.clone()).await;
+            let built = build_with_reserve(&self.snapshots, &self.replica, &self.log_room).await;
             match built {
                 // The incomplete file is deleted by now, and the next attempt uses a newer state. Any error
                 // would stop Raft.
                 Err(error) if is_full(&error) => {
-                    // A snapshot that is shorter than the reserve of the log frees more of the log than it
-                    // takes.
-                    let bytes = self.replica.summary().snapshot_bytes;
-                    if self.log_room.give_back(bytes).map_err(io::Error::other)? {
-                        continue;
-                    }
                     if !std::mem::replace(&mut waits, true) {
                         tracing::warn!(%error, "the snapshot is delayed until the volume has enough free space");
                     }
@@ -176,6 +170,22 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<TypeConfig<R>> for Builder {
                     return Ok(snapshot);
                 }
             }
+        }
+    }
+}
+
+/// Writes a snapshot. On a full volume, uses the reserve of the log if the snapshot fits into it: such a snapshot frees
+/// more of the log than it takes.
+async fn build_with_reserve(
+    snapshots: &Snapshots,
+    replica: &Arc<Replica>,
+    log_room: &LogRoom,
+) -> io::Result<RaftSnapshot> {
+    loop {
+        let built = snapshots.build(replica.clone()).await;
+        let bytes = replica.summary().snapshot_bytes;
+        if !built.as_ref().is_err_and(is_full) || !log_room.give_back(bytes).map_err(io::Error::other)? {
+            return built;
         }
     }
 }
@@ -226,6 +236,26 @@ mod tests {
         installed.unwrap();
         assert!(is_complete.unwrap());
         assert_eq!(replica.applied_index(), 1);
+    }
+
+    #[tokio::test]
+    async fn a_deleted_snapshot_is_written_again_with_the_reserve_of_a_full_volume() {
+        let disk = SimDisk::new(1);
+        let store = SnapshotStore::open(disk.clone(), 1).unwrap();
+        let snapshots = Arc::new(Snapshots::new(store, Worker::Inline, Worker::Inline));
+        let replica = blank_replica();
+        replica.apply(RaftEntry { log_id: log_id(1, 1), payload: EntryPayload::Blank }).unwrap();
+        let options = LogOptions { segment_bytes: 4_096, ..LogOptions::new(Default::default()) };
+        let (mut log, _) = Log::open(disk.clone(), options).unwrap();
+        log.purge(LogId { term: 1, index: 1 });
+        log.flush().unwrap();
+        assert!(log.reserve().fill().unwrap());
+        disk.set_capacity_bytes(disk.used_bytes());
+        let log_room = Arc::new(LogRoom::new(log.reader(), log.reserve()));
+        let mut machine = StateMachine::new(replica, snapshots, Worker::Inline, Arc::default(), log_room);
+
+        let current = RaftStateMachine::<TypeConfig<TokioRuntime>>::get_current_snapshot(&mut machine).await;
+        assert_eq!(current.unwrap().unwrap().meta.last_log_id, Some(log_id(1, 1)));
     }
 
     #[test]
