@@ -256,6 +256,25 @@ fn list(disk: &impl Disk) -> Result<Vec<String>, StorageError> {
     disk.list().map_err(|e| StorageError::io("list", "the data directory", e))
 }
 
+/// Removes a file if it exists. The thread that writes snapshots and the one that receives them both remove old files.
 fn remove(disk: &impl Disk, name: &str) -> Result<(), StorageError> {
-    disk.remove(name).map_err(|e| StorageError::io("remove", name, e))
+    match disk.remove(name) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(|e| StorageError::io("remove", name, e)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::SimDisk;
+
+    #[test]
+    fn two_threads_may_remove_the_same_snapshot() {
+        let disk = SimDisk::new(1);
+        let old = name(PREFIX, LogId { term: 1, index: 1 });
+        disk.create(&old).unwrap();
+        remove(&disk, &old).unwrap();
+        remove(&disk, &old).unwrap();
+    }
 }
