@@ -1,15 +1,16 @@
 //! The CustomResourceDefinitions, as objects and as the files in `crds/` and in the operator's chart.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
-    CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray,
+    CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
 use kube::CustomResourceExt;
 use serde_json::json;
 
 use crate::{ZkBackup, ZkBackupSchedule, ZkEnsemble, ZkRecovery, ZkUser};
 
-/// The limit for lists in a spec that have none of their own. Without it, one object with 300,000 empty items
-/// exhausts the memory of the operator.
+/// The limit for lists and maps that have none of their own. Without it, one object with 300,000 empty items exhausts
+/// the memory of the operator. The lists that the operator writes to a status are far shorter: they have one item for
+/// each member, template or type of condition, or are a short history.
 const ITEMS_MAX: i64 = 1_024;
 
 /// Every kind that the operator serves.
@@ -18,7 +19,7 @@ pub fn crds() -> Vec<CustomResourceDefinition> {
         .into_iter()
         .map(without_empty_names)
         .map(with_status_of_new_objects)
-        .map(with_bounded_lists)
+        .map(with_bounded_lists_and_maps)
         .collect()
 }
 
@@ -57,17 +58,20 @@ fn with_status_of_new_objects(mut crd: CustomResourceDefinition) -> CustomResour
     crd
 }
 
-fn with_bounded_lists(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
+fn with_bounded_lists_and_maps(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
     fn bound(schema: &mut JSONSchemaProps) {
         if let Some(JSONSchemaPropsOrArray::Schema(item)) = &mut schema.items {
             schema.max_items.get_or_insert(ITEMS_MAX);
             bound(item);
         }
+        if let Some(JSONSchemaPropsOrBool::Schema(value)) = &mut schema.additional_properties {
+            schema.max_properties.get_or_insert(ITEMS_MAX);
+            bound(value);
+        }
         schema.properties.iter_mut().flat_map(|fields| fields.values_mut()).for_each(bound);
     }
     let schemas = crd.spec.versions.iter_mut().filter_map(|version| version.schema.as_mut());
-    let objects = schemas.filter_map(|schema| schema.open_api_v3_schema.as_mut()?.properties.as_mut());
-    objects.filter_map(|properties| properties.get_mut("spec")).for_each(bound);
+    schemas.filter_map(|schema| schema.open_api_v3_schema.as_mut()).for_each(bound);
     crd
 }
 
@@ -97,13 +101,15 @@ mod tests {
     }
 
     #[test]
-    fn every_list_in_a_spec_has_a_limit() {
+    fn every_list_and_map_has_a_limit() {
         fn check(schema: &serde_json::Value) {
             assert!(schema["type"] != "array" || schema["maxItems"].is_number(), "no limit: {schema}");
+            let is_map = schema["additionalProperties"].is_object();
+            assert!(!is_map || schema["maxProperties"].is_number(), "no limit: {schema}");
             schema.as_object().into_iter().flat_map(|fields| fields.values()).for_each(check);
         }
         for crd in crds() {
-            check(&json!(crd)["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]);
+            check(&json!(crd)["spec"]["versions"][0]["schema"]["openAPIV3Schema"]);
         }
     }
 

@@ -1,10 +1,10 @@
 //! Replaces oversized or unreadable values in the answers of the API server before they are parsed. Pure.
 //!
-//! A user can store almost any JSON in `spec.podTemplate`, in the `data` of a ControllerRevision, and
-//! in the `managedFields` of any object. The parser refuses
-//! a whole list if one object has more than 128 levels, and a parsed value can need a hundred times the memory of its
-//! text. It also refuses times after 9999-12-30 in `managedFields`. One object would then stop the operator for all
-//! namespaces.
+//! A user can store almost any JSON in `spec.podTemplate`, in the `data` of a ControllerRevision, and in the
+//! `managedFields` of any object. In `spec.scheduling` and `spec.networkPolicy`, the limits of nested lists multiply.
+//! The parser refuses a whole list if one object has more than 128 levels, and a parsed value can need a hundred times
+//! the memory of its text. It also refuses times after 9999-12-30 in `managedFields`. One object would then stop the
+//! operator for all namespaces.
 //!
 //! Nothing else is changed. A replacement is never stored: the API server keeps its own `managedFields` if a request
 //! has none, and ignores the spec in a write of the status.
@@ -17,10 +17,12 @@ pub const VALUE_MAX_BYTES: usize = 64 * 1024;
 pub const LEVELS_MAX: usize = 64;
 /// The limit for the objects and lists in a value: twice the number in the largest pod template.
 const OBJECTS_MAX: usize = 8 * 1024;
+/// The limit for the commas between the items and fields of a value: as many as fit into [`VALUE_MAX_BYTES`].
+const COMMAS_MAX: usize = VALUE_MAX_BYTES / 2;
 /// The only field of a `podTemplate` that was replaced.
 pub const MARK: &str = "zkensemble.dev/oversized";
 
-/// A field whose value the API server does not validate.
+/// A field whose value the schema does not limit enough.
 struct Field {
     /// The text before the value. The API server writes JSON without spaces.
     name: &'static [u8],
@@ -29,7 +31,7 @@ struct Field {
     replacement: &'static [u8],
 }
 
-const FIELDS: [Field; 3] = [
+const FIELDS: [Field; 5] = [
     Field {
         name: br#""managedFields":"#,
         max_bytes: VALUE_MAX_BYTES,
@@ -42,7 +44,21 @@ const FIELDS: [Field; 3] = [
         is_readable: |_| true,
         replacement: br#"{"zkensemble.dev/oversized":true}"#,
     },
-    // The data of a Secret or a ConfigMap is one object, and always passes. The API server limits its size.
+    // A string in place of these two makes the ensemble unreadable, and appears in its conditions. Default values would
+    // move the members, or open their ports.
+    Field {
+        name: br#""scheduling":"#,
+        max_bytes: VALUE_MAX_BYTES,
+        is_readable: |_| true,
+        replacement: br#""spec.scheduling has more than 64 KiB or too many items: shorten its lists""#,
+    },
+    Field {
+        name: br#""networkPolicy":"#,
+        max_bytes: VALUE_MAX_BYTES,
+        is_readable: |_| true,
+        replacement: br#""spec.networkPolicy has more than 64 KiB or too many items: shorten its lists""#,
+    },
+    // The data of a Secret or a ConfigMap may be long. The API server limits its size.
     Field { name: br#""data":"#, max_bytes: usize::MAX, is_readable: |_| true, replacement: b"null" },
 ];
 /// The length of the longest name in [`FIELDS`].
@@ -64,6 +80,7 @@ struct Held {
     text: Option<Vec<u8>>,
     levels: usize,
     objects: usize,
+    commas: usize,
     field: Field,
 }
 
@@ -77,7 +94,13 @@ impl Filter {
             let closes = is_syntax && matches!(byte, b'}' | b']');
             if opens && self.held.is_none() {
                 let field = FIELDS.into_iter().find(|field| self.recent.ends_with(field.name));
-                self.held = field.map(|field| Held { text: Some(Vec::new()), levels: 0, objects: 0, field });
+                self.held = field.map(|field| Held {
+                    text: Some(Vec::new()),
+                    levels: 0,
+                    objects: 0,
+                    commas: 0,
+                    field,
+                });
             }
             self.recent.copy_within(1.., 0);
             self.recent[RECENT_BYTES - 1] = byte;
@@ -87,7 +110,9 @@ impl Filter {
             };
             held.levels = held.levels + usize::from(opens) - usize::from(closes);
             held.objects += usize::from(opens);
-            let is_simple = held.levels <= LEVELS_MAX && held.objects <= OBJECTS_MAX;
+            held.commas += usize::from(is_syntax && byte == b',');
+            let is_simple =
+                held.levels <= LEVELS_MAX && held.objects <= OBJECTS_MAX && held.commas <= COMMAS_MAX;
             match &mut held.text {
                 Some(text) if text.len() < held.field.max_bytes && is_simple => text.push(byte),
                 _ => held.text = None,
@@ -113,6 +138,10 @@ impl Filter {
 
 #[cfg(test)]
 mod tests {
+    use kube::core::DeserializeGuard;
+    use serde_json::json;
+    use zke_api::ZkEnsemble;
+
     use super::*;
 
     fn assert_passes(answer: &str, expected: &str) {
@@ -147,6 +176,39 @@ mod tests {
         let secret = format!(r#"{{"data":{{"key":"{}"}}}}"#, "a".repeat(2 * VALUE_MAX_BYTES));
         assert_passes(&secret, &secret);
         assert_passes(&format!(r#"{{"data":[{}0]}}"#, "{},".repeat(OBJECTS_MAX)), r#"{"data":null}"#);
+    }
+
+    #[test]
+    fn data_is_replaced_for_its_number_of_items() {
+        let numbers = |count| format!(r#"{{"data":{{"a":[{}0]}}}}"#, "0,".repeat(count));
+        assert_passes(&numbers(30_000), &numbers(30_000));
+        assert_passes(&numbers(40_000), r#"{"data":null}"#);
+        let commas = format!(r#"{{"data":{{"key":"{}"}}}}"#, ",".repeat(40_000));
+        assert_passes(&commas, &commas);
+    }
+
+    /// Default values in their place would open the client port to all sources, or move the members.
+    #[test]
+    fn an_ensemble_with_oversized_selectors_is_refused() {
+        let read = |field: &str, values: usize| {
+            let expression = json!({"key": "a", "operator": "In", "values": vec![""; values]});
+            let selector = json!({"matchExpressions": vec![expression; 30]});
+            let constraint = json!({"maxSkew": 1, "topologyKey": "a", "whenUnsatisfiable": "DoNotSchedule", "labelSelector": selector});
+            let mut spec = json!({"replicas": 3, "storage": {"size": "5Gi"}});
+            spec[field] = match field {
+                "scheduling" => json!({"topologySpreadConstraints": [constraint]}),
+                _ => json!({"clientFrom": [{"podSelector": selector}]}),
+            };
+            let answer = json!({"metadata": {"name": "shop"}, "spec": spec}).to_string();
+            let passed = Filter::default().pass(answer.as_bytes());
+            serde_json::from_slice::<DeserializeGuard<ZkEnsemble>>(&passed).unwrap().0
+        };
+        for field in ["scheduling", "networkPolicy"] {
+            read(field, 100).unwrap();
+            let said = read(field, 1_000).map(drop).unwrap_err().error;
+            let kib = VALUE_MAX_BYTES / 1024;
+            assert!(said.contains(&format!("spec.{field} has more than {kib} KiB")), "{said}");
+        }
     }
 
     #[test]
