@@ -3,7 +3,10 @@
 use std::net::SocketAddr;
 
 use clap::{Parser, ValueEnum};
+use tracing::Dispatch;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::build::network_policy::OperatorPods;
 use crate::lease::LeaseTimes;
@@ -73,12 +76,19 @@ impl Args {
     /// Logs to standard error. `RUST_LOG` is the filter, `info` by default.
     pub fn start_logging(&self) {
         let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
-        let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+        self.logger(filter, std::io::stderr).init();
+    }
+
+    fn logger<W>(&self, filter: EnvFilter, writer: W) -> Dispatch
+    where
+        W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
+    {
+        let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer);
         // By default, a line that cannot be written causes a panic.
         let builder = builder.log_internal_errors(false);
         match self.log_format {
-            LogFormat::Json => builder.json().init(),
-            LogFormat::Text => builder.init(),
+            LogFormat::Json => Dispatch::new(builder.json().finish()),
+            LogFormat::Text => Dispatch::new(builder.finish()),
         }
     }
 }
