@@ -3,9 +3,11 @@
 use std::net::SocketAddr;
 
 use clap::{Parser, ValueEnum};
-use tracing::Dispatch;
+use tracing::{Dispatch, Level};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::build::network_policy::OperatorPods;
@@ -86,18 +88,50 @@ impl Args {
         let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer);
         // By default, a line that cannot be written causes a panic.
         let builder = builder.log_internal_errors(false);
+        // These warnings contain the whole answer that cannot be parsed: megabytes, with the objects of other users.
+        // The caller gets the error and logs it. The only other warnings there report the end of a watch.
+        let without_answers =
+            filter_fn(|line| line.target() != "kube_client::client" || *line.level() != Level::WARN);
         match self.log_format {
-            LogFormat::Json => Dispatch::new(builder.json().finish()),
-            LogFormat::Text => Dispatch::new(builder.finish()),
+            LogFormat::Json => Dispatch::new(builder.json().finish().with(without_answers)),
+            LogFormat::Text => Dispatch::new(builder.finish().with(without_answers)),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::convert::Infallible;
+    use std::io::Read;
+    use std::sync::Arc;
+
+    use axum::http::{Request, Response};
     use clap::CommandFactory;
+    use k8s_openapi::api::core::v1::Pod;
+    use kube::client::Body;
+    use kube::{Api, Client};
 
     use super::*;
+    use crate::error::Error;
+
+    #[tokio::test]
+    async fn an_answer_that_cannot_be_parsed_is_not_logged() {
+        let (mut reader, writer) = std::io::pipe().unwrap();
+        let logger = Args::parse_from(["zke-operator"]).logger(EnvFilter::new("info"), Arc::new(writer));
+        let _default = tracing::dispatcher::set_default(&logger);
+        let server = tower::service_fn(|_: Request<Body>| {
+            let pod = r#"{"metadata":{"name":"sesame"},"spec":7}"#;
+            std::future::ready(Ok::<_, Infallible>(Response::new(pod.to_owned())))
+        });
+        let pods: Api<Pod> = Api::default_namespaced(Client::new(server, "retail"));
+        let error = Error::kubernetes("reading a pod")(pods.get("zk-0").await.unwrap_err());
+        tracing::warn!(error = error.chain());
+
+        let mut log = [0; 4096];
+        let length = reader.read(&mut log).unwrap();
+        let log = String::from_utf8_lossy(&log[..length]);
+        assert!(log.contains("invalid type") && !log.contains("sesame"), "{log}");
+    }
 
     #[test]
     fn the_command_line_is_consistent() {
