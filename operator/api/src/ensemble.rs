@@ -86,7 +86,8 @@ pub struct ZkEnsembleSpec {
     #[serde(default)]
     pub image: Image,
 
-    /// If true, the operator only observes, reports and renews certificates. The servers continue to serve clients.
+    /// If true, the operator only observes, reports and renews the internal certificates. Members get no new
+    /// certificate for clients and no changes of users. The servers continue to serve clients.
     #[serde(default)]
     pub suspend: bool,
 
