@@ -62,7 +62,7 @@ impl Connection {
     /// [`Blocked`]; the request is not queued then.
     pub fn propose<R: AsyncRuntime>(
         self: &Arc<Self>,
-        arrival: Arrival,
+        mut arrival: Arrival,
         op: Option<WriteOp>,
         pending: &Pending,
         member: &MemberHandle<R>,
@@ -101,6 +101,8 @@ impl Connection {
                     });
                     Command::Write { session, attach_epoch, op }
                 } else {
+                    // Otherwise a few connections could fill the backlog with short writes.
+                    arrival.bytes += identity::bytes(identities) as usize;
                     Command::Client { session, attach_epoch, identities: identities.to_vec(), op }
                 }
             }

@@ -176,6 +176,25 @@ fn identities_of_open_sessions_do_not_use_up_the_room_for_snapshots() {
     });
 }
 
+/// The identity is too long for the state on this volume, so each write carries it.
+#[test]
+fn identities_that_writes_carry_count_towards_the_limit_of_pending_requests() {
+    world::run(0, |world| async move {
+        start(&world, 3).await;
+        let opened = Connection::open(&world, 0, 0, new_session(30_000)).await;
+        let mut connection = opened.expect("a member serves");
+        connection.call(&[raw::auth("digest", &format!("{}:x", "x".repeat(30_000)))]).await;
+        world.cut_off(0);
+        let deletes = vec![raw::delete("/missing"); 300];
+        assert!(connection.send(&deletes).await);
+        world.sleep(Duration::from_millis(200)).await;
+        // 140 of them have 4 MiB.
+        let pending = world.member(0).status().outstanding_proposals;
+        assert!((130..150).contains(&pending), "{pending} writes are pending");
+        world.heal();
+    });
+}
+
 /// All members report that they are short of space, but the logs of the followers have room.
 #[test]
 fn a_leader_with_a_full_volume_hands_over_although_the_tree_is_at_its_limit() {
