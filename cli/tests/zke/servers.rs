@@ -47,6 +47,7 @@ fn each_command_works_with_the_servers_of_a_zoo_cfg() -> Result<()> {
     let _watch = remote.start("later", "watch /app")?;
     remote.eventually("cat later", &["watching"])?;
     remote.expect(&format!("zke restart {}", dirs.join(" ")), &["restarted server."])?;
+    servers.iter().try_for_each(|server| server.wait_logged("waiting for clients", 2))?;
     ensure!(servers.iter().all(|server| server.log().matches("waiting for clients").count() == 2));
     remote
         .eventually("zke set /app new && cat later", &["Disconnected", "Reconnected", "NodeDataChanged"])?;

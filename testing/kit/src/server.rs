@@ -266,6 +266,22 @@ impl Server {
         fs::read_to_string(self.log_file()).unwrap_or_default()
     }
 
+    /// Waits until the log contains `text` at least `times` times. A separate thread of the server writes the log, so a
+    /// line may appear after the effect that it reports.
+    pub fn wait_logged(&self, text: &str, times: usize) -> Result<()> {
+        let begun = Instant::now();
+        while self.log().matches(text).count() < times {
+            ensure!(
+                begun.elapsed() < SERVE_LIMIT,
+                "a log has {text:?} fewer than {times} times after {} s\n{}",
+                SERVE_LIMIT.as_secs(),
+                self.last_log_lines()
+            );
+            sleep(POLL_INTERVAL);
+        }
+        Ok(())
+    }
+
     /// The last lines of the log, with the name of the file.
     pub fn last_log_lines(&self) -> String {
         self.log_end(LAST_LINES)

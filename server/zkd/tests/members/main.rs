@@ -29,6 +29,7 @@ use zke_wire::{ConnectRequest, ErrorCode, FrameDecoder, OpCode, Request, Respons
 
 use fetch::get;
 use members::Members;
+use reconfig::wait_until;
 
 fn sync() -> Request {
     Request::Sync { path: "/".to_owned() }
@@ -213,6 +214,7 @@ fn an_unreachable_member_and_its_return_are_each_logged_once() {
     };
     members[away].kill().unwrap();
     std::thread::sleep(Duration::from_secs(2));
+    wait_until("the absence is logged", || log(&members).iter().any(|line| line.contains("cannot reach")));
     let said = log(&members);
     let name = format!("server.{}", away + 1);
     let warnings: Vec<_> =
@@ -223,9 +225,10 @@ fn an_unreachable_member_and_its_return_are_each_logged_once() {
     );
     members[away].launch().unwrap();
     members[away].wait_serving().unwrap();
+    let is_back = |line: &str| line.contains("reached a member again") && line.contains(&name);
+    wait_until("the return is logged", || log(&members).iter().any(|line| is_back(line)));
     let said = log(&members);
-    let back = said.iter().filter(|line| line.contains("reached a member again") && line.contains(&name));
-    assert_eq!(back.count(), 1, "{said:#?}");
+    assert_eq!(said.iter().filter(|line| is_back(line)).count(), 1, "{said:#?}");
 }
 
 /// While nothing is written, a dead follower has every entry. The operator and `reconfig` rely on the same count.
@@ -255,7 +258,7 @@ fn the_longest_request_is_replicated_and_a_longer_one_stops_no_member() {
     // Long sessions mean long leases, which a build without optimisation needs for this size.
     let members = Members::start_configured("jute.maxbuffer=104857600\nminSessionTimeout=30000\n");
     let follower = (members.leader().unwrap() + 1) % 3;
-    assert!(members[follower].log().contains("requests of more than 16 MiB are still refused"));
+    members[follower].wait_logged("requests of more than 16 MiB are still refused", 1).unwrap();
     let (mut refused, _) = Raw::connect(members.client(follower));
     refused.write(&(70_u32 << 20).to_be_bytes());
     assert!(refused.hung_up());

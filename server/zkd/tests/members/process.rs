@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
 
 use rustix::fs::{Mode, OFlags};
 use tempfile::TempDir;
@@ -54,11 +53,7 @@ fn sigterm_is_handled_while_the_server_starts() {
     let mut server = server_in_shell(&dir, r#"exec "$@""#, settings);
     server.number(1).unwrap();
     server.launch().unwrap();
-    let begun = Instant::now();
-    while !server.log().contains("trying again every second") {
-        assert!(begun.elapsed() < server::SERVE_LIMIT, "it does not wait for its address");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    server.wait_logged("trying again every second", 1).unwrap();
     server.shut_down().unwrap();
     assert!(server.log().contains("SIGTERM"));
 }

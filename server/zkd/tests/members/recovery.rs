@@ -69,6 +69,5 @@ fn a_member_that_starts_from_an_older_copy_of_its_disk_catches_up() {
     let mut client = members.resume_session(restored, &granted);
     assert_eq!(raw::data_of(client.call(raw::get("/n"))).0, "before");
     assert_eq!(raw::stat_of(client.call(raw::set("/n", "after"))).version, 21);
-    let said = members[leader].log();
-    assert!(said.contains("a member has lost writes that it acknowledged"), "{said}");
+    members[leader].wait_logged("a member has lost writes that it acknowledged", 1).unwrap();
 }

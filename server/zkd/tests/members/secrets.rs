@@ -67,9 +67,12 @@ fn the_log_contains_no_secret_and_no_line_forged_by_a_client() {
     user.call(token("username=\"al\",password=\"of-a-user\"")).unwrap_err();
 
     forge(address);
-    server.kill().unwrap();
+    server.wait_logged("the credentials are refused", 1).unwrap();
+    // Open connections would delay the shutdown, and a kill would lose the queued lines of the log.
+    drop((client, user));
+    server.shut_down().unwrap();
     let log = server.log();
-    assert!(log.contains("DEBUG") && log.contains("the credentials are refused"), "{log}");
+    assert!(log.contains("DEBUG"), "{log}");
     // The last entry is the digest of the client's password.
     let digests =
         ["dGhlIGRpZ2VzdCBvZiByb290", "O8kVC0cDBq+qDSTsDdlZ3wnpFbY=", "kU6VEsPggwp6BW2kdAno/3fdCAc="];

@@ -15,6 +15,8 @@ use crate::members::Members;
 const RECEIVER: &str = "server/storage/src/snapshot/receiver.rs";
 /// The line that writes a piece of the snapshot.
 const WRITE: &str = "file.write_at(at, bytes)";
+/// The line of the log at the start of a transfer.
+const RECEIVING: &str = "receiving a snapshot";
 /// The number of the piece before which the process dies. The snapshot has about 70 pieces.
 const PIECE: u64 = 40;
 const PIECE_BYTES: u64 = 256 << 10;
@@ -57,12 +59,17 @@ fn a_snapshot_transfer_resumes_after_the_receiver_is_killed() {
     assert_eq!(status.signal(), Some(Signal::ABORT.as_raw()), "{status}; {}", members[behind].log());
     let received = (PIECE - 1) * PIECE_BYTES;
     assert_eq!(largest(members[behind].data(), "partial-"), received);
-    assert_eq!(began(&members, behind), [0]);
+    // An abort loses the queued lines of the log.
+    let first = began(&members, behind);
+    assert!(matches!(first[..], [] | [0]), "transfers began at {first:?}");
 
     members[behind].launch().unwrap();
     members[behind].wait_serving().unwrap();
+    members[behind].wait_logged(RECEIVING, first.len() + 1).unwrap();
     let offsets = began(&members, behind);
-    let [0, again] = offsets[..] else { panic!("transfers began at {offsets:?}; {}", members[behind].log()) };
+    let [again] = offsets[first.len()..] else {
+        panic!("transfers began at {offsets:?}; {}", members[behind].log())
+    };
     assert!(again <= received && again > received - 2 * BLOCK_BYTES, "it went on at {again}, of {received}");
     assert_eq!(largest(members[behind].data(), "partial-"), 0);
     let (mut back, _) = Raw::connect(members.client(behind));
@@ -82,7 +89,7 @@ fn largest(folder: &Path, beginning: &str) -> u64 {
 /// Returns the offsets from which a member received snapshots, from its log.
 fn began(members: &Members, member: usize) -> Vec<u64> {
     let log = members[member].log();
-    let lines = log.lines().filter(|line| line.contains("receiving a snapshot"));
+    let lines = log.lines().filter(|line| line.contains(RECEIVING));
     lines
         .map(|line| line.split_once("from=").unwrap().1.split(' ').next().unwrap().parse().unwrap())
         .collect()

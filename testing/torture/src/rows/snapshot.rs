@@ -1,6 +1,6 @@
 //! Members that are too far behind for the log.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result};
 
 use crate::scene::Scene;
 
@@ -9,6 +9,7 @@ use crate::scene::Scene;
 pub const OFTEN: &str = "snapCount=300\n";
 /// More entries than the log keeps: 300 since the last snapshot, 60 before it, and up to 1,024 that wait to be purged.
 const FAR: usize = 1_400;
+const INSTALLED: &str = "installed a snapshot";
 
 /// T16: kills a member at random times after its start, in some cases while it receives a snapshot.
 /// Then makes it need two snapshots in a row.
@@ -25,15 +26,13 @@ pub fn cut_short(scene: &mut Scene) -> Result<()> {
     }
     scene.ensemble[member].start()?;
     scene.inject(&format!("kill -9 of member {member} again"), |scene| scene.ensemble[member].kill())?;
-    let before = installed(scene, member);
+    let before = scene.ensemble[member].log().matches(INSTALLED).count();
     write_past_log(scene)?;
     scene.ensemble[member].start()?;
     // A member that is killed right after the first snapshot may not log that snapshot. So check only the second.
-    ensure!(
-        installed(scene, member) > before,
-        "member {member} was far behind twice and installed no snapshot: snapCount has no effect"
-    );
-    Ok(())
+    scene.ensemble[member].wait_logged(INSTALLED, before + 1).with_context(|| {
+        format!("member {member} was far behind twice and installed no snapshot: snapCount has no effect")
+    })
 }
 
 /// Writes more entries than the log keeps, while the load continues.
@@ -43,8 +42,4 @@ fn write_past_log(scene: &Scene) -> Result<()> {
     admin.use_entries(FAR)?;
     scene.note(&format!("{FAR} entries further"));
     admin.close()
-}
-
-fn installed(scene: &Scene, member: usize) -> usize {
-    scene.ensemble[member].log().matches("installed a snapshot").count()
 }
