@@ -90,6 +90,13 @@ mod tests {
         let pods: Api<Pod> = Api::namespaced(client, "retail");
         let error =
             tokio::time::timeout(Duration::from_secs(10), pods.get("zk-0")).await.unwrap().unwrap_err();
+        // On a busy machine, the call can time out before the server has read it.
+        let counted = async {
+            while asked.load(Ordering::SeqCst) == 0 {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(10), counted).await.unwrap();
         server.abort();
         (Error::kubernetes("reading a pod")(error), asked.load(Ordering::SeqCst))
     }

@@ -20,7 +20,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use serde_json::Value;
@@ -334,9 +334,17 @@ fn a_caller_that_disconnects_during_a_backup_does_not_harm_the_member() {
         drop(begin());
         client.call(raw::set("/large-0", "still served")).unwrap();
     }
-    let left = fs::read_dir(temp.path().join("data")).unwrap().map(|entry| entry.unwrap().file_name());
-    let left: Vec<_> = left.filter(|name| name.to_string_lossy().starts_with("snapshot-")).collect();
-    assert!(left.is_empty(), "{left:?}");
+    // The member removes its temporary file when it detects that the caller has disconnected.
+    let begun = Instant::now();
+    loop {
+        let left = fs::read_dir(temp.path().join("data")).unwrap().map(|entry| entry.unwrap().file_name());
+        let left: Vec<_> = left.filter(|name| name.to_string_lossy().starts_with("snapshot-")).collect();
+        if left.is_empty() {
+            break;
+        }
+        assert!(begun.elapsed() < Duration::from_secs(30), "{left:?}");
+        thread::sleep(Duration::from_millis(20));
+    }
     let (socket, archives) = (server.socket(), temp.path().join("archives"));
     let unfinished = begin();
     let last = thread::spawn(move || backup(&socket, "last", &archives));

@@ -416,7 +416,11 @@ fn stalled_and_silent_handshakes_time_out() {
     assert_eq!(silent.read(&mut [0; 1]).unwrap_or(0), 0);
     let of_silent = begun.elapsed();
     assert_eq!(secure.server.metric("unsuccessful_handshake"), 1.0);
-    assert_eq!(secure.server.metric("outstanding_tls_handshake"), 0.0);
+    // The socket is closed before the gauge is lowered.
+    while secure.server.metric("outstanding_tls_handshake") > 0.0 {
+        assert!(begun.elapsed() < Duration::from_secs(60), "a handshake is still counted");
+        std::thread::sleep(Duration::from_millis(10));
+    }
     assert!(of_stalled > Duration::from_secs(2), "{of_stalled:?}");
     assert!(of_silent > Duration::from_secs(8), "{of_silent:?}");
 }

@@ -8,6 +8,8 @@ use tempfile::TempDir;
 use zke_kit::ports::free_ports;
 use zke_kit::server::{self, Server};
 
+use crate::reconfig::wait_until;
+
 /// Configures a server that `script` starts in a shell. `$0` is the path of a file `own` in `dir`.
 fn server_in_shell(dir: &TempDir, script: &str, settings: &str) -> Server {
     let own = dir.path().join("own").display().to_string();
@@ -21,7 +23,8 @@ fn files_can_still_be_opened_when_all_ports_are_full() {
     assert!(zkd::open_files::raise() > 2_000, "this test needs a higher `ulimit -Hn`");
     let (dir, ports) = (TempDir::new().unwrap(), free_ports(2).unwrap());
     let settings = format!(
-        "maxClientCnxns=0\nadmin.enableServer=true\nadmin.serverPort={}\nmetricsProvider.httpPort={}\n\
+        "maxClientCnxns=0\nnio.sessionlessCnxnTimeout=600000\n\
+         admin.enableServer=true\nadmin.serverPort={}\nmetricsProvider.httpPort={}\n\
          metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
         ports[0], ports[1]
     );
@@ -29,9 +32,10 @@ fn files_can_still_be_opened_when_all_ports_are_full() {
     server.start().unwrap();
     let silent: Vec<_> = (0..1_024).map(|_| TcpStream::connect(server.address).unwrap()).collect();
     server.wait_serving().unwrap();
-    let open = fs::read_dir(format!("/proc/{}/fd", server.pid().unwrap())).unwrap().count();
-    // Each of the two HTTP ports may use 128 more.
-    assert!((256..960 - 2 * 128).contains(&open), "{open} files are open, with {} connections", silent.len());
+    let open = || fs::read_dir(format!("/proc/{}/fd", server.pid().unwrap())).unwrap().count();
+    // Each of the two HTTP ports may use 128 more. An evicted socket stays open until its task runs.
+    wait_until("enough files are free", || open() < 960 - 2 * 128);
+    assert!(open() >= 256, "{} files are open, with {} connections", open(), silent.len());
 }
 
 #[test]
