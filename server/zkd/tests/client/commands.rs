@@ -138,15 +138,29 @@ fn a_long_list_evicts_the_oldest_unread_one_at_the_limit() {
         let path = format!("/{n}{}", "x".repeat(PATH_BYTES));
         assert!(client.call(Request::Exists { path, watch: true }).is_err());
     }
-    let [oldest, _, newest] = &mut [(); 3].map(|()| {
-        let mut stream = TcpStream::connect(server.address).unwrap();
+    let begun = Instant::now();
+    let mut begin_list = || loop {
+        assert!(begun.elapsed() < Duration::from_secs(60), "the newest list is never complete");
+        // Keep the session and its watches.
+        client.call(raw::exists("/")).unwrap();
+        let (mut stream, mut first) = (raw::dial(server.address), [0]);
         stream.write_all(b"wchc").unwrap();
-        stream.read_exact(&mut [0]).unwrap();
-        stream
-    });
+        stream.read_exact(&mut first).unwrap();
+        // A list begins with a session id. After a slow list, requests are refused for a while.
+        if first == *b"0" {
+            break stream;
+        }
+    };
     let is_complete =
         |stream: &mut TcpStream| io::copy(stream, &mut io::sink()).unwrap() > (PATHS * PATH_BYTES) as u64;
-    assert_eq!((is_complete(oldest), is_complete(newest)), (false, true));
+    loop {
+        let [mut oldest, _middle, mut newest] = [(); 3].map(|()| begin_list());
+        assert!(!is_complete(&mut oldest));
+        // The server sends a list for only two seconds, which a busy machine can exceed.
+        if is_complete(&mut newest) {
+            break;
+        }
+    }
 }
 
 /// The keys of a live 3.9.5 that zkd does not have; docs/monitoring.md gives the reasons.

@@ -193,8 +193,8 @@ fn a_watcher_with_a_backlog_of_events_keeps_its_session_only_while_it_pings() {
         watcher.send(-2, &Request::Ping);
         assert!(read_slowly(&mut watcher).is_ok(), "the session has expired");
     }
-    // A proxy may continue to read for a dead client.
-    assert_eq!((0..30).find_map(|_| read_slowly(&mut watcher).err()), Some(ErrorCode::NoNode));
+    // A proxy may continue to read for a dead client. The backlog lasts for more reads than these.
+    assert_eq!((0..100).find_map(|_| read_slowly(&mut watcher).err()), Some(ErrorCode::NoNode));
 }
 
 #[test]
