@@ -78,10 +78,12 @@ fn a_snapshot_transfer_resumes_after_the_receiver_is_killed() {
     assert!(back.call(raw::exists(&format!("/small-{}", SNAPSHOT_ENTRIES - 1))).is_ok());
 }
 
-/// Returns the size of the largest file with this prefix; 0 if there is none.
+/// Returns the size of the largest file with this prefix, except temporary files; 0 if there is none.
 fn largest(folder: &Path, beginning: &str) -> u64 {
     let files = fs::read_dir(folder).unwrap().map(|file| file.unwrap());
     let named = files.filter(|file| file.file_name().to_string_lossy().starts_with(beginning));
+    // A snapshot has its full size before it is synced and renamed.
+    let named = named.filter(|file| !file.file_name().to_string_lossy().ends_with(".tmp"));
     // A file may be deleted meanwhile.
     named.filter_map(|file| Some(file.metadata().ok()?.len())).max().unwrap_or_default()
 }
