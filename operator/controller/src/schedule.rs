@@ -327,10 +327,13 @@ fn progress(schedule: &ZkBackupSchedule, observation: &Observation) -> Progress 
 }
 
 fn retention(spec: &ZkBackupScheduleSpec) -> Retention {
-    let within = spec.retention.keep_within;
+    // A user may suspend the schedule after data was damaged. The older backups are then the only good ones.
+    let within_s = |within: zke_api::Duration| {
+        if spec.suspend { i64::MAX } else { i64::try_from(within.as_ms() / 1000).unwrap_or(i64::MAX) }
+    };
     Retention {
         keep_last: spec.retention.keep_last,
-        keep_within_s: within.map(|within| i64::try_from(within.as_ms() / 1000).unwrap_or(i64::MAX)),
+        keep_within_s: spec.retention.keep_within.map(within_s),
         failed_history_limit: spec.retention.failed_history_limit,
     }
 }
@@ -525,6 +528,30 @@ spec:
         assert!(others[0].metadata.deletion_timestamp.is_some());
         let patch = ownership::correction(&others[0], &schedule, None).unwrap();
         assert_eq!(patch["spec"]["deletionPolicy"], "Retain");
+    }
+
+    #[test]
+    fn no_backup_expires_by_age_while_the_schedule_is_suspended() {
+        let deleted = |suspend: bool| {
+            let schedule = schedule(&format!("  suspend: {suspend}\n  retention: {{keepWithin: 2h}}"));
+            let good = |slot: &str| {
+                let status =
+                    serde_json::json!({"phase": "Succeeded", "completionTime": at(slot).to_string()});
+                ZkBackup {
+                    status: Some(serde_json::from_value(status).unwrap()),
+                    ..backup_of(&schedule, at(slot))
+                }
+            };
+            let observation = Observation {
+                backups: vec![good("03:00:00"), good("04:00:00")],
+                others: Vec::new(),
+                referenced: Default::default(),
+                hibernates: false,
+            };
+            backups_to_delete(&schedule, &timetable(&schedule.spec).unwrap(), &observation, at("23:00:00"))
+        };
+        assert_eq!(deleted(false), ["nightly-20260601-0300"]);
+        assert!(deleted(true).is_empty());
     }
 
     #[test]
