@@ -12,8 +12,9 @@ use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
+use serde_json::Value;
 use tokio_rustls::TlsConnector;
-use zke_api::ZkUser;
+use zke_api::{USER_LABEL, ZkUser};
 
 use super::cluster::Managed;
 use super::member::Stream;
@@ -133,18 +134,16 @@ impl Login {
         let managed = managed.ok_or_else(|| {
             Exit::Usage.because("--super and --zk-user need Kubernetes: use --user or --cert")
         })?;
-        let name = match &self.zk_user {
-            Some(user) => managed.cluster.get::<ZkUser>(user).await?["spec"]["secretName"]
-                .as_str()
-                .unwrap_or(user)
-                .to_owned(),
+        let mut secret = match &self.zk_user {
+            Some(user) => secret_of_user(managed, user).await?,
             None => {
                 let name = managed.object["spec"]["auth"]["superDigestSecretRef"]["name"].as_str();
-                name.context("the ensemble has no super user: set spec.auth.superDigestSecretRef")?.to_owned()
+                let name =
+                    name.context("the ensemble has no super user: set spec.auth.superDigestSecretRef")?;
+                managed.cluster.get::<Secret>(name).await?
             }
         };
-        let data: Option<BTreeMap<String, ByteString>> =
-            serde_json::from_value(managed.cluster.get::<Secret>(&name).await?["data"].take())?;
+        let data: Option<BTreeMap<String, ByteString>> = serde_json::from_value(secret["data"].take())?;
         let text =
             |bytes: ByteString| String::from_utf8_lossy(&bytes.0).trim_end_matches(['\r', '\n']).to_owned();
         Ok(data.into_iter().flatten().map(|(key, bytes)| (key, text(bytes))).collect())
@@ -159,6 +158,26 @@ impl Tls {
             self.connector.connect(name, stream).await.map_err(|error| Exit::Unavailable.wrap(error));
         Ok(Box::new(secured.context("TLS failed (check the port, --ca and --server-name)")?))
     }
+}
+
+/// Reads the Secret of a ZkUser of this ensemble. The members receive its password, so any other Secret is refused.
+async fn secret_of_user(managed: &Managed, name: &str) -> Result<Value> {
+    let user = managed.cluster.get::<ZkUser>(name).await?;
+    let ensemble = user["spec"]["ensembleRef"]["name"].as_str().unwrap_or_default();
+    if ensemble != managed.name {
+        return Err(Exit::Usage.because(format!(
+            "ZkUser {name} is a user of {ensemble}, not of {}: choose another user or ensemble",
+            managed.name
+        )));
+    }
+    let secret_name = user["spec"]["secretName"].as_str().unwrap_or(name);
+    let secret = managed.cluster.get::<Secret>(secret_name).await?;
+    if secret["metadata"]["labels"][USER_LABEL].as_str() != Some(name) {
+        return Err(Exit::Conflict.because(format!(
+            "Secret {secret_name} was not written for ZkUser {name}: see kubectl describe zku {name}"
+        )));
+    }
+    Ok(secret)
 }
 
 fn read(file: &Path) -> Result<String> {

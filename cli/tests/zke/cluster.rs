@@ -69,7 +69,18 @@ fn zke_logs_in_to_a_secure_ensemble() -> Result<()> {
     shell.eventually("zke --super get /own", &["private"])?;
     shell.expect("zke --zk-user nobody rm -f /own", &["ZkUser nobody", "[exit 3]"])?;
     shell.expect("zke ls", &["requires a valid login", "[exit 4]"])?;
-    shell.eventually("zke sessions --ended", &["credentials were missing or wrong"]).map(drop)
+    shell.eventually("zke sessions --ended", &["credentials were missing or wrong"])?;
+    for (name, ensemble, refusal) in [
+        ("stranger", "other", ["is a user of other", "[exit 2]"]),
+        ("borrower", "secure", ["was not written for ZkUser borrower", "[exit 7]"]),
+    ] {
+        scenario.apply(&json!({
+            "apiVersion": "zkensemble.dev/v1alpha1", "kind": "ZkUser", "metadata": {"name": name},
+            "spec": {"ensembleRef": {"name": ensemble}, "secretName": "secure-admin"},
+        }))?;
+        shell.expect(&format!("zke --zk-user {name} get /own"), &refusal)?;
+    }
+    Ok(())
 }
 
 fn shell_of_a_person(scenario: &Scenario) -> Result<Shell> {

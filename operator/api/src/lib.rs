@@ -71,6 +71,9 @@ pub const GROUP: &str = "zkensemble.dev";
 /// On every object of an ensemble: the name of the ensemble.
 pub const NAME_LABEL: &str = "zkensemble.dev/name";
 
+/// Label on the Secret of a ZkUser: the name of the ZkUser.
+pub const USER_LABEL: &str = "zkensemble.dev/user";
+
 /// On a claim: the ensemble its disk belongs to, 32 hex digits. A disk without this annotation has never been used.
 pub const ENSEMBLE_ID_ANNOTATION: &str = "zkensemble.dev/ensemble-id";
 

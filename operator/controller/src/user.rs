@@ -21,6 +21,7 @@ use kube::{Api, Client, Resource, ResourceExt};
 use zke_api::{Authentication, ZkEnsemble, ZkUser, ZkUserStatus, condition};
 
 pub use credentials::{Credential, admit};
+pub use zke_api::USER_LABEL;
 
 use crate::access::files::Files;
 use crate::access::users_ca;
@@ -38,8 +39,6 @@ const USERS_MAX: usize = 200;
 /// The limit of concurrent calls. It leaves the API server capacity for the reconciliations of ensembles.
 const CALLS_AT_A_TIME: u16 = 8;
 const AFTER_ERROR: Duration = Duration::from_secs(5);
-/// Label on the Secret of a ZkUser: the name of the ZkUser.
-pub const USER_LABEL: &str = "zkensemble.dev/user";
 
 pub type Guarded = DeserializeGuard<ZkUser>;
 type GuardedEnsemble = DeserializeGuard<ZkEnsemble>;
