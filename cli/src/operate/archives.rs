@@ -5,14 +5,15 @@ use std::path::Path;
 use anyhow::{Result, bail};
 use clap::Args;
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use serde_json::{Value, json};
-use zke_api::{ZkBackup, ZkBackupSchedule, ZkEnsemble};
+use zke_api::{NAME_LABEL, RESTORED_FROM_ANNOTATION, ZkBackup, ZkBackupSchedule, ZkEnsemble};
 
 use super::{Wait, data_dir, done, readiness, zkd};
 use crate::args::EnsembleName;
-use crate::exit::Exit;
+use crate::exit::{Exit, sentence};
 use crate::output::{self, Format};
-use crate::reach::cluster::{Cluster, Managed};
+use crate::reach::cluster::{Cluster, Managed, name_of};
 use crate::reach::{ConnectOptions, Target};
 
 /// The fields of a spec that a restored ensemble does not inherit. Annotations of a Service may take over a host name.
@@ -117,6 +118,7 @@ pub async fn restore(place: &ConnectOptions, asked: &Restore, format: Format) ->
         }
     };
     let cluster = Cluster::connect(place).await?;
+    expect_no_earlier_restore(&cluster, name).await?;
     cluster.create::<ZkEnsemble>(name, asked.spec(&cluster).await?).await?;
     let poll = async || {
         let state = readiness(&cluster.get::<ZkEnsemble>(name).await?)?;
@@ -125,6 +127,28 @@ pub async fn restore(place: &ConnectOptions, asked: &Restore, format: Format) ->
         }))
     };
     asked.wait.follow(name, &output::progress("restoring", None), format, poll).await
+}
+
+/// Fails if claims of this name have restored data. For the same backup, the operator would start them with all later
+/// changes, and would not read the archive. It refuses other claims itself.
+async fn expect_no_earlier_restore(cluster: &Cluster, name: &str) -> Result<()> {
+    let claims = match cluster.list::<PersistentVolumeClaim>(&format!("{NAME_LABEL}={name}")).await {
+        Err(error) if Exit::of(&error) == Exit::Denied => {
+            output::note(&format!(
+                "warning: if claims of an earlier restore to {name} exist, it may keep their data: {}",
+                sentence(&error)
+            ));
+            return Ok(());
+        }
+        claims => claims?,
+    };
+    match claims.iter().find(|claim| claim["metadata"]["annotations"][RESTORED_FROM_ANNOTATION].is_string()) {
+        Some(claim) => Err(Exit::Conflict.because(format!(
+            "nothing was restored, because claim {} is from an earlier restore or import, and is never overwritten: choose another name with --to",
+            name_of(claim)
+        ))),
+        None => Ok(()),
+    }
 }
 
 impl Restore {

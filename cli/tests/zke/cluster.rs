@@ -151,7 +151,12 @@ fn survive_a_disaster(shell: &Shell, scenario: &Scenario) -> Result<()> {
     shell.eventually("zke recover zk --dry-run", &["keep the data of zk-1"])?;
     ensure!(scenario.json("get zkrecoveries")?["items"] == json!([]));
     scenario.apply(&shell.json("zke recover zk --dry-run")?["manifest"])?;
-    scenario
-        .run("wait zkrecoveries --all --timeout=100s --for=jsonpath={.status.conditions[0].reason}=TooEarly")
-        .map(drop)
+    scenario.run(
+        "wait zkrecoveries --all --timeout=100s --for=jsonpath={.status.conditions[0].reason}=TooEarly",
+    )?;
+
+    scenario.run("delete zke second")?;
+    allow(scenario, "claims", "--verb=list --resource=persistentvolumeclaims")?;
+    shell.eventually("kubectl get pvc", &["data-second-0"])?;
+    shell.expect("zke restore first --to second --replicas 1", &["data-second-0", "[exit 7]"]).map(drop)
 }
