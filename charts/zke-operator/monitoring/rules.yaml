@@ -62,9 +62,11 @@ groups:
       summary: "{{ $labels.namespace }}/{{ $labels.pod }} is more than a minute behind the other members."
       runbook_url: https://github.com/zkensemble/zkensemble/blob/main/docs/runbook.md#zkememberlagging
 
+  # The leader counts the differences. If its own state differs, it ends before the next scrape.
   - alert: ZkeMembersDisagree
     expr: |
       sum by (namespace, ensemble) (increase(zkd_state_disagreements{job="zkd"}[1h])) > 0
+      or max by (namespace, ensemble) (max_over_time(zkd_diverged{job="zkd"}[1h])) == 1
     labels: {severity: critical}
     annotations:
       summary: "Members of {{ $labels.namespace }}/{{ $labels.ensemble }} had different data after the same write."

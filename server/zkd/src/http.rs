@@ -55,12 +55,14 @@ pub fn metrics(daemon: Arc<Daemon>) -> Router {
     Router::new().route("/metrics", get(metrics_text)).with_state(daemon)
 }
 
-/// Answers probes for a process whose disk cannot be read: it is alive, because a restart would not help, and never
-/// ready. Runs until the process ends.
-pub async fn serve_corrupt(listen: Option<&Listen>, reason: String) {
+/// Answers probes and scrapes for a process whose disk cannot be read: it is alive, because a restart would not help,
+/// and never ready. Runs until the process ends.
+pub async fn serve_corrupt(listen: Option<&Listen>, reason: String, metrics: String) {
     let unready = (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n"));
-    let router =
-        Router::new().route("/livez", get(|| async { "ok\n" })).route("/readyz", get(|| async { unready }));
+    let router = Router::new()
+        .route("/livez", get(|| async { "ok\n" }))
+        .route("/readyz", get(|| async { unready }))
+        .route("/metrics", get(|| async { metrics }));
     serve(listen, router, &CancellationToken::new()).await;
     std::future::pending().await
 }

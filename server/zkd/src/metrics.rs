@@ -10,7 +10,7 @@ use prometheus::process_collector::ProcessCollector;
 use prometheus::proto::{
     Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType, Quantile, Summary,
 };
-use zke_consensus::{MemberStatus, Role, Serving};
+use zke_consensus::{MemberStatus, NotServing, Role, Serving};
 use zke_front::endings::Reason;
 use zke_front::stats::{Latency, Stats};
 
@@ -36,6 +36,14 @@ pub fn text(
     families.limits(daemon, status);
     families.sessions_ended(stats);
     families.gauge("zkd_watches_bytes", "Memory of all watches, in bytes", view.watches_bytes as f64);
+    TextEncoder::new().encode_to_string(&families.0)
+}
+
+/// Returns the figures of a process whose disk cannot be used. A leader whose own state differs ends before its count of
+/// differences is scraped, so only the next process can report this.
+pub(crate) fn corrupt_text(is_diverged: bool) -> prometheus::Result<String> {
+    let mut families = Families(Vec::new());
+    families.health(false, is_diverged);
     TextEncoder::new().encode_to_string(&families.0)
 }
 
@@ -66,9 +74,15 @@ impl Families {
         }
     }
 
+    fn health(&mut self, is_serving: bool, is_diverged: bool) {
+        self.gauge("zkd_serving", "Whether this member serves clients", u8::from(is_serving).into());
+        let help = "Whether the state of this member differs from the majority's";
+        self.gauge("zkd_diverged", help, u8::from(is_diverged).into());
+    }
+
     fn own(&mut self, status: &MemberStatus, stats: &Stats) {
+        self.health(status.serving == Serving::Yes, status.serving == Serving::No(NotServing::Diverged));
         let gauges = [
-            ("zkd_serving", "Whether this member serves clients", u64::from(status.serving == Serving::Yes)),
             ("zkd_voter", "Whether this member votes", u64::from(status.is_voter())),
             (
                 "zkd_voter_sets",

@@ -25,7 +25,7 @@ use zke_front::audit::Audit;
 use zke_front::clients::Clients;
 use zke_front::hub::Hub;
 use zke_front::stats::Stats;
-use zke_storage::{RealDisk, StorageError};
+use zke_storage::{DiskState, Identity, RealDisk, StorageError};
 use zke_tree::{EnsembleId, MemberId, newest_apply_level};
 
 use crate::accept::PortProtocol;
@@ -39,7 +39,7 @@ use crate::config::{
 use crate::daemon::Daemon;
 use crate::tls::{TlsError, member};
 use crate::workers::{self, Workers};
-use crate::{conversion, http, listener, logging, old_data, peer_port, reconfig_ports, shutdown};
+use crate::{conversion, http, listener, logging, metrics, old_data, peer_port, reconfig_ports, shutdown};
 
 /// The number of threads for Raft. On one thread, tasks wake each other without a system call. With two threads, a
 /// single write on three members took a tenth more CPU, and was answered in 0.49 ms instead of 0.46. Long tasks run on
@@ -289,6 +289,8 @@ async fn serve_corrupt(
     signalled: &CancellationToken,
 ) -> anyhow::Result<StopReason> {
     tracing::error!(%error, "the disk is corrupt: only the admin API is available");
+    let is_diverged = matches!(Identity::load(disk), Ok(Some(Identity { state: DiskState::Diverged, .. })));
+    let metrics = metrics::corrupt_text(is_diverged).context("cannot render the metrics")?;
     let (resets, mut requested_resets) = mpsc::channel(1);
     let administration =
         admin::serve(Disk::Corrupt(error.to_string()), members.clone(), config.data_dir.clone(), resets);
@@ -296,7 +298,7 @@ async fn serve_corrupt(
         () = signalled.cancelled() => Ok(StopReason::Stopped),
         served = administration => served.map(|()| StopReason::Stopped),
         Some(reset) = requested_resets.recv() => Ok(reset.record(disk).map(|()| StopReason::Restart)?),
-        () = http::serve_corrupt(config.admin_http.as_ref(), error.to_string()) => bail!("cannot serve probes"),
+        () = http::serve_corrupt(config.admin_http.as_ref(), error.to_string(), metrics) => bail!("cannot serve probes"),
     }
 }
 

@@ -106,7 +106,7 @@ fn a_disk_is_read_from_end_to_end_and_not_changed() {
     assert!(succeeded && printed.starts_with("this is not the disk of a member"), "{printed}");
 }
 
-fn set_state(directory: &Path, state: DiskState) {
+pub fn set_state(directory: &Path, state: DiskState) {
     let disk = RealDisk::open(directory).unwrap();
     let identity = Identity::load(&disk).unwrap().unwrap();
     Identity { state, ..identity }.save(&disk).unwrap();

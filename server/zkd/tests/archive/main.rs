@@ -2,6 +2,8 @@
 //! restore, and what is refused. Also `zkd inspect` and `zkd import`.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+#[path = "../client/fetch.rs"]
+mod fetch;
 mod import;
 mod inspect;
 mod managed;

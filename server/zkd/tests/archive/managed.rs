@@ -1,6 +1,7 @@
 //! One member as under the operator: certificates for each caller, a blank disk, and a Job that fills it.
 
 use std::fs;
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -18,6 +19,8 @@ use zke_client::raw::{self, Raw};
 use zke_kit::ports::free_ports;
 use zke_kit::server::Server;
 
+use crate::fetch::get;
+use crate::inspect::set_state;
 use crate::program::{Ended, serve, text, turn, zkd};
 
 pub const MEMBER: &str = "zkensemble://apps/prod/prod-0";
@@ -252,4 +255,28 @@ fn expect_damaged_snapshot_to_be_set_aside(mut server: Server, connect: impl Fn(
         std::thread::sleep(Duration::from_millis(50));
     }
     assert_eq!(connect().status().disk_state(), DiskState::Blank);
+}
+
+/// A leader that finds its own state wrong ends before its counter of differences is scraped.
+#[test]
+fn a_member_whose_state_differed_reports_this_in_its_metrics_after_the_restart() {
+    let _turn = turn();
+    let temp = TempDir::new().unwrap();
+    let certificates = Certificates::new(temp.path());
+    let (mut server, [admin, _]) = launch(temp.path(), &certificates);
+    Operator::connect(&format!("127.0.0.1:{admin}"), &certificates.folder("operator", "tls")).status();
+    server.kill().unwrap();
+    set_state(server.data(), zke_storage::DiskState::Diverged);
+    let port = free_ports(1).unwrap()[0];
+    let lines = format!("admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={port}\n");
+    server.edit(|text| text.replace("admin.enableServer=false\n", &lines)).unwrap();
+    server.launch().unwrap();
+    let (http, begun) = (SocketAddr::from(([127, 0, 0, 1], port)), Instant::now());
+    while TcpStream::connect(http).is_err() {
+        assert!(begun.elapsed() < Duration::from_secs(30), "{}", server.last_log_lines());
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    let (status, metrics) = get(http, "/metrics");
+    let samples: Vec<_> = metrics.lines().filter(|line| !line.starts_with('#')).collect();
+    assert_eq!((status, samples), (200, vec!["zkd_serving 0", "zkd_diverged 1"]));
 }
