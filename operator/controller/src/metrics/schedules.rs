@@ -15,6 +15,7 @@ pub const GAUGES: &[Gauge<ZkBackupSchedule>] = &[Gauge {
     help: "The newest slot of a schedule whose backup should be complete",
     labels: &["ensemble", "schedule"],
     samples,
+    unparsed: |_| Vec::new(),
 }];
 
 fn samples(schedule: &ZkBackupSchedule, now: Timestamp) -> Vec<Sample> {

@@ -21,6 +21,8 @@ pub struct Gauge<K> {
     pub labels: &'static [&'static str],
     /// Computes the samples of one object at the given time.
     pub samples: fn(&K, Timestamp) -> Vec<Sample>,
+    /// Computes the samples of an object that cannot be parsed, from its name.
+    pub unparsed: fn(&str) -> Vec<Sample>,
 }
 
 #[derive(Clone)]
@@ -57,8 +59,12 @@ impl<K: Resource<DynamicType = ()> + Clone + Send + Sync> Collector for StoreCol
         let families = self.gauges.iter().filter_map(|gauge| {
             let labels = [gauge.labels, &["namespace"]].concat();
             let series = IntGaugeVec::new(Opts::new(gauge.name, gauge.help), &labels).ok()?;
-            for object in objects.iter().filter_map(|object| object.0.as_ref().ok()) {
-                for (mut labels, value) in (gauge.samples)(object, now) {
+            for object in &objects {
+                let samples = match &object.0 {
+                    Ok(parsed) => (gauge.samples)(parsed, now),
+                    Err(invalid) => (gauge.unparsed)(invalid.metadata.name.as_deref().unwrap_or_default()),
+                };
+                for (mut labels, value) in samples {
                     labels.push(object.meta().namespace.clone().unwrap_or_default());
                     series.get_metric_with_label_values(&labels).ok()?.set(value);
                 }
