@@ -6,6 +6,13 @@
 {{- $rules := list }}
 {{- range $group.rules }}
 {{- $names = append $names .alert }}
+{{- /* The operator of another release must not hide the failure of this one. */}}
+{{- if and (eq .alert "ZkeOperatorDown") $.Values.serviceMonitor.enabled }}
+{{- $name := include "zke-operator.fullname" $ }}
+{{- $own := printf "zke_operator_leader{namespace=%q, service=\"%s-metrics\"}" $.Release.Namespace $name }}
+{{- $_ := set . "expr" (replace "zke_operator_leader" $own .expr) }}
+{{- $_ := set .labels "operator" (printf "%s/%s" $.Release.Namespace $name) }}
+{{- end }}
 {{- $change := get $changes .alert | default dict }}
 {{- if dig "enabled" true $change }}
 {{- $rules = append $rules (mustMergeOverwrite . (omit $change "enabled")) }}

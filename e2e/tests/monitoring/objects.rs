@@ -61,6 +61,14 @@ impl Chart {
             object("prometheusrule", set).map(|rule| list(&rule["spec"]["groups"][0]["rules"]).to_vec())
         };
         let all = rules("")?;
+        let of_operator = all.iter().find(|rule| rule["alert"] == "ZkeOperatorDown").context("no alert")?;
+        let own = format!(
+            r#"zke_operator_leader{{namespace="{OPERATOR_NAMESPACE}", service="zke-operator-metrics"}}"#
+        );
+        ensure!(
+            text(&of_operator["expr"]).contains(&own),
+            "another operator would hide the failure of this one"
+        );
         let changed =
             rules("prometheusRule.alerts.ZkeNoLeader.for=9m,prometheusRule.alerts.ZkeStalled.enabled=false")?;
         ensure!(changed[0]["for"] == "9m" && changed.len() == all.len() - 1, "{changed:?}");
@@ -82,6 +90,8 @@ pub fn scrape_configs(scenario: &Scenario, chart: &Chart) -> Result<Value> {
 /// The kind of object that a monitor selects, and the paths of the fields in the monitor and in that object.
 struct Selected {
     kind: &'static str,
+    /// The label that gets the name of the object.
+    label: &'static str,
     endpoints: &'static str,
     address: &'static str,
     ports: &'static str,
@@ -90,6 +100,7 @@ struct Selected {
 
 const PODS: Selected = Selected {
     kind: "pods",
+    label: "pod",
     endpoints: "podMetricsEndpoints",
     address: "/status/podIP",
     ports: "/spec/containers/0/ports",
@@ -97,6 +108,7 @@ const PODS: Selected = Selected {
 };
 const SERVICES: Selected = Selected {
     kind: "services",
+    label: "service",
     endpoints: "endpoints",
     address: "/spec/clusterIP",
     ports: "/spec/ports",
@@ -115,7 +127,7 @@ fn job(scenario: &Scenario, monitor: &Value, selected: &Selected) -> Result<Valu
         Some(json!({
             "targets": [format!("{}:{}", text(object.pointer(selected.address)?), port[selected.number])],
             "labels": {
-                "namespace": namespace, "pod": object["metadata"]["name"],
+                "namespace": namespace, (selected.label): object["metadata"]["name"],
                 "__meta_kubernetes_pod_container_name": text(&object["spec"]["containers"][0]["name"]),
             },
         }))
