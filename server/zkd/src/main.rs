@@ -8,7 +8,7 @@ use std::process::{Command, ExitCode};
 use anyhow::Context as _;
 use clap::Parser as _;
 use zkd::commands;
-use zkd::config::{Arguments, CommandLine, Config};
+use zkd::config::{Arguments, CommandLine, Config, Ensemble};
 use zkd::logging;
 use zkd::start::{self, StopReason};
 
@@ -31,10 +31,28 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     use_small_pages();
     // Read the path now, because the system no longer reports it after an upgrade has replaced the file.
     let program = env::current_exe();
-    match start::run(Config::load(arguments)?)? {
+    let loaded = Config::load(arguments)?;
+    refuse_copy(&loaded.config.ensemble)?;
+    match start::run(loaded)? {
         StopReason::Stopped => Ok(()),
         StopReason::Restart => restart(&program.context("cannot find this program to start it again")?),
     }
+}
+
+/// Fails in a pod that was copied to another namespace with its configuration. The copy has the certificate, the member
+/// id and the peer addresses of the original, so the original ensemble would accept it as that member.
+fn refuse_copy(ensemble: &Ensemble) -> anyhow::Result<()> {
+    let (Ensemble::Managed(managed), Ok(namespace)) = (ensemble, env::var("POD_NAMESPACE")) else {
+        return Ok(());
+    };
+    anyhow::ensure!(
+        namespace == managed.namespace,
+        "this pod in the namespace {namespace} is a copy of a member of {}/{}, and could disrupt that ensemble: \
+         delete the copied ZkEnsemble with its claims and Secrets, and restore a backup instead",
+        managed.namespace,
+        managed.ensemble
+    );
+    Ok(())
 }
 
 /// Makes the system use pages of 4 KiB. By default the allocator requests huge pages, so that each thread and each

@@ -63,6 +63,11 @@ impl Certificates {
 
 /// Starts `prod-0` on a blank disk. Returns it with its ports for the operator and for members.
 pub fn launch(dir: &Path, certificates: &Certificates) -> (Server, [u16; 2]) {
+    launch_in("apps", dir, certificates)
+}
+
+/// Like [`launch`], with the namespace of the pod. The ensemble is always in `apps`.
+fn launch_in(namespace: &str, dir: &Path, certificates: &Certificates) -> (Server, [u16; 2]) {
     let [admin, peer] = free_ports(2).unwrap()[..] else { panic!("two were asked for") };
     let tls_dir = certificates.folder("prod-0", "prod-0");
     let lines = format!(
@@ -72,7 +77,7 @@ pub fn launch(dir: &Path, certificates: &Certificates) -> (Server, [u16; 2]) {
     );
     let command = [env!("CARGO_BIN_EXE_zkd"), "--pod-name", "prod-0", "--config"].map(str::to_owned);
     let mut server = Server::alone(command.to_vec(), &dir.join("data"), &lines).unwrap();
-    server.launch().unwrap();
+    server.launch_in(&[("POD_NAMESPACE", namespace)]).unwrap();
     (server, [admin, peer])
 }
 
@@ -114,6 +119,16 @@ impl Operator {
         let serve = self.member.set_serving(SetServingRequest { control_epoch, serving: true });
         self.runtime.block_on(serve).unwrap();
     }
+}
+
+#[test]
+fn a_member_that_was_copied_to_another_namespace_does_not_start() {
+    let _turn = turn();
+    let temp = TempDir::new().unwrap();
+    let (mut copy, _) = launch_in("staging", temp.path(), &Certificates::new(temp.path()));
+    assert!(!copy.wait_end().unwrap().success());
+    let log = copy.last_log_lines();
+    assert!(log.contains("is a copy of a member of apps/prod"), "{log}");
 }
 
 #[test]
