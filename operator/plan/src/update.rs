@@ -154,10 +154,7 @@ fn remove(observed: &Observed, desired: &Desired, leader: &Leader, victim: Victi
     let voters = leader.members.iter().filter(|(id, _)| leader.is_voter(**id) && **id != victim.member_id);
     let mut others_out: Vec<_> =
         voters.filter(|(id, _)| !observed.in_sync(leader, **id)).map(|(_, member)| member.ordinal).collect();
-    // A member that is being replaced also counts as unavailable. If it has missed its start deadline, its pod may need
-    // this update to be scheduled.
-    let is_vacant = |ordinal: &u32| !leader.votes_at(*ordinal) && !observed.late.contains(ordinal);
-    others_out.extend((0..leader.voting_replicas() | 1).filter(is_vacant));
+    others_out.extend(being_replaced(observed, leader));
     others_out.sort_unstable();
     // The operator takes down one member at a time. A member that is down already may be replaced if the quorum does
     // not need it.
@@ -187,16 +184,25 @@ fn remove(observed: &Observed, desired: &Desired, leader: &Leader, victim: Victi
     Decision::Act(Step::RemovePod { removal, by })
 }
 
+/// Returns the members that are unavailable because they are being replaced. A member that has missed its start deadline
+/// does not count, because its pod may need this update to be scheduled.
+fn being_replaced(observed: &Observed, leader: &Leader) -> impl Iterator<Item = u32> {
+    (0..leader.voting_replicas() | 1)
+        .filter(move |ordinal| !leader.votes_at(*ordinal) && !observed.late.contains(ordinal))
+}
+
 /// Returns the next step of a resize in place.
 ///
-/// A lower limit can take a member down, so no limit is lowered while a voter does not work. Other resizes do not wait:
-/// a higher limit may keep the remaining members running.
+/// A lower limit can take a member down, so no limit is lowered while a voter does not work or a member is being
+/// replaced. Other resizes do not wait: a higher limit may keep the remaining members running.
 fn resize(observed: &Observed, leader: &Leader, victim: &Victim<'_>) -> Option<Decision> {
     let (ordinal, uid) = (victim.ordinal, victim.pod.uid.clone());
     let is_down = |other: &u32| leader.votes_at(*other) && !observed.works(leader, *other);
+    let mut unavailable =
+        (0..leader.voting_replicas()).filter(is_down).chain(being_replaced(observed, leader));
     Some(match victim.resize() {
         Resize::Impossible | Resize::Failed => return None,
-        Resize::Possible => match (0..leader.voting_replicas()).find(is_down) {
+        Resize::Possible => match unavailable.next() {
             Some(down) => Decision::Wait(Reason::Renewing { ordinal: down }),
             None => Decision::Act(Step::ResizePod { ordinal, uid }),
         },

@@ -477,6 +477,22 @@ fn no_limit_is_lowered_while_a_voter_does_not_work() {
     drained(Resize::Harmless).acts(Step::ResizePod { ordinal: 1, uid: format!("{OLD}-1") });
 }
 
+/// Member 2 is being replaced, so the quorum needs both remaining voters.
+#[test]
+fn no_limit_is_lowered_while_a_member_is_being_replaced() {
+    let replacing = |resize| {
+        updating(2, [1]).with(|s| {
+            (s.desired.replicas, s.observed.stateful_set) = (3, Some(3));
+            s.observed.pods.values_mut().for_each(|pod| pod.resize = resize);
+        })
+    };
+    let step = || Step::ResizePod { ordinal: 1, uid: format!("{OLD}-1") };
+    replacing(Resize::Possible).waits(Reason::PodsPending { ordinals: vec![2] });
+    replacing(Resize::Harmless).acts(step());
+    // A quota may refuse the new pod until the others are resized.
+    replacing(Resize::Possible).with(|s| s.observed.late = [2].into()).acts(step());
+}
+
 /// The node of member 2 has refused a memory limit below the usage. The next start of the container would apply it.
 #[test]
 fn no_limit_is_lowered_while_the_resize_of_another_voter_has_failed() {
