@@ -82,7 +82,8 @@ pub(crate) fn api_server() -> Component {
             format!("--kubelet-certificate-authority={}", pki("ca.crt")),
             "--kubelet-preferred-address-types=InternalIP".to_owned(),
             "--authorization-mode=Node,RBAC".to_owned(),
-            "--enable-admission-plugins=NodeRestriction".to_owned(),
+            // As on OpenShift, a change of the owners of an object needs the right to delete it.
+            "--enable-admission-plugins=NodeRestriction,OwnerReferencesPermissionEnforcement".to_owned(),
             "--allow-privileged=true".to_owned(),
             // API Priority and Fairness costs CPU time for each request, and there is only one tenant.
             "--enable-priority-and-fairness=false".to_owned(),

@@ -20,7 +20,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- else }}{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{ end }}
 {{- end }}
 
-{{/* The rights of the operator in the namespaces of its ensembles. Every verb is used; there is no wildcard. */}}
+{{/* The rights of the operator in the namespaces of its ensembles. Every verb is needed; there is no wildcard. */}}
 {{- define "zke-operator.rules" -}}
 # The patch writes the finalizer for whenDeleted: Delete.
 - apiGroups: [zkensemble.dev]
@@ -71,6 +71,14 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 - apiGroups: [cert-manager.io]
   resources: [certificates]
   verbs: [get, create, patch]
+# The operator never deletes these objects. It sets their owner again after Velero or --cascade=orphan has removed it.
+# With the admission plugin OwnerReferencesPermissionEnforcement, as on OpenShift, that needs the right to delete.
+- apiGroups: [""]
+  resources: [services, serviceaccounts, secrets]
+  verbs: [delete]
+- apiGroups: [cert-manager.io]
+  resources: [certificates]
+  verbs: [delete]
 # An annotation records the template that a pod was resized to.
 - apiGroups: [""]
   resources: [pods]

@@ -1,7 +1,7 @@
 //! The Secrets with the certificates.
 //!
-//! The operator may get, create and patch Secrets, but not list or watch them. Without a CA, the operator still reaches
-//! the members and reports their state, but cannot sign certificates.
+//! The operator may read Secrets by name, but not list or watch them. Without a CA, the operator still reaches the
+//! members and reports their state, but cannot sign certificates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
