@@ -252,3 +252,10 @@ fn the_chart_warns_if_it_cannot_keep_generated_passwords() -> Result<()> {
     assert!(!warns("--dry-run=server")?);
     Ok(())
 }
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test"]
+fn the_chart_of_the_operator_accepts_the_condition_of_a_parent_chart() -> Result<()> {
+    let scenario = Scenario::open("chart-condition")?;
+    typed(&scenario, "helm template zke-operator charts/zke-operator --set enabled=true").map(drop)
+}
