@@ -228,7 +228,7 @@ fn write<D: Disk>(
         let mut count = writer.fitting(&batch.records[written..]);
         if count == 0 {
             batch.answer_written(written);
-            wait_for_space(writer, &batch.records[written..], view, queue)?;
+            wait_for_space(writer, &batch.records[written..], view, queue).inspect_err(|_| writer.stop())?;
             count = 1;
         }
         writer.write(&batch.records[written..written + count], view)?;

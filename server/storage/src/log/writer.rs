@@ -105,9 +105,7 @@ impl<D: Disk> Writer<D> {
     /// After an error, every later call fails with [`StorageError::Poisoned`]. The state of the
     /// files is unknown until the log is read again.
     pub fn write(&mut self, records: &[NumberedRecord], view: &View<D::File>) -> Result<(), StorageError> {
-        if self.failed {
-            return Err(StorageError::Poisoned);
-        }
+        self.expect_running()?;
         // Clear `failed` only at the end, because every early return below leaves the files in an unknown state.
         self.failed = true;
         let mut placed = Vec::with_capacity(records.len());
@@ -148,7 +146,13 @@ impl<D: Disk> Writer<D> {
     /// full volume is therefore noticed while all data is in a known state, and the caller may try
     /// again.
     pub fn reserve(&mut self, record: &Record) -> Result<(), StorageError> {
+        self.expect_running()?;
         self.spare.ensure(self.next_segment_bytes(record.encoded_bytes() as u64))
+    }
+
+    /// Refuses all later records. Required if records are left unwritten, because a log with a gap cannot be read.
+    pub fn stop(&mut self) {
+        self.failed = true;
     }
 
     /// Purges written entries up to `upto` if this frees a segment, overtaking earlier operations that are waiting for
@@ -173,6 +177,10 @@ impl<D: Disk> Writer<D> {
     /// Makes the writer prepare each next segment in a background thread.
     pub fn use_background(&mut self) {
         self.spare.use_background();
+    }
+
+    fn expect_running(&self) -> Result<(), StorageError> {
+        if self.failed { Err(StorageError::Poisoned) } else { Ok(()) }
     }
 
     /// Adds one record to the buffer. Starts another segment if it does not fit.

@@ -293,6 +293,41 @@ fn wait_until_full(thread: &LogThread<SimDisk>) {
 }
 
 #[test]
+fn closing_a_log_that_waits_for_space_leaves_no_gap() {
+    let disk = SimDisk::new(10);
+    disk.set_capacity_bytes(4 << 10);
+    let (log, _) = Log::open(disk.clone(), small()).unwrap();
+    let thread = LogThread::spawn(log).unwrap();
+    thread.append((0..4).map(large).collect(), Box::new(drop));
+    wait_until_full(&thread);
+    // Unlike the entry before it, this one fits into the rest of the segment.
+    thread.append(vec![entry(4)], Box::new(drop));
+    drop(thread);
+    let (_, recovered) = Log::open(disk.kill(), small()).unwrap();
+    assert_eq!(recovered.last, Some(large(2).id));
+}
+
+#[test]
+fn a_failure_to_create_the_next_segment_stops_the_log() {
+    let disk = SimDisk::new(11);
+    let (log, _) = Log::open(disk.clone(), small()).unwrap();
+    let thread = LogThread::spawn(log).unwrap();
+    let append = |entry| {
+        let (sender, answer) = mpsc::channel();
+        thread.append(vec![entry], Box::new(move |result| drop(sender.send(result))));
+        answer.recv().unwrap()
+    };
+    disk.inject(disk.operations(), Fault::Eio);
+    let long = |index| Entry { payload: Payload::Proposal(vec![7; 6000].into()), ..entry(index) };
+    assert!(matches!(append(long(0)), Err(StorageError::Io { attempt: "create", .. })));
+    let operations = disk.operations();
+    for later in [entry(1), long(2)] {
+        assert!(matches!(append(later), Err(StorageError::Poisoned)));
+    }
+    assert_eq!(disk.operations(), operations, "the disk was changed after the failure");
+}
+
+#[test]
 fn a_purge_frees_space_for_earlier_appends() {
     const LAST: u64 = 40;
     let disk = SimDisk::new(7);
