@@ -108,7 +108,13 @@ impl<R: AsyncRuntime, L: LogDriver> RaftLogStorage<TypeConfig<R>> for LogStore<L
     /// Purges the log without waiting until the purge is durable. A crash before that does no harm, and if the log
     /// waits for space, Raft must continue with the snapshot that frees it.
     async fn purge(&mut self, upto: RaftLogId) -> io::Result<()> {
-        self.driver.purge(from_raft(upto), self.counted(|_| ()));
+        // Raft gets the error of the next operation, which does not name the cause.
+        let done = self.counted(|result| {
+            if let Err(error) = result {
+                tracing::error!(error = &error as &dyn std::error::Error, "cannot purge the log");
+            }
+        });
+        self.driver.purge(from_raft(upto), done);
         Ok(())
     }
 }

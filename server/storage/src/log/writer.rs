@@ -358,3 +358,26 @@ pub(super) struct NumberedRecord {
     pub ticket: u64,
     pub record: Record,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::SimDisk;
+    use crate::log::{Entry, Log, Payload};
+
+    /// Recovery ignores such a purge, so only the state of the writer shows whether it was written.
+    #[test]
+    fn an_overtaken_purge_is_not_written() {
+        let id = |index| LogId { term: 1, index };
+        let entry = |index| Entry { id: id(index), payload: Payload::Proposal(vec![7; 1000].into()) };
+        let options = LogOptions { segment_bytes: 4096, ..LogOptions::new(Default::default()) };
+        let (mut log, _) = Log::open(SimDisk::new(1), options).unwrap();
+        log.append(&(0..9).map(entry).collect::<Vec<_>>());
+        log.flush().unwrap();
+        let overtaken = log.view.purge(id(0)).unwrap();
+        log.view.purge(id(5)).unwrap();
+        assert!(log.writer.purge_ahead(id(5), &log.view).unwrap());
+        log.writer.write(&overtaken, &log.view).unwrap();
+        assert_eq!(log.writer.head.purged, Some(id(5)));
+    }
+}

@@ -1,8 +1,10 @@
 //! Damage is either noticed or harmless. It never silently shortens a log.
 
-use std::sync::OnceLock;
+use std::sync::{OnceLock, mpsc};
 
-use zke_storage::{Disk, DiskFile, Entry, Log, LogId, LogOptions, Payload, SimDisk, StorageError};
+use zke_storage::{
+    Disk, DiskFile, Entry, Log, LogDriver, LogId, LogOptions, LogThread, Payload, SimDisk, StorageError,
+};
 use zke_tree::MemberId;
 
 use crate::model::{MEMBER, Op, Random, State, give, small};
@@ -196,5 +198,29 @@ fn client_data_in_a_reused_segment_is_not_read_as_records() {
             }
             assert_eq!(open(disk.fork().kill()).unwrap().last, Some(id));
         }
+    }
+}
+
+/// The log's thread erases a reused segment in the background.
+#[test]
+fn client_data_in_a_segment_that_the_thread_reuses_is_not_read_as_records() {
+    // Three entries fill a segment. The log stays below record 150.
+    let payload = Payload::Proposal(forged_mark(150).repeat(42).into());
+    let disk = SimDisk::new(1);
+    let thread = LogThread::spawn(Log::open(disk.clone(), small()).unwrap().0).unwrap();
+    for index in 0..15_u64 {
+        let id = LogId { term: 1, index };
+        let (sender, answer) = mpsc::channel();
+        let entry = Entry { id, payload: payload.clone() };
+        thread.append(vec![entry], Box::new(move |result| drop(sender.send(result))));
+        answer.recv().unwrap().unwrap();
+        // After the first entry of a segment, the next one is not being prepared yet, so the purged one is reused.
+        if index > 0 && index.is_multiple_of(3) {
+            let (sender, answer) = mpsc::channel();
+            thread.purge(id, Box::new(move |result| drop(sender.send(result))));
+            answer.recv().unwrap().unwrap();
+            assert!(disk.open("log.spare").is_ok(), "the purged segment is not reused");
+        }
+        assert_eq!(open(disk.fork().kill()).unwrap().last, Some(id));
     }
 }
