@@ -82,6 +82,10 @@ async fn begin<R: AsyncRuntime>(
     if connection.is_read_only() {
         return begin_read_only(clients, connection, &request);
     }
+    // The attach waits as long as writes are stalled, which can be longer than the session timeout.
+    if let Some((session, _)) = known_session(clients, &request) {
+        clients.hub.touch_reconnecting(session);
+    }
     let command = command(clients, &request);
     let member = &clients.member;
     let _proposed = loop {
@@ -114,14 +118,9 @@ fn begin_read_only<R: AsyncRuntime>(
     connection: &Connection,
     request: &ConnectRequest,
 ) -> bool {
-    let known = clients.member.state().read().session(request.session_id).map(|session| session.password);
-    let session = match (request.session_id, known) {
-        (SessionId::NONE, _) => Some(fresh_session(&clients.random)),
-        (id, Some(password)) => {
-            let is_right: bool = request.password.ct_eq(password.as_slice()).into();
-            is_right.then_some((id, password))
-        }
-        (_, None) => None,
+    let session = match request.session_id {
+        SessionId::NONE => Some(fresh_session(&clients.random)),
+        _ => known_session(clients, request),
     };
     let Some((session, password)) = session else {
         connection.end(CloseStage::Cut);
@@ -135,6 +134,16 @@ fn begin_read_only<R: AsyncRuntime>(
         request.timeout_ms.clamp(bounds.min_ms, bounds.max_ms),
     );
     true
+}
+
+/// Returns the id and password of the requested session, if this member has it and the client's password is correct.
+fn known_session<R: AsyncRuntime>(
+    clients: &Clients<R>,
+    request: &ConnectRequest,
+) -> Option<(SessionId, [u8; 16])> {
+    let password = clients.member.state().read().session(request.session_id)?.password;
+    let is_right: bool = request.password.ct_eq(password.as_slice()).into();
+    is_right.then_some((request.session_id, password))
 }
 
 async fn caught_up<R: AsyncRuntime>(clients: &Clients<R>, request: &ConnectRequest) -> bool {

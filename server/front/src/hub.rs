@@ -7,7 +7,7 @@
 //!
 //! Never blocks the apply thread: it takes short locks and queues bytes.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -39,6 +39,9 @@ pub struct Hub {
     /// Connections whose clients were active since the last report to the leader. Each is listed at most once, so the
     /// list is bounded.
     touched: Mutex<Vec<Arc<Connection>>>,
+    /// Sessions whose clients began to reconnect since the last report. Only existing sessions are added, so the set is
+    /// bounded.
+    reconnecting: Mutex<BTreeSet<SessionId>>,
     last_zxid: Latest<Zxid>,
     /// Wakes clients that wait to be admitted.
     opened: Notify,
@@ -83,6 +86,7 @@ impl Hub {
             local: Mutex::default(),
             apply: Mutex::default(),
             touched: Mutex::default(),
+            reconnecting: Mutex::default(),
             last_zxid: Latest::default(),
             opened: Notify::new(),
             digests: Mutex::default(),
@@ -239,6 +243,11 @@ impl Hub {
         if connection.touch() {
             self.touched.lock().push(Arc::clone(connection));
         }
+    }
+
+    /// Records that a client has sent the password of `session`, which is not attached to its connection yet.
+    pub fn touch_reconnecting(&self, session: SessionId) {
+        self.reconnecting.lock().insert(session);
     }
 
     /// Stops admitting connections. The existing ones answer the requests that they have read, then close.
@@ -412,6 +421,7 @@ impl Observer for Hub {
 
     fn drain_touched(&self, out: &mut Vec<SessionId>) {
         out.extend(self.touched.lock().drain(..).filter_map(|connection| connection.take_touch()));
+        out.extend(std::mem::take(&mut *self.reconnecting.lock()));
     }
 }
 

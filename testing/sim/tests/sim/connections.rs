@@ -8,7 +8,7 @@ use zke_front::connection::{Arrival, Blocked, CloseStage};
 use zke_sim::connection::Connection;
 use zke_sim::{commands, world};
 use zke_tree::WriteOp;
-use zke_wire::Zxid;
+use zke_wire::{ConnectRequest, Zxid};
 
 const DEADLINE: Duration = Duration::from_secs(10);
 /// The longest session timeout. No session expires during a scenario.
@@ -41,6 +41,45 @@ fn an_abandoned_attach_does_not_take_a_session_from_its_next_connection() {
             );
         });
     }
+}
+
+/// An attach goes through the log, so it is not answered while the log has no room. The attempts last until those
+/// before the first possible expiry are withdrawn.
+#[test]
+fn a_session_does_not_expire_while_its_client_reconnects_and_writes_are_stalled() {
+    const SHORT_TIMEOUT_MS: i32 = 4_000;
+    world::run(0, |world| async move {
+        let member = world.start_with_session(1).await;
+        // The snapshot of this tree is larger than the reserved space, so the log cannot be purged.
+        for node in 0..10 {
+            let large = commands::create_with(format!("/{node}"), vec![b'x'; 32 << 10]);
+            world.propose_and_wait(member, large).await;
+        }
+        let open = |client| Connection::open(&world, client, member, new_session(SHORT_TIMEOUT_MS));
+        let active = open(0).await.expect("it serves").granted;
+        let silent = open(1).await.expect("it serves").granted;
+        let right_password = same_session(&active, Zxid(0));
+        let wrong_password = ConnectRequest { session_id: silent.session_id, ..right_password.clone() };
+        world.set_full(member, true);
+        let nowhere = format!("/{}", "x".repeat(8 << 10));
+        while world.member(member).status().stalled.is_none() {
+            world.propose(member, commands::delete(&nowhere));
+            world.touch(member, active.session_id);
+            world.touch(member, silent.session_id);
+            world.sleep(Duration::from_millis(100)).await;
+        }
+        for attempt in 0..6 {
+            let (right, wrong) = futures::join!(
+                Connection::open(&world, 0, member, right_password.clone()),
+                Connection::open(&world, 1, member, wrong_password.clone()),
+            );
+            assert!(right.is_none() && wrong.is_none(), "attempt {attempt}: the log still has room");
+        }
+        world.set_full(member, false);
+        world.propose_and_wait(member, commands::delete("/none")).await;
+        assert!(world.has_session(member, active.session_id), "SES: the session of an active client expired");
+        assert!(!world.has_session(member, silent.session_id), "SES: a wrong password kept a session alive");
+    });
 }
 
 /// The apply thread can postpone a read at any moment, so only a check under the lock of the proposal is reliable. The
