@@ -77,6 +77,7 @@ fn described_ensemble(
     read_myid: impl FnOnce() -> Result<String, ConfigError>,
 ) -> Result<(Ensemble, Option<Listen>), ConfigError> {
     let is_standalone = is_standalone(settings, lines)?;
+    let on_all_ips = settings.get("quorumListenOnAllIPs").cloned();
     let mut listening = take_listening(settings)?;
     let trusts_private = settings.take_as("zke.trustPrivateNetworks", Setting::bool)?.unwrap_or(false);
     let ssl_quorum = settings.take("sslQuorum");
@@ -116,6 +117,12 @@ fn described_ensemble(
             listening.callers = Callers::Private;
         } else {
             refuse_distant_peers(lines, &servers)?;
+            if let Some(setting) = on_all_ips.filter(|_| listening.everywhere) {
+                return Err(setting.refused(
+                    "other machines could read and change all data without authentication: remove this line, write \
+                     sslQuorum=true and name certificates, or write sslQuorum=false if you trust the network",
+                ));
+            }
         }
     }
     if servers.iter().all(|server| server.role == Role::Observer) {

@@ -70,10 +70,18 @@ fn listening_on_all_ips_and_bind_retries_are_configurable() {
         listening(""),
         PeerListenConfig { everywhere: false, retry: BindRetry::UntilThere, callers: Callers::Any }
     );
-    assert!(listening("quorumListenOnAllIPs=true\n").everywhere);
+    assert!(listening("quorumListenOnAllIPs=true\nsslQuorum=false\n").everywhere);
     let retry = |value: &str| listening(&format!("electionPortBindRetry={value}\n")).retry;
     assert_eq!((retry("0"), retry("-1")), (BindRetry::Always, BindRetry::UntilThere));
     assert_eq!(retry("5"), BindRetry::Times(NonZeroU32::new(5).unwrap()));
+}
+
+#[test]
+fn servers_on_loopback_do_not_open_their_port_to_all_without_ssl_quorum() {
+    let servers = "server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\n";
+    let error = refusal(&format!("quorumListenOnAllIPs=true\n{servers}"));
+    assert!(error.starts_with("zoo.cfg:3: quorumListenOnAllIPs=true: other machines could"), "{error}");
+    config(&format!("dataDir=DATA\nclientPort=2181\nquorumListenOnAllIPs=false\n{servers}"));
 }
 
 #[test]
