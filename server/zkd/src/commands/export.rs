@@ -3,6 +3,7 @@
 //! The member's disk is read and never changed. Data that ZooKeeper cannot hold, or only with a certain setting, is
 //! reported before anything is written.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -143,11 +144,12 @@ struct Losses {
     large_nodes: usize,
     largest_bytes: usize,
     counted_out: usize,
+    k8s_nodes: usize,
 }
 
 impl fmt::Display for Losses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Losses { sessions, ttl_nodes, large_nodes, largest_bytes, counted_out } = *self;
+        let Losses { sessions, ttl_nodes, large_nodes, largest_bytes, counted_out, k8s_nodes } = *self;
         if sessions > 0 {
             writeln!(
                 f,
@@ -176,6 +178,13 @@ impl fmt::Display for Losses {
                  below them"
             )?;
         }
+        if k8s_nodes > 0 {
+            writeln!(
+                f,
+                "{k8s_nodes} nodes have an ACL with the scheme k8s, which ZooKeeper does not support: these entries grant \
+                 nothing there. Start zkd again, change these ACLs, and repeat the export"
+            )?;
+        }
         Ok(())
     }
 }
@@ -191,12 +200,16 @@ fn into_tree(state: &State, zxid: Zxid) -> Outcome<(DataTree, Losses)> {
         }
     }
     losses.ttl_nodes = state.ttl_nodes();
+    // Each list is read only once, because many nodes may share a long one.
+    let mut has_k8s = BTreeMap::new();
     let mut outcome = Ok(());
     state.each_stored_node(&mut |stored| {
         let data_bytes = stored.data.map_or(0, <[u8]>::len);
         losses.large_nodes += usize::from(data_bytes > DATA_BYTES_MAX);
         losses.largest_bytes = losses.largest_bytes.max(data_bytes);
         losses.counted_out += usize::from(i32::try_from(stored.cversion).is_err());
+        let search = || stored.acl.iter().any(|entry| entry.id.scheme == "k8s");
+        losses.k8s_nodes += usize::from(*has_k8s.entry(stored.acl.as_ptr().addr()).or_insert_with(search));
         let added = tree.add_node(stored.path.to_owned(), into_node(stored));
         if let Err(what) = added {
             outcome = Err(Failure::new(Reason::Corrupt, format!("{:?}: {what}", stored.path)));
@@ -222,4 +235,39 @@ fn into_node(stored: &StoredNode<'_>) -> Node {
     // ZooKeeper writes its own servers to this node.
     let data = if stored.path == CONFIG_PATH { Some(&b""[..]) } else { stored.data };
     Node { data: data.map(Box::from), acl: Some(Arc::clone(stored.acl)), stat }
+}
+
+#[cfg(test)]
+mod tests {
+    use zke_tree::StateBuilder;
+    use zke_wire::{Acl, Id, perms};
+
+    use super::*;
+
+    #[test]
+    fn an_export_reports_the_nodes_whose_acl_names_a_service_account() {
+        let open: Arc<[Acl]> = Arc::from([Acl::open()]);
+        let account: Arc<[Acl]> = Arc::from([Acl { perms: perms::ALL, id: Id::new("k8s", "shop:orders") }]);
+        let mut builder = StateBuilder::default();
+        for (path, acl) in [("/a", &account), ("/b", &open), ("/c", &account)] {
+            let node = StoredNode {
+                path,
+                data: None,
+                acl,
+                czxid: Zxid(1),
+                mzxid: Zxid(1),
+                pzxid: Zxid(1),
+                ctime_ms: 0,
+                mtime_ms: 0,
+                version: 0,
+                cversion: 0,
+                aversion: 0,
+                owner: 0,
+            };
+            builder.add_node(&node).unwrap();
+        }
+        let Ok((_, losses)) = into_tree(&builder.finish(Zxid(1)), Zxid(2)) else { panic!("it is refused") };
+        let report = losses.to_string();
+        assert!(report.starts_with("2 nodes") && report.contains("k8s"), "{report:?}");
+    }
 }
