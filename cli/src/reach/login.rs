@@ -38,7 +38,7 @@ pub struct Login {
     /// Log in with any scheme, as addauth does
     #[arg(long, global = true, env = "ZKE_AUTH", hide_env_values = true, value_name = "SCHEME:VALUE")]
     pub(super) auth: Option<String>,
-    /// Use TLS. This is automatic with --ca or --cert, and if the ZkEnsemble requires it
+    /// Use TLS. This is automatic with --ca, --cert, --key or --server-name, and if the ZkEnsemble requires it
     #[arg(long, global = true)]
     tls: bool,
     /// The CAs to trust, as PEM [default: those of the ZkEnsemble, or of the system]
@@ -89,7 +89,8 @@ impl Login {
         };
         let is_required =
             managed.is_some_and(|one| one.object["spec"]["tls"]["client"]["mode"] == "Required");
-        if !(self.tls || is_required || self.ca.is_some() || identity.is_some()) {
+        let is_implied = self.ca.is_some() || self.key.is_some() || self.server_name.is_some();
+        if !(self.tls || is_required || is_implied || identity.is_some()) {
             return Ok(None);
         }
         let builder = ClientConfig::builder().with_root_certificates(self.roots(managed).await?);
@@ -188,4 +189,19 @@ fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>> {
     CertificateDer::pem_slice_iter(pem.as_bytes())
         .collect::<Result<_, _>>()
         .context("cannot read a certificate")
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use crate::args::CommandLine;
+
+    #[tokio::test]
+    async fn a_key_or_a_server_name_switches_tls_on() {
+        for (option, is_tls) in [("--user", false), ("--key", true), ("--server-name", true)] {
+            let login = CommandLine::parse_from(["zke", "ls", option, "value"]).place.login;
+            assert_eq!(login.tls(None).await.unwrap().is_some(), is_tls, "{option}");
+        }
+    }
 }
