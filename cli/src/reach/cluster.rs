@@ -2,13 +2,16 @@
 //!
 //! Objects are plain JSON here, so that fields of a newer operator survive a copy.
 
+use std::env;
+use std::ffi::OsStr;
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use anyhow::{Context as _, Error, Result};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::{ApiResource, DynamicObject, ListParams, LogParams, Patch, PatchParams, PostParams};
-use kube::config::{KubeConfigOptions, Kubeconfig};
+use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
 use kube::{Api, Client, Config, Resource};
 use serde_json::{Value, from_value, json, to_value};
 use tokio::io::DuplexStream;
@@ -49,9 +52,14 @@ impl Cluster {
                     Config::from_custom_kubeconfig(Kubeconfig::read_from(file)?, &options).await?
                 }
                 (None, Some(_)) => Config::from_kubeconfig(&options).await?,
-                (None, None) => Config::from_kubeconfig(&options)
-                    .await
-                    .or_else(|error| Config::incluster().or(Err(error)))?,
+                (None, None) => match Config::from_kubeconfig(&options).await {
+                    Err(error)
+                        if has_no_kubeconfig(&env::var_os("KUBECONFIG").unwrap_or_default(), &error) =>
+                    {
+                        Config::incluster().or(Err(error))?
+                    }
+                    config => config?,
+                },
             })
         };
         let config = config.await.map_err(|error| Exit::Usage.wrap(error));
@@ -204,6 +212,16 @@ pub fn condition(object: &Value, type_: &str) -> Option<Condition> {
     from_value(found.clone()).ok()
 }
 
+/// Whether the variable `KUBECONFIG` is empty and the default file does not exist. Only then may the account of the pod
+/// be used, because a kubeconfig with a fault may name another cluster.
+fn has_no_kubeconfig(variable: &OsStr, error: &KubeconfigError) -> bool {
+    match error {
+        KubeconfigError::FindPath => true,
+        KubeconfigError::ReadConfig(cause, _) => variable.is_empty() && cause.kind() == ErrorKind::NotFound,
+        _ => false,
+    }
+}
+
 fn refusal(error: kube::Error) -> Error {
     match error {
         kube::Error::Api(status) => {
@@ -217,5 +235,24 @@ fn refusal(error: kube::Error) -> Error {
             exit.because(status.message.trim())
         }
         error => Exit::Unavailable.wrap(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_account_of_the_pod_is_used_only_without_a_kubeconfig() {
+        let unread = |kind: ErrorKind| KubeconfigError::ReadConfig(kind.into(), "config".into());
+        for (variable, error, expected) in [
+            ("", unread(ErrorKind::NotFound), true),
+            ("", KubeconfigError::FindPath, true),
+            ("config", unread(ErrorKind::NotFound), false),
+            ("", unread(ErrorKind::PermissionDenied), false),
+            ("", KubeconfigError::CurrentContextNotSet, false),
+        ] {
+            assert_eq!(has_no_kubeconfig(OsStr::new(variable), &error), expected, "{variable}: {error}");
+        }
     }
 }
