@@ -30,7 +30,7 @@ pub const HTTP_PORT: u16 = 8080;
 pub struct ConnectOptions {
     /// The ZkEnsemble [default: the only one in the namespace]
     #[arg(short, long, global = true, value_name = "NAME")]
-    ensemble: Option<String>,
+    pub ensemble: Option<String>,
     /// The namespace of the ZkEnsemble [default: that of the kubeconfig]
     #[arg(short, long, global = true, value_name = "NAME")]
     namespace: Option<String>,

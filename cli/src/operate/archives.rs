@@ -105,6 +105,9 @@ async fn usual_destination(managed: &Managed) -> Result<Value> {
 }
 
 pub async fn restore(place: &ConnectOptions, asked: &Restore, format: Format) -> Result<()> {
+    if place.ensemble.is_some() {
+        return Err(Exit::Usage.because("restore creates a new ensemble, and does not use -e: remove it, and name the new ZkEnsemble with --to"));
+    }
     let name = match (&asked.to, place.is_kubernetes()) {
         (Some(name), true) => name,
         (None, false) => {

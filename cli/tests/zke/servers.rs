@@ -86,6 +86,12 @@ fn a_port_without_a_server_is_not_reported_as_an_ended_session() -> Result<()> {
 }
 
 #[test]
+fn restore_refuses_the_name_of_an_ensemble() -> Result<()> {
+    let shell = Shell::new("", "--kubeconfig absent")?;
+    shell.expect("zke -e zk restore first --to second", &["does not use -e", "[exit 2]"]).map(drop)
+}
+
+#[test]
 fn zke_logs_in_with_a_certificate_and_with_sasl() -> Result<()> {
     let port = free_ports(1)?[0];
     let shell = Shell::new("", &format!("--hosts localhost:{port}"))?;
