@@ -83,7 +83,7 @@ pub fn paint(style: Style, text: &str) -> String {
 pub fn printable(text: &str, except: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for character in text.chars() {
-        match character.is_control() && !except.contains(character) {
+        match is_control(character) && !except.contains(character) {
             true => safe.extend(character.escape_default()),
             false => safe.push(character),
         }
@@ -96,11 +96,16 @@ fn printable_json(json: &str) -> String {
     let mut safe = String::with_capacity(json.len() + 1);
     for character in json.chars() {
         match character {
-            '\u{7f}'..='\u{9f}' => safe += &format!("\\u{:04x}", u32::from(character)),
+            '\u{7f}'.. if is_control(character) => safe += &format!("\\u{:04x}", u32::from(character)),
             _ => safe.push(character),
         }
     }
     safe + "\n"
+}
+
+/// Includes Unicode's bidirectional embeddings, overrides and isolates, with which one name can look like another.
+fn is_control(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Returns aligned columns. A column without any value is left out.
@@ -190,5 +195,12 @@ mod tests {
     fn a_table_has_no_empty_column_and_no_control_character() {
         let rows = [["long", "", "\x1b[2J\n"], ["", "", "x"]].map(|row| (PLAIN, row.map(str::to_owned)));
         assert_eq!(table(["A", "B", "C"], rows), "A     C\nlong  \\u{1b}[2J\\n\n-     x\n");
+    }
+
+    #[test]
+    fn characters_that_reorder_text_are_escaped() {
+        let name = "a\u{202e}b\u{2066}é";
+        assert_eq!(paint(PLAIN, name), "a\\u{202e}b\\u{2066}é");
+        assert_eq!(Format::Json.render(&name, String::new).unwrap(), "\"a\\u202eb\\u2066é\"\n");
     }
 }
