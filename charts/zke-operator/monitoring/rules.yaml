@@ -104,7 +104,7 @@ groups:
     for: 15m
     labels: {severity: warning}
     annotations:
-      summary: "{{ $labels.namespace }}/{{ $labels.ensemble }} has no good backup from {{ $value | humanizeTimestamp }} or later, although one was scheduled."
+      summary: "{{ $labels.namespace }}/{{ or $labels.ensemble `(unknown ensemble)` }} has no good backup from {{ $value | humanizeTimestamp }} or later, although one was scheduled."
       runbook_url: https://github.com/zkensemble/zkensemble/blob/main/docs/runbook.md#zkebackuptooold
 
   - alert: ZkeDiskFilling

@@ -19,7 +19,7 @@ pub const GAUGES: &[Gauge<ZkEnsemble>] = &[
         help: "1 for each member in the status of an ensemble",
         labels: &["ensemble", "pod", "role", "state"],
         samples: members,
-        unparsed: |_| Vec::new(),
+        unparsed: |_, _| Vec::new(),
     },
 ];
 
@@ -29,7 +29,7 @@ fn conditions(ensemble: &ZkEnsemble, _: Timestamp) -> Vec<Sample> {
 }
 
 /// Returns the condition that `malformed` writes to the status.
-fn stalled(name: &str) -> Vec<Sample> {
+fn stalled(name: &str, _: Timestamp) -> Vec<Sample> {
     vec![([name, condition::STALLED, "True", "Invalid"].map(str::to_owned).into(), 1)]
 }
 

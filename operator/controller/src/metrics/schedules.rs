@@ -15,7 +15,8 @@ pub const GAUGES: &[Gauge<ZkBackupSchedule>] = &[Gauge {
     help: "The newest slot of a schedule whose backup should be complete",
     labels: &["ensemble", "schedule"],
     samples,
-    unparsed: |_| Vec::new(),
+    // The ensemble is unknown, so no successful backup matches the sample, and the alert fires.
+    unparsed: |name, now| vec![(vec![String::new(), name.to_owned()], now.as_second())],
 }];
 
 fn samples(schedule: &ZkBackupSchedule, now: Timestamp) -> Vec<Sample> {
@@ -39,7 +40,12 @@ fn due(schedule: &ZkBackupSchedule, now: Timestamp) -> Option<Timestamp> {
 
 #[cfg(test)]
 mod tests {
+    use kube::core::DeserializeGuard;
+    use kube::runtime::{reflector, watcher};
+    use serde_json::json;
+
     use super::*;
+    use crate::metrics::Metrics;
 
     #[test]
     fn a_slot_is_due_after_its_deadline() {
@@ -65,5 +71,18 @@ spec:
             let schedule = serde_saphyr::from_str(&format!("{manifest}\n  {field}\n")).unwrap();
             assert_eq!(due(&schedule, time(now)), expected.map(time), "{field} at {now}");
         }
+    }
+
+    #[test]
+    fn a_schedule_that_cannot_be_parsed_is_due() {
+        let (store, mut writer) = reflector::store();
+        let metrics = Metrics::new().unwrap();
+        let _registered = metrics.watch(GAUGES, vec![store]).unwrap();
+        let object = json!({"metadata": {"name": "nightly", "namespace": "retail"}, "spec": {"schedule": 3}});
+        let object: DeserializeGuard<ZkBackupSchedule> = serde_json::from_value(object).unwrap();
+        writer.apply_watcher_event(&watcher::Event::Apply(object));
+        let labels = r#"ensemble="",namespace="retail",schedule="nightly""#;
+        let text = metrics.render().unwrap();
+        assert!(text.contains(&format!("zke_operator_backup_due_timestamp_seconds{{{labels}}} ")), "{text}");
     }
 }

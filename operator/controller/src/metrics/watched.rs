@@ -22,7 +22,7 @@ pub struct Gauge<K> {
     /// Computes the samples of one object at the given time.
     pub samples: fn(&K, Timestamp) -> Vec<Sample>,
     /// Computes the samples of an object that cannot be parsed, from its name.
-    pub unparsed: fn(&str) -> Vec<Sample>,
+    pub unparsed: fn(&str, Timestamp) -> Vec<Sample>,
 }
 
 #[derive(Clone)]
@@ -62,7 +62,9 @@ impl<K: Resource<DynamicType = ()> + Clone + Send + Sync> Collector for StoreCol
             for object in &objects {
                 let samples = match &object.0 {
                     Ok(parsed) => (gauge.samples)(parsed, now),
-                    Err(invalid) => (gauge.unparsed)(invalid.metadata.name.as_deref().unwrap_or_default()),
+                    Err(invalid) => {
+                        (gauge.unparsed)(invalid.metadata.name.as_deref().unwrap_or_default(), now)
+                    }
                 };
                 for (mut labels, value) in samples {
                     labels.push(object.meta().namespace.clone().unwrap_or_default());
