@@ -31,7 +31,7 @@ use zke_api::{BackupPhase, DeletionPolicy, ZkBackup, ZkBackupStatus};
 use zke_plan::backup::{JobState, Verdict, judge};
 
 use crate::apply::patch_params;
-use crate::backup::metrics::LastBackups;
+use crate::backup::metrics::EnsembleBackups;
 use crate::backup::observe::Observation;
 use crate::backup::request::Request;
 use crate::error::{Error, catch_panic};
@@ -56,9 +56,10 @@ type Guarded = DeserializeGuard<ZkBackup>;
 pub async fn watch(namespaces: &[Option<&str>], context: &Arc<Context>) {
     let controllers: Vec<_> = namespaces.iter().map(|namespace| controller(context, *namespace)).collect();
     let stores = controllers.iter().map(Controller::store).collect();
-    let registered = LastBackups::new(stores).and_then(|last| context.metrics.register(last));
+    let collector = EnsembleBackups::new(stores, context.metrics.backups.clone());
+    let registered = collector.and_then(|collector| context.metrics.register(collector));
     if let Err(error) = &registered {
-        tracing::error!(%error, "cannot register the metrics of the last backups; they are not exported");
+        tracing::error!(%error, "cannot register the metrics of the backups; they are not exported");
     }
     let runs = controllers.into_iter().map(|controller| {
         // Failures are logged where they occur.

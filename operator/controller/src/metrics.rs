@@ -27,7 +27,7 @@ pub struct Metrics {
     /// Number of steps, by step and result.
     pub steps: IntCounterVec,
     pub reconcile_seconds: Histogram,
-    /// Number of backups, by namespace, ensemble and result (`succeeded`, `failed`).
+    /// Number of backups, by namespace, ensemble and result (`succeeded`, `failed`). `EnsembleBackups` exports it.
     pub backups: IntCounterVec,
     /// Time from the start of a backup's Job to its result.
     pub backup_seconds: Histogram,
@@ -94,7 +94,6 @@ impl Metrics {
         registry.register(Box::new(metrics.operation_seconds.clone()))?;
         registry.register(Box::new(metrics.steps.clone()))?;
         registry.register(Box::new(metrics.reconcile_seconds.clone()))?;
-        registry.register(Box::new(metrics.backups.clone()))?;
         registry.register(Box::new(metrics.backup_seconds.clone()))?;
         registry.register(Box::new(metrics.leader.clone()))?;
         registry.register(Box::new(metrics.watch_failures.clone()))?;

@@ -1,32 +1,37 @@
 //! Prometheus metrics for the last good backup of each ensemble. They are computed from the watched backups at each
-//! scrape, so they are correct after a restart and after the deletion of a backup.
+//! scrape, so they are correct after a restart and after the deletion of a backup. The counts of an ensemble's backups
+//! are removed when no ZkBackup names that ensemble.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use kube::ResourceExt;
 use kube::core::DeserializeGuard;
 use kube::runtime::reflector::Store;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
-use prometheus::{IntGaugeVec, Opts};
+use prometheus::{IntCounterVec, IntGaugeVec, Opts};
 use zke_api::{BackupPhase, ZkBackup};
 
-/// The gauges for the time and the size of each ensemble's last good backup, in all watched namespaces.
+/// The time and the size of each ensemble's last good backup, and the counts of its backups, in all watched namespaces.
 #[derive(Clone)]
-pub struct LastBackups {
+pub struct EnsembleBackups {
     stores: Vec<Store<DeserializeGuard<ZkBackup>>>,
     time: (Opts, Desc),
     size: (Opts, Desc),
+    counts: IntCounterVec,
 }
 
 const LABELS: &[&str] = &["namespace", "ensemble"];
 
-impl LastBackups {
+impl EnsembleBackups {
     /// Creates the metrics.
     ///
     /// # Errors
     /// If a metric has an invalid name, which is a mistake in this file.
-    pub fn new(stores: Vec<Store<DeserializeGuard<ZkBackup>>>) -> Result<Self, prometheus::Error> {
+    pub fn new(
+        stores: Vec<Store<DeserializeGuard<ZkBackup>>>,
+        counts: IntCounterVec,
+    ) -> Result<Self, prometheus::Error> {
         let gauge = |name: &str, help: &str| {
             let opts = Opts::new(name, help);
             let labels = LABELS.iter().map(|label| (*label).to_owned()).collect();
@@ -35,6 +40,7 @@ impl LastBackups {
         };
         Ok(Self {
             stores,
+            counts,
             time: gauge(
                 "zke_operator_backup_last_success_timestamp_seconds",
                 "Completion time of the newest good backup that still exists",
@@ -45,16 +51,36 @@ impl LastBackups {
             )?,
         })
     }
+
+    /// Removes the counts of the ensembles that none of `backups` names.
+    fn prune_counts<'a>(&self, backups: impl Iterator<Item = &'a ZkBackup>) {
+        let named: BTreeSet<_> = backups
+            .map(|backup| {
+                [backup.metadata.namespace.as_deref(), Some(backup.spec.ensemble_ref.name.as_str())]
+            })
+            .collect();
+        let families = self.counts.collect();
+        for series in families.iter().flat_map(MetricFamily::get_metric) {
+            let labels: HashMap<_, _> =
+                series.get_label().iter().map(|label| (label.name(), label.value())).collect();
+            if !named.contains(&["namespace", "ensemble"].map(|name| labels.get(name).copied())) {
+                // Removing fails only if another scrape has removed the series.
+                let _ = self.counts.remove(&labels);
+            }
+        }
+    }
 }
 
-impl Collector for LastBackups {
+impl Collector for EnsembleBackups {
     fn desc(&self) -> Vec<&Desc> {
-        vec![&self.time.1, &self.size.1]
+        [&self.time.1, &self.size.1].into_iter().chain(self.counts.desc()).collect()
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
         let backups: Vec<_> = self.stores.iter().flat_map(Store::state).collect();
-        let last = newest(backups.iter().filter_map(|backup| backup.0.as_ref().ok()));
+        let parsed = backups.iter().filter_map(|backup| backup.0.as_ref().ok());
+        self.prune_counts(parsed.clone());
+        let last = newest(parsed);
         let families = [(&self.time.0, 0), (&self.size.0, 1)].map(|(opts, place)| {
             let gauge = IntGaugeVec::new(opts.clone(), LABELS).ok()?;
             for ((namespace, ensemble), (second, bytes)) in &last {
@@ -63,7 +89,7 @@ impl Collector for LastBackups {
             }
             Some(gauge.collect())
         });
-        families.into_iter().flatten().flatten().collect()
+        families.into_iter().flatten().flatten().chain(self.counts.collect()).collect()
     }
 }
 
@@ -114,7 +140,7 @@ status:
     fn the_metrics_show_the_newest_successful_backup_that_still_exists() {
         let (store, mut writer) = reflector::store();
         let metrics = Metrics::new().unwrap();
-        let last = LastBackups::new(vec![store]).unwrap();
+        let last = EnsembleBackups::new(vec![store], metrics.backups.clone()).unwrap();
         let registered = metrics.register(last.clone()).unwrap();
         assert!(!metrics.render().unwrap().contains("backup_last_success"), "nothing is no figure");
 
@@ -140,5 +166,20 @@ status:
         assert!(!metrics.render().unwrap().contains("backup_last_success"));
         let _again = metrics.register(last).unwrap();
         assert!(metrics.render().unwrap().contains("backup_last_success"));
+    }
+
+    #[test]
+    fn the_counts_of_an_ensemble_are_removed_with_its_last_backup() {
+        let (store, mut writer) = reflector::store();
+        let metrics = Metrics::new().unwrap();
+        let _registered =
+            metrics.register(EnsembleBackups::new(vec![store], metrics.backups.clone()).unwrap()).unwrap();
+        let failed = || backup("bad", "Failed", "2026-06-03T00:00:00Z", 0);
+        writer.apply_watcher_event(&watcher::Event::Apply(failed()));
+        metrics.backups.with_label_values(&["retail", "shop", "failed"]).inc();
+        let line = r#"zke_operator_backups_total{ensemble="shop",namespace="retail",result="failed"} 1"#;
+        assert!(metrics.render().unwrap().contains(line));
+        writer.apply_watcher_event(&watcher::Event::Delete(failed()));
+        assert!(!metrics.render().unwrap().contains("zke_operator_backups_total"));
     }
 }
