@@ -47,7 +47,9 @@ pub(crate) fn scale(
     if let Some(reason) = observed.data_at_risk(0..replicas).filter(|_| replicas < voting) {
         return Some(Candidate { kind, replicas, next: Decision::Wait(reason) });
     }
-    if latched_scaling.is_none() {
+    // A learner that is no longer wanted may occupy the node of a voter that is down.
+    let makes_room = replicas >= voting && remove_extra_learners(leader, replicas).is_some();
+    if latched_scaling.is_none() && !makes_room {
         if leader.settled() == Some(replicas) {
             return None;
         }
@@ -55,7 +57,10 @@ pub(crate) fn scale(
             return Some(Candidate { kind, replicas, next: Decision::Wait(reason) });
         }
     }
-    let next = converge(observed, desired, replicas, ensemble_id, leader)?;
+    // The end of the operation would erase the latched removal, and the update would restart the next member.
+    let renewing = pending_removal(observed, latched, leader)
+        .map(|removal| Decision::Wait(Reason::Renewing { ordinal: removal.ordinal }));
+    let next = converge(observed, desired, replicas, ensemble_id, leader).or(renewing)?;
     Some(Candidate { kind, replicas, next })
 }
 
@@ -117,6 +122,7 @@ pub(crate) fn converge(
 ) -> Option<Decision> {
     raise_replicas(observed, replicas)
         .or_else(|| remove_lost_learners(observed, leader))
+        .or_else(|| remove_extra_learners(leader, replicas))
         .or_else(|| correct_address(observed, leader))
         // Removed members are deleted before new members join, because their pods may occupy the nodes that new pods
         // need.
@@ -151,6 +157,20 @@ pub(crate) fn remove_lost_learners(observed: &Observed, leader: &Leader) -> Opti
     let retire: BTreeSet<_> = members
         .filter(|(id, member)| observed.disks.get(&member.ordinal).is_some_and(|disk| is_gone(**id, disk)))
         .map(|(id, _)| *id)
+        .collect();
+    let (config_index, voters) = (leader.config_index, voters.clone());
+    (!retire.is_empty()).then_some(Decision::Act(Step::ChangeVoters { config_index, voters, retire }))
+}
+
+/// Removes the learners from the ordinal `replicas` on. No quorum needs them, so this waits for no other member.
+fn remove_extra_learners(leader: &Leader, replicas: u32) -> Option<Decision> {
+    let [voters] = leader.voter_sets.as_slice() else { return None };
+    let retire: BTreeSet<_> = leader
+        .members
+        .iter()
+        .filter(|(_, member)| member.ordinal >= replicas)
+        .map(|(id, _)| *id)
+        .filter(|id| !voters.contains(id) && *id != leader.member_id)
         .collect();
     let (config_index, voters) = (leader.config_index, voters.clone());
     (!retire.is_empty()).then_some(Decision::Act(Step::ChangeVoters { config_index, voters, retire }))
@@ -252,8 +272,10 @@ fn delete_removed_members(
     ensemble_id: EnsembleId,
     leader: &Leader,
 ) -> Option<Decision> {
-    leader.settled().filter(|settled| *settled <= replicas)?;
-    remove_from(observed, desired, replicas, ensemble_id)
+    let [voters] = leader.voter_sets.as_slice() else { return None };
+    let stays = |id: &MemberId| leader.members.get(id).is_some_and(|member| member.ordinal < replicas);
+    let all_stay = voters.iter().chain(leader.members.keys()).all(stays);
+    remove_from(observed, desired, replicas, ensemble_id).filter(|_| all_stay)
 }
 
 /// Deletes the pods and claims from the ordinal `replicas` on. None of them may belong to a member.

@@ -215,7 +215,7 @@ fn a_retired_disk_is_reused_only_after_the_leader_confirms_that_it_is_not_a_memb
     // The volume is now used by another pod.
     half_gone
         .with(|s| {
-            s.leader().members.insert(member_id(3), in_sync(6));
+            s.leader().members.insert(member_id(3), in_sync(4));
         })
         .waits(Reason::MembershipUnclear { ordinal: 3 });
     // The last member is lost, and this may be the best copy.
@@ -346,6 +346,51 @@ fn a_scale_up_that_is_reverted_halfway_becomes_a_scale_down() {
     Situation::growing()
         .with(|s| s.desired.replicas = 3)
         .acts(Step::Begin(operation(OperationKind::ScaleDown, 3)));
+}
+
+/// The pod of a learner has taken the node that another pod needs.
+#[test]
+fn fewer_replicas_remove_learners_while_another_pod_finds_no_node() {
+    let no_node = |s: &mut Situation, ordinal: u32| {
+        s.observed.disks.remove(&ordinal);
+        s.observed.pods.get_mut(&ordinal).expect("a pod").state = PodState::Down;
+    };
+    let reverted = |latched: Operation| {
+        Situation::growing().with(|s| {
+            (s.desired.replicas, s.operation) = (3, Some(latched));
+            no_node(s, 1);
+        })
+    };
+    let scale_down = || operation(OperationKind::ScaleDown, 3);
+    reverted(scale_down()).acts(Step::ChangeVoters {
+        config_index: 40,
+        voters: ids(0..3),
+        retire: ids(3..5),
+    });
+
+    // An update has freed the node. It continues only after its member is back.
+    let removal =
+        Some(Removal { ordinal: 1, pod_uid: "old".to_owned(), member_id: member_id(1), index: 900 });
+    let begun = Operation { removal: removal.clone(), ..scale_down() };
+    reverted(Operation { removal, ..operation(OperationKind::Update, 3) }).acts(Step::Begin(begun.clone()));
+    Situation::running(3)
+        .with(|s| {
+            s.operation = Some(begun);
+            s.observed.pods.get_mut(&1).expect("a pod").state = PodState::Running;
+        })
+        .waits(Reason::Renewing { ordinal: 1 });
+
+    // Seven members were corrected to five. Member 3 stays a learner.
+    let corrected = Situation::growing().with(|s| {
+        s.observed.stateful_set = Some(7);
+        s.leader().members.remove(&member_id(4));
+        s.leader().members.insert(member_id(5), in_sync(5));
+        no_node(s, 4);
+    });
+    corrected.acts(Step::ChangeVoters { config_index: 40, voters: ids(0..3), retire: ids([5]) });
+    corrected
+        .with(|s| s.leader().members.retain(|_, member| member.ordinal < 5))
+        .acts(Step::SetReplicas { from: Some(7), to: 5 });
 }
 
 #[test]
