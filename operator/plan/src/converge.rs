@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 
 use crate::decide::raise_replicas;
 use crate::running::{Candidate, set_budget};
-use crate::update::pending_removal;
+use crate::update::{canary, pending_removal};
 use crate::{
     Claim, ClaimMark, ClaimRetention, Decision, Desired, Disk, DiskState, EnsembleId, Fault, Leader,
-    MemberId, Observed, Operation, OperationKind, PodState, Reason, Resize, Step, min_available,
+    MemberId, Observed, Operation, OperationKind, Reason, Resize, Step, min_available,
 };
 
 /// Returns the scaling that the spec asks for. `None` when the membership is as wanted and nothing is left to remove.
@@ -78,19 +78,19 @@ fn obstacle(
         .collect();
     // A single member cannot try a template without an outage, so the member that tries it now is kept until it is
     // ready or has missed its deadline.
-    let mut updated = observed.pods.values().filter(|pod| pod.revision == observed.update_revision);
-    let is_proven = updated.any(|pod| pod.state == PodState::Settled);
+    let is_proven = observed.is_template_proven();
     let resized = observed.outdated(u32::MAX).filter_map(|(ordinal, pod)| {
         (leader.votes_at(ordinal) && matches!(pod.resize, Resize::Pending | Resize::Applied))
             .then_some(ordinal)
     });
-    let canary = resized
+    let trying = resized
         .chain(renewed)
+        .chain(canary(observed, leader))
         .find(|ordinal| replicas == 1 && !is_proven && !observed.late.contains(ordinal));
     observed
         .unusable(leader, stay)
         .or((!ordinals.is_empty()).then_some(Reason::NotInSync { ordinals }))
-        .or(canary.map(|ordinal| Reason::Renewing { ordinal }))
+        .or(trying.map(|ordinal| Reason::Renewing { ordinal }))
 }
 
 /// Marks claims before their disks are used, so that a kept volume always shows to which ensemble it belongs.

@@ -290,6 +290,17 @@ impl Observed {
             || self.pods.get(&ordinal).is_some_and(|pod| pod.state == PodState::Settled)
     }
 
+    /// Whether this member's pod has not been ready for long enough, and has not missed its deadline yet.
+    pub(crate) fn is_starting(&self, ordinal: u32) -> bool {
+        let is_settled = self.pods.get(&ordinal).is_some_and(|pod| pod.state == PodState::Settled);
+        !is_settled && !self.late.contains(&ordinal)
+    }
+
+    /// Whether a pod with the present template has been ready for long enough.
+    pub(crate) fn is_template_proven(&self) -> bool {
+        self.pods.values().any(|pod| pod.revision == self.update_revision && pod.state == PodState::Settled)
+    }
+
     /// The ordinals below `replicas` whose process did not answer.
     pub(crate) fn silent(&self, replicas: u32) -> Vec<u32> {
         (0..replicas).filter(|ordinal| !self.disks.contains_key(ordinal)).collect()

@@ -40,7 +40,8 @@ impl Replacement<'_> {
     pub(crate) fn candidate(&self) -> Option<Candidate> {
         // A change of voters may still be in flight, so its budget must stay.
         let is_paused = |next: &Decision| {
-            self.begun().is_some() && matches!(next, Decision::Wait(Reason::NotInSync { .. }))
+            self.begun().is_some()
+                && matches!(next, Decision::Wait(Reason::NotInSync { .. } | Reason::Renewing { .. }))
         };
         let next =
             self.next().filter(|next| makes_progress(next) || is_paused(next) || self.has_vacancy())?;
@@ -147,6 +148,12 @@ impl Replacement<'_> {
             let one_is_out = ordinals.iter().any(|other| *other < desired.replicas);
             if !has_quorum_without(observed, leader, id) || !is_urgent && one_is_out {
                 return Some(Decision::Wait(Reason::NotInSync { ordinals }));
+            }
+            // Each new pod gets the present template. With it, a member may vote and still never become ready.
+            let starting = (0..desired.replicas)
+                .find(|other| *other != ordinal && leader.votes_at(*other) && observed.is_starting(*other));
+            if let Some(starting) = starting.filter(|_| !is_urgent) {
+                return Some(Decision::Wait(Reason::Renewing { ordinal: starting }));
             }
             if id == leader.member_id {
                 let to = successor(observed, leader, id)?;

@@ -65,6 +65,18 @@ pub(crate) fn pending_removal<'a>(
     (!is_back && observed.fault(removal.ordinal).is_none()).then_some(removal)
 }
 
+/// Returns a voter that is the first to try the present template. A drain or a replacement may have created its pod,
+/// so there may be no latched removal.
+pub(crate) fn canary(observed: &Observed, leader: &Leader) -> Option<u32> {
+    if observed.is_template_proven() || observed.outdated(u32::MAX).next().is_none() {
+        return None;
+    }
+    let updated = observed.pods.iter().filter(|(_, pod)| pod.revision == observed.update_revision);
+    updated
+        .map(|(ordinal, _)| *ordinal)
+        .find(|ordinal| leader.votes_at(*ordinal) && observed.is_starting(*ordinal))
+}
+
 struct Victim<'a> {
     ordinal: u32,
     pod: &'a Pod,
@@ -162,6 +174,9 @@ fn remove(observed: &Observed, desired: &Desired, leader: &Leader, victim: Victi
         && (!has_quorum_without(observed, leader, victim.member_id) || victim.works && !others_out.is_empty())
     {
         return Decision::Wait(Reason::NotInSync { ordinals: others_out });
+    }
+    if let Some(ordinal) = canary(observed, leader).filter(|_| victim.works) {
+        return Decision::Wait(Reason::Renewing { ordinal });
     }
     if victim.member_id == leader.member_id && !alone {
         return match successor(observed, leader, victim.member_id) {

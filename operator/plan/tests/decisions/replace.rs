@@ -7,7 +7,7 @@ use zke_plan::{
     OperationKind, Pod, PodState, Reason, ReplacePolicy, Resize, Step,
 };
 
-use crate::situation::{OLD, Situation, ids, member_id, operation, pod, revision};
+use crate::situation::{NEW, OLD, Situation, ids, member_id, operation, pod, revision};
 
 const HALF_AN_HOUR: Duration = Duration::from_secs(1_800);
 
@@ -91,6 +91,24 @@ fn a_healthy_member_keeps_its_vote_until_nothing_blocks_its_replacement() {
         .with(|s| s.operation = Some(operation(OperationKind::Replace, 3)))
         .acts(Step::TransferLeadership { to: member_id(2), term: 5 });
     asked(1, 0).acts(Step::Begin(operation(OperationKind::ScaleUp, 3)));
+}
+
+/// The storage class and the template have changed together. The new member 2 votes, but a sidecar does not start.
+#[test]
+fn a_replacement_does_not_spread_a_template_that_never_becomes_ready() {
+    let replaced = |state: PodState| {
+        Situation::running(3).with(|s| {
+            s.operation = Some(operation(OperationKind::Replace, 3));
+            s.observed.claims.range_mut(..2).for_each(|(_, claim)| claim.outdated = true);
+            s.observed.pods.extend((0..2).map(|ordinal| (ordinal, pod(ordinal, OLD))));
+            s.observed.pods.entry(2).and_modify(|pod| pod.state = state);
+        })
+    };
+    replaced(PodState::Running).waits(Reason::Renewing { ordinal: 2 });
+    replaced(PodState::Running)
+        .with(|s| s.observed.late = [2].into())
+        .acts(Step::PutBack { failed: revision(NEW), good: revision(OLD) });
+    replaced(PodState::Settled).acts(Step::SetBudget { min_available: Some(3) });
 }
 
 #[test]

@@ -218,6 +218,19 @@ fn a_scale_down_to_one_member_waits_for_the_first_updated_member() {
     five.acts(scale_down(3, 4));
 }
 
+/// A drain has given member 2 the new template, so no removal is latched.
+#[test]
+fn a_member_that_got_the_template_without_an_update_must_become_ready_first() {
+    let drained = |replicas| {
+        updating(3, 0..2).with(|s| {
+            s.desired.replicas = replicas;
+            s.observed.pods.get_mut(&2).expect("a pod").state = PodState::Running;
+        })
+    };
+    drained(3).waits(Reason::Renewing { ordinal: 2 });
+    drained(1).waits(Reason::Renewing { ordinal: 2 });
+}
+
 #[test]
 fn a_scale_down_to_one_member_waits_for_the_first_resized_member() {
     for resize in [Resize::Pending, Resize::Applied] {
