@@ -201,11 +201,12 @@ mod tests {
             };
             let answer = json!({"metadata": {"name": "shop"}, "spec": spec}).to_string();
             let passed = Filter::default().pass(answer.as_bytes());
-            serde_json::from_slice::<DeserializeGuard<ZkEnsemble>>(&passed).unwrap().0
+            let ensemble: DeserializeGuard<ZkEnsemble> = serde_json::from_slice(&passed).unwrap();
+            ensemble.0.map(drop).map_err(|invalid| invalid.error)
         };
         for field in ["scheduling", "networkPolicy"] {
             read(field, 100).unwrap();
-            let said = read(field, 1_000).map(drop).unwrap_err().error;
+            let said = read(field, 1_000).unwrap_err();
             let kib = VALUE_MAX_BYTES / 1024;
             assert!(said.contains(&format!("spec.{field} has more than {kib} KiB")), "{said}");
         }
