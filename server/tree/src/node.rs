@@ -169,7 +169,9 @@ const HAS_DATA: u32 = 1 << 31;
 /// Data of at least this size is stored with its digest. Otherwise a small request that replaces or
 /// deletes large data would have to read it all.
 const LARGE: usize = 4 << 10;
-type StoredDigest = [u8; size_of::<u64>()];
+/// One byte that is 1 once the digest is computed, and the digest. No value of the digest can mean "missing", because a
+/// client can construct data with any digest.
+type StoredDigest = [u8; 1 + size_of::<u64>()];
 
 impl Node {
     /// Creates a node without links to other nodes.
@@ -217,7 +219,8 @@ impl Node {
             && let Some(content) = Arc::get_mut(content)
             && let Ok(stored) = <&mut StoredDigest>::try_from(&mut content[data_end..stamps_at])
         {
-            *stored = digest.to_le_bytes();
+            stored[0] = 1;
+            stored[1..].copy_from_slice(&digest.to_le_bytes());
         }
     }
 
@@ -226,7 +229,8 @@ impl Node {
     pub fn kept_digest(&self) -> Option<u64> {
         let data_end = self.split() + self.data_len();
         let stored = StoredDigest::try_from(&self.content[data_end..self.stamps_at()]).ok()?;
-        Some(u64::from_le_bytes(stored)).filter(|digest| *digest != 0)
+        let [is_computed, digest @ ..] = stored;
+        (is_computed == 1).then_some(u64::from_le_bytes(digest))
     }
 
     /// The content that a setData would write.
@@ -369,5 +373,12 @@ mod tests {
         assert_eq!((node.data(), node.kept_digest()), (None, None));
         node.replace_written(before);
         assert_eq!(node.kept_digest(), Some(7));
+    }
+
+    #[test]
+    fn a_digest_of_zero_is_kept_like_any_other() {
+        let mut node = Node::new("n", Some(&[b'x'; LARGE]), node().acl, &Stamps::new(1, 2));
+        node.keep_digest(0);
+        assert_eq!(node.kept_digest(), Some(0));
     }
 }
