@@ -151,7 +151,7 @@ struct AttachedSession {
 pub struct Arrival {
     pub xid: i32,
     pub received: Instant,
-    /// The length of the request frame, plus the identities that a proposed write carries.
+    /// The length of the request frame, plus the identities that a proposed write carries or that replace `auth`.
     pub bytes: usize,
 }
 

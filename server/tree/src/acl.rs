@@ -235,8 +235,12 @@ fn without_duplicates(list: AccessList, requester: &Requester<'_>) -> AccessList
 impl WriteOp {
     /// Empties the access control lists that apply would refuse in any state. Call this before the write is proposed,
     /// to keep long invalid lists out of the log. An empty list is refused with the same error.
-    pub fn empty_invalid_lists(&mut self, identities: &[Id]) {
-        self.empty_lists(&mut BoundedLists::default(), &Requester::new(identities));
+    ///
+    /// Returns an upper bound of the size to which apply expands the lists with `auth`.
+    pub fn empty_invalid_lists(&mut self, identities: &[Id]) -> usize {
+        let mut lists = BoundedLists::default();
+        self.empty_lists(&mut lists, &Requester::new(identities));
+        lists.auth_bytes.min(AUTH_MAX_BYTES)
     }
 
     fn empty_lists(&mut self, lists: &mut BoundedLists, requester: &Requester<'_>) {

@@ -92,7 +92,8 @@ impl Connection {
         let command = match op {
             None => Command::CloseSession { session, attach_epoch },
             Some(mut op) => {
-                op.empty_invalid_lists(identities);
+                // Apply hashes the expanded lists, which can be a thousand times as long as the request.
+                arrival.bytes += op.empty_invalid_lists(identities);
                 if are_stored {
                     identify = (!added.is_empty()).then(|| Command::Identify {
                         session,

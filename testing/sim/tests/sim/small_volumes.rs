@@ -11,7 +11,7 @@ use zke_sim::network::Weather;
 use zke_sim::world::End;
 use zke_sim::{World, world};
 use zke_tree::{Command, WriteOp};
-use zke_wire::{Acl, Id, SessionId, perms};
+use zke_wire::{Acl, Id, Request, SessionId, perms};
 
 const DEADLINE: Duration = Duration::from_secs(20);
 /// The time until a change is detected. A member checks its volume twice a second.
@@ -191,6 +191,25 @@ fn identities_that_writes_carry_count_towards_the_limit_of_pending_requests() {
         // 140 of them have 4 MiB.
         let pending = world.member(0).status().outstanding_proposals;
         assert!((130..150).contains(&pending), "{pending} writes are pending");
+        world.heal();
+    });
+}
+
+#[test]
+fn identities_that_replace_auth_count_towards_the_limit_of_pending_requests() {
+    world::run(0, |world| async move {
+        start(&world, 3).await;
+        let opened = Connection::open(&world, 0, 0, new_session(30_000)).await;
+        let mut connection = opened.expect("a member serves");
+        connection.call(&[raw::auth("digest", &format!("{}:x", "x".repeat(8_000)))]).await;
+        world.cut_off(0);
+        let acl = (1..=8).map(|perms| Acl { perms, id: Id::new("auth", "") }).collect();
+        let writes = vec![Request::SetAcl { path: "/missing".to_owned(), acl, version: -1 }; 100];
+        assert!(connection.send(&writes).await);
+        world.sleep(Duration::from_millis(200)).await;
+        // Each list expands to 64 kB, so 66 of them have 4 MiB.
+        let pending = world.member(0).status().outstanding_proposals;
+        assert!((55..75).contains(&pending), "{pending} writes are pending");
         world.heal();
     });
 }
