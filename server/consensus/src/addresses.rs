@@ -18,13 +18,14 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use openraft::AsyncRuntime;
 use parking_lot::Mutex;
+use zke_tree::MemberId;
 use zke_wire::{Address, Host, Server};
 
 use crate::checks::CHECK_INTERVAL_MS;
 use crate::core::Core;
 use crate::options::Configured;
 use crate::peer::{FrameStream, Hello, Transport, closed};
-use crate::types::PeerNode;
+use crate::types::{PeerNode, RaftStoredMembership};
 
 /// Delay before a member's second address is tried in parallel. A failed machine does not answer, and a vote must
 /// arrive within 200 ms.
@@ -34,6 +35,8 @@ const HEAD_START: Duration = Duration::from_millis(60);
 pub(crate) struct Addresses<R> {
     transport: Arc<dyn Transport>,
     book: Arc<AddressBook>,
+    /// The membership at the last check.
+    membership: Mutex<RaftStoredMembership>,
     runtime: PhantomData<fn() -> R>,
 }
 
@@ -80,7 +83,12 @@ impl<R> Addresses<R> {
             Configured::ByClients { first } => AddressBook::new(first),
             Configured::Nowhere | Configured::ByOperator { .. } => AddressBook::default(),
         };
-        Addresses { transport, book: Arc::new(book), runtime: PhantomData }
+        Addresses { transport, book: Arc::new(book), membership: Mutex::default(), runtime: PhantomData }
+    }
+
+    /// Returns the name and the replicated address of a member, as they were at the last check.
+    pub fn node_of(&self, member: MemberId) -> Option<PeerNode> {
+        self.membership.lock().get_node(&member.0).cloned()
     }
 
     /// Whether this server last answered at its address in the file.
@@ -100,10 +108,11 @@ impl<R> Addresses<R> {
 }
 
 impl<R: AsyncRuntime> Addresses<R> {
-    /// Announces the other members to the transport, until the process ends. A follower connects only to its leader,
-    /// so it would otherwise resolve the other names first during an election.
+    /// Records the membership and announces the other members to the transport, until the process ends. A follower
+    /// connects only to its leader, so it would otherwise resolve the other names first during an election.
     pub async fn run(&self, core: &Core<R>) {
         while !core.is_stopping() {
+            *self.membership.lock() = core.membership();
             self.transport.prepare(self.places_of_others(core));
             core.checks.next(CHECK_INTERVAL_MS).await;
         }

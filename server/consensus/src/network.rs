@@ -101,6 +101,7 @@ pub struct PeerClient<R: AsyncRuntime> {
     log_room: Arc<LogRoom>,
     repair: Arc<SnapshotRepair<R>>,
     target: MemberId,
+    /// The name and address of the member when this client was created.
     node: PeerNode,
     /// The append stream, which stays open between heartbeats. openraft uses it for one operation at a time, so the
     /// lock is always free.
@@ -137,14 +138,20 @@ impl<R: AsyncRuntime> PeerClient<R> {
         self.member.hello(kind, self.target)
     }
 
+    /// Returns the member with its current address. openraft keeps a client for the whole term, also if the address
+    /// changes.
+    fn current_node(&self) -> PeerNode {
+        self.addresses.node_of(self.target).unwrap_or_else(|| self.node.clone())
+    }
+
     /// Returns the name and the addresses of the member, for the log.
     fn places(&self) -> String {
-        let places = self.addresses.places(&self.node).into_iter().map(|place| place.address);
+        let places = self.addresses.places(&self.current_node()).into_iter().map(|place| place.address);
         format!("{} at {}", self.node.name, places.collect::<Vec<_>>().join(" or "))
     }
 
     async fn open(&self, kind: StreamKind) -> io::Result<FrameStream> {
-        let opened = self.addresses.open(self.node.clone(), self.hello(kind)?).await;
+        let opened = self.addresses.open(self.current_node(), self.hello(kind)?).await;
         self.unreachable_members.note(self.target, || self.places(), opened.as_ref().err());
         opened.inspect_err(|error| self.member.on_refusal(error))
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use zke_consensus::PeerNode;
 use zke_sim::commands::create;
 use zke_sim::network::Weather;
 use zke_sim::world::End;
@@ -96,4 +97,24 @@ fn a_leader_without_a_quorum_does_not_hand_over() {
             world.wait_until("the write is applied", DEADLINE, || world.exists(leader, "/pending")).await;
         });
     }
+}
+
+/// openraft keeps the client of a member until the end of the term, also if the member's address changes.
+#[test]
+fn a_leader_reaches_a_member_whose_address_has_changed() {
+    world::run(0, |world| async move {
+        let leader = world.start_with_session(3).await;
+        wait_written(&world, leader, "/before").await;
+        let blank = world.start_blank().await;
+        let admin = world.member(leader);
+        let epoch = admin.take_control().await.expect("this member leads");
+        let (ensemble, id) = (admin.status().identity.ensemble, world.member(blank).origin().member);
+        world.member(blank).join(ensemble.expect("it serves"), id).expect("it is blank");
+        let wrong = PeerNode { address: "nowhere:2888".to_owned(), ..world.node(blank) };
+        for node in [wrong, world.node(blank)] {
+            let config = admin.status().config_index;
+            admin.add_learner(epoch, config, id, node).await.expect("the voters run");
+        }
+        world.wait_until("the member has caught up", DEADLINE, || world.exists(blank, "/before")).await;
+    });
 }
