@@ -1,5 +1,6 @@
 //! Hands the leadership to another voter.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
@@ -9,6 +10,7 @@ use zke_tree::MemberId;
 use super::Leadership;
 use crate::admin_error::{AdminError, failed, precondition};
 use crate::checks::CHECK_INTERVAL_MS;
+use crate::elections::QUORUM_SILENCE_MS_MAX;
 use crate::sync_tracker::SILENCE;
 
 /// The longest time for which proposals are held back before a hand-over, so that a voter can receive the leader's last
@@ -120,7 +122,23 @@ impl<R: AsyncRuntime> Leadership<R> {
         let metrics = self.core.raft.metrics().borrow_watched().clone();
         let has_uncommitted = metrics.last_log_index > metrics.local_committed.map(|log_id| log_id.index);
         // The followers may have no room for these entries, and a successor needs them to commit its first one.
-        self.core.has_recent_quorum() && !(has_uncommitted && self.is_short_of_space())
+        let lacks_room = has_uncommitted && self.is_short_of_space();
+        self.core.has_recent_quorum() && !lacks_room && self.has_quorum_for_successor()
+    }
+
+    /// Whether the other voters that answer are a quorum, or a quorum has the whole log. This member votes only for a
+    /// member with the whole log, and the successor needs a quorum with it to commit.
+    fn has_quorum_for_successor(&self) -> bool {
+        let (me, membership, matched) =
+            (self.core.member.id().0, self.core.membership(), self.core.matched());
+        let heard = self.core.heard_within(Duration::from_millis(QUORUM_SILENCE_MS_MAX));
+        let are_quorum = |counts: &dyn Fn(u64) -> bool| {
+            let is_majority = |voters: &BTreeSet<u64>| {
+                voters.intersection(&heard).filter(|id| counts(**id)).count() > voters.len() / 2
+            };
+            membership.get_joint_config().iter().all(is_majority)
+        };
+        are_quorum(&|id| id != me) || are_quorum(&|id| matched.get(&id) == matched.get(&me))
     }
 
     fn successor(&self) -> Option<u64> {

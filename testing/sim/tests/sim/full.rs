@@ -137,6 +137,29 @@ fn reads_continue_when_no_member_has_room_for_entries() {
     }
 }
 
+/// The follower lacks entries, so it cannot be elected. After a hand-over, no member would get a lease.
+#[test]
+fn reads_continue_when_the_only_running_follower_has_no_room_for_entries() {
+    for seed in 0..3 {
+        world::run(seed, move |world| async move {
+            let leader = world.start_with_session(MEMBERS).await;
+            let (follower, other) = ((leader + 1) % MEMBERS, (leader + 2) % MEMBERS);
+            fill(&world, &[follower], true).await;
+            for node in 0..40 {
+                world.propose_and_wait(leader, create_with(format!("/{node}"), vec![b'x'; 32 << 10])).await;
+            }
+            world.end(other, End::PowerLoss).await;
+            world.propose(leader, create("/pending"));
+            world.sleep(Duration::from_secs(8)).await;
+            assert!(
+                world.member(leader).status().stalled.is_some(),
+                "seed {seed}: the follower still has room"
+            );
+            assert!(world.serves(leader), "seed {seed}");
+        });
+    }
+}
+
 #[test]
 fn a_member_that_restarts_with_room_no_longer_counts_as_full() {
     for seed in 0..3 {
