@@ -1,5 +1,7 @@
 //! `/metrics`, `/livez` and `/readyz`.
 
+use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -7,6 +9,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
+use tokio::net::TcpListener;
 use zke_admin::render_queue::RenderQueue;
 
 use crate::metrics::Metrics;
@@ -19,6 +22,10 @@ impl Readiness {
     pub fn set(&self, ready: bool) {
         self.0.store(ready, Ordering::Relaxed);
     }
+}
+
+pub async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    TcpListener::bind(address).await
 }
 
 pub fn router(metrics: Metrics, readiness: Readiness) -> Router {

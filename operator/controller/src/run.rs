@@ -26,7 +26,7 @@ use crate::build::network_policy::OperatorPods;
 use crate::certificate_expiry::CertificateExpiry;
 use crate::client::Clients;
 use crate::error::catch_panic;
-use crate::http::{Readiness, router};
+use crate::http::{Readiness, bind, router};
 use crate::leadership::Leadership;
 use crate::lease::{Candidate, LeaseValidity};
 use crate::memory::Memory;
@@ -49,9 +49,8 @@ type Guarded = DeserializeGuard<ZkEnsemble>;
 pub async fn run(args: Args) -> anyhow::Result<()> {
     let metrics = Metrics::new()?;
     let readiness = Readiness::default();
-    let listener = tokio::net::TcpListener::bind(args.http_address)
-        .await
-        .with_context(|| format!("listening on {}", args.http_address))?;
+    let listener =
+        bind(args.http_address).await.with_context(|| format!("listening on {}", args.http_address))?;
     let http = tokio::spawn(zke_admin::http::serve(
         listener,
         router(metrics.clone(), readiness.clone()),
