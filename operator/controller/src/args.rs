@@ -21,7 +21,7 @@ pub struct Args {
     #[arg(long = "watch-namespace", env = "WATCH_NAMESPACES", value_delimiter = ',')]
     pub watch_namespaces: Vec<String>,
 
-    /// Serve /metrics, /livez and /readyz at this address.
+    /// Serve /metrics, /livez and /readyz at this address. 0.0.0.0 includes IPv6.
     #[arg(long, default_value = "0.0.0.0:8080")]
     pub http_address: SocketAddr,
 

@@ -1,7 +1,7 @@
 //! `/metrics`, `/livez` and `/readyz`.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -24,7 +24,15 @@ impl Readiness {
     }
 }
 
+/// Binds the port. `0.0.0.0` includes IPv6 if the machine has it, because the kubelet probes the first address of the
+/// pod, which may be in either family.
 pub async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    if address.ip().is_unspecified()
+        && let Ok(listener) =
+            TcpListener::bind(SocketAddr::from((Ipv6Addr::UNSPECIFIED, address.port()))).await
+    {
+        return Ok(listener);
+    }
     TcpListener::bind(address).await
 }
 
@@ -45,5 +53,30 @@ async fn metrics_page(State((metrics, queue)): State<(Metrics, RenderQueue)>) ->
         Ok(Ok(text)) => (StatusCode::OK, text),
         Ok(Err(error)) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
         Err(busy) => (StatusCode::SERVICE_UNAVAILABLE, busy.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpStream;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_wildcard_address_accepts_probes_in_ipv4_and_ipv6() {
+        let listener = bind("0.0.0.0:0".parse().unwrap()).await.unwrap();
+        let bound = listener.local_addr().unwrap();
+        TcpStream::connect(("127.0.0.1", bound.port())).await.unwrap();
+        // The machine may have no IPv6.
+        if TcpListener::bind("[::1]:0").await.is_ok() {
+            assert!(bound.is_ipv6(), "{bound}");
+            TcpStream::connect(("::1", bound.port())).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn another_address_is_bound_exactly() {
+        let listener = bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
+        assert_eq!(listener.local_addr().unwrap().ip().to_string(), "127.0.0.1");
     }
 }
