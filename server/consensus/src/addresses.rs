@@ -183,6 +183,7 @@ mod tests {
     use super::*;
     use crate::member::Refusal;
     use crate::peer::StreamKind;
+    use crate::probe::ProbeAnswer;
 
     fn file(lines: &[&str]) -> Configured {
         let parse = |line: &&str| Server::parse_line(line).expect("a line");
@@ -256,6 +257,37 @@ mod tests {
             assert_eq!(addresses.answered_at_file_address("server.2"), in_file == "here:1");
             // From now on, this address is tried first.
             assert_eq!(addresses.places(&at(replicated))[0].address, "here:1");
+        }
+    }
+
+    /// The disk 1 answers probes at `old:1` and the disk 2 at `new:1`, both as `server.2`.
+    #[derive(Default)]
+    struct TwoDisks {
+        far_ends: Mutex<Vec<FrameStream>>,
+    }
+
+    impl Transport for TwoDisks {
+        fn open(&self, to: PeerNode, _hello: Hello) -> BoxFuture<'static, io::Result<FrameStream>> {
+            let member = match to.address.as_str() {
+                "old:1" => MemberId(1),
+                "new:1" => MemberId(2),
+                _ => return Box::pin(std::future::ready(Err(closed()))),
+            };
+            let (near, far) = FrameStream::pair();
+            let answer = ProbeAnswer { member, ensemble: None, name: to.name };
+            far.outgoing.try_send(answer.encode()).expect("an empty queue");
+            self.far_ends.lock().push(far);
+            Box::pin(std::future::ready(Ok(near)))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_server_that_is_added_at_a_new_address_is_preferred_to_the_removed_one() {
+        let addresses: Addresses<TokioRuntime> =
+            Addresses::new(Arc::new(TwoDisks::default()), &file(&["server.2=old:1:2"]));
+        for (replicated, member) in [("new:1", 2), ("closed:1", 1)] {
+            let answer = addresses.probe(&at(replicated), hello()).await.expect("a server answers");
+            assert_eq!(answer.member, MemberId(member), "{replicated}");
         }
     }
 

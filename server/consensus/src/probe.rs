@@ -61,7 +61,7 @@ impl<R: AsyncRuntime> Addresses<R> {
     }
 
     /// Sends the question to all addresses at which `to` may be. An answer from a server with the right name
-    /// is preferred.
+    /// is preferred, and then the answer from the address in `to`.
     pub(crate) async fn ask<T>(
         &self,
         to: &PeerNode,
@@ -78,7 +78,10 @@ impl<R: AsyncRuntime> Addresses<R> {
                 decode(answer).map_err(io::Error::other)
             }
         };
-        let mut answers = join_all(self.places(to).into_iter().map(ask)).await;
+        let mut places = self.places(to);
+        // After `reconfig` has given a name to another machine, the removed server may still run at the file's address.
+        places.sort_by_key(|place| place.address != to.address);
+        let mut answers = join_all(places.into_iter().map(ask)).await;
         // Sort answers before errors, and the server with the expected name first.
         answers.sort_by_key(|answer| answer.as_ref().map_or(2, |answer| u8::from(*name(answer) != to.name)));
         answers.swap_remove(0)
