@@ -29,6 +29,16 @@ const LINES: [&str; 2] = ["ZOO_SERVERS", "ZOO_CFG_EXTRA"];
 /// Variables with options of a JVM. Only `-D` has an effect.
 const JVM_FLAGS: [&str; 2] = ["SERVER_JVMFLAGS", "JVMFLAGS"];
 const OTHERS: [&str; 3] = ["ZOO_CONF_DIR", "ZOO_MY_ID", "ZOO_PORT"];
+/// The variables of Bitnami's image that restrict access, each with the way to do that in zkd.
+const BITNAMI_SECURITY: [(&str, &str); 3] = [
+    (
+        "ZOO_ENABLE_AUTH",
+        "name a JAAS file in JVMFLAGS with -Djava.security.auth.login.config=FILE, and set the ACL of /",
+    ),
+    ("ZOO_ENABLE_QUORUM_AUTH", QUORUM_TLS),
+    ("ZOO_TLS_QUORUM_ENABLE", QUORUM_TLS),
+];
+const QUORUM_TLS: &str = "write sslQuorum=true and name certificates in ZOO_CFG_EXTRA";
 const PREFIX: &str = "ZOO_";
 /// The volume in which the official image keeps its log.
 const LOG_VOLUME: &str = "/datalog";
@@ -52,6 +62,7 @@ impl Variables {
         match read_text(&file) {
             Err(ConfigError::Read { source, .. }) if source.kind() == ErrorKind::NotFound => {
                 self.refuse_list_of_hosts()?;
+                self.refuse_lost_security()?;
                 self.add_to(settings);
             }
             text => settings.add_file(&file, &text?),
@@ -122,6 +133,15 @@ impl Variables {
                        between them into ZOO_SERVERS, and the number of this server into ZOO_MY_ID";
         let origin = Origin::Variable { name: name.to_owned() };
         Err(ConfigError::Refused { origin, problem: problem.to_owned() })
+    }
+
+    /// Refuses the variables of Bitnami's image without which the server would admit callers that this image refuses.
+    fn refuse_lost_security(&self) -> Result<(), ConfigError> {
+        let is_on = |value: &str| matches!(value.to_ascii_lowercase().as_str(), "1" | "yes" | "true");
+        let lost = BITNAMI_SECURITY.into_iter().find(|(name, _)| self.get(name).is_some_and(is_on));
+        let Some((name, advice)) = lost else { return Ok(()) };
+        let problem = format!("zkd does not support this variable of Bitnami's image: remove it, {advice}");
+        Err(ConfigError::Refused { origin: Origin::Variable { name: name.to_owned() }, problem })
     }
 
     fn get(&self, name: &str) -> Option<&str> {
@@ -210,6 +230,17 @@ mod tests {
             load(&[SERVERS, &format!("ZOOKEEPER_SERVERS={list}")], &[]).unwrap();
         }
         load(&["ZOO_SERVERS=server.1=a:2888:3888;0.0.0.0:2181"], &[]).unwrap();
+    }
+
+    #[test]
+    fn security_that_bitnamis_variables_enable_is_not_lost() {
+        for name in ["ZOO_ENABLE_AUTH", "ZOO_ENABLE_QUORUM_AUTH", "ZOO_TLS_QUORUM_ENABLE"] {
+            for on in ["yes", "True", "1"] {
+                let refusal = load(&[SERVERS, &format!("{name}={on}")], &[]).unwrap_err();
+                assert!(refusal.starts_with(name) && refusal.contains("remove it"), "{refusal}");
+            }
+            load(&[SERVERS, &format!("{name}=no")], &[]).unwrap();
+        }
     }
 
     #[test]
