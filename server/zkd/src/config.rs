@@ -39,6 +39,7 @@ pub use zke_wire::{Address, Host, Listen, Role, Server, ServerId};
 
 use crate::four_letter::Whitelist;
 use settings::Settings;
+use zoo_cfg::Trusted;
 
 /// All settings, as they are when the process starts.
 #[derive(Debug, Clone, PartialEq)]
@@ -135,7 +136,7 @@ pub struct PeerListenConfig {
 pub enum Callers {
     #[default]
     Any,
-    /// Addresses that the internet does not route: `zke.trustPrivateNetworks=true` without `sslQuorum`.
+    /// Addresses that the internet does not route: with the variables of the official image and no `sslQuorum`.
     Private,
 }
 
@@ -195,7 +196,8 @@ impl Config {
                 read_dynamic_file(&mut settings)?;
                 settings.add_environment(environment);
                 start_scripts::refuse_lost_options(&settings, file, "the configuration file")?;
-                let config = zoo_cfg::config(&mut settings, file, arguments.pod_name.as_deref(), read_myid)?;
+                let pod = arguments.pod_name.as_deref();
+                let config = zoo_cfg::config(&mut settings, file, pod, Trusted::Loopback, read_myid)?;
                 let live_file = second_file.filter(|_| matches!(config.ensemble, Ensemble::Managed(_)));
                 Config { live_file, ..config }
             }
@@ -216,7 +218,8 @@ impl Config {
 pub(crate) fn of_text(file: &Path, text: &str) -> Result<Loaded, ConfigError> {
     let mut settings = Settings::new(&[]);
     settings.add_file(file, text);
-    let config = zoo_cfg::config(&mut settings, file, Some("pod-0"), |_| Ok("1".to_owned()))?;
+    let config =
+        zoo_cfg::config(&mut settings, file, Some("pod-0"), Trusted::Loopback, |_| Ok("1".to_owned()))?;
     Ok(Loaded { config, warnings: settings.into_warnings() })
 }
 

@@ -7,7 +7,8 @@ use zke_keys::{self as keys, Effect};
 
 use super::properties::Property;
 use super::settings::{HIDDEN, Origin, Settings, is_secret};
-use super::{ConfigError, properties, read_dynamic_file, read_myid, read_text, start_scripts, zoo_cfg};
+use super::zoo_cfg::{self, Trusted};
+use super::{ConfigError, properties, read_dynamic_file, read_myid, read_text, start_scripts};
 
 /// The explanation for a key that needs other lines to have an effect, or that only shares a prefix with a known key.
 const NOT_ASKED_FOR: &str = "nothing in this configuration uses it";
@@ -59,7 +60,7 @@ pub fn check(file: &Path) -> Result<Report, ConfigError> {
         }
         start_scripts::refuse_lost_options(&settings, file, "the configuration file")?;
         let myid = |dir: &Path| read_myid(dir).or_else(|_| Ok(first(&stated)));
-        zoo_cfg::config(&mut settings, file, Some("zoo-0"), myid).map(|_| ())
+        zoo_cfg::config(&mut settings, file, Some("zoo-0"), Trusted::Loopback, myid).map(|_| ())
     });
     let (refused, problem) = match read {
         Ok(()) => (None, None),

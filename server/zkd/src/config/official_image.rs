@@ -8,7 +8,8 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use super::settings::{Origin, Settings};
-use super::{Config, ConfigError, read_dynamic_file, read_myid, read_text, start_scripts, zoo_cfg};
+use super::zoo_cfg::{self, Trusted};
+use super::{Config, ConfigError, read_dynamic_file, read_myid, read_text, start_scripts};
 
 /// Each variable with its key, and with the image's default if it differs from that of zkd.
 const KEYS: [(&str, &str, Option<&str>); 11] = [
@@ -74,15 +75,11 @@ impl Variables {
         read_dynamic_file(settings)?;
         settings.add_environment(self.0.clone().into_iter());
         start_scripts::refuse_lost_options(settings, &file, "the variable SERVER_JVMFLAGS")?;
-        // Do not trust private networks by default if the user has enabled authentication between servers.
-        if settings.peek("zke.trustPrivateNetworks").is_none()
-            && !settings
-                .peek("quorum.auth.enableSasl")
-                .is_some_and(|asked| asked.eq_ignore_ascii_case("true"))
-        {
-            settings.add_line("ZOO_SERVERS", "zke.trustPrivateNetworks=true");
-        }
-        zoo_cfg::config(settings, &file, None, |data_dir| match read_myid(data_dir) {
+        // Do not trust private networks if the user has enabled authentication between servers.
+        let wants_sasl =
+            settings.peek("quorum.auth.enableSasl").is_some_and(|asked| asked.eq_ignore_ascii_case("true"));
+        let trusted = if wants_sasl { Trusted::Loopback } else { Trusted::PrivateNetworks };
+        zoo_cfg::config(settings, &file, None, trusted, |data_dir| match read_myid(data_dir) {
             Err(ConfigError::ReadMyId { source, .. }) if source.kind() == ErrorKind::NotFound => {
                 Ok(self.get("ZOO_MY_ID").unwrap_or("1").to_owned())
             }
@@ -284,7 +281,6 @@ mod tests {
         };
         assert_eq!(callers(""), Ok(Callers::Private));
         assert_eq!(callers("sslQuorum=false"), Ok(Callers::Any));
-        assert!(callers("zke.trustPrivateNetworks=false").unwrap_err().contains("write sslQuorum=true"));
         assert!(callers("quorum.auth.enableSasl=true").unwrap_err().contains("write sslQuorum=true"));
     }
 }

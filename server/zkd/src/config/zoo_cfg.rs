@@ -18,6 +18,14 @@ use super::{BindRetry, Callers, Config, ConfigError, Ensemble, Live, PeerListenC
 /// log is read back at each start.
 const SNAP_SIZE_LIMIT: u64 = 1 << 30;
 
+/// The networks in which servers may use plain text if there is no `sslQuorum` line.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Trusted {
+    Loopback,
+    /// For the variables of the official image, because a compose file must work unchanged.
+    PrivateNetworks,
+}
+
 /// Returns the configuration for `--data-dir` alone. It is meant for a laptop, so it listens only on loopback.
 pub(super) fn standalone(settings: &mut Settings, data_dir: &Path) -> Result<Config, ConfigError> {
     let here = Host::parse("127.0.0.1");
@@ -35,6 +43,7 @@ pub(super) fn config(
     settings: &mut Settings,
     file: &Path,
     pod: Option<&str>,
+    trusted: Trusted,
     read_myid: impl FnOnce(&Path) -> Result<String, ConfigError>,
 ) -> Result<Config, ConfigError> {
     let directories = Directories::take(settings, file)?;
@@ -48,7 +57,7 @@ pub(super) fn config(
             return Err(server.refused("the operator manages the servers: remove the line"));
         }
         (Some(()), None) => (Ensemble::Managed(Managed::take(settings, file, pod)?), None),
-        (None, _) => described_ensemble(settings, &servers, || read_myid(&directories.data))?,
+        (None, _) => described_ensemble(settings, &servers, trusted, || read_myid(&directories.data))?,
     };
     let security = Security::take(settings, Some(file))?;
     let clients = take_clients(settings, file, own_clients, security.secure_clients.is_some())?;
@@ -74,12 +83,12 @@ impl Directories {
 fn described_ensemble(
     settings: &mut Settings,
     lines: &[Setting],
+    trusted: Trusted,
     read_myid: impl FnOnce() -> Result<String, ConfigError>,
 ) -> Result<(Ensemble, Option<Listen>), ConfigError> {
     let is_standalone = is_standalone(settings, lines)?;
     let on_all_ips = settings.get("quorumListenOnAllIPs").cloned();
     let mut listening = take_listening(settings)?;
-    let trusts_private = settings.take_as("zke.trustPrivateNetworks", Setting::bool)?.unwrap_or(false);
     let ssl_quorum = settings.take("sslQuorum");
     let asks_for_tls = ssl_quorum.as_ref().map(Setting::bool).transpose()?;
     let tls = QuorumTls::take(
@@ -113,7 +122,7 @@ fn described_ensemble(
         ));
     }
     if tls.is_none() && !is_plain {
-        if trusts_private {
+        if trusted == Trusted::PrivateNetworks {
             listening.callers = Callers::Private;
         } else {
             refuse_distant_peers(lines, &servers)?;
