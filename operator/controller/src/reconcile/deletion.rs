@@ -10,7 +10,7 @@ use kube::api::{ListParams, Patch};
 use kube::runtime::controller::Action;
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
-use zke_api::{ENSEMBLE_ID_ANNOTATION, NAME_LABEL, ZkEnsemble};
+use zke_api::{ENSEMBLE_ID_ANNOTATION, INITIALIZED_ANNOTATION, NAME_LABEL, ZkEnsemble};
 
 use crate::apply::patch_params;
 use crate::claims::is_from_template;
@@ -84,7 +84,8 @@ fn with_owner(claim: &PersistentVolumeClaim, owner: &OwnerReference) -> Option<V
 /// continued with that data. An unmarked claim may hold such data too, if no StatefulSet has created it or its volume
 /// existed before.
 fn is_own(ensemble: &Ensemble, claim: &PersistentVolumeClaim) -> bool {
-    let is_new = is_from_template(claim) && !claim.annotations().contains_key(ENSEMBLE_ID_ANNOTATION);
+    let has = |mark: &str| claim.annotations().contains_key(mark);
+    let is_new = is_from_template(claim) && !has(ENSEMBLE_ID_ANNOTATION) && !has(INITIALIZED_ANNOTATION);
     ensemble.names.claim_ordinal(&claim.name_any()).is_some()
         && ensemble.ownership(&claim.metadata, None) == Ownership::Ours
         && (ensemble.has_marked(claim) || is_new)
@@ -130,6 +131,8 @@ mod tests {
             .annotations_mut()
             .insert("volume.kubernetes.io/storage-provisioner".to_owned(), "csi".to_owned());
         assert!(is_own(&ensemble, &claim));
+        claim.annotations_mut().insert(INITIALIZED_ANNOTATION.to_owned(), "true".to_owned());
+        assert!(!is_own(&ensemble, &claim), "a user has removed only the id of the earlier ensemble");
         claim.annotations_mut().insert(ENSEMBLE_ID_ANNOTATION.to_owned(), "earlier".to_owned());
         assert!(!is_own(&ensemble, &claim));
         ensemble.status.ensemble_id = Some("earlier".to_owned());
