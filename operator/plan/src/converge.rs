@@ -318,7 +318,8 @@ pub(crate) fn finish(
 /// Marks the claims of members that have served clients. Their volumes hold data, even if the ensemble is deleted
 /// later.
 pub(crate) fn mark_as_used(observed: &Observed, replicas: u32, ensemble_id: EnsembleId) -> Option<Decision> {
-    let claims = claims_where(observed, |ordinal, claim| ordinal < replicas && !claim.initialized);
+    let lacks_mark = |claim: &Claim| !claim.initialized || claim.ensemble_id.is_none();
+    let claims = claims_where(observed, |ordinal, claim| ordinal < replicas && lacks_mark(claim));
     (!claims.is_empty()).then_some(Decision::Act(Step::MarkClaims { claims, ensemble_id, initialized: true }))
 }
 

@@ -151,6 +151,16 @@ fn pods_removed_from_the_spec_do_not_block_the_bootstrap() {
 }
 
 #[test]
+fn a_claim_whose_ensemble_id_was_removed_is_marked_again() {
+    let adopted = Situation::running(3).with(|s| drop(s.observed.claims.insert(1, claim(1, None, true))));
+    adopted.acts(Step::MarkClaims {
+        claims: vec![ClaimMark { ordinal: 1, uid: "uid-1".to_owned() }],
+        ensemble_id: OURS,
+        initialized: true,
+    });
+}
+
+#[test]
 fn a_claim_that_was_created_again_for_a_kept_volume_gets_its_marks() {
     let recreated = Situation::running(3).with(|s| drop(s.observed.claims.insert(1, claim(1, None, false))));
     recreated.acts(Step::MarkClaims {
