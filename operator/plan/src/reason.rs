@@ -257,7 +257,7 @@ impl fmt::Display for Reason {
                 Pods(ordinals)
             ),
             Self::NoSurvivor => formatter.write_str(
-                "no member has data from which to recover: create a ZkRecovery without spec.survivor, or create the ensemble again from a backup",
+                "no member has data from which to recover: if the ZkRecovery has spec.survivor, delete it and create one without that field. Otherwise, create the ensemble again from a backup",
             ),
             Self::VersionTooOld { ordinal } => write!(
                 formatter,
