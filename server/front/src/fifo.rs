@@ -30,7 +30,7 @@ pub struct Fifo<W, R> {
 }
 
 /// Limit on the total cost of pending cheap reads, in bytes to be copied: about 50 microseconds of work. It is enough
-/// for a few hundred small reads between two writes of a client that does not wait for answers.
+/// for dozens of small reads between two writes of a client that does not wait for answers.
 pub const CHEAP_COST_MAX: usize = 256 << 10;
 
 #[derive(Debug)]

@@ -41,6 +41,9 @@ const COST_OF_PATH: usize = 1 << 10;
 /// The minimum cost of a list of children or an ACL that is read after a pending write. At most 16 such lists are then
 /// encoded under the write lock, which takes about as long as the write that can make them long.
 const COST_OF_GROWING_LIST: usize = CHEAP_COST_MAX / 16;
+/// The minimum cost of a read that checks an ACL after a pending write. At most 64 ACLs are then checked under the write
+/// lock, which takes about a millisecond if each has 1,000 entries.
+const COST_OF_ACL_CHECK: usize = CHEAP_COST_MAX / 64;
 
 /// An upper bound on the length of the stat and the headers of one answer. A buffer that is even one byte too short
 /// would double in size.
@@ -113,15 +116,22 @@ pub fn cost(read: &Read, state: &State) -> usize {
     more.saturating_add(COST_MIN)
 }
 
-/// Like [`cost`], for a read after a pending write. Any client may make a list long before the read is answered, and
-/// the read cannot be postponed once a later write is proposed. Data may grow too, but is much faster to copy.
+/// Like [`cost`], for a read after a pending write. Any client may make a list of children or an ACL long before the
+/// read is answered, and the read cannot be postponed once a later write is proposed. Data may grow too, but is much
+/// faster to copy.
 pub fn cost_after_write(read: &Read, state: &State) -> usize {
-    let lists = match read {
-        Read::GetChildren { .. } | Read::GetAcl { .. } => 1,
-        Read::MultiRead { ops } => ops.iter().filter(|op| matches!(op, ReadOp::GetChildren { .. })).count(),
+    let of_op = |op: &ReadOp| match op {
+        ReadOp::GetData { .. } => COST_OF_ACL_CHECK,
+        ReadOp::GetChildren { .. } => COST_OF_GROWING_LIST,
+    };
+    let minimum = match read {
+        Read::Exists { .. } | Read::GetData { .. } | Read::GetAllChildrenNumber { .. } => COST_OF_ACL_CHECK,
+        Read::GetChildren { .. } | Read::GetAcl { .. } => COST_OF_GROWING_LIST,
+        Read::MultiRead { ops } => ops.iter().map(of_op).fold(0, usize::saturating_add),
+        Read::SetWatches(watches) => watches.len().saturating_mul(COST_OF_ACL_CHECK),
         _ => 0,
     };
-    cost(read, state).max(lists.saturating_mul(COST_OF_GROWING_LIST))
+    cost(read, state).max(minimum)
 }
 
 fn cost_of_children(path: &str, state: &State) -> usize {
@@ -388,7 +398,17 @@ mod tests {
         assert_eq!(cheap_reads(Read::GetAcl { path: path() }), 16);
         let ops = (0..8).map(|_| ReadOp::GetChildren { path: path() }).collect();
         assert_eq!(cheap_reads(Read::MultiRead { ops }), 2);
-        assert_eq!(cheap_reads(Read::GetData { path: path(), watch: false }), 1_024);
+    }
+
+    #[test]
+    fn only_a_few_acls_are_checked_while_writes_wait() {
+        let cheap_reads = |read: Read| CHEAP_COST_MAX / cost_after_write(&read, &State::new());
+        let path = || "/p".to_owned();
+        assert_eq!(cheap_reads(Read::Exists { path: path(), watch: false }), 64);
+        assert_eq!(cheap_reads(Read::GetData { path: path(), watch: false }), 64);
+        let ops = (0..8).map(|_| ReadOp::GetData { path: path() }).collect();
+        assert_eq!(cheap_reads(Read::MultiRead { ops }), 8);
+        assert_eq!(cheap_reads(Read::Ping), 1_024);
     }
 
     #[test]
