@@ -456,6 +456,7 @@ spec:
                               additionalProperties:
                                 type: string
                               description: Labels that must all match.
+                              maxProperties: 1024
                               type: object
                           type: object
                         podSelector:
@@ -489,6 +490,7 @@ spec:
                               additionalProperties:
                                 type: string
                               description: Labels that must all match.
+                              maxProperties: 1024
                               type: object
                           type: object
                       type: object
@@ -561,6 +563,7 @@ spec:
                               additionalProperties:
                                 type: string
                               description: Labels that must all match.
+                              maxProperties: 1024
                               type: object
                           type: object
                         podSelector:
@@ -594,6 +597,7 @@ spec:
                               additionalProperties:
                                 type: string
                               description: Labels that must all match.
+                              maxProperties: 1024
                               type: object
                           type: object
                       type: object
@@ -849,6 +853,7 @@ spec:
                                 matchLabels map is equivalent to an element of matchExpressions, whose key field is
                                 "key", the operator is "In", and the values array contains only "value". The
                                 requirements are ANDed.
+                              maxProperties: 1024
                               type: object
                           type: object
                         matchLabelKeys:
@@ -1227,9 +1232,9 @@ spec:
                 type: object
               suspend:
                 default: false
-                description: >-
-                  If true, the operator only observes, reports and renews certificates. The
-                  servers continue to serve clients.
+                description: |-
+                  If true, the operator only observes, reports and renews the internal certificates. Members get no new
+                  certificate for clients and no changes of users. The servers continue to serve clients.
                 type: boolean
               tls:
                 default:
@@ -1479,6 +1484,7 @@ spec:
                     description: Members that serve clients and do not use this revision yet.
                     items:
                       type: string
+                    maxItems: 1024
                     type: array
                 required:
                 - revision
@@ -1561,6 +1567,7 @@ spec:
                   - status
                   - type
                   type: object
+                maxItems: 1024
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
@@ -1603,6 +1610,7 @@ spec:
                   when you no longer need them.
                 items:
                   type: string
+                maxItems: 1024
                 type: array
               lastZxid:
                 description: >-
@@ -1699,6 +1707,7 @@ spec:
                   - role
                   - state
                   type: object
+                maxItems: 1024
                 type: array
                 x-kubernetes-list-map-keys:
                 - name
@@ -1837,6 +1846,7 @@ spec:
                 description: Claims of this ensemble that no member uses. You can keep or delete them.
                 items:
                   type: string
+                maxItems: 1024
                 type: array
               phase:
                 description: Summary of the state, for display only. Automation should use the conditions.
@@ -1896,6 +1906,7 @@ spec:
                   - survivor
                   - time
                   type: object
+                maxItems: 1024
                 type: array
               rejected:
                 description: |-
@@ -1990,6 +2001,7 @@ spec:
                   - revision
                   - specDigest
                   type: object
+                maxItems: 1024
                 type: array
                 x-kubernetes-list-map-keys:
                 - revision
@@ -2033,6 +2045,7 @@ spec:
                           begins when all members use them.
                         items:
                           type: string
+                        maxItems: 1024
                         type: array
                     required:
                     - phase

@@ -240,6 +240,7 @@ spec:
                   - status
                   - type
                   type: object
+                maxItems: 1024
                 type: array
                 x-kubernetes-list-map-keys:
                 - type

@@ -289,6 +289,7 @@ spec:
                   - status
                   - type
                   type: object
+                maxItems: 1024
                 type: array
                 x-kubernetes-list-map-keys:
                 - type

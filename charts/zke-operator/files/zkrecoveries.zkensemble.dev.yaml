@@ -124,6 +124,7 @@ spec:
                   - log
                   - member
                   type: object
+                maxItems: 1024
                 type: array
               conditions:
                 description: Conditions that describe the current state of the recovery.
@@ -172,6 +173,7 @@ spec:
                   - status
                   - type
                   type: object
+                maxItems: 1024
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
