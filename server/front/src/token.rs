@@ -14,8 +14,12 @@ use serde_json::{Value, json};
 
 /// Maximum size of a token. Real tokens have about 1 KiB.
 const TOKEN_MAX_BYTES: usize = 8 << 10;
-/// The allowed difference between the clock of the API server and ours. Kubernetes allows the same.
-const LEEWAY_S: u64 = 60;
+/// The time by which our clock may be ahead of the API server's when a token expires. Kubernetes allows the same.
+const EXPIRED_LEEWAY_S: u64 = 60;
+/// The time by which our clock may be behind the API server's. A token is valid from its creation, so clients send it
+/// seconds later, and they give up after a refusal. This is the shortest lifetime of a token: with such a clock, a token
+/// that seems early has not expired.
+const EARLY_LEEWAY_S: u64 = 600;
 
 /// The audience, namespaces and keys against which tokens are checked.
 #[derive(Debug)]
@@ -98,9 +102,9 @@ impl Tokens {
         let now_s = (self.clock)().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         if claims.aud != self.audience && claims.aud != json!([self.audience]) {
             Err(TokenError::Audience)
-        } else if now_s > claims.exp.saturating_add(LEEWAY_S) {
+        } else if now_s > claims.exp.saturating_add(EXPIRED_LEEWAY_S) {
             Err(TokenError::Expired)
-        } else if now_s < claims.nbf.saturating_sub(LEEWAY_S) {
+        } else if now_s < claims.nbf.saturating_sub(EARLY_LEEWAY_S) {
             Err(TokenError::Early)
         } else if self.namespaces.iter().any(|allowed| allowed == namespace || allowed == "*") {
             Ok(identity)
@@ -184,7 +188,7 @@ mod tests {
             ("exp", json!(9_950), Ok("shop:cart")),
             ("exp", json!(9_900), Err(TokenError::Expired)),
             ("exp", json!(null), Err(TokenError::Malformed)),
-            ("nbf", json!(10_100), Err(TokenError::Early)),
+            ("nbf", json!(10_700), Err(TokenError::Early)),
             ("aud", json!("us"), Ok("shop:cart")),
             ("aud", json!("api"), Err(TokenError::Audience)),
             ("aud", json!(["api"]), Err(TokenError::Audience)),
@@ -198,6 +202,13 @@ mod tests {
             assert_eq!(found, expected.map(str::to_owned), "{claim}");
         }
         assert!(signer.accepted_in("*").identity(&signer.token("iss", json!("")), |_| false).is_ok());
+    }
+
+    #[test]
+    fn a_new_token_is_accepted_if_the_clock_of_the_member_is_minutes_behind() {
+        let signer = Signer::new();
+        let found = signer.accepted_in("shop").identity(&signer.token("nbf", json!(10_300)), |_| false);
+        assert_eq!(found, Ok("shop:cart".to_owned()));
     }
 
     #[test]
