@@ -18,6 +18,10 @@ use crate::bench::training;
 const BUILD_LIMIT: Duration = Duration::from_secs(3600);
 /// Time limit for downloading about 30 MB over a slow connection.
 const DOWNLOAD_LIMIT: Duration = Duration::from_secs(600);
+/// The options of rustc for a static program. The linker is gcc, so it compiles the C file. The path is relative to the
+/// checkout, so that several checkouts can share their builds.
+const STATIC_FLAGS: &[&str] =
+    &["-C", "target-feature=+crt-static", "-C", "link-arg=xtask/src/image/name_services.c"];
 
 /// How much the programs are optimised.
 #[derive(ValueEnum, Debug, Clone, Copy, PartialEq, Eq)]
@@ -145,7 +149,7 @@ fn compile_with(
     progress: &Progress,
 ) -> Result<PathBuf> {
     let (name, target) = (profile.name(), architecture.target());
-    let mut flags = ["-C", "target-feature=+crt-static"].map(str::to_owned).to_vec();
+    let mut flags: Vec<String> = STATIC_FLAGS.iter().copied().map(str::to_owned).collect();
     flags.extend(option.map(|(name, path)| format!("-C{name}={}", path.display())));
     let mut cargo = build::cargo(checkout)
         .args(["build", "--locked", "--profile", name, "--target", target, "--target-dir"])
@@ -176,4 +180,30 @@ pub fn output(checkout: &Checkout, architecture: Architecture, profile: Profile)
 /// The target folder for static programs. It is separate, because their compiler flags would invalidate normal builds.
 fn target_folder(checkout: &Checkout) -> PathBuf {
     checkout.cargo_target().join("static")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    const PROBE: &str = r#"fn main() {
+        let found = std::net::ToSocketAddrs::to_socket_addrs("zk.test:1");
+        print!("{:?}", found.map(|mut found| found.next()));
+    }"#;
+
+    #[test]
+    fn a_static_program_ignores_the_name_services_of_the_machine() {
+        let temp = tempfile::tempdir().unwrap();
+        let root = temp.path();
+        fs::create_dir(root.join("etc")).unwrap();
+        fs::write(root.join("etc/nsswitch.conf"), "hosts: myhostname\n").unwrap();
+        fs::write(root.join("etc/hosts"), "127.0.0.7 zk.test\n").unwrap();
+        fs::write(root.join("probe.rs"), PROBE).unwrap();
+        let rustc = Program::new("rustc").directory(Checkout::find().unwrap().root()).args(STATIC_FLAGS);
+        rustc.arg(root.join("probe.rs")).arg("--out-dir").arg(root).within(BUILD_LIMIT).run().unwrap();
+        let probe = Program::new("unshare").args(["--map-root-user", "--root"]).arg(root).arg("/probe");
+        assert_eq!(probe.output().unwrap(), "Ok(Some(127.0.0.7:1))");
+    }
 }
