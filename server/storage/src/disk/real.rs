@@ -4,6 +4,7 @@
 //! symbolic link in it is followed. Two processes never share a directory: an exclusive lock on the
 //! file `lock` is held until the last handle is closed, also if the process dies.
 
+use std::ffi::CStr;
 use std::fs::{DirBuilder, File, TryLockError};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt};
@@ -200,16 +201,8 @@ pub(super) fn list(directory: &File) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in Dir::read_from(directory)? {
         let entry = entry?;
-        let kind = match entry.file_type() {
-            // Some file systems do not report the type in the entry.
-            FileType::Unknown => {
-                let stat = statat(directory, entry.file_name(), AtFlags::SYMLINK_NOFOLLOW)?;
-                FileType::from_raw_mode(stat.st_mode)
-            }
-            kind => kind,
-        };
         // Directories (such as lost+found) and names that are not UTF-8 are not files of this disk.
-        if kind == FileType::RegularFile
+        if is_file(directory, entry.file_name(), entry.file_type())?
             && let Ok(name) = entry.file_name().to_str()
             && name != LOCK
         {
@@ -218,6 +211,18 @@ pub(super) fn list(directory: &File) -> io::Result<Vec<String>> {
     }
     names.sort();
     Ok(names)
+}
+
+/// Whether an entry of `directory` is a regular file. Some file systems, such as NFS, do not always report its type.
+fn is_file(directory: &File, name: &CStr, reported: FileType) -> io::Result<bool> {
+    if reported != FileType::Unknown {
+        return Ok(reported == FileType::RegularFile);
+    }
+    match statat(directory, name, AtFlags::SYMLINK_NOFOLLOW) {
+        // Another thread has renamed or removed the file in the meantime.
+        Err(Errno::NOENT) => Ok(false),
+        stat => Ok(FileType::from_raw_mode(stat?.st_mode) == FileType::RegularFile),
+    }
 }
 
 /// Creates `path` and its missing parents, and syncs the directory that contains each new name.
@@ -258,6 +263,16 @@ mod tests {
         assert!(matches!(RealDisk::open(&path), Err(StorageError::InUse { .. })));
         drop(clone);
         RealDisk::open(&path).unwrap();
+    }
+
+    #[test]
+    fn an_entry_without_a_type_may_be_removed_while_it_is_listed() {
+        let temp = tempfile::tempdir().unwrap();
+        fs::write(temp.path().join("file"), "").unwrap();
+        let directory = File::open(temp.path()).unwrap();
+        for (name, expected) in [(c"file", true), (c".", false), (c"removed", false)] {
+            assert_eq!(is_file(&directory, name, FileType::Unknown).unwrap(), expected, "{name:?}");
+        }
     }
 
     #[test]
