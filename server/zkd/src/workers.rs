@@ -16,6 +16,9 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// The name of the threads that serve clients.
 pub const NAME: &str = "clients";
+/// The maximum number of threads. A pod without a CPU limit sees all cores of its node, and each thread keeps memory and
+/// four file descriptors: the same 192 clients needed 33 MiB with 2 threads, 44 MiB with 16, and 101 MiB with 96.
+const THREADS_MAX: usize = 16;
 
 /// The running threads. On drop, they stop and close their remaining connections.
 pub struct Workers {
@@ -34,7 +37,7 @@ struct Worker {
 pub type WorkerToken = Arc<()>;
 
 impl Workers {
-    /// Starts as many threads as the machine can run at the same time.
+    /// Starts as many threads as the machine can run at the same time, up to a maximum.
     ///
     /// # Errors
     /// A system error if the limit on threads or file descriptors is reached.
@@ -54,7 +57,11 @@ impl Workers {
 
 /// Returns the number of threads that serve clients.
 pub(crate) fn count() -> usize {
-    thread::available_parallelism().map_or(1, usize::from)
+    count_for(thread::available_parallelism().map_or(1, usize::from))
+}
+
+fn count_for(cores: usize) -> usize {
+    cores.min(THREADS_MAX)
 }
 
 impl Worker {
@@ -91,6 +98,11 @@ mod tests {
         assert!(counts().iter().all(|count| *count == 3), "{:?}", counts());
         drop(places);
         assert!(counts().iter().all(|count| *count == 0), "{:?}", counts());
+    }
+
+    #[test]
+    fn a_large_machine_gets_a_limited_number_of_threads() {
+        assert_eq!([1, 2, 16, 96].map(count_for), [1, 2, 16, 16]);
     }
 
     #[test]
