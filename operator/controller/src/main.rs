@@ -60,9 +60,17 @@ mod when_deleted;
 
 use clap::Parser;
 
+/// The number of threads of the runtime. By default there is one for each core of the node, and the allocator keeps freed
+/// memory for each of them, although the memory limit of the pod is the same on every node.
+const THREADS: usize = 2;
+
 fn main() -> anyhow::Result<()> {
     let args = args::Args::parse();
     args.start_logging();
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
-    tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(run::run(args))
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(THREADS)
+        .enable_all()
+        .build()?
+        .block_on(run::run(args))
 }
