@@ -21,6 +21,7 @@ crds:
   # Install and upgrade the CRDs with this chart. They are kept on uninstall: deleting them deletes every ensemble.
   enabled: true
 
+# If the API server needs more than two seconds for a call, raise durationSeconds and renewDeadlineSeconds.
 lease:
   durationSeconds: 15
   renewDeadlineSeconds: 10

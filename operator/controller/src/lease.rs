@@ -115,9 +115,10 @@ impl Candidate {
         // The validity of our lease is measured from before the write, so that it ends before another process can take
         // over.
         let start = Instant::now();
-        let attempt =
-            tokio::time::timeout(self.times.retry_period.max(Duration::from_secs(1)), self.attempt());
-        match attempt.await {
+        // A slow API server needs time for two calls. After a call that hangs, a second attempt still begins before the
+        // renew deadline.
+        let limit = self.times.retry_period.max(self.times.renew_deadline / 2);
+        match tokio::time::timeout(limit, self.attempt()).await {
             Ok(Ok(true)) => {
                 self.held.extend(start + self.times.renew_deadline);
                 true
@@ -196,7 +197,23 @@ fn is_written(written: kube::Result<Lease>) -> kube::Result<bool> {
 
 #[cfg(test)]
 mod tests {
+    use std::convert::Infallible;
+
+    use axum::http::{Request, Response};
+    use kube::client::Body;
+
     use super::*;
+
+    #[tokio::test]
+    async fn a_lease_is_acquired_although_the_calls_take_longer_than_the_retry_period() {
+        let server = tower::service_fn(|_: Request<Body>| async {
+            tokio::time::sleep(Duration::from_millis(600)).await;
+            Ok::<_, Infallible>(Response::new(r#"{"metadata":{"name":"zke"}}"#.to_owned()))
+        });
+        let times = LeaseTimes::from_seconds(300, 200, 1);
+        let mut candidate = Candidate::new(Client::new(server, "system"), "system", "zke", "me", times);
+        assert!(candidate.try_once().await && candidate.held().is_held());
+    }
 
     fn held_by(holder: &str) -> LeaseSpec {
         LeaseSpec {
