@@ -43,12 +43,13 @@ networkPolicy:
 serviceAccount:
   annotations: {}
 
+# The memory grows with the number of ensembles and ZkBackups. The limit is meant for 300 ensembles with 30 backups each.
 resources:
   requests:
     cpu: 20m
     memory: 48Mi
   limits:
-    memory: 192Mi
+    memory: 512Mi
 
 # Added to the security context of the pod. Without runAsUser, the user is 10001, or the one that OpenShift chooses.
 podSecurityContext: {}

@@ -20,6 +20,8 @@ mod ensemble;
 mod error;
 mod events;
 #[cfg(test)]
+mod fake_api;
+#[cfg(test)]
 mod fields;
 mod finalizers;
 mod http;

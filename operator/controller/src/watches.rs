@@ -32,7 +32,7 @@ pub struct Watches {
     pub failures: IntCounter,
 }
 
-/// Creates a controller for the objects of a namespace, or of all namespaces.
+/// Creates a controller for the objects of a namespace, or of all namespaces. They have no `managedFields`.
 pub fn controller<K>(watches: &Watches, namespace: Option<&str>) -> Controller<K>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
@@ -45,6 +45,8 @@ where
 {
     let (reader, writer) = reflector::store();
     let events = watcher(api::<K>(&watches.client, namespace), watcher::Config::default());
+    // Parsed managedFields need about three times the memory of the rest of a ZkBackup, and there can be thousands.
+    let events = events.modify(|object: &mut K| object.meta_mut().managed_fields = None);
     Controller::for_stream(
         skip_errors(
             events.backoff(Pause::default()).reflect(writer).applied_objects(),
@@ -144,6 +146,7 @@ mod tests {
     use kube::runtime::controller::Action;
     use kube::runtime::reflector::ObjectRef;
     use kube::runtime::watcher::Event;
+    use serde_json::json;
 
     use super::*;
 
@@ -187,6 +190,19 @@ mod tests {
         let fourth = reconciled.skip(3).boxed().into_future();
         let (fourth, _) = tokio::time::timeout(Duration::from_secs(4), fourth).await.unwrap();
         assert!(fourth.is_some_and(|result| result.is_ok()));
+    }
+
+    #[tokio::test]
+    async fn watched_objects_are_kept_without_their_managed_fields() {
+        let metadata =
+            json!({"name": "zk", "namespace": "retail", "managedFields": [{"manager": "kubectl"}]});
+        let client = crate::fake_api::client(json!({"configmaps": [{"metadata": metadata}]}));
+        let watching = controller::<ConfigMap>(&Watches { client, failures: counter() }, None);
+        let store = watching.store();
+        let reconcile = |_, _| async { Ok::<_, Infallible>(Action::await_change()) };
+        let mut reconciled = watching.run(reconcile, |_, _, _| Action::await_change(), Arc::new(())).boxed();
+        assert!(reconciled.next().await.is_some_and(|result| result.is_ok()));
+        assert_eq!(store.state()[0].metadata.managed_fields, None);
     }
 
     #[test]
