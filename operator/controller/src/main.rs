@@ -41,6 +41,7 @@ mod observe;
 mod overlay;
 mod oversized;
 mod ownership;
+mod pages;
 mod pod_ids;
 mod pod_state;
 mod reconcile;

@@ -21,6 +21,7 @@ use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::job::{ENSEMBLE_LABEL, obstacle, outcome};
 use crate::ownership::Ownership;
+use crate::pages;
 pub use crate::restore::source::Source;
 
 /// Annotation on a restore Job: the result of [`target`] when the Job was created. After the spec is corrected, the
@@ -375,11 +376,11 @@ async fn known_epoch(client: &Client, ensemble: &Ensemble, ensemble_id: &str) ->
     let resource = ApiResource::erase::<ZkEnsemble>(&());
     let ensembles: Api<DynamicObject> =
         Api::namespaced_with(client.clone(), &ensemble.names.namespace, &resource);
-    let all = ensembles
-        .list(&ListParams::default())
+    let has_epoch = |object: &DynamicObject| epoch_of(&object.data, ensemble_id).is_some();
+    let found = pages::list(&ensembles, &ListParams::default(), has_epoch)
         .await
         .map_err(Error::kubernetes("looking for the ensemble of the archive"))?;
-    Ok(all.items.iter().filter_map(|object| epoch_of(&object.data, ensemble_id)).max().unwrap_or(0))
+    Ok(found.iter().filter_map(|object| epoch_of(&object.data, ensemble_id)).max().unwrap_or(0))
 }
 
 fn epoch_of(ensemble: &serde_json::Value, ensemble_id: &str) -> Option<u32> {

@@ -12,17 +12,17 @@ use zke_plan::Reason;
 
 use crate::backup::request::Request;
 use crate::error::Error;
+use crate::pages;
 
 /// Returns the name of an ensemble that needs the archive.
 pub async fn restoring_ensemble(client: &Client, request: &Request) -> Result<Option<String>, Error> {
     // The objects are read without their schema: an ensemble that cannot be fully parsed must still protect its backup.
     let resource = ApiResource::erase::<ZkEnsemble>(&());
     let ensembles: Api<DynamicObject> = Api::namespaced_with(client.clone(), &request.namespace, &resource);
-    let all = ensembles
-        .list(&ListParams::default())
+    let found = pages::list(&ensembles, &ListParams::default(), |ensemble| needs_archive(ensemble, request))
         .await
         .map_err(Error::kubernetes("looking for a restore from the backup"))?;
-    Ok(all.items.iter().find(|ensemble| needs_archive(ensemble, request)).map(|found| found.name_any()))
+    Ok(found.first().map(ResourceExt::name_any))
 }
 
 /// Whether this ensemble names the backup or its file, and its restore has not ended.

@@ -17,6 +17,7 @@ use crate::backup::request::Request;
 use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::job::{obstacle, outcome};
+use crate::pages;
 use crate::pod_ids::PodIds;
 
 /// The observed objects, unchanged.
@@ -27,7 +28,7 @@ pub struct Observation {
     /// The reason why the Job does not work, if it is reported only in events.
     pub obstacle: Option<String>,
     pub ensemble: Option<Ensemble>,
-    /// The other backups in the namespace.
+    /// The other backups of the ensemble, and the unfinished ones with the same claim.
     pub others: Vec<ZkBackup>,
     /// The destination.
     pub claim: Option<PersistentVolumeClaim>,
@@ -46,8 +47,8 @@ impl Observation {
         }
         observation.claim = claim(client, request).await?;
         observation.ensemble = ensemble(client, request).await?;
-        if observation.ensemble.is_some() {
-            observation.others = other_backups(client, request).await?;
+        if let Some(ensemble) = &observation.ensemble {
+            observation.others = other_backups(client, request, ensemble).await?;
         }
         Ok(observation)
     }
@@ -186,12 +187,22 @@ pub async fn ensemble(client: &Client, request: &Request) -> Result<Option<Ensem
     Ok(found)
 }
 
-/// Returns the other backups in the namespace. A backup that cannot be read does not count.
-async fn other_backups(client: &Client, request: &Request) -> Result<Vec<ZkBackup>, Error> {
+/// Returns [`Observation::others`]. A backup that cannot be read does not count.
+async fn other_backups(
+    client: &Client,
+    request: &Request,
+    ensemble: &Ensemble,
+) -> Result<Vec<ZkBackup>, Error> {
     let backups: Api<DeserializeGuard<ZkBackup>> = Api::namespaced(client.clone(), &request.namespace);
-    let all = backups.list(&ListParams::default()).await.map_err(Error::kubernetes("listing the backups"))?;
-    let readable = all.items.into_iter().filter_map(|backup| backup.0.ok());
-    Ok(readable.filter(|backup| backup.name_any() != request.name).collect())
+    let is_needed = |backup: &DeserializeGuard<ZkBackup>| {
+        let Ok(backup) = &backup.0 else { return false };
+        let is_own =
+            backup.status.as_ref().is_some_and(|status| status.ensemble_id == ensemble.status.ensemble_id);
+        backup.name_any() != request.name && (is_own || competes(backup, request))
+    };
+    let listed = pages::list(&backups, &ListParams::default(), is_needed).await;
+    let listed = listed.map_err(Error::kubernetes("listing the backups"))?;
+    Ok(listed.into_iter().filter_map(|backup| backup.0.ok()).collect())
 }
 
 /// Whether `backup` is unfinished and uses the same claim.

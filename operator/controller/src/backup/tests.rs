@@ -74,6 +74,29 @@ fn ended(type_: &str, reason: &str, message: &str) -> Job {
     job
 }
 
+#[tokio::test]
+async fn finished_backups_of_other_ensembles_are_not_observed() {
+    let backup = |name: &str, phase: &str, id: &str| {
+        let metadata = json!({"name": name, "managedFields": [{"manager": "kubectl"}]});
+        json!({"metadata": metadata, "spec": request().spec, "status": {"phase": phase, "ensembleID": id}})
+    };
+    let Ensemble { spec, status, .. } = ensemble();
+    let metadata = json!({"name": "shop", "namespace": "retail", "uid": "e"});
+    let client = crate::fake_api::client(json!({
+        "retail": {"metadata": {"name": "retail"}},
+        "shop": {"metadata": metadata, "spec": spec, "status": status},
+        "zkbackups": [
+            backup("before-sale", "Pending", ENSEMBLE_ID),
+            backup("unrelated", "Succeeded", "b"),
+            backup("rival", "Running", "b"),
+            backup("earlier", "Failed", ENSEMBLE_ID),
+        ],
+    }));
+    let others = Observation::take(&client, &request()).await.unwrap().others;
+    assert_eq!(others.iter().map(ResourceExt::name_any).collect::<Vec<_>>(), ["rival", "earlier"]);
+    assert!(others.iter().all(|other| other.metadata.managed_fields.is_none()));
+}
+
 #[test]
 fn a_job_has_no_sidecar_if_the_members_have_none() {
     let mut ensemble = ensemble();

@@ -12,6 +12,7 @@ use zke_api::{Import, ServerClaim};
 
 use crate::error::Error;
 use crate::job::outcome::Position;
+use crate::pages;
 use crate::restore::{ArchiveLookup, Data, Files};
 
 pub async fn find(client: &Client, namespace: &str, import: &Import) -> Result<ArchiveLookup, Error> {
@@ -24,27 +25,25 @@ pub async fn find(client: &Client, namespace: &str, import: &Import) -> Result<A
         .collect();
     let all = ListParams::default();
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
-    let claims =
-        claims.list_metadata(&all).await.map_err(Error::kubernetes("looking for claims to import"))?;
-    let is_there = |name: &&str| claims.items.iter().any(|claim| claim.name_any() == **name);
+    let claims = pages::list(&claims, &all, |claim| named.contains(&claim.name_any().as_str())).await;
+    let claims = claims.map_err(Error::kubernetes("looking for claims to import"))?;
+    let is_there = |name: &&str| claims.iter().any(|claim| claim.name_any() == **name);
     if let Some(missing) = named.iter().find(|name| !is_there(name)) {
         return Ok(ArchiveLookup::Never(format!(
             "there is no PersistentVolumeClaim {missing} in namespace {namespace}: correct spec.bootstrap.import"
         )));
     }
     let sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
-    let sets =
-        sets.list(&all).await.map_err(Error::kubernetes("looking for the servers of claims to import"))?;
+    let sets = pages::list(&sets, &all, |set| claim_of_set(&named, set).is_some()).await;
+    let sets = sets.map_err(Error::kubernetes("looking for the servers of claims to import"))?;
     let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
-    let pods = pods.list(&all).await.map_err(Error::kubernetes("looking for pods with claims to import"))?;
-    if let Some(user) = user_of(&named, &sets.items, &pods.items) {
+    let pods = pages::list(&pods, &all, |pod| claim_of_pod(&named, pod).is_some()).await;
+    let pods = pods.map_err(Error::kubernetes("looking for pods with claims to import"))?;
+    if let Some(user) = user_of(&named, &sets, &pods) {
         return Ok(ArchiveLookup::Changing(user));
     }
     let data = |server: &ServerClaim| Data { files: Files::ZooKeeper(server.clone()), epoch_above: 0 };
-    Ok(ArchiveLookup::Data {
-        all: servers.iter().map(data).collect(),
-        revision: revision(&named, &sets.items),
-    })
+    Ok(ArchiveLookup::Data { all: servers.iter().map(data).collect(), revision: revision(&named, &sets) })
 }
 
 /// Identifies the specs of the StatefulSets of the claims. Scaling raises the generation of a set, so the result also
@@ -144,6 +143,19 @@ mod tests {
             "metadata": {"name": "p"}, "spec": {"containers": [], "volumes": [volume]}, "status": {"phase": phase},
         });
         serde_json::from_value(pod).unwrap()
+    }
+
+    #[tokio::test]
+    async fn the_pods_of_a_namespace_are_read_in_pages() {
+        let client = crate::fake_api::client(json!({
+            "persistentvolumeclaims": [{"metadata": {"name": "other"}}, {"metadata": {"name": CLAIMS[0]}}],
+            "statefulsets": [set("other", Some(3)), set("old-zookeeper", Some(0))],
+            "pods": [pod("Running", "other", false), pod("Running", CLAIMS[0], false)],
+        }));
+        let server = ServerClaim { claim_name: CLAIMS[0].to_owned(), ..ServerClaim::default() };
+        let import = Import { servers: 1, persistent_volume_claims: vec![server] };
+        let found = find(&client, "retail", &import).await.unwrap();
+        assert!(matches!(found, ArchiveLookup::Changing(said) if said.starts_with("pod p still uses")));
     }
 
     #[test]

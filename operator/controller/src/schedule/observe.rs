@@ -11,6 +11,7 @@ use zke_plan::retention::{Outcome, ScheduledBackup};
 use zke_plan::schedule::slot_of;
 
 use crate::error::Error;
+use crate::pages;
 use crate::schedule::ownership::{is_linked, is_own};
 
 /// The result of the observation.
@@ -31,22 +32,25 @@ impl Observation {
         let namespace = schedule.namespace().unwrap_or_default();
         let backups: Api<DeserializeGuard<ZkBackup>> = Api::namespaced(client.clone(), &namespace);
         let ours = ListParams::default().labels(&format!("{SCHEDULE_LABEL}={}", schedule.name_any()));
-        let listed = backups.list(&ours).await.map_err(Error::kubernetes("listing the backups"))?;
-        let readable = listed.items.into_iter().filter_map(|backup| backup.0.ok());
+        let listed =
+            pages::list(&backups, &ours, |_| true).await.map_err(Error::kubernetes("listing the backups"))?;
+        let readable = listed.into_iter().filter_map(|backup| backup.0.ok());
         let (backups, others) = split(readable, schedule);
 
         // The objects are read without their schema: an ensemble that cannot be fully parsed must still protect its
         // backup.
         let resource = ApiResource::erase::<ZkEnsemble>(&());
         let ensembles: Api<DynamicObject> = Api::namespaced_with(client.clone(), &namespace, &resource);
-        let ensembles = ensembles
-            .list(&ListParams::default())
+        let is_scheduled = |ensemble: &DynamicObject| ensemble.name_any() == schedule.spec.ensemble_ref.name;
+        let is_needed =
+            |ensemble: &DynamicObject| is_scheduled(ensemble) || restored_from(&ensemble.data).is_some();
+        let ensembles = pages::list(&ensembles, &ListParams::default(), is_needed)
             .await
             .map_err(Error::kubernetes("listing the ensembles"))?;
-        let referenced = ensembles.items.iter().filter_map(|ensemble| restored_from(&ensemble.data));
-        let mut ensembles_of_schedule =
-            ensembles.items.iter().filter(|ensemble| ensemble.name_any() == schedule.spec.ensemble_ref.name);
-        let hibernates = ensembles_of_schedule.any(|ensemble| ensemble.data["spec"]["hibernate"] == true);
+        let referenced = ensembles.iter().filter_map(|ensemble| restored_from(&ensemble.data));
+        let hibernates = ensembles
+            .iter()
+            .any(|ensemble| is_scheduled(ensemble) && ensemble.data["spec"]["hibernate"] == true);
         Ok(Self { backups, others, referenced: referenced.map(str::to_owned).collect(), hibernates })
     }
 
