@@ -38,7 +38,7 @@ pub struct SessionTiming {
     pub id: SessionId,
     pub timeout_ms: i32,
     pub attach_epoch: u32,
-    /// The number of nodes that are deleted with the session.
+    /// The number of nodes that are deleted with the session. A node with a long path counts as several.
     pub ephemerals: usize,
 }
 

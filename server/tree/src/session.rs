@@ -53,6 +53,12 @@ impl Session {
         self.ephemerals.len()
     }
 
+    /// The number of ephemeral nodes with short paths whose deletion takes about as long as the end of this session. A
+    /// session at the limit for the length of its paths counts like one at the limit for their number.
+    pub fn weighted_ephemerals(&self) -> usize {
+        self.ephemerals.len().max(self.ephemeral_bytes / (EPHEMERALS_MAX_BYTES / EPHEMERALS_MAX))
+    }
+
     /// The digest of the session without its ephemeral nodes, which the tree's digest includes.
     fn digest(&self) -> u64 {
         let numbers = (u64::from(self.attach_epoch) << 32) | u64::from(self.timeout_ms as u32);

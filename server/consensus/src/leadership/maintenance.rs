@@ -142,6 +142,42 @@ fn timed(session: &Session) -> SessionTiming {
         id: session.id,
         timeout_ms: session.timeout_ms,
         attach_epoch: session.attach_epoch,
-        ephemerals: session.num_ephemerals(),
+        ephemerals: session.weighted_ephemerals(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zke_tree::{Origin, Proposal, Settings, State, WriteOp};
+    use zke_wire::{Acl, SessionId};
+
+    use super::*;
+    use crate::session_clock::SessionClock;
+
+    fn create(session: SessionId, path: String, flags: i32) -> Command {
+        let op = WriteOp::Create { path, data: None, acl: vec![Acl::open()], flags, with_stat: false };
+        Command::Client { session, attach_epoch: 0, identities: Vec::new(), op }
+    }
+
+    #[test]
+    fn sessions_with_a_few_long_paths_expire_in_limited_steps() {
+        const PERSISTENT: i32 = 0;
+        const EPHEMERAL_SEQUENTIAL: i32 = 3;
+        let parent = format!("/{}", "p".repeat(100_000));
+        let ids = || (1..=10).map(SessionId);
+        let begin = |session| Command::CreateSession { session, password: [1; 16], timeout_ms: 500 };
+        let mut commands: Vec<Command> = ids().map(begin).collect();
+        commands.push(create(SessionId(1), parent.clone(), PERSISTENT));
+        for session in ids() {
+            commands.extend((0..10).map(|_| create(session, format!("{parent}/n"), EPHEMERAL_SEQUENTIAL)));
+        }
+        let (now, settings, origin) = (Now::default(), Settings::default(), Origin::default());
+        let proposal = Proposal { now, settings, origin, first_sequence: 1, commands };
+        let mut state = State::new();
+        state.apply(&proposal, &mut |_, applied| assert!(applied.result.is_ok()));
+        let sessions: Vec<SessionTiming> = state.sessions().map(timed).collect();
+        let mut clock = SessionClock::new(0);
+        clock.advance(0, 500, &sessions);
+        assert_eq!(clock.advance(500, 500, &sessions).len(), 3, "each session has 1 MB of paths");
     }
 }
