@@ -9,6 +9,7 @@ use std::sync::Arc;
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 
+use crate::shrink::smaller_table;
 use crate::slot_table::{SHARDS, shard_of};
 
 pub(crate) struct PathMap<T> {
@@ -57,6 +58,12 @@ impl<T: Default> PathMap<T> {
         self.len == 0
     }
 
+    /// The memory of the tables, without what their entries point to.
+    #[cfg(test)]
+    pub fn allocation_size(&self) -> usize {
+        self.shards.iter().map(HashTable::allocation_size).sum()
+    }
+
     pub fn get(&self, path: &str) -> Option<&T> {
         self.find(path).map(|entry| &entry.value)
     }
@@ -87,7 +94,11 @@ impl<T: Default> PathMap<T> {
         let shard = &mut self.shards[shard_of(key.hash)];
         let entry = shard.find_entry(key.hash, |entry| entry.key.is_same(key)).ok()?;
         self.len -= 1;
-        Some(entry.remove().0.value)
+        let value = entry.remove().0.value;
+        if let Some(capacity) = smaller_table::<Entry<T>>(shard.len(), shard.allocation_size()) {
+            shard.shrink_to(capacity, |entry| entry.key.hash);
+        }
+        Some(value)
     }
 
     /// The values of the path and of all its ancestors, ending with the root. Paths without a value
@@ -131,6 +142,18 @@ fn names(path: &str) -> impl Iterator<Item = &str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_map_does_not_keep_the_memory_of_removed_paths() {
+        let mut map = PathMap::<u8>::new();
+        let keys: Vec<PathKey> =
+            (0..10_000).map(|number| map.get_or_default(&format!("/{number}")).0.clone()).collect();
+        for key in &keys[1..] {
+            assert_eq!(map.remove(key), Some(0));
+        }
+        assert_eq!(map.get("/0"), Some(&0));
+        assert!(map.allocation_size() < SHARDS * 512);
+    }
 
     #[test]
     fn ancestors_are_returned_from_the_nearest_to_the_root() {

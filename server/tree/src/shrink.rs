@@ -1,7 +1,8 @@
 //! Releases the unused capacity of collections that clients can grow and then empty.
 //!
 //! The limits of memory count items, not capacity. Every collection that exists once per node, path or connection must
-//! therefore shrink when items are removed. Tables that exist once per member need not: their capacity is used again.
+//! therefore shrink when items are removed. So must tables that share one limit, such as those for the kinds of
+//! watches. Other tables that exist once per member need not: their capacity is used again.
 
 use std::collections::VecDeque;
 

@@ -316,9 +316,9 @@ struct ConnectionWatches {
     bytes: usize,
 }
 
-/// The memory of a watch besides its path: entries in both tables, and the reference counts of the
-/// shared path.
-const WATCH_BYTES: usize = 160;
+/// The memory of the only watch on a path, besides the path: entries of 65 and 25 bytes in two tables that are about
+/// 60 % full, 64 bytes for the set of watchers, and the reference counts of the shared path.
+const WATCH_BYTES: usize = 256;
 
 fn bytes_of(path: &str) -> usize {
     WATCH_BYTES + path.len()
@@ -424,6 +424,21 @@ impl<W: Copy + Eq + Hash> Watches<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_counted_memory_of_watches_covers_their_allocations() {
+        const REFERENCE_COUNTS_BYTES: usize = 2 * size_of::<usize>();
+        let mut watches = Watches::<u64>::new();
+        let mut allocated = 0;
+        for number in 0..10_000 {
+            let path = format!("/{number}");
+            watches.arm(&path, 1);
+            let watchers = watches.by_path.get(&path).expect("the watch was set");
+            allocated += watchers.allocation_size() + REFERENCE_COUNTS_BYTES + path.len();
+        }
+        allocated += watches.by_path.allocation_size() + watches.by_watcher[&1].paths.allocation_size();
+        assert!(allocated <= watches.bytes, "{allocated} bytes are counted as {}", watches.bytes);
+    }
 
     #[test]
     fn a_connection_does_not_keep_the_memory_of_removed_watches() {
