@@ -343,14 +343,21 @@ fn multi_read_bytes(reads: &Reads<'_>, ops: &[ReadOp]) -> usize {
     for op in ops {
         bytes += match op {
             ReadOp::GetData { path } => reads.data(path).map_or(0, |(data, _)| data.map_or(0, <[u8]>::len)),
-            // The factor covers the cost of looking up each name.
-            ReadOp::GetChildren { path } => reads.names_bytes(path).saturating_mul(4),
+            ReadOp::GetChildren { path } => reads.child_names(path).map_or(0, |names| counted_bytes(&names)),
         };
         if bytes > MULTI_READ_MAX_BYTES {
             break;
         }
     }
     bytes
+}
+
+/// Returns the length of a list in the answer to a multiRead. Short names count more than their length, because writes
+/// wait while each name is copied. The names of a node that is not wide must also be looked up.
+fn counted_bytes(children: &Children<&[u8]>) -> usize {
+    let (count, name_bytes) = extent_of(children);
+    let name_min_bytes = if count < WIDE_FROM as usize { 96 } else { 32 };
+    (name_bytes + count * size_of::<i32>()).max(count * name_min_bytes)
 }
 
 /// Executes one read of a multiRead. If it fails, its result is the error.

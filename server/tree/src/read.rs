@@ -236,13 +236,13 @@ impl<'a> Reads<'a> {
         Ok((data.map(Bytes::copy_from_slice), stat))
     }
 
-    /// The memory that the names of a node's children take; 0 if the client may not read them.
-    pub fn names_bytes(&self, path: &str) -> usize {
-        let Ok(place) = self.state.readable(path, perms::READ, &self.requester) else { return 0 };
-        match self.state.names(place, Node::name_bytes) {
-            Children::Few(names) => names.iter().map(|name| size_of::<String>() + name.len()).sum(),
-            Children::Many(names) => names.num_children() * size_of::<String>() + names.bytes(),
-        }
+    /// Like [`State::child_names`], without the stat.
+    ///
+    /// # Errors
+    /// `NoNode`, `NoAuth`.
+    pub fn child_names(&self, path: &str) -> Result<Children<&'a [u8]>, ErrorCode> {
+        let place = self.state.readable(path, perms::READ, &self.requester)?;
+        Ok(self.state.names(place, Node::name_bytes))
     }
 
     /// Like [`State::get_children`].

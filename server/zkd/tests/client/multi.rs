@@ -217,3 +217,18 @@ fn a_multi_read_with_an_oversized_response_is_refused() {
         Err(ErrorCode::MarshallingError)
     );
 }
+
+/// Pulsar lists children only with multiRead, and accepts replies of 10 MiB.
+#[test]
+fn a_multi_read_lists_ten_megabytes_of_names() {
+    let server = Server::start();
+    let (mut client, _) = Raw::connect(server.address);
+    client.call(raw::create("/topics", "", 0)).unwrap();
+    let topic = |number| raw::create(&format!("/topics/{number:036}"), "", 0);
+    for first in (0..10_000).step_by(1_000) {
+        client.call(multi((first..first + 1_000).map(topic).collect())).unwrap();
+    }
+    let ops = |count| Request::MultiRead { ops: vec![raw::children("/topics"); count] };
+    assert_eq!(results(client.call(ops(25))).len(), 25);
+    assert_eq!(client.call(ops(42)).err(), Some(ErrorCode::MarshallingError));
+}
