@@ -173,6 +173,7 @@ impl Connection {
         let mut answered = ReadOutcome::Whole(0);
         let mut long = None;
         let session = inner.session.map_or(SessionId::NONE, |attached| attached.id);
+        let before = inner.outbox.ready_bytes();
         self.push(inner, 0, |identities, out| {
             let identities = match read {
                 // Missed events are checked when they are queued, like all events.
@@ -183,6 +184,10 @@ impl Connection {
             let context = ReadContext { connection: self.id, session, identities, watches, reads };
             answered = reads::answer(read, *xid, state, &context, max_bytes, out, &mut long);
         });
+        // Back-pressure limits the replies to reads. Without the exemption, the message after a long reply would close
+        // the connection before its client could read anything.
+        let len = inner.outbox.ready_bytes().saturating_sub(before);
+        inner.outbox.exempt(len, self.outbox_pause_bytes());
         if let Some(text) = long {
             self.push_text(inner, LongText::Children(text));
         }

@@ -106,7 +106,38 @@ fn room(unwritten_bytes: u64) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+    use std::time::Instant;
+
+    use zke_tree::WatchTable;
+
     use super::*;
+    use crate::client_origin::ClientOrigin;
+    use crate::connection::{Access, Arrival, ConnectionId};
+    use crate::requests::ReadOp;
+    use crate::stats::Stats;
+
+    #[test]
+    fn a_long_reply_does_not_close_its_connection_while_many_clients_read() {
+        let stats = Arc::new(Stats::default());
+        stats.unwritten_bytes.add(40 << 20);
+        let origin = ClientOrigin { peer: ([127, 0, 0, 1], 1).into(), encrypted: false, subject: None };
+        let connection = Connection::new(ConnectionId(1), &origin, Access::Full, stats);
+        let (state, watches) = (State::new(), Watches::new(WatchTable::new()));
+        let arrival = Arrival { xid: 1, received: Instant::now(), bytes: 0 };
+        let ops = (0..5_000).map(|_| ReadOp::GetData { path: "/".to_owned() }).collect();
+        connection.read(arrival, Read::MultiRead { ops }, &state, &watches);
+        connection.read(arrival, Read::Ping, &state, &watches);
+        assert_eq!(connection.answer_expensive(&state, &watches, Share::Open), Ok(()));
+        assert!(connection.is_open());
+        assert!(connection.usage().unwritten_bytes > OUTBOX_PAUSE_BYTES);
+
+        // Other messages are still limited.
+        for _ in 0..3 {
+            connection.push(&mut connection.inner.lock(), 1, |_, out| out.resize(out.len() + (200 << 10), 0));
+        }
+        assert!(!connection.is_open());
+    }
 
     #[test]
     fn long_answers_share_the_remaining_memory_and_short_answers_always_fit() {

@@ -11,7 +11,7 @@ use zke_tree::{Command, State, WriteOp};
 use super::signals::Signal;
 use super::{
     ALL_OUTSTANDING_MAX_BYTES, Arrival, AttachedSession, Blocked, CloseStage, Connection, DeferredReply,
-    Inner, MAX_OUTSTANDING, OUTBOX_PAUSE_BYTES, OUTSTANDING_MAX_BYTES, ProposedWrite, Watches,
+    Inner, MAX_OUTSTANDING, OUTSTANDING_MAX_BYTES, ProposedWrite, Watches,
 };
 use crate::identity;
 use crate::pending::Pending;
@@ -40,7 +40,7 @@ impl Connection {
         let full = self.is_server_full(outstanding_max);
         let room = inner.fifo.len() < MAX_OUTSTANDING
             && inner.outstanding_bytes < OUTSTANDING_MAX_BYTES
-            && inner.outbox.len() < OUTBOX_PAUSE_BYTES.min(self.outbox_max_bytes())
+            && inner.outbox.len() < self.outbox_pause_bytes()
             && (!full || inner.fifo.is_empty());
         inner.room_unless_closing(room)
     }

@@ -10,7 +10,7 @@ use zke_tree::EventList;
 use super::event_text::{EventText, SharedEvents};
 use super::signals::Signal;
 use super::unsent::LongText;
-use super::{CloseStage, Connection, Inner};
+use super::{CloseStage, Connection, Inner, OUTBOX_PAUSE_BYTES};
 use crate::endings::Cause;
 use crate::identity::Identities;
 
@@ -57,7 +57,7 @@ impl Connection {
         if inner.ending >= CloseStage::Flushing {
             return;
         }
-        let waiting = inner.outbox.ready_bytes();
+        let waiting = inner.outbox.limited_bytes();
         if waiting > self.outbox_max_bytes() || inner.outbox.event_bytes() > OUTBOX_MAX_BYTES {
             self.close_unread(inner);
             return;
@@ -129,10 +129,15 @@ impl Connection {
     }
 
     /// The size of the outbox above which the next message closes the connection.
-    pub(super) fn outbox_max_bytes(&self) -> usize {
+    fn outbox_max_bytes(&self) -> usize {
         let all = self.stats.unwritten_bytes.get();
         let share = OUTBOX_SHARES.iter().find(|(from, _)| all >= *from);
         share.map_or(OUTBOX_MAX_BYTES, |(_, bytes)| *bytes)
+    }
+
+    /// The size of the outbox from which no further request is read.
+    pub(super) fn outbox_pause_bytes(&self) -> usize {
+        OUTBOX_PAUSE_BYTES.min(self.outbox_max_bytes())
     }
 
     pub(super) fn count_sent(&self, messages: u64) {

@@ -28,6 +28,8 @@ pub(super) struct Unsent {
     earlier_bytes: usize,
     answer_bytes: usize,
     event_bytes: usize,
+    /// The part of the encoded bytes that is left out of [`limited_bytes`](Self::limited_bytes).
+    exempt_bytes: usize,
     /// The newest bytes, which are sent last.
     pub bytes: BytesMut,
 }
@@ -36,6 +38,18 @@ impl Unsent {
     /// Length of the encoded bytes, without long texts.
     pub fn ready_bytes(&self) -> usize {
         self.earlier_bytes + self.bytes.len()
+    }
+
+    /// Length of the encoded bytes that count towards the limit at which the connection is closed.
+    pub fn limited_bytes(&self) -> usize {
+        self.ready_bytes() - self.exempt_bytes
+    }
+
+    /// Exempts the newest `len` bytes from the limit, unless `max_bytes` are already exempt.
+    pub fn exempt(&mut self, len: usize, max_bytes: usize) {
+        if self.exempt_bytes < max_bytes {
+            self.exempt_bytes += len;
+        }
     }
 
     /// Approximate length of the events that are not encoded yet.
@@ -71,6 +85,7 @@ impl Unsent {
             if !before.is_empty() {
                 self.earlier_bytes -= before.len();
                 *out = mem::take(before);
+                self.exempt_bytes = self.exempt_bytes.min(self.ready_bytes());
                 return 0;
             }
             let (messages, more) = match text {
@@ -85,6 +100,7 @@ impl Unsent {
         }
         // Frees the memory of `out`, so that a client without pending output needs no buffer.
         *out = mem::take(&mut self.bytes);
+        self.exempt_bytes = 0;
         0
     }
 
