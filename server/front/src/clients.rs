@@ -79,6 +79,7 @@ impl<R: AsyncRuntime> Clients<R> {
         random: Random,
     ) -> Arc<Self> {
         hub.reached(&member.state().read());
+        hub.watches.lock().set_max_bytes(options.watches_max_bytes);
         let began = R::Instant::now();
         hub.clock.get_or_init(|| Box::new(move || began.elapsed()));
         let throttle = options.connection_throttle.map(|throttle| Mutex::new(Bucket::new(throttle)));

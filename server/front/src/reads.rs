@@ -23,15 +23,6 @@ const COPIED_NAMES_MAX_BYTES: usize = 16 << 20;
 /// two steps. Nothing is missed, because each path is compared with the state at the moment when its watch is armed.
 const WATCHES_AT_A_TIME: usize = 500;
 
-/// Limit on the memory of the watches of one connection: about 500,000 watches. Further ones are refused with
-/// ThrottledOp.
-const WATCHES_MAX_BYTES: usize = 128 << 20;
-/// Limit on the memory of all watches of this process. At this limit, a connection can add a watch only while its
-/// watches take less than `WATCHES_SHARE_BYTES`.
-const ALL_WATCHES_MAX_BYTES: usize = 512 << 20;
-/// The memory for watches that each connection may always use: some 4,000 watches, more than most clients ever have.
-const WATCHES_SHARE_BYTES: usize = 1 << 20;
-
 /// The minimum cost of an answer. All costs are in bytes that could be copied in the same time.
 const COST_MIN: usize = 256;
 /// The cost of a name in a list of children, which has to be found and copied.
@@ -157,7 +148,7 @@ pub fn answer(
 ) -> ReadOutcome {
     let before = out.len();
     let zxid = state.last_zxid();
-    if sets_watches(read) && !may_watch(context) {
+    if sets_watches(read) && !context.watches.lock().has_room(context.connection) {
         if matches!(read, Read::SetWatches(_)) {
             return ReadOutcome::WatchesLost;
         }
@@ -292,16 +283,6 @@ fn sets_watches(read: &Read) -> bool {
         Read::AddWatch { .. } | Read::SetWatches(_) => true,
         _ => false,
     }
-}
-
-fn may_watch(context: &ReadContext<'_>) -> bool {
-    let watches = context.watches.lock();
-    let all = watches.bytes();
-    if all < WATCHES_SHARE_BYTES {
-        return true;
-    }
-    let max = if all < ALL_WATCHES_MAX_BYTES { WATCHES_MAX_BYTES } else { WATCHES_SHARE_BYTES };
-    watches.bytes_of(context.connection) < max
 }
 
 /// Arms the watches, and queues the events that the client has missed. Returns the number of these events.

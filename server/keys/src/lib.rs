@@ -296,7 +296,13 @@ pub const KEYS: &[(&str, Effect)] = &[
     ("log.", NotNeeded("the log is written to standard error")),
     ("console.threshold", NotNeeded("RUST_LOG chooses what is logged")),
     ("com.sun.management.", NotNeeded("there is no JMX")),
-    // Keys that only zkd has.
+    // Keys that only zkd has. A ZkEnsemble refuses those that begin with `zke.`.
+    (
+        "watchMemoryLimitInKb",
+        Differs(
+            "only zkd has this key: the memory for all watches of a server, 512 MiB by default; 0 means no limit",
+        ),
+    ),
     ("zke.", Honoured),
 ];
 

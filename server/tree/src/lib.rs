@@ -85,5 +85,5 @@ pub use snapshot::Snapshot;
 pub use state::State;
 pub use stored::StoredNode;
 pub use tree::Join;
-pub use watch::{Missed, WatchKind, WatchTable};
+pub use watch::{Missed, WATCHES_DEFAULT_MAX_BYTES, WatchKind, WatchTable};
 pub use wide::{ChildNames, WIDE_FROM};

@@ -23,6 +23,11 @@ use crate::state::State;
 /// hundreds of thousands, and apply is blocked during the call.
 const REMOVED_AT_ONCE: usize = 1_000;
 
+/// The default limit on the memory of all watches: about two million watches.
+pub const WATCHES_DEFAULT_MAX_BYTES: usize = 512 << 20;
+/// The memory for watches that each connection may always use: some 4,000 watches, more than most clients ever have.
+const SHARE_BYTES: usize = 1 << 20;
+
 /// Finds the watchers of a change. `W` identifies a connection.
 pub struct WatchTable<W> {
     pub(crate) data: Watches<W>,
@@ -32,6 +37,7 @@ pub struct WatchTable<W> {
     /// Watches on a node and all nodes below it, until removed. Changes to lists of children do not
     /// trigger them.
     pub(crate) recursive: Watches<W>,
+    max_bytes: usize,
 }
 
 /// The kind of watch in a client's request (`Watcher.WatcherType`).
@@ -69,7 +75,21 @@ impl<W: Copy + Eq + Hash> WatchTable<W> {
             child: Watches::new(),
             persistent: Watches::new(),
             recursive: Watches::new(),
+            max_bytes: WATCHES_DEFAULT_MAX_BYTES,
         }
+    }
+
+    /// Sets the limit that [`has_room`](Self::has_room) checks.
+    pub fn set_max_bytes(&mut self, max_bytes: usize) {
+        self.max_bytes = max_bytes;
+    }
+
+    /// Whether a connection may add watches. It may use a quarter of the limit, or only a small share once all watches
+    /// have reached the limit.
+    pub fn has_room(&self, watcher: W) -> bool {
+        let all = self.bytes();
+        let max_bytes = if all < self.max_bytes { SHARE_BYTES.max(self.max_bytes / 4) } else { SHARE_BYTES };
+        all < max_bytes || self.bytes_of(watcher) < max_bytes
     }
 
     /// Adds a data watch. Adding the same watch again has no effect.

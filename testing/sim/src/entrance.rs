@@ -52,6 +52,7 @@ pub fn options(session_timeout_ms_min: u64) -> Options {
         ephemeral_nodes: true,
         read_only_mode: false,
         max_message_len: FrameDecoder::DEFAULT_MAX_LEN,
+        watches_max_bytes: zke_tree::WATCHES_DEFAULT_MAX_BYTES,
         required_schemes: Vec::new(),
         sasl: None,
     }

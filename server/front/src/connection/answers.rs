@@ -202,7 +202,7 @@ impl Connection {
             ReadOutcome::Part(messages) => self.count_sent(messages),
             ReadOutcome::TooLong => {}
             ReadOutcome::WatchesLost => {
-                tracing::warn!(peer = %self.peer, "closing a connection: there is no memory for its watches");
+                tracing::warn!(peer = %self.peer, "closing a connection: its watches exceed watchMemoryLimitInKb");
                 inner.trace.record_cause(Cause::Member(CloseReason::Watches));
                 inner.end(CloseStage::Cut, &self.signals, &self.stats);
                 return ReadOutcome::Whole(0);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use zke_console::Mode;
 use zke_front::options::{Options, SessionTimeoutBounds};
 use zke_front::throttle::ConnectionThrottle;
+use zke_tree::WATCHES_DEFAULT_MAX_BYTES;
 use zke_wire::{FrameDecoder, Host, Listen, Role, Server, ServerId};
 
 use super::managed::Managed;
@@ -280,6 +281,9 @@ fn take_client_options(
         ephemeral_nodes: take_ephemeral_nodes(settings, ensemble)?,
         read_only_mode: settings.take_as("readonlymode.enabled", Setting::bool)?.unwrap_or(false),
         max_message_len: take_max_buffer(settings)?,
+        watches_max_bytes: settings
+            .take_as("watchMemoryLimitInKb", read_kib)?
+            .map_or(WATCHES_DEFAULT_MAX_BYTES, |bytes| usize::try_from(bytes).unwrap_or(usize::MAX)),
         required_schemes: security.required_schemes.clone(),
         sasl: security.sasl_options.clone(),
     })

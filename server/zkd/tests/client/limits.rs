@@ -86,3 +86,18 @@ fn connect_soon(server: &Server) -> (Raw, zke_wire::ConnectResponse) {
     }
     panic!("no place became free");
 }
+
+#[test]
+fn the_memory_for_watches_can_be_configured() {
+    let accepted = |kib| {
+        let server = Server::start_with(&[("watchMemoryLimitInKb", kib)]);
+        let (mut client, _) = Raw::connect(server.address);
+        let watch = |number| zke_wire::Request::AddWatch {
+            path: format!("/{number}{}", "x".repeat(1_000_000)),
+            mode: 0,
+        };
+        (0..5).take_while(|number| client.call(watch(*number)).is_ok()).count()
+    };
+    // One connection may use a quarter.
+    assert_eq!((accepted("8192"), accepted("0")), (3, 5));
+}
