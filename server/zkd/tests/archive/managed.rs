@@ -127,7 +127,7 @@ fn a_member_that_was_copied_to_another_namespace_does_not_start() {
     let temp = TempDir::new().unwrap();
     let (mut copy, _) = launch_in("staging", temp.path(), &Certificates::new(temp.path()));
     assert!(!copy.wait_end().unwrap().success());
-    let log = copy.last_log_lines();
+    let log = copy.log();
     assert!(log.contains("is a copy of a member of apps/prod"), "{log}");
 }
 
