@@ -56,7 +56,7 @@ impl<W: Copy + Eq + Hash> WatchTable<W> {
     /// depends only on the watches and the events.
     #[must_use]
     pub fn trigger_all(&mut self, events: &[Event]) -> Notices<W> {
-        let Self { data, child, persistent, recursive } = self;
+        let Self { data, child, persistent, recursive, .. } = self;
         let mut told = NoticeBuilder::default();
         for event in events {
             if event.table != Table::Child {
