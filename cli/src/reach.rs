@@ -3,6 +3,7 @@
 pub mod cluster;
 pub mod login;
 pub mod member;
+mod proxy;
 pub mod session;
 mod words;
 

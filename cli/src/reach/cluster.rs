@@ -17,7 +17,7 @@ use serde_json::{Value, from_value, json, to_value};
 use tokio::io::DuplexStream;
 use zke_api::{NAME_LABEL, ZkEnsemble, ZkEnsembleStatus};
 
-use super::{ConnectOptions, within};
+use super::{ConnectOptions, proxy, within};
 use crate::exit::Exit;
 
 const FIELD_MANAGER: &str = "zke";
@@ -45,24 +45,7 @@ pub struct Managed {
 
 impl Cluster {
     pub async fn connect(place: &ConnectOptions) -> Result<Self> {
-        let options = KubeConfigOptions { context: place.context.clone(), ..KubeConfigOptions::default() };
-        let config = async {
-            anyhow::Ok(match (&place.kubeconfig, &place.context) {
-                (Some(file), _) => {
-                    Config::from_custom_kubeconfig(Kubeconfig::read_from(file)?, &options).await?
-                }
-                (None, Some(_)) => Config::from_kubeconfig(&options).await?,
-                (None, None) => match Config::from_kubeconfig(&options).await {
-                    Err(error)
-                        if has_no_kubeconfig(&env::var_os("KUBECONFIG").unwrap_or_default(), &error) =>
-                    {
-                        Config::incluster().or(Err(error))?
-                    }
-                    config => config?,
-                },
-            })
-        };
-        let config = config.await.map_err(|error| Exit::Usage.wrap(error));
+        let config = read_config(place).await.map_err(|error| Exit::Usage.wrap(error));
         let config = config
             .context("cannot find a Kubernetes cluster (for servers outside Kubernetes, use --hosts)")?;
         let namespace = place.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
@@ -210,6 +193,23 @@ pub fn is_observed(object: &Value) -> bool {
 pub fn condition(object: &Value, type_: &str) -> Option<Condition> {
     let found = object["status"]["conditions"].as_array()?.iter().find(|one| one["type"] == type_)?;
     from_value(found.clone()).ok()
+}
+
+async fn read_config(place: &ConnectOptions) -> Result<Config> {
+    let kubeconfig = match (&place.kubeconfig, &place.context) {
+        (Some(file), _) => Kubeconfig::read_from(file)?,
+        (None, Some(_)) => Kubeconfig::read()?,
+        (None, None) => match Kubeconfig::read() {
+            Err(error) if has_no_kubeconfig(&env::var_os("KUBECONFIG").unwrap_or_default(), &error) => {
+                return Ok(Config::incluster().or(Err(error))?);
+            }
+            kubeconfig => kubeconfig?,
+        },
+    };
+    let options = KubeConfigOptions { context: place.context.clone(), ..KubeConfigOptions::default() };
+    let mut config = Config::from_custom_kubeconfig(kubeconfig.clone(), &options).await?;
+    config.proxy_url = proxy::choose(&kubeconfig, place.context.as_deref(), &config.cluster_url)?;
+    Ok(config)
 }
 
 /// Whether the variable `KUBECONFIG` is empty and the default file does not exist. Only then may the account of the pod

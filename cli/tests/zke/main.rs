@@ -2,5 +2,6 @@
 
 mod clients;
 mod cluster;
+mod proxy;
 mod servers;
 mod shell;
