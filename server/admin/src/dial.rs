@@ -19,6 +19,7 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A connection without HTTP/2 ends if the other machine does not respond for this long, in
 /// milliseconds.
+#[cfg(target_os = "linux")]
 const SILENCE_MS_MAX: u32 = 5_000;
 
 /// Connects to `address` (host:port) without TLS. After a lost connection, the channel resolves the
@@ -51,7 +52,10 @@ pub fn probe_when_idle(socket: impl AsFd) -> io::Result<()> {
     sockopt::set_socket_keepalive(&socket, true)?;
     sockopt::set_tcp_keepidle(&socket, KEEP_ALIVE_INTERVAL)?;
     sockopt::set_tcp_keepintvl(&socket, KEEP_ALIVE_INTERVAL)?;
-    Ok(sockopt::set_tcp_user_timeout(&socket, SILENCE_MS_MAX)?)
+    // Servers run only on Linux, but the command line also uses this crate.
+    #[cfg(target_os = "linux")]
+    sockopt::set_tcp_user_timeout(&socket, SILENCE_MS_MAX)?;
+    Ok(())
 }
 
 /// The settings of all connections to members.
