@@ -131,6 +131,16 @@ pub struct ZkEnsembleSpec {
     #[serde(default)]
     pub resources: Resources,
 
+    /// Compute resources of the Jobs that make, restore and delete backups. Each amount is both the request and the
+    /// limit. By default, Jobs request 50m of CPU and 64Mi of memory, with limits of 1 CPU and 256Mi.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 3))]
+    #[x_kube(
+        validation = Rule::new(RESOURCE_NAMES).message(ARE_RESOURCE_NAMES),
+        validation = Rule::new(ENOUGH_MEMORY).message(IS_ENOUGH_MEMORY),
+    )]
+    pub job_resources: BTreeMap<String, Quantity>,
+
     /// Overrides that are merged last into the members' pod template: labels, variables, volumes, sidecars, affinity,
     /// security context. The server's container is named zkd. Overriding a field that the operator needs is refused,
     /// and reported in the condition Stalled.

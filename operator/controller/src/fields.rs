@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::build::network_policy::{OperatorPods, network_policy};
 use crate::build::{pod_monitor, services, stateful_set, zoo_cfg};
 use crate::ensemble::Ensemble;
+use crate::job::{self, Archives};
 use crate::observe::Observation;
 use crate::template::WantedTemplate;
 
@@ -36,6 +37,7 @@ fn made_of(ensemble: &Value) -> Value {
     let template = WantedTemplate::of_spec(&ensemble);
     let set = json!(stateful_set::stateful_set(&ensemble, &template, 3, None));
     let desired = ensemble.desired(jiff::Timestamp::UNIX_EPOCH);
+    let archives = Archives { claim: "vault", path: "/backup", read_only: false };
     json!({
         "zoo.cfg": settings,
         "live": crate::live::config_map(&ensemble).data,
@@ -44,6 +46,7 @@ fn made_of(ensemble: &Value) -> Value {
         "pod": set["spec"]["template"]["spec"],
         "container": set["spec"]["template"]["spec"]["containers"][0],
         "StatefulSet": set,
+        "Job": job::pod(Some(&ensemble), ensemble.image(), Vec::new(), archives).containers[0],
         "PodMonitor": pod_monitor::pod_monitor(&ensemble),
         "NetworkPolicy": network_policy(&ensemble, &OperatorPods::default(), &[]),
         "plan": {

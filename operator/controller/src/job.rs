@@ -131,7 +131,11 @@ fn container(
     archives: Archives<'_>,
 ) -> Container {
     let resources = |amounts: [(&str, &str); 2]| {
-        Some(amounts.map(|(name, amount)| (name.to_owned(), Quantity(amount.to_owned()))).into())
+        let mut all =
+            BTreeMap::from(amounts.map(|(name, amount)| (name.to_owned(), Quantity(amount.to_owned()))));
+        let asked = ensemble.into_iter().flat_map(|ensemble| &ensemble.spec.job_resources);
+        all.extend(asked.map(|(name, amount)| (name.clone(), Quantity::from(amount))));
+        Some(all)
     };
     Container {
         name: CONTAINER.to_owned(),

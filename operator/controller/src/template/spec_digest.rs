@@ -40,6 +40,7 @@ pub fn digest_with_live_settings(ensemble: &Ensemble) -> String {
         auth: _,
         services: _,
         inherited_metadata: _,
+        job_resources: _,
         pod_disruption_budget: _,
         network_policy: _,
         update_policy: _,
