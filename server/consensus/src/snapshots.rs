@@ -14,7 +14,7 @@ use openraft::Snapshot;
 use parking_lot::Mutex;
 use zke_storage::{
     Disk, DiskFile, LogId, SnapshotFingerprint, SnapshotMeta, SnapshotReader, SnapshotReceiver,
-    SnapshotSource, SnapshotStore, SnapshotWriter,
+    SnapshotSource, SnapshotStore, SnapshotWriter, StorageError, delete_set_aside,
 };
 use zke_tree::State;
 use zke_wire::Zxid;
@@ -361,7 +361,17 @@ impl<D: Disk> Files for SnapshotStore<D> {
     }
 
     fn receive(&self, of: SnapshotFingerprint) -> io::Result<Box<dyn DynSnapshotReceiver>> {
-        let receiver: SnapshotReceiver<D> = SnapshotStore::receive(self, of).map_err(io::Error::other)?;
+        let mut begun = SnapshotStore::receive(self, of);
+        // The periodic check of the volume uses the size of this member's tree, which is empty on a renewed disk.
+        if begun.as_ref().is_err_and(StorageError::is_full)
+            && delete_set_aside(self.disk()).map_err(io::Error::other)?
+        {
+            tracing::warn!(
+                "deleted the files set-aside-*, because a snapshot from the leader needs their space"
+            );
+            begun = SnapshotStore::receive(self, of);
+        }
+        let receiver: SnapshotReceiver<D> = begun.map_err(io::Error::other)?;
         Ok(Box::new(receiver))
     }
 

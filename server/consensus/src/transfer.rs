@@ -189,7 +189,7 @@ mod tests {
 
     use openraft::Snapshot;
     use openraft_rt_tokio::TokioRuntime as Tokio;
-    use zke_storage::{LogId, SimDisk, SnapshotMeta, SnapshotStore};
+    use zke_storage::{Disk as _, DiskFile as _, LogId, SimDisk, SnapshotMeta, SnapshotStore};
 
     use super::*;
     use crate::codec;
@@ -331,6 +331,20 @@ mod tests {
             let error = received.expect_err("it is not what was announced").to_string();
             assert!(error.contains(complaint), "{complaint}: {error}");
             assert_eq!(on(&disk).1.list().expect("it is read"), [], "{complaint}");
+        }
+    }
+
+    #[tokio::test]
+    async fn set_aside_files_are_deleted_only_if_a_received_snapshot_needs_their_space() {
+        const OLD: &str = "set-aside-0000000000000007-snapshot";
+        let (header, ..) = sender().await;
+        for (free_bytes, is_kept) in [(2 * header.file_bytes, true), (header.file_bytes / 2, false)] {
+            let disk = SimDisk::new(2);
+            disk.create(OLD).unwrap().write_at(0, &vec![7; CONTENT_BYTES]).unwrap();
+            disk.set_capacity_bytes(disk.used_bytes() + free_bytes);
+            let (snapshots, _) = on(&disk);
+            snapshots.receive(&header).await.expect("there is room");
+            assert_eq!(disk.open(OLD).is_ok(), is_kept);
         }
     }
 
