@@ -119,9 +119,11 @@ impl Archives {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write as _;
+
     use openraft::impls::EntryPayload;
     use zke_storage::disk::used_bytes;
-    use zke_storage::{SimDisk, SnapshotStore};
+    use zke_storage::{LogId, SimDisk, SnapshotMeta, SnapshotStore};
 
     use super::*;
     use crate::log_store::suite::blank_replica;
@@ -140,5 +142,24 @@ mod tests {
         assert_eq!(io::copy(&mut captured.content, &mut io::sink()).unwrap(), captured.content_bytes);
         drop(captured);
         assert_eq!(used_bytes(&disk).unwrap(), 0);
+    }
+
+    /// Another snapshot can be written between the caller's check for room and the capture.
+    #[test]
+    fn a_capture_deletes_older_snapshots_if_it_needs_their_space() {
+        let disk = SimDisk::new(1);
+        let store = SnapshotStore::open(disk.clone(), 3).unwrap();
+        let (older, newest) = (LogId { term: 1, index: 0 }, LogId { term: 1, index: 1 });
+        for last in [older, newest] {
+            let meta = SnapshotMeta { last, membership_id: None, membership: bytes::Bytes::new() };
+            let mut writer = store.create(&meta).unwrap();
+            writer.write_all(&vec![7; 100_000]).unwrap();
+            writer.finish().unwrap();
+        }
+        disk.set_capacity_bytes(disk.used_bytes());
+        let replica = blank_replica();
+        replica.apply(RaftEntry { log_id: log_id(1, 1), payload: EntryPayload::Blank }).unwrap();
+        Snapshots::new(store.clone(), Worker::Inline, Worker::Inline).capture(&replica).unwrap();
+        assert_eq!(store.list().unwrap(), [newest]);
     }
 }

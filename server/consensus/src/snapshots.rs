@@ -121,6 +121,7 @@ impl Snapshots {
     /// Writes a snapshot of the current state to a file that is deleted when its reader is dropped. Raft does not use
     /// this file. Call this on [`Snapshots::worker`].
     pub(crate) fn capture(&self, replica: &Replica) -> io::Result<TemporarySnapshot> {
+        self.files.make_room(replica.summary().snapshot_bytes)?;
         let mut begun = PendingSnapshot::now(replica)?;
         let (meta, zxid) = (from_raft(&begun.meta)?, begun.zxid);
         let (content, content_bytes) =
