@@ -94,6 +94,8 @@ pub(crate) struct LogRoom {
     taken_bytes: AtomicU64,
     /// Notified when the length of the log has to be checked.
     review: Notify,
+    /// The index of the last snapshot that this process has written and given to Raft, or 0 if there was none.
+    built_index: AtomicU64,
     /// The length to which the log may grow beyond its share, or 0 if it may not.
     stretched_bytes: AtomicU64,
     /// The index in the last call of [`LogRoom::reclaim`].
@@ -109,6 +111,7 @@ impl LogRoom {
             wanted_bytes: AtomicU64::new(0),
             taken_bytes: AtomicU64::new(0),
             review: Notify::new(),
+            built_index: AtomicU64::new(0),
             stretched_bytes: AtomicU64::new(0),
             reclaimed_upto: AtomicU64::new(0),
             reclaim: Notify::new(),
@@ -171,7 +174,18 @@ impl LogRoom {
         self.review.notify_one();
     }
 
-    /// Completes when an entry was refused, or the log may have grown.
+    /// Called when a new snapshot up to `index` is given to Raft, so that the log is purged without delay.
+    pub(crate) fn on_built(&self, index: u64) {
+        self.built_index.store(index, Relaxed);
+        self.review();
+    }
+
+    /// The index in the last call of [`LogRoom::on_built`], or 0.
+    pub(crate) fn built_index(&self) -> u64 {
+        self.built_index.load(Relaxed)
+    }
+
+    /// Completes when an entry was refused, a snapshot was written, or the log may have grown.
     pub(crate) async fn review_due(&self) {
         self.review.notified().await;
     }

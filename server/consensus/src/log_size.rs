@@ -1,8 +1,7 @@
 //! Keeps the log within its share of the volume, whatever the size of its entries.
 //!
-//! Raft counts entries to decide when to take a snapshot and how much of the log to keep after it. But an
-//! entry can be one small write or a batch of hundreds, so the same number of entries can take a megabyte or
-//! many gigabytes. This module counts bytes.
+//! Raft counts entries to decide when to take a snapshot. But an entry can be one small write or a batch of hundreds, so
+//! the same number of entries can take a megabyte or many gigabytes. This module counts bytes, and starts all purges.
 //!
 //! Raft decides which entries can be purged: only those that its newest snapshot contains. It postpones a purge while
 //! it sends one of these entries to a member. If the log is short of room, such streams are ended, and their members get
@@ -35,6 +34,10 @@ const SHORT_INTERVAL: Duration = Duration::from_millis(20);
 /// catches up in this time, and needs no snapshot.
 const POSTPONED_CHECKS_MAX: u32 = 5;
 
+/// The minimum number of entries that are purged because of their number. Segments are only deleted as a whole, so
+/// smaller purges would only cause extra writes.
+const PURGED_ENTRIES_MIN: u64 = 1_024;
+
 /// The current limits of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Limits {
@@ -52,6 +55,12 @@ impl Limits {
         }
         Limits { after_snapshot: shares.snapshot_after_bytes, kept: shares.snapshot_after_bytes / 2 }
     }
+}
+
+/// The last entry to purge so that `keep_entries` up to the `snapshot` remain. `None` if too few would be purged.
+fn last_surplus_entry(snapshot: u64, purged: Option<u64>, keep_entries: u64) -> Option<u64> {
+    let first = purged.map_or(0, |purged| purged + 1);
+    snapshot.checked_sub(keep_entries).filter(|last| last + 1 >= first + PURGED_ENTRIES_MIN)
 }
 
 /// Whether a snapshot shortens the next start enough to be worth writing, given `log_bytes` since the last snapshot. On
@@ -77,6 +86,11 @@ pub(crate) async fn run<R: AsyncRuntime>(
     while !core.is_stopping() {
         let shares = space.shares();
         let snapshot = core.raft.metrics().borrow_watched().snapshot.map(|snapshot| snapshot.index);
+        if snapshot.unwrap_or(0) < log_room.built_index() {
+            // Raft is about to report this snapshot.
+            R::sleep(SHORT_INTERVAL).await;
+            continue;
+        }
         // If nothing is applied yet, as after a restart, `applied` is lower than any index, and no snapshot is taken.
         let applied = core.replica.applied().0.map(|log_id| log_id.index);
         let purges_nothing = snapshot.is_none_or(|snapshot| log_room.last_before(snapshot, 0).is_none());
@@ -87,13 +101,20 @@ pub(crate) async fn run<R: AsyncRuntime>(
         let short = log_room.is_short();
         postponed_checks = if short && !purges_nothing { postponed_checks.saturating_add(1) } else { 0 };
         if let Some(snapshot) = snapshot.filter(|_| postponed_checks > POSTPONED_CHECKS_MAX) {
-            // Raft's own purge can reach further than the one below, but not beyond the snapshot.
+            // An earlier purge can reach further than the one below, but not beyond the snapshot.
             log_room.reclaim(snapshot);
         }
         let limits = Limits::of(shares, short);
         let raft = core.raft.trigger();
         let mut outcome = Ok(());
-        if let Some(upto) = snapshot.and_then(|snapshot| log_room.last_before(snapshot, limits.kept)) {
+        let tree_bytes = core.replica.summary().snapshot_bytes;
+        let by_bytes = snapshot.and_then(|snapshot| log_room.last_before(snapshot, limits.kept));
+        // A tree that is larger than the kept log takes long to load, so a restarted member misses many entries. To send
+        // it a snapshot instead would take more time, and memory for a second tree.
+        let by_number = snapshot.filter(|_| tree_bytes < limits.kept).and_then(|snapshot| {
+            last_surplus_entry(snapshot, log_room.purged_index(), core.options.keep_entries)
+        });
+        if let Some(upto) = by_bytes.max(by_number) {
             outcome = raft.purge_log(upto).await;
         }
         // Raft does not start a snapshot while another one is being written.
@@ -102,8 +123,7 @@ pub(crate) async fn run<R: AsyncRuntime>(
         let taken_bytes = log_room.taken_bytes();
         let is_quiet = is_quiet(applied_index - applied_before, taken_bytes - taken_before);
         (applied_before, taken_before) = (applied_index, taken_bytes);
-        let is_due = log_bytes >= limits.after_snapshot
-            || is_quiet && shortens_start(log_bytes, core.replica.summary().snapshot_bytes);
+        let is_due = log_bytes >= limits.after_snapshot || is_quiet && shortens_start(log_bytes, tree_bytes);
         if is_due && applied > snapshot {
             tracing::debug!("the log has grown: taking a snapshot");
             outcome = outcome.and(raft.snapshot().await);
@@ -129,6 +149,18 @@ mod tests {
         const MIB: u64 = 1 << 20;
         assert!(shortens_start(64 * MIB, MIB) && shortens_start(64 * MIB, 200 * MIB));
         assert!(!shortens_start(4 * MIB, MIB) && !shortens_start(64 * MIB, 300 * MIB));
+    }
+
+    #[test]
+    fn surplus_entries_are_purged_only_in_large_steps() {
+        assert_eq!(
+            [10, 1_042, 1_043].map(|snapshot| last_surplus_entry(snapshot, None, 20)),
+            [None, None, Some(1_023)]
+        );
+        assert_eq!(
+            [2_043, 2_044].map(|snapshot| last_surplus_entry(snapshot, Some(1_000), 20)),
+            [None, Some(2_024)]
+        );
     }
 
     #[test]

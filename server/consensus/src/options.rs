@@ -32,6 +32,7 @@ pub struct Options {
     /// hundreds of large ones. Only whole segments count. At most half of these bytes are kept after a snapshot.
     pub snapshot_log_bytes: u64,
     /// The number of entries that are kept after a snapshot, so that a member that was briefly down needs no snapshot.
+    /// For a large tree, only the limit in bytes applies.
     pub keep_entries: u64,
     /// Whether clients are admitted as soon as there is a leader. Set for an ensemble without an operator; otherwise
     /// the operator decides.
@@ -104,9 +105,8 @@ impl Options {
             max_append_entries: Some(4_096),
             replication_lag_threshold: self.keep_entries,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
-            max_in_snapshot_log_to_keep: self.keep_entries,
-            // Segments are only deleted as a whole, so smaller purges would only cause extra writes.
-            purge_batch_size: 1_024,
+            // `log_size.rs` decides when the log is purged.
+            max_in_snapshot_log_to_keep: u64::MAX,
             api_channel_size: Some(4_096),
             api_batch_capacity: 4_096,
             // Entries are batched while an fdatasync is in progress. Waiting longer would only delay a single write.

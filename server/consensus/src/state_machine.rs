@@ -138,7 +138,7 @@ pub struct Builder {
 impl Builder {
     /// Waits until no older snapshot is being sent, or the log is short of room.
     ///
-    /// Raft purges the log when it gets the new snapshot. A member that is receiving an older one would then need the
+    /// The log is purged when Raft gets the new snapshot. A member that is receiving an older one would then need the
     /// new one too, and would never catch up if snapshots are written faster than they are transferred.
     async fn wait_for_transfers<R: AsyncRuntime>(&self) {
         let senders = self.snapshots.take_senders();
@@ -167,6 +167,7 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<TypeConfig<R>> for Builder {
                 Err(error) => return Err(error),
                 Ok(snapshot) => {
                     self.wait_for_transfers::<R>().await;
+                    self.log_room.on_built(snapshot.meta.last_log_id.map_or(0, |log_id| log_id.index));
                     return Ok(snapshot);
                 }
             }

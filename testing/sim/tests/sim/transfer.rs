@@ -31,6 +31,12 @@ async fn left_behind(world: &World) -> usize {
     for node in 0..NODES {
         world.propose_and_wait(leader, create_with(format!("/large-{node}"), vec![7; NODE_BYTES])).await;
     }
+    write_small_nodes(world, leader).await;
+    behind
+}
+
+/// Writes enough entries for a snapshot.
+async fn write_small_nodes(world: &World, leader: usize) {
     let mut last = 0;
     for node in 0..SMALL_NODES {
         last = world.propose(leader, create(format!("/small-{node}")));
@@ -40,7 +46,6 @@ async fn left_behind(world: &World) -> usize {
     world.wait_own(leader, last).await;
     // Wait until the snapshot is taken and the log before it is purged.
     world.sleep(Duration::from_secs(1)).await;
-    behind
 }
 
 #[test]
@@ -91,6 +96,32 @@ fn one_transfer_is_enough_although_newer_snapshots_are_written_meanwhile() {
     });
     let installs = lines.iter().filter(|line| line.to_string().contains("installed a snapshot")).count();
     assert_eq!(installs, 1, "{lines:#?}");
+}
+
+#[test]
+fn a_member_with_a_large_tree_catches_up_from_the_log_after_a_restart() {
+    // Up to 2 MiB of log are kept before a snapshot. The tree is a little larger.
+    let options = Options {
+        snapshot_entries: SNAPSHOT_ENTRIES,
+        keep_entries: 4,
+        snapshot_log_bytes: 4 << 20,
+        ..Options::default()
+    };
+    let lines = world::run_with(1, options, move |world| async move {
+        let leader = world.start_with_session(3).await;
+        let behind = (leader + 1) % 3;
+        for node in 0..9 {
+            world.propose_and_wait(leader, create_with(format!("/large-{node}"), vec![7; NODE_BYTES])).await;
+        }
+        world.wait_equal(DEADLINE).await;
+        world.end(behind, End::Kill).await;
+        write_small_nodes(&world, leader).await;
+        assert!(world.files(leader).iter().any(|file| file.starts_with("snapshot-")));
+        world.boot(behind).await;
+        world.wait_equal(DEADLINE).await;
+    });
+    let installs = lines.iter().filter(|line| line.to_string().contains("installed a snapshot")).count();
+    assert_eq!(installs, 0, "{lines:#?}");
 }
 
 #[test]
