@@ -6,6 +6,7 @@ use std::time::Duration;
 use zke_tree::{Applied, Event, Reply, State, may_read};
 use zke_wire::{ConnectResponse, ErrorCode, SessionId, Zxid};
 
+use super::expensive::room;
 use super::signals::Signal;
 use super::unsent::LongText;
 use super::{
@@ -142,12 +143,20 @@ impl Connection {
         while let Some(mut asked) = inner.fifo.next_ready() {
             inner.release_outstanding(asked.arrival, &self.stats);
             // The data may have grown since the read was queued. The read cannot be postponed if a later write is
-            // already proposed.
-            let left = (before + CHEAP_COST_MAX).saturating_sub(inner.unwritten_bytes);
-            let max_bytes = if inner.fifo.has_writes() { usize::MAX } else { left.max(SMALL_ANSWER_BYTES) };
-            if self.answer(inner, &mut asked, state, watches, max_bytes) == ReadOutcome::TooLong {
-                inner.waits(asked.arrival, &self.stats);
-                inner.fifo.put_back(asked);
+            // already proposed, so the connection is closed if there is no memory for the longer answer.
+            let can_wait = !inner.fifo.has_writes();
+            let max_bytes = if can_wait {
+                (before + CHEAP_COST_MAX).saturating_sub(inner.unwritten_bytes).max(SMALL_ANSWER_BYTES)
+            } else {
+                room(self.stats.unwritten_bytes.get()).max(CHEAP_COST_MAX)
+            };
+            match self.answer(inner, &mut asked, state, watches, max_bytes) {
+                ReadOutcome::TooLong if can_wait => {
+                    inner.waits(asked.arrival, &self.stats);
+                    inner.fifo.put_back(asked);
+                }
+                ReadOutcome::TooLong => self.close_unread(inner),
+                _ => {}
             }
         }
         if inner.fifo.is_expensive_next() {

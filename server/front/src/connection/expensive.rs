@@ -95,7 +95,7 @@ impl Connection {
 
 /// Returns the maximum length of an answer while this many bytes are unwritten. With very few unwritten bytes there is
 /// no maximum, because the longest answers can be as large as the tree.
-fn room(unwritten_bytes: u64) -> usize {
+pub(super) fn room(unwritten_bytes: u64) -> usize {
     if unwritten_bytes < SHORT_ANSWER_BYTES {
         return usize::MAX;
     }
@@ -113,16 +113,46 @@ mod tests {
 
     use super::*;
     use crate::client_origin::ClientOrigin;
-    use crate::connection::{Access, Arrival, ConnectionId};
+    use crate::connection::{Access, Arrival, ConnectionId, ProposedWrite};
     use crate::requests::ReadOp;
     use crate::stats::Stats;
 
+    /// A connection of a member whose other connections have this many unwritten bytes.
+    fn connection_beside(unwritten_bytes: u64) -> Connection {
+        let stats = Arc::new(Stats::default());
+        stats.unwritten_bytes.add(unwritten_bytes);
+        let origin = ClientOrigin { peer: ([127, 0, 0, 1], 1).into(), encrypted: false, subject: None };
+        Connection::new(ConnectionId(1), &origin, Access::Full, stats)
+    }
+
+    #[test]
+    fn a_read_that_has_grown_before_a_write_is_answered_only_if_there_is_memory() {
+        let is_answered = |unwritten_bytes: u64, reads: usize| {
+            let connection = connection_beside(unwritten_bytes);
+            let arrival = Arrival { xid: 1, received: Instant::now(), bytes: 0 };
+            let ops = (0..reads).map(|_| ReadOp::GetData { path: "/".to_owned() }).collect();
+            let mut inner = connection.inner.lock();
+            let asked = inner.pending_read(arrival, Read::MultiRead { ops });
+            // A read has the cost of its answer at its arrival, before earlier writes enlarge the nodes.
+            inner.fifo.push_read(asked, 1);
+            inner.waits(arrival, &connection.stats);
+            inner.fifo.push_write(ProposedWrite { arrival, closes: false });
+            inner.waits(arrival, &connection.stats);
+            connection.answer_ready(&mut inner, &State::new(), &Watches::new(WatchTable::new()));
+            drop(inner);
+            let is_answered = connection.usage().unwritten_bytes > 0;
+            assert_eq!(connection.is_open(), is_answered);
+            is_answered
+        };
+        // Each read counts as 128 bytes.
+        assert!(is_answered(8 << 20, 20_000) && !is_answered(24 << 20, 20_000));
+        assert!(is_answered(24 << 20, 5_000) && !is_answered(48 << 20, 5_000));
+        assert!(is_answered(64 << 20, 2_000));
+    }
+
     #[test]
     fn a_long_reply_does_not_close_its_connection_while_many_clients_read() {
-        let stats = Arc::new(Stats::default());
-        stats.unwritten_bytes.add(40 << 20);
-        let origin = ClientOrigin { peer: ([127, 0, 0, 1], 1).into(), encrypted: false, subject: None };
-        let connection = Connection::new(ConnectionId(1), &origin, Access::Full, stats);
+        let connection = connection_beside(40 << 20);
         let (state, watches) = (State::new(), Watches::new(WatchTable::new()));
         let arrival = Arrival { xid: 1, received: Instant::now(), bytes: 0 };
         let ops = (0..5_000).map(|_| ReadOp::GetData { path: "/".to_owned() }).collect();

@@ -116,7 +116,7 @@ impl Connection {
         inner.wake(&self.signals)
     }
 
-    fn close_unread(&self, inner: &mut Inner) {
+    pub(super) fn close_unread(&self, inner: &mut Inner) {
         if inner.ending < CloseStage::Cut {
             tracing::warn!(
                 peer = %self.peer,
