@@ -38,8 +38,12 @@ pub struct LeaseValidity(Arc<Mutex<Option<Instant>>>);
 
 impl LeaseValidity {
     pub fn is_held(&self) -> bool {
+        !self.remaining().is_zero()
+    }
+
+    fn remaining(&self) -> Duration {
         let until = *self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
-        until.is_some_and(|until| Instant::now() < until)
+        until.map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()))
     }
 
     fn extend(&self, until: Instant) {
@@ -88,12 +92,18 @@ impl Candidate {
         }
     }
 
-    /// Renews the lease. Returns after all renewals have failed for the whole renew deadline. This process must then
-    /// stop acting.
+    /// Renews the lease. Returns after all renewals have failed for the whole renew deadline, and at the latest when
+    /// another process may take over. This process must then stop acting.
     pub async fn keep(&mut self) {
+        let margin = self.times.duration.saturating_sub(self.times.renew_deadline);
         loop {
-            tokio::time::sleep(self.times.retry_period).await;
-            if !self.try_once().await && !self.held.is_held() {
+            let limit = self.held.remaining() + margin;
+            let renewal = async {
+                tokio::time::sleep(self.times.retry_period).await;
+                self.try_once().await
+            };
+            let is_renewed = tokio::time::timeout(limit, renewal).await.unwrap_or(false);
+            if !is_renewed && !self.held.is_held() {
                 return;
             }
         }
@@ -213,6 +223,16 @@ mod tests {
         let times = LeaseTimes::from_seconds(300, 200, 1);
         let mut candidate = Candidate::new(Client::new(server, "system"), "system", "zke", "me", times);
         assert!(candidate.try_once().await && candidate.held().is_held());
+    }
+
+    #[tokio::test]
+    async fn a_renewal_does_not_outlast_the_lease() {
+        let server = tower::service_fn(|_: Request<Body>| {
+            std::future::pending::<Result<Response<String>, Infallible>>()
+        });
+        let times = LeaseTimes::from_seconds(0, 0, 3_600);
+        let mut candidate = Candidate::new(Client::new(server, "system"), "system", "zke", "me", times);
+        assert!(tokio::time::timeout(Duration::from_secs(10), candidate.keep()).await.is_ok());
     }
 
     fn held_by(holder: &str) -> LeaseSpec {
