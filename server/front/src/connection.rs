@@ -115,8 +115,8 @@ struct Inner {
     /// Whether the writer was woken, or is about to be, and has not taken the outbox since.
     woken: bool,
     reader_waits: bool,
-    /// Whether the last attempt to answer an expensive read failed for lack of memory.
-    waits_for_room: bool,
+    /// The room that was too small for the answer to the next expensive read, or 0 if that read does not wait.
+    too_small_bytes: usize,
     /// The uptime since which the client has had unwritten bytes without interruption.
     unwritten_since: Option<Duration>,
     activity: Activity,
@@ -222,7 +222,7 @@ impl Connection {
                 writing_since: None,
                 woken: false,
                 reader_waits: false,
-                waits_for_room: false,
+                too_small_bytes: 0,
                 unwritten_since: None,
                 activity: Activity::begin(),
                 trace: Trace::default(),

@@ -63,13 +63,18 @@ impl Connection {
     /// [`NoRoom`]; nothing was done.
     pub fn answer_expensive(&self, state: &State, watches: &Watches, share: Share) -> Result<(), NoRoom> {
         let mut inner = self.inner.lock();
-        let Some(mut asked) = inner.fifo.next_expensive() else { return Ok(()) };
-        let arrival = asked.arrival;
-        inner.release_outstanding(arrival, &self.stats);
         let max_bytes = match share {
             Share::Open => room(self.stats.unwritten_bytes.get()),
             Share::Restricted => SHORT_ANSWER_BYTES as usize,
         };
+        // Finding the length of a list can take a millisecond. If thousands of waiting reads repeated that, the threads
+        // would have no time to send the answers that hold the memory.
+        if max_bytes <= inner.too_small_bytes {
+            return Err(NoRoom);
+        }
+        let Some(mut asked) = inner.fifo.next_expensive() else { return Ok(()) };
+        let arrival = asked.arrival;
+        inner.release_outstanding(arrival, &self.stats);
         let answered = self.answer(&mut inner, &mut asked, state, watches, max_bytes);
         if let ReadOutcome::Whole(_) = answered {
             self.answer_ready(&mut inner, state, watches);
@@ -78,8 +83,9 @@ impl Connection {
             inner.waits(arrival, &self.stats);
         }
         inner.wake(&self.signals);
-        inner.waits_for_room = answered == ReadOutcome::TooLong;
-        if inner.waits_for_room { Err(NoRoom) } else { Ok(()) }
+        let waits = answered == ReadOutcome::TooLong;
+        inner.too_small_bytes = if waits { max_bytes } else { 0 };
+        if waits { Err(NoRoom) } else { Ok(()) }
     }
 
     pub(crate) fn usage(&self) -> Usage {
@@ -88,7 +94,7 @@ impl Connection {
             address: self.peer.ip(),
             unwritten_bytes: inner.unwritten_bytes,
             unwritten_since: inner.unwritten_since,
-            waits_for_room: inner.waits_for_room,
+            waits_for_room: inner.too_small_bytes > 0,
         }
     }
 }
@@ -109,7 +115,8 @@ mod tests {
     use std::sync::Arc;
     use std::time::Instant;
 
-    use zke_tree::WatchTable;
+    use zke_tree::{Command, Now, Origin, Proposal, Settings, WatchTable, WriteOp};
+    use zke_wire::{Acl, SessionId};
 
     use super::*;
     use crate::client_origin::ClientOrigin;
@@ -117,8 +124,8 @@ mod tests {
     use crate::requests::ReadOp;
     use crate::stats::Stats;
 
-    /// A connection of a member whose other connections have this many unwritten bytes.
-    fn connection_beside(unwritten_bytes: u64) -> Connection {
+    /// Returns a connection of a member whose other clients have this many unwritten bytes.
+    fn connection_with_others(unwritten_bytes: u64) -> Connection {
         let stats = Arc::new(Stats::default());
         stats.unwritten_bytes.add(unwritten_bytes);
         let origin = ClientOrigin { peer: ([127, 0, 0, 1], 1).into(), encrypted: false, subject: None };
@@ -128,7 +135,7 @@ mod tests {
     #[test]
     fn a_read_that_has_grown_before_a_write_is_answered_only_if_there_is_memory() {
         let is_answered = |unwritten_bytes: u64, reads: usize| {
-            let connection = connection_beside(unwritten_bytes);
+            let connection = connection_with_others(unwritten_bytes);
             let arrival = Arrival { xid: 1, received: Instant::now(), bytes: 0 };
             let ops = (0..reads).map(|_| ReadOp::GetData { path: "/".to_owned() }).collect();
             let mut inner = connection.inner.lock();
@@ -150,9 +157,44 @@ mod tests {
         assert!(is_answered(64 << 20, 2_000));
     }
 
+    fn state_with_large_node(path: &str) -> State {
+        let (session, data) = (SessionId(1), Some(vec![0; 1 << 19].into()));
+        let op = WriteOp::Create {
+            path: path.to_owned(),
+            data,
+            acl: vec![Acl::open()],
+            flags: 0,
+            with_stat: false,
+        };
+        let commands = vec![
+            Command::CreateSession { session, password: [1; 16], timeout_ms: 500 },
+            Command::Client { session, attach_epoch: 0, identities: Vec::new(), op },
+        ];
+        let (now, settings, origin) = (Now::default(), Settings::default(), Origin::default());
+        let proposal = Proposal { now, settings, origin, first_sequence: 1, commands };
+        let mut state = State::new();
+        state.apply(&proposal, &mut |_, applied| assert!(applied.result.is_ok()));
+        state
+    }
+
+    #[test]
+    fn a_waiting_read_is_evaluated_again_only_if_there_is_more_room() {
+        let connection = connection_with_others(ANSWERS_MAX_BYTES);
+        let (state, watches) = (state_with_large_node("/n"), Watches::new(WatchTable::new()));
+        let arrival = Arrival { xid: 1, received: Instant::now(), bytes: 0 };
+        connection.read(arrival, Read::GetData { path: "/n".to_owned(), watch: false }, &state, &watches);
+        assert_eq!(connection.answer_expensive(&state, &watches, Share::Open), Err(NoRoom));
+        // An evaluation in the empty state would give a short answer.
+        assert_eq!(connection.answer_expensive(&State::new(), &watches, Share::Open), Err(NoRoom));
+        assert!(connection.usage().waits_for_room);
+        connection.stats.unwritten_bytes.sub(1);
+        assert_eq!(connection.answer_expensive(&state, &watches, Share::Open), Ok(()));
+        assert!(!connection.usage().waits_for_room);
+    }
+
     #[test]
     fn a_long_reply_does_not_close_its_connection_while_many_clients_read() {
-        let connection = connection_beside(40 << 20);
+        let connection = connection_with_others(40 << 20);
         let (state, watches) = (State::new(), Watches::new(WatchTable::new()));
         let arrival = Arrival { xid: 1, received: Instant::now(), bytes: 0 };
         let ops = (0..5_000).map(|_| ReadOp::GetData { path: "/".to_owned() }).collect();
