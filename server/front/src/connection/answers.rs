@@ -150,7 +150,13 @@ impl Connection {
             } else {
                 room(self.stats.unwritten_bytes.get()).max(CHEAP_COST_MAX)
             };
-            match self.answer(inner, &mut asked, state, watches, max_bytes) {
+            // Further answers would close the connection before its client could read any of them.
+            let outcome = if can_wait && inner.outbox.ready_bytes() >= self.outbox_max_bytes() {
+                ReadOutcome::TooLong
+            } else {
+                self.answer(inner, &mut asked, state, watches, max_bytes)
+            };
+            match outcome {
                 ReadOutcome::TooLong if can_wait => {
                     inner.waits(asked.arrival, &self.stats);
                     inner.fifo.put_back(asked);

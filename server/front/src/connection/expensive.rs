@@ -8,7 +8,7 @@
 use zke_tree::State;
 
 use super::signals::Signal;
-use super::{Connection, OUTBOX_PAUSE_BYTES, Watches};
+use super::{Connection, Watches};
 use crate::reads::ReadOutcome;
 use crate::requests::Read;
 use crate::shares::{Share, Usage};
@@ -49,7 +49,7 @@ impl Connection {
         loop {
             {
                 let inner = self.inner.lock();
-                if inner.fifo.is_expensive_next() && inner.unwritten_bytes < OUTBOX_PAUSE_BYTES {
+                if inner.fifo.is_expensive_next() && inner.unwritten_bytes < self.outbox_pause_bytes() {
                     return;
                 }
             }
@@ -113,14 +113,16 @@ pub(super) fn room(unwritten_bytes: u64) -> usize {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
-    use std::time::Instant;
+    use std::time::{Duration, Instant};
 
+    use bytes::BytesMut;
+    use futures::FutureExt as _;
     use zke_tree::{Command, Now, Origin, Proposal, Settings, WatchTable, WriteOp};
     use zke_wire::{Acl, SessionId};
 
     use super::*;
     use crate::client_origin::ClientOrigin;
-    use crate::connection::{Access, Arrival, ConnectionId, ProposedWrite};
+    use crate::connection::{Access, Arrival, ConnectionId, OUTBOX_PAUSE_BYTES, ProposedWrite};
     use crate::requests::ReadOp;
     use crate::stats::Stats;
 
@@ -206,9 +208,31 @@ mod tests {
 
         // Other messages are still limited.
         for _ in 0..3 {
+            assert!(connection.is_open());
             connection.push(&mut connection.inner.lock(), 1, |_, out| out.resize(out.len() + (200 << 10), 0));
         }
         assert!(!connection.is_open());
+    }
+
+    #[test]
+    fn queued_reads_do_not_close_their_connection_while_many_clients_read() {
+        let connection = connection_with_others(64 << 20);
+        let (state, watches) = (State::new(), Watches::new(WatchTable::new()));
+        let arrival = Arrival { xid: 1, received: Instant::now(), bytes: 0 };
+        connection.read(arrival, Read::GetEphemerals { prefix: None }, &state, &watches);
+        for _ in 0..900 {
+            connection.read(arrival, Read::Exists { path: "/".to_owned(), watch: false }, &state, &watches);
+        }
+        while connection.outstanding() > 0 {
+            assert!(connection.expensive_read_due().now_or_never().is_some());
+            assert_eq!(connection.answer_expensive(&state, &watches, Share::Open), Ok(()));
+            assert!(connection.is_open());
+            assert!(connection.expensive_read_due().now_or_never().is_none(), "the client must read first");
+            while connection.usage().unwritten_bytes > 0 {
+                connection.take_outbox(&mut BytesMut::new(), || Duration::ZERO);
+            }
+        }
+        assert_eq!(connection.sent.get(), 901);
     }
 
     #[test]

@@ -129,7 +129,7 @@ impl Connection {
     }
 
     /// The size of the outbox above which the next message closes the connection.
-    fn outbox_max_bytes(&self) -> usize {
+    pub(super) fn outbox_max_bytes(&self) -> usize {
         let all = self.stats.unwritten_bytes.get();
         let share = OUTBOX_SHARES.iter().find(|(from, _)| all >= *from);
         share.map_or(OUTBOX_MAX_BYTES, |(_, bytes)| *bytes)
