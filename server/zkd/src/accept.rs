@@ -107,7 +107,7 @@ async fn begin(
     stream: std::net::TcpStream,
     peer: SocketAddr,
     protocol: PortProtocol,
-    resources: ConnectionResources,
+    mut resources: ConnectionResources,
 ) -> Option<AcceptedClient> {
     // Register the socket with the runtime of the client's thread, because that runtime must receive its events.
     let stream = TcpStream::from_std(stream)
@@ -116,9 +116,10 @@ async fn begin(
         )
         .ok()?;
     let until = Instant::now() + daemon.config.client_options.sessionless_timeout;
+    let evicted = resources.slot.closed();
     let accepted = tokio::select! {
-        accepted = timeout_at(until, accept(&daemon, stream, protocol)) => accepted,
-        () = resources.slot.closed() => return silent(peer),
+        accepted = timeout_at(until, accept(&daemon, stream, protocol, &mut resources.slot)) => accepted,
+        () = evicted => return silent(peer),
         () = daemon.clients.stop.cancelled() => return None,
     };
     let rejected = &daemon.clients.stats.connections_rejected;
@@ -163,7 +164,12 @@ enum Accepted {
     Tls(Box<TlsStream<TcpStream>>),
 }
 
-async fn accept(daemon: &Daemon, stream: TcpStream, protocol: PortProtocol) -> io::Result<Accepted> {
+async fn accept(
+    daemon: &Daemon,
+    stream: TcpStream,
+    protocol: PortProtocol,
+    slot: &mut ConnectionSlot,
+) -> io::Result<Accepted> {
     let is_encrypted = match protocol {
         PortProtocol::Plain => false,
         PortProtocol::Tls => true,
@@ -173,7 +179,8 @@ async fn accept(daemon: &Daemon, stream: TcpStream, protocol: PortProtocol) -> i
         Some(tls) => {
             let stats = &daemon.clients.stats;
             let _in_progress = stats.tls_handshakes.hold();
-            let stream = tls.accept(stream).await.inspect_err(|_| stats.tls_failures.add(1))?;
+            let stream =
+                tls.accept(stream, || slot.begin_tls()).await.inspect_err(|_| stats.tls_failures.add(1))?;
             Ok(Accepted::Tls(Box::new(stream)))
         }
         None if protocol == PortProtocol::Tls => Err(io::ErrorKind::Unsupported.into()),

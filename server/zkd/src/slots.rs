@@ -169,11 +169,19 @@ impl ConnectionSlot {
         self.is_kept
     }
 
+    /// Called before the server answers the client's TLS hello. Returns false if the connection was already evicted.
+    pub fn begin_tls(&mut self) -> bool {
+        self.unfinished.as_ref().is_some_and(|unfinished| !unfinished.1.is_cancelled())
+    }
+
     /// Waits until the connection is evicted.
-    pub async fn closed(&self) {
-        match &self.unfinished {
-            Some(unfinished) => unfinished.1.cancelled().await,
-            None => pending().await,
+    pub fn closed(&self) -> impl Future<Output = ()> + use<> {
+        let closed = self.unfinished.as_ref().map(|unfinished| unfinished.1.clone());
+        async move {
+            match closed {
+                Some(closed) => closed.cancelled().await,
+                None => pending().await,
+            }
         }
     }
 }

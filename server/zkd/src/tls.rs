@@ -126,14 +126,22 @@ impl ClientTls {
     }
 
     /// Performs the handshake on a new connection. After the client's hello, the handshake waits for a permit and holds
-    /// it for at most [`TURN`]. So silent or stalled clients cannot block others.
+    /// it for at most [`TURN`]. So silent or stalled clients cannot block others. `begin` is called with the
+    /// permit held.
     ///
     /// # Errors
     /// The client does not use TLS, shows no trusted certificate or a revoked one, or takes longer than
-    /// [`HANDSHAKE_TIMEOUT`].
-    pub async fn accept(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+    /// [`HANDSHAKE_TIMEOUT`]; or `begin` returns false.
+    pub async fn accept(
+        &self,
+        stream: TcpStream,
+        begin: impl FnOnce() -> bool,
+    ) -> io::Result<TlsStream<TcpStream>> {
         let greeted = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
         let turn = self.handshakes.acquire().await.map_err(io::Error::other)?;
+        if !begin() {
+            return Err(io::ErrorKind::ConnectionAborted.into());
+        }
         let used = self.current();
         let mut handshake = pin!(timeout(HANDSHAKE_TIMEOUT, greeted.into_stream(Arc::clone(&used.config))));
         let early = timeout(TURN, &mut handshake).await;
