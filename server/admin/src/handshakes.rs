@@ -88,6 +88,17 @@ impl<H> Handshakes<H> {
         self.end(Handshake { address, number })
     }
 
+    /// The number of handshakes of the fullest network.
+    pub fn len_of_fullest(&self) -> usize {
+        self.by_network.values().map(|of_network| of_network.len).max().unwrap_or(0)
+    }
+
+    /// The number of handshakes from exactly this address.
+    pub fn len_of(&self, address: IpAddr) -> usize {
+        let of_network = self.by_network.get(&network(address));
+        of_network.and_then(|of_network| of_network.by_address.get(&address)).map_or(0, BTreeMap::len)
+    }
+
     /// The number of unfinished handshakes.
     pub fn len(&self) -> usize {
         self.len

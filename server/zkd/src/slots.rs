@@ -3,6 +3,9 @@
 //! `maxClientCnxns` and `maxCnxns` count every connection as soon as it is accepted, as in ZooKeeper. A connection is
 //! unfinished until it has sent its first message. It is evicted if a new connection needs its slot, so that silent
 //! connections and incomplete TLS handshakes cannot block clients. A finished connection is never evicted.
+//!
+//! TLS handshakes in progress have a limit of their own. If clients connect faster than the server can do handshakes,
+//! those in progress are the oldest connections. With one limit for all, each would be evicted before its end.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -17,8 +20,8 @@ use zke_admin::handshakes::{Handshake, Handshakes};
 use zke_front::refusal_log::Reason;
 use zke_front::stats::Stats;
 
-/// Maximum number of unfinished connections in the process: all clients of a failed member may connect at once. Each
-/// holds about 20 KiB of buffers for TLS and its first message, 80 MiB in total.
+/// Maximum number of unfinished connections in each [`Stage`]: all clients of a failed member may connect at once. Each
+/// holds about 20 KiB of buffers for TLS and its first message, 80 MiB for each stage.
 const UNFINISHED_MAX: usize = 4_096;
 
 pub struct ConnectionSlots {
@@ -38,7 +41,17 @@ struct SlotState {
     total: usize,
     /// The number of connections of each address. Addresses without a connection are removed.
     per_address: HashMap<IpAddr, u32>,
-    unfinished: Handshakes<PendingHandshake>,
+    waiting: Handshakes<PendingHandshake>,
+    in_tls: Handshakes<PendingHandshake>,
+}
+
+/// The progress of an unfinished connection.
+#[derive(Clone, Copy)]
+enum Stage {
+    /// The server has sent nothing yet.
+    Waiting,
+    /// The server has begun to answer the TLS hello.
+    InTls,
 }
 
 struct PendingHandshake {
@@ -61,6 +74,7 @@ pub struct ConnectionSlot {
     address: IpAddr,
     /// False after this connection was evicted.
     is_kept: bool,
+    stage: Stage,
     /// The pending handshake and its eviction signal; `None` after the first message has arrived.
     unfinished: Option<Box<(Handshake, CancellationToken)>>,
 }
@@ -77,7 +91,8 @@ impl ConnectionSlots {
             per_address_max,
             total: 0,
             per_address: HashMap::new(),
-            unfinished: Handshakes::new(UNFINISHED_MAX),
+            waiting: Handshakes::new(UNFINISHED_MAX),
+            in_tls: Handshakes::new(UNFINISHED_MAX),
         };
         Arc::new(Self { by_files, reserved_files, in_all_max, taken: Mutex::new(taken), stats })
     }
@@ -95,15 +110,15 @@ impl ConnectionSlots {
         let mut taken = self.taken.lock();
         let from_there = taken.per_address.get(&address).copied().unwrap_or_default();
         if let Some(max) = taken.per_address_max.filter(|max| from_there >= max.get()) {
-            let oldest = taken.unfinished.take_oldest_of(address);
+            let oldest = taken.fuller_stage(|stage| stage.len_of(address)).take_oldest_of(address);
             self.close(&mut taken, &oldest.ok_or(Reason::ConnectionsOfAddress { max })?);
         } else if let Some(reason) = self.is_full(taken.total) {
-            let oldest = taken.unfinished.take_oldest();
+            let oldest = taken.fuller_stage(Handshakes::len_of_fullest).take_oldest();
             self.close(&mut taken, &oldest.ok_or(reason)?);
         }
         let closed = CancellationToken::new();
         let unfinished = PendingHandshake { address, closed: closed.clone() };
-        let (handshake, oldest) = taken.unfinished.begin(address, unfinished);
+        let (handshake, oldest) = taken.waiting.begin(address, unfinished);
         if let Some(oldest) = oldest {
             self.close(&mut taken, &oldest);
         }
@@ -111,7 +126,13 @@ impl ConnectionSlots {
         *taken.per_address.entry(address).or_default() += 1;
         self.stats.handshakes.add(1);
         let unfinished = Some(Box::new((handshake, closed)));
-        Ok(ConnectionSlot { slots: Arc::clone(self), address, is_kept: true, unfinished })
+        Ok(ConnectionSlot {
+            slots: Arc::clone(self),
+            address,
+            is_kept: true,
+            stage: Stage::Waiting,
+            unfinished,
+        })
     }
 
     pub fn usage(&self) -> Usage {
@@ -145,6 +166,21 @@ impl ConnectionSlots {
 }
 
 impl SlotState {
+    fn stage(&mut self, stage: Stage) -> &mut Handshakes<PendingHandshake> {
+        match stage {
+            Stage::Waiting => &mut self.waiting,
+            Stage::InTls => &mut self.in_tls,
+        }
+    }
+
+    /// Returns the stage for which `count` is higher, so that a flood evicts its own connections in either stage.
+    fn fuller_stage(
+        &mut self,
+        count: impl Fn(&Handshakes<PendingHandshake>) -> usize,
+    ) -> &mut Handshakes<PendingHandshake> {
+        if count(&self.in_tls) > count(&self.waiting) { &mut self.in_tls } else { &mut self.waiting }
+    }
+
     fn give_back(&mut self, address: IpAddr) {
         self.total -= 1;
         if let Entry::Occupied(mut from_there) = self.per_address.entry(address) {
@@ -161,7 +197,7 @@ impl ConnectionSlot {
     /// false if it was already evicted.
     pub fn finish(&mut self) -> bool {
         if let Some(unfinished) = self.unfinished.take() {
-            self.is_kept = self.slots.taken.lock().unfinished.end(unfinished.0).is_some();
+            self.is_kept = self.slots.taken.lock().stage(self.stage).end(unfinished.0).is_some();
             if self.is_kept {
                 self.slots.stats.handshakes.sub(1);
             }
@@ -171,7 +207,15 @@ impl ConnectionSlot {
 
     /// Called before the server answers the client's TLS hello. Returns false if the connection was already evicted.
     pub fn begin_tls(&mut self) -> bool {
-        self.unfinished.as_ref().is_some_and(|unfinished| !unfinished.1.is_cancelled())
+        let Some(unfinished) = &mut self.unfinished else { return self.is_kept };
+        let mut taken = self.slots.taken.lock();
+        let Some(moved) = taken.stage(self.stage).end(unfinished.0) else { return false };
+        let (handshake, oldest) = taken.in_tls.begin(self.address, moved);
+        (unfinished.0, self.stage) = (handshake, Stage::InTls);
+        if let Some(oldest) = oldest {
+            self.slots.close(&mut taken, &oldest);
+        }
+        true
     }
 
     /// Waits until the connection is evicted.
@@ -245,6 +289,33 @@ mod tests {
     }
 
     #[test]
+    fn waiting_connections_do_not_evict_a_tls_handshake_in_progress() {
+        let slots = slots(usize::MAX, 0);
+        let take = |host: usize| slots.take(IpAddr::V4((host as u32).into())).expect("a free place");
+        let mut first = take(0);
+        assert!(first.begin_tls());
+        let mut others: Vec<_> = (1..=UNFINISHED_MAX + 1).map(take).collect();
+        assert!(!is_closed(&first));
+        assert_eq!(others.iter_mut().map(ConnectionSlot::begin_tls).filter(|begun| !begun).count(), 1);
+        assert!(is_closed(&first), "the handshakes in progress are limited too");
+        drop((first, others));
+        assert_eq!((slots.usage().total, slots.stats.handshakes.get()), (0, 0));
+    }
+
+    #[test]
+    fn a_flood_of_tls_handshakes_does_not_evict_a_waiting_connection() {
+        let slots = slots(3, 0);
+        let honest = slots.take(from(1)).expect("a free place");
+        let mut flood = Vec::new();
+        for _ in 0..10 {
+            let mut slot = slots.take(from(9)).expect("a place of the flood");
+            assert!(slot.begin_tls());
+            flood.push(slot);
+        }
+        assert!(!is_closed(&honest) && is_closed(&flood[7]));
+    }
+
+    #[test]
     fn a_flood_does_not_evict_connections_of_other_addresses() {
         let slots = slots(3, 0);
         let honest = slots.take(from(1)).expect("a free place");
@@ -255,7 +326,7 @@ mod tests {
         assert_eq!(flood.iter().filter(|slot| !is_closed(slot)).count(), 1);
         drop((flood, honest, late));
         let taken = slots.taken.lock();
-        assert_eq!((taken.total, taken.per_address.len(), taken.unfinished.len()), (0, 0, 0));
+        assert_eq!((taken.total, taken.per_address.len(), taken.waiting.len()), (0, 0, 0));
         assert_eq!(slots.stats.handshakes.get(), 0);
     }
 }
