@@ -350,6 +350,27 @@ spec:
                         self.all(key, !key.startsWith('zkensemble.dev/') && !(key in
                         ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
                 type: object
+              jobResources:
+                additionalProperties:
+                  maxLength: 32
+                  x-kubernetes-int-or-string: true
+                  x-kubernetes-validations:
+                  - message: "must be a quantity above zero: a number and a unit, for example 20Gi, 512Mi or 500m"
+                    rule: isQuantity(string(self)) && quantity(string(self)).isGreaterThan(quantity('0'))
+                description: |-
+                  Compute resources of the Jobs that make, restore and delete backups. Each amount is both the request and the
+                  limit. By default, Jobs request 50m of CPU and 64Mi of memory, with limits of 1 CPU and 256Mi.
+                maxProperties: 3
+                type: object
+                x-kubernetes-validations:
+                - message: >-
+                    resources must be cpu, memory, ephemeral-storage, hugepages-SIZE, or have a
+                    domain, for example example.com/device
+                  rule: >-
+                    self.all(name, name in ['cpu', 'memory', 'ephemeral-storage'] ||
+                    name.startsWith('hugepages-') || name.contains('/'))
+                - message: "memory must be at least 16Mi: write 512Mi for half a gigabyte; 512m is less than one byte"
+                  rule: "!('memory' in self) || !isQuantity(string(self['memory'])) || quantity(string(self['memory'])).compareTo(quantity('16Mi')) >= 0"
               monitoring:
                 default:
                   podMonitor:
