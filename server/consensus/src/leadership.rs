@@ -7,6 +7,7 @@ mod appends;
 mod apply_level;
 mod growth;
 mod hand_over;
+mod inbox;
 mod links;
 mod maintenance;
 

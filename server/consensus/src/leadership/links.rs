@@ -15,22 +15,20 @@ use zke_tree::{MemberId, Origin};
 use zke_wire::SessionId;
 
 use super::appends::REFUSAL_PAUSE;
+use super::inbox::Inbox;
 use super::{LEADING_REVIEW, Leadership};
 use crate::agreement::{DigestReport, Verdict};
 use crate::core::detach;
 use crate::lease::LeaseRequests;
 use crate::link_frame::{FromLeader, ToLeader};
 use crate::peer::FrameStream;
-use crate::proposer::{BATCHES_IN_FLIGHT_MAX, Batch};
+use crate::proposer::Batch;
 
 /// The pause between two attempts to grant a serving lease while no quorum has acknowledged this leader recently.
 const QUORUM_PAUSE: Duration = Duration::from_millis(50);
 /// Maximum number of barriers in progress for one link. A member asks again only after it was answered, so there is
 /// usually one.
 const BARRIERS_OPEN_MAX: usize = 16;
-/// Maximum number of batches of one link that are received and not appended yet: those in flight, and a resent copy of
-/// each.
-const BATCHES_WAITING_MAX: usize = 2 * BATCHES_IN_FLIGHT_MAX;
 
 impl<R: AsyncRuntime> Leadership<R> {
     /// Serves the leader's end of a member's link.
@@ -70,26 +68,38 @@ impl<R: AsyncRuntime> Leadership<R> {
         let outgoing = stream.outgoing.clone();
         send(&outgoing, FromLeader::Resume { next_sequence }).await?;
         // A batch can wait for several commits, which is longer than a lease lasts.
-        let (batches, mut received) = mpsc::channel::<Batch>(BATCHES_WAITING_MAX);
-        let appends = async {
-            while let Some(Batch { first_sequence, last_sequence, encoded }) = received.recv().await {
-                let next = self.append(term, origin, (first_sequence, last_sequence), encoded).await?;
-                if let Some(next_sequence) = next {
-                    send(&outgoing, FromLeader::Resume { next_sequence }).await?;
-                }
-            }
-            Ok(())
-        };
-        tokio::try_join!(biased; self.answer_frames(term, origin, stream, batches), appends).map(drop)
+        let inbox = Inbox::default();
+        tokio::select! {
+            biased;
+            ended = self.answer_frames(term, origin, stream, &inbox) => ended,
+            ended = self.append_batches(term, origin, &outgoing, &inbox) => ended,
+        }
     }
 
-    /// Answers the frames of a link until the link or the term ends. Passes proposals to `batches`.
+    /// Appends the batches of a link. Returns only after an error.
+    async fn append_batches(
+        &self,
+        term: u64,
+        origin: Origin,
+        link: &mpsc::Sender<Bytes>,
+        inbox: &Inbox,
+    ) -> io::Result<()> {
+        loop {
+            let Batch { first_sequence, last_sequence, encoded } = inbox.take().await;
+            let next = self.append(term, origin, (first_sequence, last_sequence), encoded).await?;
+            if let Some(next_sequence) = next {
+                send(link, FromLeader::Resume { next_sequence }).await?;
+            }
+        }
+    }
+
+    /// Answers the frames of a link until the link or the term ends. Adds proposals to `inbox`.
     async fn answer_frames(
         self: &Arc<Self>,
         term: u64,
         origin: Origin,
         mut stream: FrameStream,
-        batches: mpsc::Sender<Batch>,
+        inbox: &Inbox,
     ) -> io::Result<()> {
         let barriers = Arc::new(tokio::sync::Semaphore::new(BARRIERS_OPEN_MAX));
         let mut leases = LeaseRequests::new();
@@ -129,8 +139,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             }
             match message {
                 ToLeader::Propose { first_sequence, last_sequence, encoded } => {
-                    let batch = Batch { first_sequence, last_sequence, encoded };
-                    batches.send(batch).await.map_err(io::Error::other)?;
+                    inbox.add(Batch { first_sequence, last_sequence, encoded });
                 }
                 ToLeader::Barrier { id } => {
                     let Ok(permit) = barriers.clone().acquire_owned().await else { return Ok(()) };

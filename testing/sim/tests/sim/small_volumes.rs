@@ -297,9 +297,10 @@ fn writes_that_wait_for_room_in_the_tree_do_not_end_the_leases() {
         start_nearly_full(&world).await;
         // Each of these writes needs most of the room, and then fails.
         let large = create_with(NODE, vec![b'x'; 200 << 10]);
-        for member in 0..3 {
-            world.set_flush_time_ms(member, Some(200..210));
-            (0..24).for_each(|_| _ = world.propose(member, large.clone()));
+        (0..3).for_each(|member| world.set_flush_time_ms(member, Some(200..210)));
+        // A leader hands over if its own writes wait for seconds.
+        for follower in (0..3).filter(|member| world.leader() != Some(*member)) {
+            (0..24).for_each(|_| _ = world.propose(follower, large.clone()));
         }
         while (0..3).any(|member| world.member(member).status().outstanding_proposals > 0) {
             assert_eq!([0, 1, 2].map(|member| world.serves(member)), [true; 3]);
