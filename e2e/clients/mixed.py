@@ -47,7 +47,10 @@ class Client(threading.Thread):
         self.sessions += 1
         client = KazooClient(hosts=self.hosts, timeout=TIMEOUT_S, randomize_hosts=True)
         self.recorder.attach(client, f"{self.name}-{self.sessions}")
-        client.start(timeout=60)
+        # `start` would also fail if the member closes the connection right after it was established.
+        if not client.start_async().wait(60):
+            client.stop()
+            raise KazooTimeoutError("no connection for a minute")
         ends = time.monotonic() + self.random.uniform(3, 12)
         while not self.stop.is_set() and time.monotonic() < ends:
             self.attempt(client, self.random_operation(client))
