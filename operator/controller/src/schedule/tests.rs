@@ -1,0 +1,181 @@
+//! Tests what follows from the spec of a schedule: its backups, their times, and their deletion.
+
+use super::*;
+
+fn at(time: &str) -> Timestamp {
+    format!("2026-06-01T{time}Z").parse().unwrap()
+}
+
+fn schedule(more: &str) -> ZkBackupSchedule {
+    serde_saphyr::from_str(&format!(
+        r#"
+apiVersion: zkensemble.dev/v1alpha1
+kind: ZkBackupSchedule
+metadata: {{name: nightly, namespace: retail, uid: u}}
+spec:
+  ensembleRef: {{name: shop}}
+  schedule: "30 4 * * *"
+  template:
+    destination: {{persistentVolumeClaim: {{claimName: vault, subPath: zk}}}}
+    deadlineSeconds: 77
+    deletionPolicy: Retain
+    source: PreferFollower
+{more}"#
+    ))
+    .unwrap()
+}
+
+#[test]
+fn a_scheduled_backup_matches_the_template() {
+    let schedule = schedule("");
+    let ZkBackup { metadata, spec, .. } = backup_of(&schedule, at("04:30:00"));
+    assert_eq!(metadata.name.as_deref(), Some("nightly-20260601-0430"));
+    let said = serde_json::json!({
+        "ensembleRef": {"name": "shop"},
+        "destination": {"persistentVolumeClaim": {"claimName": "vault", "subPath": "zk"}},
+        "deadlineSeconds": 77,
+        "deletionPolicy": "Retain",
+        "source": "PreferFollower",
+    });
+    assert_eq!(serde_json::to_value(spec).unwrap(), said);
+}
+
+#[test]
+fn backups_start_at_the_times_in_the_spec() {
+    let turn_at = |more: &str, time: &str| {
+        let progress = Progress { created: at("00:00:00"), settled: None, earliest: None, under_way: false };
+        turn(&timetable(&schedule(more).spec).unwrap(), &progress, at(time))
+    };
+    assert_eq!(turn_at("", "04:29:59"), ScheduleAction::Rest);
+    assert_eq!(turn_at("", "05:00:00"), ScheduleAction::Start(at("04:30:00")));
+    assert_eq!(turn_at("  timeZone: Europe/Berlin", "03:00:00"), ScheduleAction::Start(at("02:30:00")));
+    assert_eq!(turn_at("  suspend: true", "05:00:00"), ScheduleAction::Pass(at("04:30:00")));
+    assert_eq!(turn_at("  immediate: true", "00:00:01"), ScheduleAction::Start(at("00:00:00")));
+    assert_eq!(turn_at("  startingDeadlineSeconds: 60", "05:00:00"), ScheduleAction::Miss(at("04:30:00")));
+}
+
+#[test]
+fn a_change_of_the_spec_starts_no_backup_for_a_time_that_was_not_scheduled() {
+    // The slot is 04:30. `next` is the time that the status of generation 1 announced.
+    let turn_of = |generation: i64, more: &str, next: Option<&str>| {
+        let mut schedule = schedule(more);
+        schedule.metadata.generation = Some(generation);
+        let status = serde_json::json!({
+            "observedGeneration": 1,
+            "settledTime": at("01:00:00").to_string(),
+            "nextScheduleTime": next.map(|next| at(next).to_string()),
+        });
+        schedule.status = Some(serde_json::from_value(status).unwrap());
+        let observation = Observation {
+            backups: Vec::new(),
+            others: Vec::new(),
+            referenced: Default::default(),
+            hibernates: false,
+        };
+        turn(&timetable(&schedule.spec).unwrap(), &progress(&schedule, &observation), at("05:00:00"))
+    };
+    let (skipped, started) = (ScheduleAction::Pass(at("04:30:00")), ScheduleAction::Start(at("04:30:00")));
+    assert_eq!(turn_of(2, "", Some("09:00:00")), skipped);
+    assert_eq!(turn_of(2, "  startingDeadlineSeconds: 30", Some("09:00:00")), skipped);
+    assert_eq!(turn_of(2, "", None), skipped, "the schedule was suspended or invalid");
+    assert_eq!(turn_of(2, "", Some("04:30:00")), started, "the operator was down");
+    assert_eq!(turn_of(1, "", Some("09:00:00")), started, "the slot has waited for another backup");
+}
+
+/// A slot is skipped only if the schedule is reconciled between that slot and the end of the suspension. The slots
+/// after a hibernation must not be missed.
+#[test]
+fn the_schedule_is_reconciled_in_time_for_the_slot_after_a_skipped_slot() {
+    let (now, mut asked) = (Timestamp::now(), timetable(&schedule("").spec).unwrap());
+    asked.cron = "* * * * *".parse().unwrap();
+    let rest = |asked: &Timetable, hibernates: bool| {
+        let observation = Observation {
+            backups: Vec::new(),
+            others: Vec::new(),
+            referenced: Default::default(),
+            hibernates,
+        };
+        requeue_after(asked, ScheduleAction::Pass(now), &observation, now)
+    };
+    assert!(rest(&asked, false) <= Duration::from_secs(61));
+    asked.suspend = true;
+    assert!(rest(&asked, false) <= Duration::from_secs(61));
+    asked.cron = "0 0 29 2 *".parse().unwrap();
+    assert!(rest(&asked, true) <= WHILE_HIBERNATING, "the status must show that the ensemble has woken");
+}
+
+#[test]
+fn backups_that_a_user_adds_neither_replace_nor_hold_those_of_the_schedule() {
+    let schedule = schedule("  retention: {keepLast: 2}");
+    let hourly = Timetable { cron: "0 * * * *".parse().unwrap(), ..timetable(&schedule.spec).unwrap() };
+    let good = |slot: &str, ended: &str| {
+        let status = serde_json::json!({"phase": "Succeeded", "completionTime": at(ended).to_string()});
+        ZkBackup { status: Some(serde_json::from_value(status).unwrap()), ..backup_of(&schedule, at(slot)) }
+    };
+    let with = |added: ZkBackup| Observation {
+        backups: vec![good("03:00:00", "03:01:00"), good("05:00:00", "05:01:00"), added],
+        others: Vec::new(),
+        referenced: Default::default(),
+        hibernates: false,
+    };
+    let deleted = |added: ZkBackup| backups_to_delete(&schedule, &hourly, &with(added), at("05:30:00"));
+    assert_eq!(deleted(good("04:00:00", "04:01:00")), ["nightly-20260601-0300"]);
+
+    let late = good("01:00:00", "05:20:00");
+    assert_eq!(with(late.clone()).newest_success().unwrap().name_any(), "nightly-20260601-0500");
+    assert_eq!(deleted(late), ["nightly-20260601-0100"]);
+    assert!(deleted(good("04:59:00", "05:20:00")).is_empty());
+    let mut elsewhere = good("04:00:00", "05:20:00");
+    elsewhere.spec.destination.persistent_volume_claim.claim_name = "scratch".to_owned();
+    assert!(deleted(elsewhere).is_empty());
+
+    assert!(with(backup_of(&schedule, at("04:00:00"))).active().is_none());
+}
+
+#[test]
+fn a_backup_that_is_being_deleted_gets_retain_but_does_not_count() {
+    let schedule = schedule("status: {lastScheduleTime: \"2026-06-01T04:30:00Z\"}");
+    let mut backup = backup_of(&schedule, at("04:30:00"));
+    backup.spec.deletion_policy = zke_api::DeletionPolicy::Delete;
+    let mut deleted = backup.clone();
+    deleted.metadata.deletion_timestamp =
+        Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(at("05:00:00")));
+    let (backups, others) = observe::split([backup, deleted].into_iter(), &schedule);
+    assert_eq!((backups.len(), others.len()), (1, 1));
+    assert!(others[0].metadata.deletion_timestamp.is_some());
+    let patch = ownership::correction(&others[0], &schedule, None).unwrap();
+    assert_eq!(patch["spec"]["deletionPolicy"], "Retain");
+}
+
+#[test]
+fn no_backup_expires_by_age_while_the_schedule_is_suspended() {
+    let deleted = |suspend: bool| {
+        let schedule = schedule(&format!("  suspend: {suspend}\n  retention: {{keepWithin: 2h}}"));
+        let good = |slot: &str| {
+            let status = serde_json::json!({"phase": "Succeeded", "completionTime": at(slot).to_string()});
+            ZkBackup {
+                status: Some(serde_json::from_value(status).unwrap()),
+                ..backup_of(&schedule, at(slot))
+            }
+        };
+        let observation = Observation {
+            backups: vec![good("03:00:00"), good("04:00:00")],
+            others: Vec::new(),
+            referenced: Default::default(),
+            hibernates: false,
+        };
+        backups_to_delete(&schedule, &timetable(&schedule.spec).unwrap(), &observation, at("23:00:00"))
+    };
+    assert_eq!(deleted(false), ["nightly-20260601-0300"]);
+    assert!(deleted(true).is_empty());
+}
+
+#[test]
+fn the_retention_is_read_from_the_spec() {
+    let kept = |more: &str| retention(&schedule(more).spec);
+    let all = Retention { keep_last: None, keep_within_s: None, failed_history_limit: 3 };
+    assert_eq!(kept(""), all);
+    let said = "  retention: {keepLast: 5, keepWithin: 2h, failedHistoryLimit: 1}";
+    let some = Retention { keep_last: Some(5), keep_within_s: Some(7_200), failed_history_limit: 1 };
+    assert_eq!(kept(said), some);
+}
