@@ -189,7 +189,7 @@ impl Run<'_> {
         let next = next_slot(&timetable, now);
         self.write(&status::next(schedule, &observation, turn, next, finalizer_error, now)).await?;
         self.prune(&timetable, &observation, now).await?;
-        Ok(Action::requeue(requeue_after(&timetable, turn, &observation, now)))
+        Ok(Action::requeue(requeue_after(&timetable, turn, &observation, now, Timestamp::now())))
     }
 
     /// Makes a deleted schedule an owner of its backups if its spec asks for their deletion, and removes the finalizer.
@@ -392,22 +392,27 @@ fn backup_of(schedule: &ZkBackupSchedule, slot: Timestamp) -> ZkBackup {
 }
 
 /// Returns the time until the next reconciliation. The slots of a suspended schedule count too: a slot that is not
-/// recorded as skipped is still due when the schedule is resumed.
+/// recorded as skipped is still due when the schedule is resumed. A slot that has come since this reconciliation
+/// `started` is due at once.
 fn requeue_after(
     timetable: &Timetable,
     turn: ScheduleAction,
     observation: &Observation,
+    started: Timestamp,
     now: Timestamp,
 ) -> Duration {
     let longest = if observation.hibernates { WHILE_HIBERNATING } else { LONGEST_REST };
     match turn {
         ScheduleAction::Hold(_) => WHILE_HELD,
-        _ => timetable.cron.next_after(now, &timetable.zone).map_or(longest, |next| until(next).min(longest)),
+        _ => timetable
+            .cron
+            .next_after(started, &timetable.zone)
+            .map_or(longest, |next| until(next, now).min(longest)),
     }
 }
 
-fn until(moment: Timestamp) -> Duration {
-    let ms = moment.as_millisecond().saturating_sub(Timestamp::now().as_millisecond());
+fn until(moment: Timestamp, now: Timestamp) -> Duration {
+    let ms = moment.as_millisecond().saturating_sub(now.as_millisecond());
     // The timer must not end early, because no slot would be due yet.
     Duration::from_millis(u64::try_from(ms).unwrap_or(0)) + Duration::from_millis(50)
 }

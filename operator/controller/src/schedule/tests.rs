@@ -86,22 +86,26 @@ fn a_change_of_the_spec_starts_no_backup_for_a_time_that_was_not_scheduled() {
 /// after a hibernation must not be missed.
 #[test]
 fn the_schedule_is_reconciled_in_time_for_the_slot_after_a_skipped_slot() {
-    let (now, mut asked) = (Timestamp::now(), timetable(&schedule("").spec).unwrap());
-    asked.cron = "* * * * *".parse().unwrap();
-    let rest = |asked: &Timetable, hibernates: bool| {
+    let rest = |more: &str, hibernates: bool, started: &str, now: &str| {
         let observation = Observation {
             backups: Vec::new(),
             others: Vec::new(),
             referenced: Default::default(),
             hibernates,
         };
-        requeue_after(asked, ScheduleAction::Pass(now), &observation, now)
+        let timetable = timetable(&schedule(more).spec).unwrap();
+        requeue_after(&timetable, ScheduleAction::Pass(at(started)), &observation, at(started), at(now))
     };
-    assert!(rest(&asked, false) <= Duration::from_secs(61));
-    asked.suspend = true;
-    assert!(rest(&asked, false) <= Duration::from_secs(61));
-    asked.cron = "0 0 29 2 *".parse().unwrap();
-    assert!(rest(&asked, true) <= WHILE_HIBERNATING, "the status must show that the ensemble has woken");
+    // The slot is 04:30.
+    for more in ["", "  suspend: true"] {
+        for hibernates in [false, true] {
+            assert_eq!(rest(more, hibernates, "04:29:40", "04:29:50"), Duration::from_millis(10_050));
+            assert_eq!(rest(more, hibernates, "04:29:59", "04:30:01"), Duration::from_millis(50));
+        }
+        assert_eq!(rest(more, false, "04:00:00", "04:00:00"), LONGEST_REST);
+        let hibernating = rest(more, true, "04:00:00", "04:00:00");
+        assert_eq!(hibernating, WHILE_HIBERNATING, "the status must show that the ensemble has woken");
+    }
 }
 
 #[test]
