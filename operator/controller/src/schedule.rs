@@ -11,7 +11,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -363,8 +363,9 @@ fn backups_to_delete(
         follows_template(backup, schedule)
             && slot_of(&backup.name_any()).is_some_and(|slot| is_slot(timetable, slot))
     });
-    let replaced = expired_backups(&regular, &retention, now);
-    names.retain(|name| replaced.contains(name) || regular.iter().all(|backup| backup.name != *name));
+    let replaced = BTreeSet::from_iter(expired_backups(&regular, &retention, now));
+    let regular: BTreeSet<_> = regular.into_iter().map(|backup| backup.name).collect();
+    names.retain(|name| replaced.contains(name) || !regular.contains(name));
     names
 }
 

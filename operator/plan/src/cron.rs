@@ -7,9 +7,9 @@
 
 use std::str::FromStr;
 
-use jiff::Timestamp;
-use jiff::civil::Date;
+use jiff::civil::{Date, DateTime};
 use jiff::tz::{AmbiguousOffset, TimeZone};
+use jiff::{SignedDuration, Timestamp};
 
 /// The longest search for a slot, in days. The rarest date is the 29th of February: up to eight years lie between two
 /// of them (1896 to 1904).
@@ -111,24 +111,39 @@ impl Cron {
         None
     }
 
+    /// Whether there is a slot at this moment. The cost does not depend on the number of slots.
+    pub fn has_slot(&self, moment: Timestamp, zone: &TimeZone) -> bool {
+        // A skipped time has the offset from before the jump, and no jump is longer than a day.
+        let day_before = moment.checked_sub(SignedDuration::from_hours(24)).unwrap_or(moment);
+        [moment, day_before].into_iter().any(|at| {
+            let time = zone.to_offset(at).to_datetime(moment);
+            let (date, hour, minute) = (time.date(), time.hour(), time.minute());
+            self.is_due_on(date)
+                && has(self.hours, hour)
+                && has(self.minutes, minute)
+                && self.slots_at(date.at(hour, minute, 0, 0), zone).any(|slot| slot == moment)
+        })
+    }
+
     /// Returns all slots of one date, in no particular order.
     fn slots<'a>(&'a self, date: Date, zone: &'a TimeZone) -> impl Iterator<Item = Timestamp> + 'a {
         let hours = if self.is_due_on(date) { self.hours } else { 0 };
         let times = bits(hours).flat_map(|hour| bits(self.minutes).map(move |minute| (hour, minute)));
-        times.flat_map(move |(hour, minute)| {
-            let time = date.at(hour, minute, 0, 0);
-            let (first, second) = match zone.to_ambiguous_timestamp(time).offset() {
-                AmbiguousOffset::Unambiguous { offset } => (Some(offset), None),
-                AmbiguousOffset::Gap { before, .. } => ((!self.every_hour).then_some(before), None),
-                AmbiguousOffset::Fold { before, after } => (Some(before), self.every_hour.then_some(after)),
-            };
-            [first, second].into_iter().flatten().filter_map(move |offset| offset.to_timestamp(time).ok())
-        })
+        times.flat_map(move |(hour, minute)| self.slots_at(date.at(hour, minute, 0, 0), zone))
+    }
+
+    /// Returns the slots of a scheduled local time: one, or up to two if the clock is changed.
+    fn slots_at(&self, time: DateTime, zone: &TimeZone) -> impl Iterator<Item = Timestamp> + use<> {
+        let (first, second) = match zone.to_ambiguous_timestamp(time).offset() {
+            AmbiguousOffset::Unambiguous { offset } => (Some(offset), None),
+            AmbiguousOffset::Gap { before, .. } => ((!self.every_hour).then_some(before), None),
+            AmbiguousOffset::Fold { before, after } => (Some(before), self.every_hour.then_some(after)),
+        };
+        [first, second].into_iter().flatten().filter_map(move |offset| offset.to_timestamp(time).ok())
     }
 
     /// If both day fields name days, one match is enough. This is cron's rule.
     fn is_due_on(&self, date: Date) -> bool {
-        let has = |set: u64, bit: i8| set & (1 << bit.unsigned_abs()) != 0;
         let day = has(self.days, date.day());
         let weekday = has(self.weekdays, date.weekday().to_sunday_zero_offset());
         let either = !self.every_day && !self.every_weekday;
@@ -228,6 +243,10 @@ fn is_star(field: &str) -> bool {
 
 fn day_of(moment: Timestamp, zone: &TimeZone) -> Date {
     zone.to_datetime(moment).date()
+}
+
+fn has(set: u64, bit: i8) -> bool {
+    set & (1 << bit.unsigned_abs()) != 0
 }
 
 fn bits(set: u64) -> impl Iterator<Item = i8> {

@@ -5,9 +5,9 @@
 //! Slots during a suspension are skipped: resuming the schedule starts no backup by itself. If the clock was ahead and
 //! is set back, later slots still take place.
 
+use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
-use jiff::{SignedDuration, Timestamp};
 
 use crate::Cron;
 
@@ -91,8 +91,7 @@ pub fn next_slot(timetable: &Timetable, now: Timestamp) -> Option<Timestamp> {
 
 /// Returns whether the timetable has a slot at this moment.
 pub fn is_slot(timetable: &Timetable, moment: Timestamp) -> bool {
-    let before = moment.checked_sub(SignedDuration::from_secs(1));
-    before.is_ok_and(|before| timetable.cron.next_after(before, &timetable.zone) == Some(moment))
+    timetable.cron.has_slot(moment, &timetable.zone)
 }
 
 /// Returns the name of the backup of a slot. It depends only on the slot, so that each backup is created once.
@@ -185,6 +184,30 @@ mod tests {
         assert_eq!(turn(&timetable, &progress, at("08:59:00")), ScheduleAction::Start(at("08:30:00")));
         progress.settled = Some(at("08:30:00"));
         assert_eq!(turn(&timetable, &progress, at("08:59:00")), ScheduleAction::Rest);
+    }
+
+    #[test]
+    fn a_moment_is_a_slot_only_if_the_schedule_is_due_then_also_when_the_clock_is_changed() {
+        for (zone, from) in [
+            ("Europe/Berlin", "2026-03-28T00:00:00Z"),
+            ("Europe/Berlin", "2026-10-24T00:00:00Z"),
+            // The clock is changed by half an hour, at midnight, and by a whole day.
+            ("Australia/Lord_Howe", "2026-10-02T00:00:00Z"),
+            ("America/Santiago", "2026-09-05T00:00:00Z"),
+            ("Pacific/Apia", "2011-12-29T00:00:00Z"),
+        ] {
+            for cron in ["15 2 * * *", "30 * * * *", "0 0,23 * * fri,sun"] {
+                let (zone, from) = (crate::time_zone(zone).unwrap(), from.parse::<Timestamp>().unwrap());
+                let timetable = Timetable { cron: cron.parse().unwrap(), zone, ..hourly().0 };
+                for quarter in 0..3 * 96 {
+                    let moment = Timestamp::from_second(from.as_second() + quarter * 900).unwrap();
+                    let near = |seconds: i64| Timestamp::from_second(moment.as_second() + seconds).unwrap();
+                    let is_due = next_slot(&timetable, near(-1)) == Some(moment);
+                    assert_eq!(is_slot(&timetable, moment), is_due, "{cron} at {moment}");
+                    assert!(!is_slot(&timetable, near(1)), "{cron} after {moment}");
+                }
+            }
+        }
     }
 
     #[test]
