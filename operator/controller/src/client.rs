@@ -31,12 +31,11 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Creates both clients from the environment or the kubeconfig file.
+    /// Creates both clients.
     ///
     /// # Errors
-    /// If neither contains the address of the API server.
-    pub async fn infer() -> anyhow::Result<Self> {
-        let config = Config::infer().await?;
+    /// If the certificates or credentials in `config` cannot be used.
+    pub fn new(config: Config) -> kube::Result<Self> {
         Ok(Self { calls: client(config.clone(), ANSWER_TIMEOUT)?, watches: client(config, WATCH_TIMEOUT)? })
     }
 }

@@ -15,6 +15,8 @@ use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
 use kube::api::PostParams;
 use kube::{Api, Client};
+use tokio::runtime::Handle;
+use tokio::task::JoinSet;
 
 #[derive(Clone, Copy, Debug)]
 pub struct LeaseTimes {
@@ -52,7 +54,9 @@ impl LeaseValidity {
 }
 
 /// A process that tries to hold the Lease.
+#[derive(Clone)]
 pub struct Candidate {
+    runtime: Handle,
     api: Api<Lease>,
     name: String,
     namespace: String,
@@ -63,14 +67,18 @@ pub struct Candidate {
 }
 
 /// A state of the Lease, and when it was first seen.
+#[derive(Clone)]
 struct ObservedLease {
     resource_version: Option<String>,
     at: Instant,
 }
 
 impl Candidate {
+    /// Creates a candidate that acquires and renews the lease on the current runtime, even if it is awaited on another
+    /// one. `client` must belong to the same runtime.
     pub fn new(client: Client, namespace: &str, name: &str, identity: &str, times: LeaseTimes) -> Self {
         Self {
+            runtime: Handle::current(),
             api: Api::namespaced(client, namespace),
             name: name.to_owned(),
             namespace: namespace.to_owned(),
@@ -86,15 +94,42 @@ impl Candidate {
     }
 
     /// Waits until we hold the lease.
-    pub async fn acquire(&mut self) {
+    pub async fn acquire(&self) {
+        self.in_own_task(self.clone().try_until_held()).await;
+    }
+
+    /// Renews the lease. Returns after all renewals have failed for the whole renew deadline, and at the latest when
+    /// another process may take over. This process must then stop acting.
+    pub async fn keep(&self) {
+        self.in_own_task(self.clone().renew_until_lost()).await;
+    }
+
+    /// Releases the lease, so that the next holder need not wait until it expires.
+    pub async fn release(&self) {
+        if let Ok(Some(mut lease)) = self.api.get_opt(&self.name).await
+            && let Some(spec) = lease.spec.as_mut()
+            && spec.holder_identity.as_deref() == Some(&self.identity)
+        {
+            spec.holder_identity = Some(String::new());
+            // A failure does not matter, because this process is shutting down.
+            let _ = self.api.replace(&self.name, &PostParams::default(), &lease).await;
+        }
+    }
+
+    /// Runs `work` on the runtime of the candidate. The task is aborted when the future is dropped.
+    async fn in_own_task(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let mut task = JoinSet::new();
+        task.spawn_on(work, &self.runtime);
+        task.join_all().await;
+    }
+
+    async fn try_until_held(mut self) {
         while !self.try_once().await {
             tokio::time::sleep(self.times.retry_period).await;
         }
     }
 
-    /// Renews the lease. Returns after all renewals have failed for the whole renew deadline, and at the latest when
-    /// another process may take over. This process must then stop acting.
-    pub async fn keep(&mut self) {
+    async fn renew_until_lost(mut self) {
         let margin = self.times.duration.saturating_sub(self.times.renew_deadline);
         loop {
             let limit = self.held.remaining() + margin;
@@ -106,18 +141,6 @@ impl Candidate {
             if !is_renewed && !self.held.is_held() {
                 return;
             }
-        }
-    }
-
-    /// Releases the lease, so that the next holder need not wait until it expires.
-    pub async fn release(&mut self) {
-        if let Ok(Some(mut lease)) = self.api.get_opt(&self.name).await
-            && let Some(spec) = lease.spec.as_mut()
-            && spec.holder_identity.as_deref() == Some(&self.identity)
-        {
-            spec.holder_identity = Some(String::new());
-            // A failure does not matter, because this process is shutting down.
-            let _ = self.api.replace(&self.name, &PostParams::default(), &lease).await;
         }
     }
 
@@ -210,7 +233,9 @@ mod tests {
     use std::convert::Infallible;
 
     use axum::http::{Request, Response};
+    use futures::FutureExt;
     use kube::client::Body;
+    use tokio::runtime::Builder;
 
     use super::*;
 
@@ -231,8 +256,31 @@ mod tests {
             std::future::pending::<Result<Response<String>, Infallible>>()
         });
         let times = LeaseTimes::from_seconds(0, 0, 3_600);
-        let mut candidate = Candidate::new(Client::new(server, "system"), "system", "zke", "me", times);
+        let candidate = Candidate::new(Client::new(server, "system"), "system", "zke", "me", times);
         assert!(tokio::time::timeout(Duration::from_secs(10), candidate.keep()).await.is_ok());
+    }
+
+    #[test]
+    fn the_lease_is_renewed_while_the_runtime_of_the_controllers_is_blocked() {
+        const CALLS: usize = 6;
+        let (called, calls) = std::sync::mpsc::sync_channel(CALLS);
+        let server = tower::service_fn(move |_: Request<Body>| {
+            let _ = called.try_send(());
+            async { Ok::<_, Infallible>(Response::new(r#"{"metadata":{"name":"zke"}}"#.to_owned())) }
+        });
+        let own = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let times = LeaseTimes::from_seconds(300, 200, 0);
+        let candidate = {
+            let _entered = own.enter();
+            Candidate::new(Client::new(server, "system"), "system", "zke", "me", times)
+        };
+        Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+            let mut keep = Box::pin(candidate.keep());
+            assert!(keep.as_mut().now_or_never().is_none());
+            for _ in 0..CALLS {
+                calls.recv_timeout(Duration::from_secs(30)).expect("the renewals continue");
+            }
+        });
     }
 
     fn held_by(holder: &str) -> LeaseSpec {

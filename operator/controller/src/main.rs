@@ -62,18 +62,18 @@ mod watches;
 mod when_deleted;
 
 use clap::Parser;
+use tokio::runtime::Builder;
 
-/// The number of threads of the runtime. By default there is one for each core of the node, and the allocator keeps freed
-/// memory for each of them, although the memory limit of the pod is the same on every node.
+/// The number of threads for reconciliations. By default there is one for each core of the node, and the allocator keeps
+/// freed memory for each of them, although the memory limit of the pod is the same on every node.
 const THREADS: usize = 2;
 
 fn main() -> anyhow::Result<()> {
     let args = args::Args::parse();
     args.start_logging();
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
-    tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(THREADS)
-        .enable_all()
-        .build()?
-        .block_on(run::run(args))
+    let runtime = |threads: usize| Builder::new_multi_thread().worker_threads(threads).enable_all().build();
+    // Slow reconciliations can occupy all threads of their runtime, which also stops its timers and connections.
+    let lease_runtime = runtime(1)?;
+    runtime(THREADS)?.block_on(run::run(args, lease_runtime.handle()))
 }

@@ -18,6 +18,7 @@ use kube::runtime::controller::{Config, Controller};
 use kube::runtime::events::{Recorder, Reporter};
 use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Client, Resource, ResourceExt};
+use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use zke_api::{NAME_LABEL, ZkEnsemble};
 
@@ -45,8 +46,8 @@ pub const CONCURRENCY: u16 = 32;
 
 type Guarded = DeserializeGuard<ZkEnsemble>;
 
-/// Runs until a signal is received.
-pub async fn run(args: Args) -> anyhow::Result<()> {
+/// Runs until a signal is received. Only the lease uses `lease_runtime`.
+pub async fn run(args: Args, lease_runtime: &Handle) -> anyhow::Result<()> {
     let metrics = Metrics::new()?;
     let readiness = Readiness::default();
     let listener =
@@ -56,18 +57,24 @@ pub async fn run(args: Args) -> anyhow::Result<()> {
         router(metrics.clone(), readiness.clone()),
         std::future::pending(),
     ));
-    let clients = Clients::infer().await.context("reading the Kubernetes client config")?;
-    let mut candidate = Candidate::new(
-        clients.calls.clone(),
-        &args.lease_namespace,
-        &args.lease_name,
-        &args.identity,
-        args.lease_times(),
-    );
+    let config = kube::Config::infer().await.context("reading the Kubernetes client config")?;
+    let connect = || Clients::new(config.clone()).context("creating the Kubernetes client");
+    let clients = connect()?;
+    let candidate = {
+        // The tasks of a client run on the runtime that creates and calls it, so the lease needs its own client.
+        let _entered = lease_runtime.enter();
+        Candidate::new(
+            connect()?.calls,
+            &args.lease_namespace,
+            &args.lease_name,
+            &args.identity,
+            args.lease_times(),
+        )
+    };
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     tokio::select! {
-        ended = lead(&args, &clients, &metrics, &readiness, &mut candidate) => match ended? {},
+        ended = lead(&args, &clients, &metrics, &readiness, &candidate) => match ended? {},
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
     }
@@ -86,7 +93,7 @@ async fn lead(
     clients: &Clients,
     metrics: &Metrics,
     readiness: &Readiness,
-    candidate: &mut Candidate,
+    candidate: &Candidate,
 ) -> anyhow::Result<Infallible> {
     let server = loop {
         match clients.calls.apiserver_version().await {
