@@ -46,7 +46,7 @@ fn made_of(ensemble: &Value) -> Value {
         "pod": set["spec"]["template"]["spec"],
         "container": set["spec"]["template"]["spec"]["containers"][0],
         "StatefulSet": set,
-        "Job": job::pod(Some(&ensemble), ensemble.image(), Vec::new(), archives).containers[0],
+        "Job": job::pod(Some(&ensemble), ensemble.image(), Vec::new(), archives, &ensemble.spec.job_resources).containers[0],
         "PodMonitor": pod_monitor::pod_monitor(&ensemble),
         "NetworkPolicy": network_policy(&ensemble, &OperatorPods::default(), &[]),
         "plan": {

@@ -44,14 +44,16 @@ pub struct Archives<'a> {
 
 /// Builds the pod of a Job that runs one of `zkd`'s own commands on the archives of a claim. It may run on the same
 /// nodes as the members, even together with a member: with three members on three nodes there is no other place.
+/// `asked` are the amounts of `spec.jobResources`.
 pub fn pod(
     ensemble: Option<&Ensemble>,
     image: String,
     command: Vec<String>,
     archives: Archives<'_>,
+    asked: &BTreeMap<String, zke_api::Quantity>,
 ) -> PodSpec {
     let mut pod = PodSpec {
-        containers: vec![container(ensemble, image, command, archives)],
+        containers: vec![container(ensemble, image, command, archives, asked)],
         volumes: Some(vec![Volume {
             name: "backup".to_owned(),
             persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
@@ -129,8 +131,8 @@ fn container(
     image: String,
     command: Vec<String>,
     archives: Archives<'_>,
+    asked: &BTreeMap<String, zke_api::Quantity>,
 ) -> Container {
-    let asked = ensemble.map(|ensemble| ensemble.spec.job_resources.clone()).unwrap_or_default();
     Container {
         name: CONTAINER.to_owned(),
         image: Some(image),
@@ -144,7 +146,7 @@ fn container(
         termination_message_path: Some(REPORT_PATH.to_owned()),
         // If the process ends without a report, its last log lines are used instead.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
-        resources: Some(resources(&asked)),
+        resources: Some(resources(asked)),
         security_context: Some(SecurityContext {
             allow_privilege_escalation: Some(false),
             read_only_root_filesystem: Some(true),
@@ -165,7 +167,7 @@ fn container(
 }
 
 /// Returns the resources of a Job's container: the amounts in `asked`, and defaults for the others.
-pub fn resources(asked: &BTreeMap<String, zke_api::Quantity>) -> ResourceRequirements {
+fn resources(asked: &BTreeMap<String, zke_api::Quantity>) -> ResourceRequirements {
     let with_defaults = |amounts: [(&str, &str); 2]| {
         let mut all =
             BTreeMap::from(amounts.map(|(name, amount)| (name.to_owned(), Quantity(amount.to_owned()))));

@@ -50,7 +50,13 @@ pub fn backup(request: &Request, ensemble: &Ensemble, member: &str, now: Timesta
     if !ensemble.spec.job_resources.is_empty() {
         annotations.insert(RESOURCES_ANNOTATION.to_owned(), json!(ensemble.spec.job_resources).to_string());
     }
-    let mut pod = job::pod(Some(ensemble), ensemble.image(), command.collect(), archives(request));
+    let mut pod = job::pod(
+        Some(ensemble),
+        ensemble.image(),
+        command.collect(),
+        archives(request),
+        &ensemble.spec.job_resources,
+    );
     let variables = pod.containers[0].env.get_or_insert_default();
     // A retry must report the archive of an earlier attempt. Older servers always do.
     variables.insert(0, variable("ZKD_BACKUP_REUSE", "true"));
@@ -98,10 +104,8 @@ pub fn copy_image_and_placement(job: &mut Job, member: &Pod) {
 /// could delete a Job that it owns before the archive is removed.
 pub fn removal(request: &Request, ensemble: Option<&Ensemble>, image: String, path: &str) -> Job {
     let command = ["zkd", "prune", "--dir", &request.folder(ARCHIVES_PATH), "--report", REPORT_PATH, path];
-    let mut pod = job::pod(ensemble, image, command.map(str::to_owned).to_vec(), archives(request));
-    if ensemble.is_none() {
-        pod.containers[0].resources = Some(job::resources(&request.status.job_resources));
-    }
+    let resources = ensemble.map_or(&request.status.job_resources, |ensemble| &ensemble.spec.job_resources);
+    let pod = job::pod(ensemble, image, command.map(str::to_owned).to_vec(), archives(request), resources);
     Job {
         metadata: inherit(ensemble, metadata(request, request.removal_job())),
         spec: Some(JobSpec {

@@ -84,7 +84,7 @@ fn command(verb: &str, files: &Files, arguments: Vec<(&str, String)>) -> Vec<Str
 fn pod(ensemble: &Ensemble, command: Vec<String>, files: &Files) -> PodSpec {
     let pod = |claim: &str, path: &str| {
         let archives = Archives { claim, path, read_only: true };
-        job::pod(Some(ensemble), ensemble.image(), command, archives)
+        job::pod(Some(ensemble), ensemble.image(), command, archives, &ensemble.spec.job_resources)
     };
     match files {
         Files::Archive { claim, .. } => pod(claim, ARCHIVES_PATH),
