@@ -142,6 +142,10 @@ pub struct ZkBackupStatus {
     #[schemars(extend("maxProperties" = 3))]
     pub job_resources: BTreeMap<String, Quantity>,
 
+    /// The user and the groups of the backup Job. The Job that later deletes the file uses them too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job_user: Option<JobUser>,
+
     /// Time at which the Job started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_time: Option<Time>,
@@ -174,6 +178,21 @@ impl BackupPhase {
     pub const fn is_final(self) -> bool {
         matches!(self, Self::Succeeded | Self::Failed)
     }
+}
+
+/// The user and the groups of a Job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct JobUser {
+    /// ID of the user.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run_as_user: Option<i64>,
+    /// ID of the primary group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run_as_group: Option<i64>,
+    /// IDs of the other groups, including the `fsGroup`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<i64>,
 }
 
 /// A snapshot archive.

@@ -32,7 +32,7 @@ mod user;
 
 pub use auth::{AccessStatus, Auth, ServiceAccounts};
 pub use backup::{
-    Artifact, BackupPhase, BackupSource, ClaimDestination, DeletionPolicy, Destination, EnsembleRef,
+    Artifact, BackupPhase, BackupSource, ClaimDestination, DeletionPolicy, Destination, EnsembleRef, JobUser,
     ZkBackup, ZkBackupSpec, ZkBackupStatus,
 };
 pub use bootstrap::{ArchiveOnClaim, Bootstrap, Import, Restore, ServerClaim};

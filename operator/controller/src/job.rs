@@ -119,7 +119,7 @@ pub fn inherit(pod: &mut PodSpec, member: &PodSpec) {
 
 /// Sets the security context. A volume with archives may have many other files, so for the default user Kubernetes does
 /// not set the group of each file again. A different user may need that change to write to existing folders.
-pub fn run_as(pod: &mut PodSpec, mut context: PodSecurityContext) {
+fn run_as(pod: &mut PodSpec, mut context: PodSecurityContext) {
     if context == PodIds::OF_IMAGE.security_context() {
         context.fs_group_change_policy = Some("OnRootMismatch".to_owned());
     }

@@ -160,12 +160,8 @@ async fn start(client: &Client, request: &Request, path: &str) -> Result<(), Err
     let image = request.status.image.clone().or_else(|| ensemble.as_ref().map(|ensemble| ensemble.image()));
     let image = image.unwrap_or_default();
     let jobs: Api<Job> = Api::namespaced(client.clone(), &request.namespace);
-    let mut job = job::removal(request, ensemble.as_ref(), image, path);
-    if ensemble.is_none()
-        && let Some(pod) = job.spec.as_mut().and_then(|spec| spec.template.spec.as_mut())
-    {
-        crate::job::run_as(pod, PodIds::read(client, &request.namespace).await?.security_context());
-    }
+    let ids = PodIds::read(client, &request.namespace).await?;
+    let job = job::removal(request, ensemble.as_ref(), ids, image, path);
     create(&jobs, &job, "creating the Job that removes the archive").await
 }
 

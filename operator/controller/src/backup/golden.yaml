@@ -167,13 +167,13 @@ spec:
       priorityClassName: high
       restartPolicy: Never
       securityContext:
-        fsGroup: 10001
-        fsGroupChangePolicy: OnRootMismatch
         runAsGroup: 10001
         runAsNonRoot: true
         runAsUser: 10001
         seccompProfile:
           type: RuntimeDefault
+        supplementalGroups:
+        - 10001
       serviceAccountName: shop
       tolerations:
       - key: storage
@@ -241,13 +241,13 @@ spec:
       enableServiceLinks: false
       restartPolicy: Never
       securityContext:
-        fsGroup: 10001
-        fsGroupChangePolicy: OnRootMismatch
         runAsGroup: 10001
         runAsNonRoot: true
         runAsUser: 10001
         seccompProfile:
           type: RuntimeDefault
+        supplementalGroups:
+        - 10001
       volumes:
       - name: backup
         persistentVolumeClaim:

@@ -1,14 +1,14 @@
 //! Builds the Jobs that make and remove an archive. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::{Job, JobSpec};
-use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use k8s_openapi::api::core::v1::{Pod, PodSecurityContext, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 use serde_json::json;
-use zke_api::{ENSEMBLE_ID_ANNOTATION, Quantity};
+use zke_api::{ENSEMBLE_ID_ANNOTATION, JobUser, Quantity};
 
 use crate::backup::request::Request;
 use crate::build::pod_template::{TLS_PATH, variable};
@@ -16,6 +16,7 @@ use crate::ensemble::Ensemble;
 use crate::job::{self, ARCHIVES_PATH, Archives, BACKOFF_LIMIT, CONTAINER, ENSEMBLE_LABEL, REPORT_PATH};
 use crate::metadata::inherit;
 use crate::names::{ADMIN_PORT, FIELD_MANAGER, MANAGED_BY_LABEL};
+use crate::pod_ids::PodIds;
 
 /// Label on Jobs and their pods: the name of their ZkBackup.
 pub const BACKUP_LABEL: &str = "zkensemble.dev/backup";
@@ -87,6 +88,15 @@ pub fn resources_of(job: &Job) -> BTreeMap<String, Quantity> {
     written.and_then(|written| serde_json::from_str(written).ok()).unwrap_or_default()
 }
 
+/// Returns the user and the groups of a Job's pod.
+pub fn user_of(context: &PodSecurityContext) -> JobUser {
+    JobUser {
+        run_as_user: context.run_as_user,
+        run_as_group: context.run_as_group,
+        groups: context.supplemental_groups.iter().flatten().copied().chain(context.fs_group).collect(),
+    }
+}
+
 /// Gives the Job the image and the nodes of a member that works. After a failed update, the spec still has the image
 /// and the nodes that do not work.
 pub fn copy_image_and_placement(job: &mut Job, member: &Pod) {
@@ -101,11 +111,21 @@ pub fn copy_image_and_placement(job: &mut Job, member: &Pod) {
 }
 
 /// Builds the Job that removes the archive. It has no owner: while the ZkBackup is being deleted, the garbage collector
-/// could delete a Job that it owns before the archive is removed.
-pub fn removal(request: &Request, ensemble: Option<&Ensemble>, image: String, path: &str) -> Job {
+/// could delete a Job that it owns before the archive is removed. `ids` are those of the namespace.
+pub fn removal(
+    request: &Request,
+    ensemble: Option<&Ensemble>,
+    ids: PodIds,
+    image: String,
+    path: &str,
+) -> Job {
     let command = ["zkd", "prune", "--dir", &request.folder(ARCHIVES_PATH), "--report", REPORT_PATH, path];
     let resources = ensemble.map_or(&request.status.job_resources, |ensemble| &ensemble.spec.job_resources);
-    let pod = job::pod(ensemble, image, command.map(str::to_owned).to_vec(), archives(request), resources);
+    let mut pod =
+        job::pod(ensemble, image, command.map(str::to_owned).to_vec(), archives(request), resources);
+    let of_members = ensemble.and(pod.security_context.take());
+    let context = of_members.unwrap_or_else(|| ids.security_context());
+    pod.security_context = Some(removal_context(context, request.status.job_user.as_ref()));
     Job {
         metadata: inherit(ensemble, metadata(request, request.removal_job())),
         spec: Some(JobSpec {
@@ -114,6 +134,24 @@ pub fn removal(request: &Request, ensemble: Option<&Ensemble>, image: String, pa
             ..spec(request, ensemble, pod)
         }),
         ..Job::default()
+    }
+}
+
+/// Returns `context` with the user that wrote the archive, and without an `fsGroup`. With one, Kubernetes would change
+/// the group of all files on the claim, and a restore with the earlier group could not read them.
+fn removal_context(context: PodSecurityContext, writer: Option<&JobUser>) -> PodSecurityContext {
+    let current = user_of(&context);
+    let writer = writer.unwrap_or(&current);
+    // A later backup may have given the files the current group.
+    let groups: BTreeSet<i64> = writer.groups.iter().chain(&current.groups).copied().collect();
+    PodSecurityContext {
+        run_as_user: writer.run_as_user,
+        run_as_group: writer.run_as_group,
+        run_as_non_root: context.run_as_non_root.filter(|_| writer.run_as_user != Some(0)),
+        supplemental_groups: Some(groups.into_iter().collect()),
+        fs_group: None,
+        fs_group_change_policy: None,
+        ..context
     }
 }
 

@@ -8,7 +8,7 @@ use zke_api::condition::{self, condition};
 use zke_api::{BackupPhase, ENSEMBLE_ID_ANNOTATION, ZkBackupStatus};
 use zke_plan::backup::{Failure, Verdict};
 
-use crate::backup::job::{MEMBER_ANNOTATION, resources_of};
+use crate::backup::job::{MEMBER_ANNOTATION, resources_of, user_of};
 use crate::backup::observe::Observation;
 use crate::backup::origin::UID_ANNOTATION;
 use crate::backup::request::Request;
@@ -125,6 +125,7 @@ fn recall_job(status: &mut ZkBackupStatus, request: &Request, observation: &Obse
     status.job_resources = resources_of(job);
     status.start_time = job.metadata.creation_timestamp.clone();
     let template = job.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
+    status.job_user = template.and_then(|pod| pod.security_context.as_ref()).map(user_of);
     let mut containers = template.into_iter().flat_map(|pod| &pod.containers);
     status.image = containers.find(|container| container.name == CONTAINER).and_then(|it| it.image.clone());
 }

@@ -1,5 +1,7 @@
 //! Compares the rendered Jobs with `golden.yaml`, and tests the status that follows from Jobs and their pods.
 
+mod removal;
+
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
@@ -9,6 +11,7 @@ use zke_plan::backup::WaitReason;
 
 use super::*;
 use crate::ensemble::Ensemble;
+use crate::pod_ids::PodIds;
 
 const ENSEMBLE_ID: &str = "0000000000000000000000000000000a";
 
@@ -136,7 +139,7 @@ fn the_removal_job_has_the_resources_of_the_backup_if_the_ensemble_is_deleted() 
     let own = job::backup(&request(), &with_small_jobs(), "shop-2", at(45));
     let done = Request { status: seen(&request(), Some(own), Vec::new(), 60), ..request() };
     let cpu = |ensemble: Option<&Ensemble>| {
-        let mut removal = json!(job::removal(&done, ensemble, "i".to_owned(), &path()));
+        let mut removal = json!(job::removal(&done, ensemble, PodIds::OF_IMAGE, "i".to_owned(), &path()));
         removal["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"]["cpu"].take()
     };
     assert_eq!(cpu(None), "200m");
@@ -219,8 +222,14 @@ fn jobs_match_the_golden_file() {
     let ensemble = ensemble();
     let documents = [
         job::backup(&request(), &ensemble, "shop-2", at(45)),
-        job::removal(&request(), Some(&ensemble), "ghcr.io/zkensemble/zkd:9.8.7".to_owned(), &path()),
-        job::removal(&request(), None, "ghcr.io/zkensemble/zkd:9.8.7".to_owned(), &path()),
+        job::removal(
+            &request(),
+            Some(&ensemble),
+            PodIds::OF_IMAGE,
+            "ghcr.io/zkensemble/zkd:9.8.7".to_owned(),
+            &path(),
+        ),
+        job::removal(&request(), None, PodIds::OF_IMAGE, "ghcr.io/zkensemble/zkd:9.8.7".to_owned(), &path()),
     ];
     let rendered = documents.map(|job| serde_saphyr::to_string(&job).unwrap()).join("---\n");
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/backup/golden.yaml");

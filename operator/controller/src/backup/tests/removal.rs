@@ -1,0 +1,110 @@
+//! Tests the writes of the finalizer while it removes an archive.
+
+use std::time::Instant;
+
+use axum::http::Method;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::runtime::events::{Recorder, Reporter};
+use serde_json::Value;
+
+use super::*;
+use crate::lease::{Candidate, LeaseTimes};
+use crate::memory::Memory;
+use crate::update_gate::UpdateSlots;
+
+/// Returns a backup of this ensemble that has succeeded and is being deleted.
+fn deleted(ensemble: &Ensemble) -> ZkBackup {
+    let own = Job {
+        status: ended("Complete", "", "").status,
+        ..job::backup(&request(), ensemble, "shop-2", at(45))
+    };
+    let status = seen(&request(), Some(own), vec![pod("p", report(&path(), ENSEMBLE_ID))], 60);
+    let mut backup = ZkBackup { status: Some(status), ..object() };
+    backup.metadata.finalizers = Some(vec![zke_api::ARTIFACT_FINALIZER.to_owned()]);
+    backup.metadata.deletion_timestamp = Some(Time(Timestamp::now()));
+    backup
+}
+
+async fn context(client: kube::Client) -> Context {
+    let leases = crate::fake_api::client(json!({"zke": {"metadata": {"name": "zke"}}}));
+    let candidate = Candidate::new(leases, "system", "zke", "me", LeaseTimes::from_seconds(3_000, 2_000, 1));
+    candidate.acquire().await;
+    let metrics = crate::metrics::Metrics::new().unwrap();
+    Context {
+        watches: watches::Watches { client: client.clone(), failures: metrics.watch_failures.clone() },
+        recorder: Recorder::new(client.clone(), Reporter { controller: "zke".to_owned(), instance: None }),
+        client,
+        metrics,
+        held: candidate.held(),
+        holder: String::new(),
+        release: String::new(),
+        pods: Default::default(),
+        memory: Arc::new(Memory::new(Instant::now())),
+        update_slots: UpdateSlots::new(1),
+        backups: Default::default(),
+        leadership: Default::default(),
+    }
+}
+
+/// Returns the only write of one step, if there is one. `more` are further objects of the API server.
+async fn step(
+    backup: &ZkBackup,
+    ensemble: Option<&Ensemble>,
+    more: &[(&str, Value)],
+) -> Option<(Method, Value)> {
+    let metadata = json!({"name": "shop", "namespace": "retail", "uid": "e"});
+    let shop = ensemble.map(|it| json!({"metadata": metadata, "spec": it.spec, "status": it.status}));
+    let mut answers = json!({
+        "retail": {"metadata": {"name": "retail"}},
+        "vault": {"metadata": {"name": "vault"}},
+        "shop": shop,
+        "zkensembles": [],
+        "pods": {"apiVersion": "v1", "kind": "PodList", "metadata": {}, "items": []},
+        "events": [],
+        "jobs": made(),
+        "status": backup,
+    });
+    for (name, object) in more {
+        answers[*name] = object.clone();
+    }
+    let (client, writes) = crate::fake_api::recording_client(answers);
+    let (backups, context) = (Api::namespaced(client.clone(), "retail"), context(client).await);
+    let (object, request) = (backup.clone(), Request::resolve(backup.clone()));
+    let _ =
+        finalizer::finalize(&Run { context: &context, backups: &backups, object, request }).await.unwrap();
+    let mut writes = writes.lock().unwrap();
+    assert!(writes.len() <= 1, "{writes:?}");
+    writes.pop()
+}
+
+async fn created_job(backup: &ZkBackup, ensemble: Option<&Ensemble>) -> Value {
+    let (method, job) = step(backup, ensemble, &[]).await.unwrap();
+    assert_eq!(method, Method::POST);
+    job
+}
+
+#[tokio::test]
+async fn a_removal_has_the_ids_of_the_backup_and_does_not_change_the_group_of_the_claim() {
+    let with_ids = |user: i64, group: i64| {
+        let mut ensemble = ensemble();
+        let ids = json!({"runAsUser": user, "fsGroup": group});
+        ensemble.spec.pod_template =
+            serde_json::from_value(json!({"spec": {"securityContext": ids}})).unwrap();
+        ensemble
+    };
+    let ids = async |backup: &ZkBackup, ensemble: Option<&Ensemble>| {
+        let job = created_job(backup, ensemble).await;
+        let context = &job["spec"]["template"]["spec"]["securityContext"];
+        assert!(context["fsGroup"].is_null(), "{context}");
+        json!([context["runAsUser"], context["supplementalGroups"]])
+    };
+    let mut backup = deleted(&with_ids(1000, 2000));
+    assert_eq!(ids(&backup, None).await, json!([1000, [2000]]));
+    assert_eq!(ids(&backup, Some(&with_ids(3000, 4000))).await, json!([1000, [2000, 4000]]));
+
+    // The status of an earlier build has no ids.
+    let ZkBackupStatus { phase, artifact, .. } = backup.status.take().unwrap();
+    backup.status = Some(ZkBackupStatus { phase, artifact, ..ZkBackupStatus::default() });
+    assert_eq!(ids(&backup, None).await, json!([10_001, [10_001]]));
+    assert_eq!(ids(&backup, Some(&with_ids(3000, 4000))).await, json!([3000, [4000]]));
+}
