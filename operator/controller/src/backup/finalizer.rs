@@ -18,6 +18,7 @@ use crate::backup::{AGAIN, AT_ONCE, Run, in_use, job, observe, status};
 use crate::error::Error;
 use crate::events::{event, publish};
 use crate::finalizers::{self, Finalized};
+use crate::job::obstacle;
 use crate::job::outcome::{self, JobFailure};
 use crate::pod_ids::PodIds;
 use crate::reconcile::Context;
@@ -37,7 +38,8 @@ pub(super) async fn finalize(run: &Run<'_>) -> Result<Action, Error> {
     let retained = object.spec.deletion_policy == DeletionPolicy::Retain;
     let may_wait = !retained && archive.is_some() && remover.is_none();
     let restoring = if may_wait { in_use::restoring_ensemble(client, &request).await? } else { None };
-    let next = status::of_deleted(&request, restoring.as_deref(), Timestamp::now());
+    let problem = blocking_problem(client, remover.as_ref()).await?;
+    let next = status::of_deleted(&request, restoring.as_deref(), problem.as_deref(), Timestamp::now());
     if next != request.status {
         run.write(&next).await?;
         return Ok(Action::requeue(AT_ONCE));
@@ -60,8 +62,17 @@ pub(super) async fn finalize(run: &Run<'_>) -> Result<Action, Error> {
     if !context.held.is_held() {
         return Err(Error::LeaseLost { step: "RemoveArchive" });
     }
+    let path = archive.as_deref().unwrap_or_default();
     match step {
-        Removal::Wait => return Ok(Action::requeue(AGAIN)),
+        Removal::Wait => {
+            // The next round creates the Job again. An interrupted removal can be repeated.
+            if let Some(job) = &remover
+                && job::is_outdated(job, &wanted_job(client, &request, path).await?)
+            {
+                delete_job(client, job, PropagationPolicy::Background).await?;
+            }
+            return Ok(Action::requeue(AGAIN));
+        }
         Removal::StopBackup => {
             if let Some(job) = &own {
                 // The pods are deleted first, so that nothing writes to the archive after the Job is gone.
@@ -74,17 +85,22 @@ pub(super) async fn finalize(run: &Run<'_>) -> Result<Action, Error> {
             }
             remove_finalizer(client, object).await?;
         }
-        Removal::Start => start(client, &request, archive.as_deref().unwrap_or_default()).await?,
+        Removal::Start => {
+            let jobs: Api<Job> = Api::namespaced(client.clone(), &request.namespace);
+            let job = wanted_job(client, &request, path).await?;
+            create(&jobs, &job, "creating the Job that removes the archive").await?;
+        }
         Removal::Done(outcome_of_removal) => {
-            let failure = match (&remover, outcome_of_removal) {
+            let cause = match (&remover, outcome_of_removal) {
                 (Some(job), RemovalOutcome::LeftBehind(OrphanReason::JobFailed)) => {
                     let uid = job.uid().unwrap_or_default();
                     let pods = observe::pods(client, &request.namespace, &uid).await?;
-                    Some(outcome::failure_of(job, &pods))
+                    let JobFailure { reason, message } = outcome::failure_of(job, &pods);
+                    Some(format!("{reason}: {message}"))
                 }
-                _ => None,
+                _ => problem,
             };
-            report_removal(context, object, archive.as_deref(), outcome_of_removal, failure).await;
+            report_removal(context, object, archive.as_deref(), outcome_of_removal, cause).await;
             remove_finalizer(client, object).await?;
             tracing::info!(backup = request.name, ?outcome_of_removal, "a backup was deleted");
             // The Job's pod would prevent the deletion of the claim. A failed Job is kept for a while, so that its log
@@ -154,15 +170,22 @@ async fn claim(client: &Client, request: &Request) -> Result<ClaimState, Error> 
     Ok(if stays { ClaimState::There } else { ClaimState::Gone })
 }
 
-async fn start(client: &Client, request: &Request, path: &str) -> Result<(), Error> {
+/// Returns what prevents the progress of a Job that has not ended.
+async fn blocking_problem(client: &Client, job: Option<&Job>) -> Result<Option<String>, Error> {
+    let Some(job) = job.filter(|job| outcome::state(job) == JobState::Active) else { return Ok(None) };
+    let pods =
+        observe::pods(client, &job.namespace().unwrap_or_default(), &job.uid().unwrap_or_default()).await?;
+    let obstacle = obstacle::read(client, job, &pods).await;
+    Ok(outcome::blocking_problem(&pods, obstacle.as_deref()))
+}
+
+/// Builds the Job that removes the archive, from the current spec of the ensemble.
+async fn wanted_job(client: &Client, request: &Request, path: &str) -> Result<Job, Error> {
     let ensemble = observe::ensemble(client, request).await?;
     // Use the image that created the archive. If the ensemble no longer exists, only the status records that image.
     let image = request.status.image.clone().or_else(|| ensemble.as_ref().map(|ensemble| ensemble.image()));
-    let image = image.unwrap_or_default();
-    let jobs: Api<Job> = Api::namespaced(client.clone(), &request.namespace);
     let ids = PodIds::read(client, &request.namespace).await?;
-    let job = job::removal(request, ensemble.as_ref(), ids, image, path);
-    create(&jobs, &job, "creating the Job that removes the archive").await
+    Ok(job::with_digest(job::removal(request, ensemble.as_ref(), ids, image.unwrap_or_default(), path)))
 }
 
 /// Creates a Job that may exist already. The next round checks whether the existing one is ours.
@@ -178,7 +201,7 @@ async fn report_removal(
     object: &ZkBackup,
     archive: Option<&str>,
     outcome_of_removal: RemovalOutcome,
-    failure: Option<JobFailure>,
+    cause: Option<String>,
 ) {
     let Some(archive) = archive else { return };
     let request = Request::resolve(object.clone());
@@ -192,7 +215,7 @@ async fn report_removal(
             let file = format!("{}/{archive}", request.folder(""));
             let file = file.trim_start_matches('/');
             let doubt = if request.status.artifact.is_some() { "" } else { ", if it was written," };
-            let detail = failure.map(|it| format!(" ({}: {})", it.reason, it.message)).unwrap_or_default();
+            let detail = cause.map(|cause| format!(" ({cause})")).unwrap_or_default();
             let why = format!("{}{detail}", why.explain());
             let note = format!("{file}{doubt} stays on claim {claim}: {why}; remove it by hand");
             // The event is also logged, because a namespace that is being deleted accepts no events.

@@ -17,6 +17,7 @@ use crate::job::{self, ARCHIVES_PATH, Archives, BACKOFF_LIMIT, CONTAINER, ENSEMB
 use crate::metadata::inherit;
 use crate::names::{ADMIN_PORT, FIELD_MANAGER, MANAGED_BY_LABEL};
 use crate::pod_ids::PodIds;
+use crate::template::digest;
 
 /// Label on Jobs and their pods: the name of their ZkBackup.
 pub const BACKUP_LABEL: &str = "zkensemble.dev/backup";
@@ -25,6 +26,9 @@ pub const MEMBER_ANNOTATION: &str = "zkensemble.dev/member";
 /// Annotation on Jobs: `spec.jobResources` at their creation, as JSON. The container cannot show them, because the API
 /// server and webhooks change the amounts.
 const RESOURCES_ANNOTATION: &str = "zkensemble.dev/job-resources";
+
+/// Annotation on removal Jobs: the digest of their pod template before the API server and webhooks changed it.
+const TEMPLATE_ANNOTATION: &str = "zkensemble.dev/job-template";
 
 /// The time limit of the removal Job. It equals the time for which the deletion of a backup waits for this Job.
 const REMOVAL_DEADLINE_S: i64 = 30 * 60;
@@ -135,6 +139,18 @@ pub fn removal(
         }),
         ..Job::default()
     }
+}
+
+/// Adds the annotation that [`is_outdated`] compares.
+pub fn with_digest(mut job: Job) -> Job {
+    let template = digest(&job.spec.as_ref().map(|spec| &spec.template));
+    job.annotations_mut().insert(TEMPLATE_ANNOTATION.to_owned(), template);
+    job
+}
+
+/// Whether `wanted` has another pod template than the existing Job, whose template cannot be changed.
+pub fn is_outdated(existing: &Job, wanted: &Job) -> bool {
+    existing.annotations().get(TEMPLATE_ANNOTATION) != wanted.annotations().get(TEMPLATE_ANNOTATION)
 }
 
 /// Returns `context` with the user that wrote the archive, and without an `fsGroup`. With one, Kubernetes would change

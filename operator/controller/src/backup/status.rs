@@ -17,6 +17,8 @@ use crate::events::event;
 use crate::job::CONTAINER;
 use crate::job::outcome::{self, JobFailure};
 
+const REMOVAL_BLOCKED: &str = "RemovalBlocked";
+
 pub fn next(
     request: &Request,
     observation: &Observation,
@@ -72,7 +74,13 @@ pub fn of_ended(request: &Request) -> ZkBackupStatus {
 }
 
 /// Returns the status of a backup that is being deleted. `restoring` is an ensemble that still needs its archive.
-pub fn of_deleted(request: &Request, restoring: Option<&str>, now: Timestamp) -> ZkBackupStatus {
+/// `problem` blocks the Job that removes the archive.
+pub fn of_deleted(
+    request: &Request,
+    restoring: Option<&str>,
+    problem: Option<&str>,
+    now: Timestamp,
+) -> ZkBackupStatus {
     let mut report = Report { request, status: request.status.clone(), now };
     if let Some(name) = restoring {
         let message = format!(
@@ -81,6 +89,12 @@ pub fn of_deleted(request: &Request, restoring: Option<&str>, now: Timestamp) ->
         report.set(condition::IN_USE, true, "WaitingForRestore", message);
     } else if condition::is_true(&request.status.conditions, condition::IN_USE) {
         report.set(condition::IN_USE, false, "NoRestore", "no restore needs the file any more".to_owned());
+    }
+    if let Some(problem) = problem {
+        let message = format!("Job {} has not removed the file: {problem}", request.removal_job());
+        report.set(condition::RECONCILING, true, REMOVAL_BLOCKED, message);
+    } else {
+        report.status.conditions.retain(|known| known.reason != REMOVAL_BLOCKED);
     }
     report.status
 }

@@ -536,12 +536,12 @@ fn the_deletion_of_a_backup_waits_only_for_an_unfinished_restore_from_it() {
     ensemble.metadata.deletion_timestamp = object().metadata.creation_timestamp;
     assert!(!in_use::needs_archive(&ensemble, &done));
 
-    assert_eq!(status::of_deleted(&done, None, at(70)), done.status);
-    let waiting = Request { status: status::of_deleted(&done, Some("new"), at(70)), ..done.clone() };
+    assert_eq!(status::of_deleted(&done, None, None, at(70)), done.status);
+    let waiting = Request { status: status::of_deleted(&done, Some("new"), None, at(70)), ..done.clone() };
     let note = status::events_for_change(&done.status, &waiting.status).unwrap().note.unwrap();
     assert!(note.contains("ZkEnsemble new"), "{note}");
-    assert_eq!(status::of_deleted(&waiting, Some("new"), at(80)), waiting.status);
-    let released = status::of_deleted(&waiting, None, at(9_000));
+    assert_eq!(status::of_deleted(&waiting, Some("new"), None, at(80)), waiting.status);
+    let released = status::of_deleted(&waiting, None, None, at(9_000));
     assert_eq!(status::in_use_changed(&released).map(|time| time.0), Some(at(9_000)));
 }
 

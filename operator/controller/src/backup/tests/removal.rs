@@ -108,3 +108,31 @@ async fn a_removal_has_the_ids_of_the_backup_and_does_not_change_the_group_of_th
     assert_eq!(ids(&backup, None).await, json!([10_001, [10_001]]));
     assert_eq!(ids(&backup, Some(&with_ids(3000, 4000))).await, json!([3000, [4000]]));
 }
+
+#[tokio::test]
+async fn a_removal_job_is_replaced_after_its_resources_or_nodes_have_changed() {
+    let (backup, name) = (deleted(&ensemble()), request().removal_job());
+    let next = async |earlier: Ensemble| {
+        let job = created_job(&backup, Some(&earlier)).await;
+        step(&backup, Some(&ensemble()), &[(name.as_str(), job)]).await.map(|(method, _)| method)
+    };
+    assert_eq!(next(ensemble()).await, None);
+    assert_eq!(next(with_small_jobs()).await, Some(Method::DELETE));
+    let mut elsewhere = ensemble();
+    elsewhere.spec.scheduling = serde_json::from_value(json!({"nodeSelector": {"disk": "fats"}})).unwrap();
+    assert_eq!(next(elsewhere).await, Some(Method::DELETE));
+}
+
+#[tokio::test]
+async fn the_status_shows_why_the_pod_of_a_removal_is_refused() {
+    let (backup, name) = (deleted(&ensemble()), request().removal_job());
+    let refusal = json!({"metadata": {}, "involvedObject": {}, "reason": "FailedCreate", "message": "quota"});
+    let objects = [(name.as_str(), created_job(&backup, None).await), ("events", json!([refusal]))];
+    let (_, written) = step(&backup, None, &objects).await.expect("the status is written");
+    assert!(written["status"].to_string().contains("the API server refuses its pod: quota"), "{written}");
+
+    let blocked: ZkBackup = serde_json::from_value(written).unwrap();
+    assert_eq!(step(&blocked, None, &objects).await, None);
+    let (_, written) = step(&blocked, None, &objects[..1]).await.expect("the cause is removed");
+    assert_eq!(written["status"], json!(backup.status));
+}
