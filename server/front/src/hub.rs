@@ -112,6 +112,8 @@ impl Hub {
         let mode = if local.serving { Access::Full } else { Access::ReadOnly };
         let connection = Arc::new(Connection::new(id, client_origin, mode, Arc::clone(&self.stats)));
         local.connections.insert(id, Arc::clone(&connection));
+        drop(local);
+        self.watches.lock().add_watcher(id, client_origin.peer.ip());
         Some(connection)
     }
 
@@ -432,7 +434,42 @@ impl Observer for Hub {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Instant;
+
     use super::*;
+    use crate::connection::Arrival;
+    use crate::requests::Read;
+
+    /// Opens a connection from `host` that adds watches until they are refused. Returns it with their memory.
+    fn fill_watches(hub: &Hub, host: u8) -> (Arc<Connection>, usize) {
+        let origin = ClientOrigin { peer: ([10, 0, 0, host], 1).into(), encrypted: false, subject: None };
+        let connection = hub.admit(&origin, false).expect("it serves");
+        let (state, arrival) = (State::new(), Arrival { xid: 1, received: Instant::now(), bytes: 0 });
+        // These paths are short enough to be answered on arrival.
+        let name = "x".repeat(8 << 10);
+        let mut number = 0;
+        while hub.watches.lock().count_of(connection.id()) == number {
+            let watch = Read::AddWatch { path: format!("/{number}{name}"), recursive: false };
+            connection.read(arrival, watch, &state, &hub.watches);
+            number += 1;
+        }
+        let bytes = hub.watches.lock().bytes_of(connection.id());
+        (connection, bytes)
+    }
+
+    #[test]
+    fn one_address_gets_most_of_the_memory_for_watches_but_leaves_room_for_another() {
+        const MAX_BYTES: usize = 16 << 20;
+        let hub = Hub::new(Arc::default());
+        hub.serve(true);
+        hub.watches.lock().set_max_bytes(MAX_BYTES);
+        let greedy: Vec<_> = (0..10).map(|_| fill_watches(&hub, 1)).collect();
+        assert!(greedy[..4].iter().map(|(_, bytes)| bytes).sum::<usize>() > MAX_BYTES / 8 * 7);
+        assert!(greedy[9].1 < MAX_BYTES / 8);
+        assert!(fill_watches(&hub, 2).1 >= MAX_BYTES / 8, "another address has no room");
+        greedy[..4].iter().for_each(|(connection, _)| hub.forget(connection));
+        assert!(fill_watches(&hub, 1).1 >= MAX_BYTES / 4, "closed connections still count");
+    }
 
     #[test]
     fn a_read_only_member_queues_no_session_touches_for_the_leader() {

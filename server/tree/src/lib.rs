@@ -59,6 +59,7 @@ mod transaction;
 mod tree;
 mod undo;
 mod watch;
+mod watch_memory;
 mod wide;
 
 pub use access_list::AccessList;
@@ -85,5 +86,6 @@ pub use snapshot::Snapshot;
 pub use state::State;
 pub use stored::StoredNode;
 pub use tree::Join;
-pub use watch::{Missed, WATCHES_DEFAULT_MAX_BYTES, WatchKind, WatchTable};
+pub use watch::{Missed, WatchKind, WatchTable};
+pub use watch_memory::WATCHES_DEFAULT_MAX_BYTES;
 pub use wide::{ChildNames, WIDE_FROM};

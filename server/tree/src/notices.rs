@@ -56,14 +56,14 @@ impl<W: Copy + Eq + Hash> WatchTable<W> {
     /// depends only on the watches and the events.
     #[must_use]
     pub fn trigger_all(&mut self, events: &[Event]) -> Notices<W> {
-        let Self { data, child, persistent, recursive, .. } = self;
+        let Self { data, child, persistent, recursive, memory } = self;
         let mut told = NoticeBuilder::default();
         for event in events {
             if event.table != Table::Child {
-                told.add_once(data.take(&event.path), event);
+                told.add_once(data.take(&event.path, memory), event);
             }
             if event.table != Table::Data {
-                told.add_once(child.take(&event.path), event);
+                told.add_once(child.take(&event.path, memory), event);
             }
             if let Some(watchers) = persistent.by_path.get(&event.path) {
                 told.add(watchers, event);

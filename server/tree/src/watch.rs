@@ -7,6 +7,7 @@
 //! client may not read the node.
 
 use std::hash::Hash;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
@@ -18,15 +19,11 @@ use crate::event::{Event, Table};
 use crate::path_map::{PathKey, PathMap};
 use crate::shrink::smaller_table;
 use crate::state::State;
+use crate::watch_memory::WatchMemory;
 
 /// The number of watches that [`WatchTable::remove_some`] removes from each table in one call. A connection can have
 /// hundreds of thousands, and apply is blocked during the call.
 const REMOVED_AT_ONCE: usize = 1_000;
-
-/// The default limit on the memory of all watches: about two million watches.
-pub const WATCHES_DEFAULT_MAX_BYTES: usize = 512 << 20;
-/// The memory for watches that each connection may always use: some 4,000 watches, more than most clients ever have.
-const SHARE_BYTES: usize = 1 << 20;
 
 /// Finds the watchers of a change. `W` identifies a connection.
 pub struct WatchTable<W> {
@@ -37,7 +34,7 @@ pub struct WatchTable<W> {
     /// Watches on a node and all nodes below it, until removed. Changes to lists of children do not
     /// trigger them.
     pub(crate) recursive: Watches<W>,
-    max_bytes: usize,
+    pub(crate) memory: WatchMemory<W>,
 }
 
 /// The kind of watch in a client's request (`Watcher.WatcherType`).
@@ -75,42 +72,46 @@ impl<W: Copy + Eq + Hash> WatchTable<W> {
             child: Watches::new(),
             persistent: Watches::new(),
             recursive: Watches::new(),
-            max_bytes: WATCHES_DEFAULT_MAX_BYTES,
+            memory: WatchMemory::new(),
         }
     }
 
     /// Sets the limit that [`has_room`](Self::has_room) checks.
     pub fn set_max_bytes(&mut self, max_bytes: usize) {
-        self.max_bytes = max_bytes;
+        self.memory.set_max_bytes(max_bytes);
     }
 
-    /// Whether a connection may add watches. It may use a quarter of the limit, or only a small share once all watches
-    /// have reached the limit.
+    /// Records the address of a new connection, until [`remove_some`](Self::remove_some) returns false. Connections
+    /// without this call count as one address.
+    pub fn add_watcher(&mut self, watcher: W, address: IpAddr) {
+        self.memory.open(watcher, address);
+    }
+
+    /// Whether a connection may add watches. It may always use a small share, and at most a quarter of the limit.
+    /// Beyond these shares, its address may use three times the memory that is still free.
     pub fn has_room(&self, watcher: W) -> bool {
-        let all = self.bytes();
-        let max_bytes = if all < self.max_bytes { SHARE_BYTES.max(self.max_bytes / 4) } else { SHARE_BYTES };
-        all < max_bytes || self.bytes_of(watcher) < max_bytes
+        self.memory.has_room(watcher)
     }
 
     /// Adds a data watch. Adding the same watch again has no effect.
     pub fn arm_data(&mut self, path: &str, watcher: W) {
-        self.data.arm(path, watcher);
+        self.data.arm(path, watcher, &mut self.memory);
     }
 
     /// Like [`arm_data`](Self::arm_data), for the children of `path`.
     pub fn arm_child(&mut self, path: &str, watcher: W) {
-        self.child.arm(path, watcher);
+        self.child.arm(path, watcher, &mut self.memory);
     }
 
     /// Adds a watch on `path` and its list of children, until it is removed. The node need not
     /// exist.
     pub fn arm_persistent(&mut self, path: &str, watcher: W) {
-        self.persistent.arm(path, watcher);
+        self.persistent.arm(path, watcher, &mut self.memory);
     }
 
     /// Adds a watch on `path` and every node below it, until it is removed.
     pub fn arm_recursive(&mut self, path: &str, watcher: W) {
-        self.recursive.arm(path, watcher);
+        self.recursive.arm(path, watcher, &mut self.memory);
     }
 
     /// Whether this watcher has a watch of this kind on `path`.
@@ -120,8 +121,9 @@ impl<W: Copy + Eq + Hash> WatchTable<W> {
 
     /// Removes this watcher's watches of this kind on `path`. Returns false if there were none.
     pub fn disarm(&mut self, path: &str, kind: WatchKind, watcher: W) -> bool {
-        let of_kind = self.tables_mut().into_iter().filter(|(_, of)| kind.includes(*of));
-        of_kind.fold(false, |found, (table, _)| table.disarm(path, watcher) || found)
+        let (tables, memory) = self.tables_mut();
+        let of_kind = tables.into_iter().filter(|(_, of)| kind.includes(*of));
+        of_kind.fold(false, |found, (table, _)| table.disarm(path, watcher, memory) || found)
     }
 
     /// Returns the watchers of `event`, each once even if it has several matching watches. Removes
@@ -129,11 +131,11 @@ impl<W: Copy + Eq + Hash> WatchTable<W> {
     #[must_use]
     pub fn trigger(&mut self, event: &Event) -> Vec<W> {
         let mut watchers = match event.table {
-            Table::Data => self.data.take(&event.path),
-            Table::Child => self.child.take(&event.path),
+            Table::Data => self.data.take(&event.path, &mut self.memory),
+            Table::Child => self.child.take(&event.path, &mut self.memory),
             Table::Both => {
-                let mut watchers = self.data.take(&event.path);
-                watchers.extend(self.child.take(&event.path));
+                let mut watchers = self.data.take(&event.path, &mut self.memory);
+                watchers.extend(self.child.take(&event.path, &mut self.memory));
                 watchers
             }
         };
@@ -146,30 +148,26 @@ impl<W: Copy + Eq + Hash> WatchTable<W> {
 
     /// The approximate memory of the watches of one connection.
     pub fn bytes_of(&self, watcher: W) -> usize {
-        self.tables()
-            .iter()
-            .filter_map(|(table, _)| table.by_watcher.get(&watcher))
-            .map(|held| held.bytes)
-            .sum()
+        self.memory.bytes_of(watcher)
     }
 
     /// The number of watches of one connection.
     pub fn count_of(&self, watcher: W) -> usize {
         let held = self.tables().into_iter().filter_map(|(table, _)| table.by_watcher.get(&watcher));
-        held.map(|held| held.paths.len()).sum()
+        held.map(HashTable::len).sum()
     }
 
     /// The watches of one connection, in no particular order.
     pub fn of_watcher(&self, watcher: W) -> impl Iterator<Item = (&Arc<str>, WatchKind)> {
         self.tables().into_iter().flat_map(move |(table, kind)| {
-            let paths = table.by_watcher.get(&watcher).into_iter().flat_map(|held| &held.paths);
+            let paths = table.by_watcher.get(&watcher).into_iter().flatten();
             paths.map(move |key| (&key.path, kind))
         })
     }
 
     /// The approximate memory of all watches.
     pub fn bytes(&self) -> usize {
-        self.tables().iter().map(|(table, _)| table.bytes).sum()
+        self.memory.bytes()
     }
 
     /// Removes all watches of a closed connection. If other threads may be waiting for the table, call
@@ -180,14 +178,20 @@ impl<W: Copy + Eq + Hash> WatchTable<W> {
 
     /// Removes some watches of a connection that was closed. Returns false once it has none.
     pub fn remove_some(&mut self, watcher: W) -> bool {
-        self.tables_mut().into_iter().any(|(table, _)| table.remove_some(watcher, REMOVED_AT_ONCE))
+        let (tables, memory) = self.tables_mut();
+        let has_more =
+            tables.into_iter().any(|(table, _)| table.remove_some(watcher, REMOVED_AT_ONCE, memory));
+        if !has_more {
+            memory.close(watcher);
+        }
+        has_more
     }
 
     /// Adds the watches of a reconnecting client, except those for which it missed an event. The
     /// caller must send the missed events before the reply.
     pub fn arm_all(&mut self, missed: &Missed, watcher: W) {
-        missed.arm_data.iter().for_each(|path| self.data.arm(path, watcher));
-        missed.arm_child.iter().for_each(|path| self.child.arm(path, watcher));
+        missed.arm_data.iter().for_each(|path| self.data.arm(path, watcher, &mut self.memory));
+        missed.arm_child.iter().for_each(|path| self.child.arm(path, watcher, &mut self.memory));
     }
 
     /// The number of pairs of path and watcher in all tables.
@@ -212,7 +216,7 @@ impl<W: Copy + Eq + Hash> WatchTable<W> {
     pub fn node_watches(&self) -> impl Iterator<Item = (W, &Arc<str>)> {
         let tables = [&self.data, &self.persistent, &self.recursive];
         let by_watcher = tables.into_iter().flat_map(|table| &table.by_watcher);
-        by_watcher.flat_map(|(watcher, held)| held.paths.iter().map(|key| (*watcher, &key.path)))
+        by_watcher.flat_map(|(watcher, held)| held.iter().map(|key| (*watcher, &key.path)))
     }
 
     /// The number of paths with a watch on the node. A path with a persistent watch and a one-time watch counts twice.
@@ -242,13 +246,14 @@ impl<W: Copy + Eq + Hash> WatchTable<W> {
         ]
     }
 
-    fn tables_mut(&mut self) -> [(&mut Watches<W>, WatchKind); 4] {
-        [
+    fn tables_mut(&mut self) -> ([(&mut Watches<W>, WatchKind); 4], &mut WatchMemory<W>) {
+        let tables = [
             (&mut self.data, WatchKind::Data),
             (&mut self.child, WatchKind::Children),
             (&mut self.persistent, WatchKind::Persistent),
             (&mut self.recursive, WatchKind::PersistentRecursive),
-        ]
+        ];
+        (tables, &mut self.memory)
     }
 }
 
@@ -324,16 +329,8 @@ impl Missed {
 
 pub(crate) struct Watches<W> {
     pub(crate) by_path: PathMap<Watchers<W>>,
-    by_watcher: HashMap<W, ConnectionWatches, FixedState>,
+    by_watcher: HashMap<W, HashTable<PathKey>, FixedState>,
     count: usize,
-    bytes: usize,
-}
-
-/// The watches of one connection.
-#[derive(Default)]
-struct ConnectionWatches {
-    paths: HashTable<PathKey>,
-    bytes: usize,
 }
 
 /// The memory of the only watch on a path, besides the path: entries of 65 and 25 bytes in two tables that are about
@@ -350,18 +347,16 @@ pub(crate) type Watchers<W> = HashSet<W, FixedState>;
 
 impl<W: Copy + Eq + Hash> Watches<W> {
     fn new() -> Self {
-        Self { by_path: PathMap::new(), by_watcher: HashMap::default(), count: 0, bytes: 0 }
+        Self { by_path: PathMap::new(), by_watcher: HashMap::default(), count: 0 }
     }
 
-    fn arm(&mut self, path: &str, watcher: W) {
+    fn arm(&mut self, path: &str, watcher: W, memory: &mut WatchMemory<W>) {
         let (key, watchers) = self.by_path.get_or_default(path);
         if watchers.insert(watcher) {
-            let bytes = bytes_of(path);
             let held = self.by_watcher.entry(watcher).or_default();
-            held.paths.insert_unique(key.hash, key.clone(), |key| key.hash);
-            held.bytes += bytes;
+            held.insert_unique(key.hash, key.clone(), |key| key.hash);
             self.count += 1;
-            self.bytes += bytes;
+            memory.add(watcher, bytes_of(path));
         }
     }
 
@@ -370,11 +365,11 @@ impl<W: Copy + Eq + Hash> Watches<W> {
     }
 
     /// Removes a watch. Returns false if it was not set.
-    fn disarm(&mut self, path: &str, watcher: W) -> bool {
+    fn disarm(&mut self, path: &str, watcher: W, memory: &mut WatchMemory<W>) -> bool {
         let Some(key) = self.by_path.key(path).cloned() else { return false };
         let was_armed = self.leave(&key, watcher);
         if was_armed {
-            self.release(&key, watcher);
+            self.release(&key, watcher, memory);
         }
         was_armed
     }
@@ -392,48 +387,42 @@ impl<W: Copy + Eq + Hash> Watches<W> {
     }
 
     /// Removes a path from the list of a connection.
-    fn release(&mut self, key: &PathKey, watcher: W) {
+    fn release(&mut self, key: &PathKey, watcher: W, memory: &mut WatchMemory<W>) {
         let Some(held) = self.by_watcher.get_mut(&watcher) else { return };
-        let Ok(path) = held.paths.find_entry(key.hash, |path| path.is_same(key)) else { return };
+        let Ok(path) = held.find_entry(key.hash, |path| path.is_same(key)) else { return };
         path.remove();
-        let bytes = bytes_of(&key.path);
-        held.bytes -= bytes;
-        if held.paths.is_empty() {
+        if held.is_empty() {
             self.by_watcher.remove(&watcher);
-        } else if let Some(capacity) =
-            smaller_table::<PathKey>(held.paths.len(), held.paths.allocation_size())
-        {
-            held.paths.shrink_to(capacity, |path| path.hash);
+        } else if let Some(capacity) = smaller_table::<PathKey>(held.len(), held.allocation_size()) {
+            held.shrink_to(capacity, |path| path.hash);
         }
         self.count -= 1;
-        self.bytes -= bytes;
+        memory.sub(watcher, bytes_of(&key.path));
     }
 
     fn watchers_of(&self, path: &str) -> impl Iterator<Item = W> {
         self.by_path.get(path).into_iter().flatten().copied()
     }
 
-    pub(crate) fn take(&mut self, path: &str) -> Watchers<W> {
+    pub(crate) fn take(&mut self, path: &str, memory: &mut WatchMemory<W>) -> Watchers<W> {
         let Some(key) = self.by_path.key(path).cloned() else { return Watchers::default() };
         let watchers = self.by_path.remove(&key).unwrap_or_default();
         for watcher in &watchers {
-            self.release(&key, *watcher);
+            self.release(&key, *watcher, memory);
         }
         watchers
     }
 
     /// Removes at most `max` watches of a connection. Returns false once it has none.
-    fn remove_some(&mut self, watcher: W, max: usize) -> bool {
+    fn remove_some(&mut self, watcher: W, max: usize, memory: &mut WatchMemory<W>) -> bool {
         let Some(held) = self.by_watcher.get_mut(&watcher) else { return false };
-        let some: Vec<PathKey> = held.paths.extract_if(|_| true).take(max).collect();
-        let bytes: usize = some.iter().map(|key| bytes_of(&key.path)).sum();
-        held.bytes -= bytes;
-        let has_more = !held.paths.is_empty();
+        let some: Vec<PathKey> = held.extract_if(|_| true).take(max).collect();
+        let has_more = !held.is_empty();
         if !has_more {
             self.by_watcher.remove(&watcher);
         }
         self.count -= some.len();
-        self.bytes -= bytes;
+        memory.sub(watcher, some.iter().map(|key| bytes_of(&key.path)).sum());
         for key in &some {
             self.leave(key, watcher);
         }
@@ -448,24 +437,24 @@ mod tests {
     #[test]
     fn the_counted_memory_of_watches_covers_their_allocations() {
         const REFERENCE_COUNTS_BYTES: usize = 2 * size_of::<usize>();
-        let mut watches = Watches::<u64>::new();
+        let (mut watches, mut memory) = (Watches::<u64>::new(), WatchMemory::new());
         let mut allocated = 0;
         for number in 0..10_000 {
             let path = format!("/{number}");
-            watches.arm(&path, 1);
+            watches.arm(&path, 1, &mut memory);
             let watchers = watches.by_path.get(&path).expect("the watch was set");
             allocated += watchers.allocation_size() + REFERENCE_COUNTS_BYTES + path.len();
         }
-        allocated += watches.by_path.allocation_size() + watches.by_watcher[&1].paths.allocation_size();
-        assert!(allocated <= watches.bytes, "{allocated} bytes are counted as {}", watches.bytes);
+        allocated += watches.by_path.allocation_size() + watches.by_watcher[&1].allocation_size();
+        assert!(allocated <= memory.bytes(), "{allocated} bytes are counted as {}", memory.bytes());
     }
 
     #[test]
     fn a_connection_does_not_keep_the_memory_of_removed_watches() {
         let mut watches = WatchTable::new();
         (0..10_000).for_each(|number| watches.arm_data(&format!("/{number}"), 1));
-        (1..10_000).for_each(|number| drop(watches.data.take(&format!("/{number}"))));
-        assert!(watches.data.by_watcher[&1].paths.allocation_size() < 1 << 10);
+        (1..10_000).for_each(|number| drop(watches.data.take(&format!("/{number}"), &mut watches.memory)));
+        assert!(watches.data.by_watcher[&1].allocation_size() < 1 << 10);
     }
 
     #[test]
@@ -473,7 +462,7 @@ mod tests {
         let mut watches = WatchTable::<u64>::new();
         (0..10_000).for_each(|watcher| watches.arm_data("/a", watcher));
         (1..10_000).for_each(|watcher| watches.remove_watcher(watcher));
-        assert!(watches.data.take("/a").allocation_size() < 1 << 10);
+        assert!(watches.data.take("/a", &mut watches.memory).allocation_size() < 1 << 10);
     }
 
     #[test]

@@ -2,11 +2,13 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use tokio::io::{empty, sink};
-use zke_client::raw::{auth, create};
+use futures::future::join_all;
+use tokio::io::{duplex, empty, sink};
+use zke_client::raw::{auth, create, set};
 use zke_client::{new_session, same_session};
 use zke_front::client_origin::ClientOrigin;
 use zke_front::connection::{Arrival, Blocked, CloseStage};
@@ -103,6 +105,35 @@ fn a_write_is_not_proposed_while_an_earlier_read_is_postponed() {
         let proposed = connection.propose(arrival, Some(write), &clients.hub.pending, &clients.member);
         assert!(matches!(proposed, Err(Blocked::Reads)));
         connection.end(CloseStage::Cut);
+    });
+}
+
+/// A write of another address is applied after all pending writes of the member.
+#[test]
+fn the_pending_writes_of_one_address_fill_the_batches_but_no_long_queue() {
+    const CONNECTIONS: u64 = 3;
+    const WRITES: u64 = 100;
+    world::run(0, |world| async move {
+        let member = world.start_with_session(3).await;
+        let clients = world.process(member).expect("it runs").clients;
+        let (request, mut buffer) = (set("/none", &"x".repeat(32 << 10)), BytesMut::new());
+        for _ in 0..WRITES {
+            request.encode(1, &mut buffer);
+        }
+        let (_open, streams): (Vec<_>, Vec<_>) = (0..CONNECTIONS).map(|_| duplex(1)).unzip();
+        let mut served = pin!(join_all(streams.into_iter().map(|from| {
+            let origin = ClientOrigin { peer: ([10, 0, 0, 1], 1).into(), encrypted: false, subject: None };
+            serve(&clients, origin, new_session(TIMEOUT_MS), buffer.clone(), from, sink())
+        })));
+        let mut most_bytes = 0;
+        poll_fn(|context| {
+            assert!(served.as_mut().poll(context).is_pending(), "the connections were closed");
+            most_bytes = clients.stats.outstanding_bytes.get().max(most_bytes);
+            let is_done = clients.stats.writes.summary().count == CONNECTIONS * WRITES;
+            if is_done { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+        assert!(((4 << 20)..(6 << 20)).contains(&most_bytes), "{most_bytes} bytes were pending");
     });
 }
 
