@@ -40,6 +40,7 @@ use crate::identity::Identities;
 use crate::requests::Read;
 use crate::sasl::Exchange;
 use crate::stats::{Counter, Stats};
+use crate::write_shares::WriteShare;
 use evidence::Trace;
 use signals::{Signal, Signals};
 use unsent::Unsent;
@@ -81,6 +82,7 @@ pub struct Connection {
     peer: SocketAddr,
     encrypted: bool,
     access: Access,
+    write_share: WriteShare,
     stats: Arc<Stats>,
     pub received: Counter,
     pub sent: Counter,
@@ -184,6 +186,8 @@ struct DeferredReply {
 pub enum Blocked {
     /// The ensemble's backlog is full: wait for room, then try again.
     Busy,
+    /// The client's address has too many pending writes: [`Connection::reserve`] these bytes, then try again.
+    Share { bytes: usize },
     /// Earlier reads must be answered first: wait for [`Connection::takes_writes`], then try again.
     Reads,
     /// The connection is closing and refuses further requests.
@@ -197,12 +201,19 @@ impl From<Busy> for Blocked {
 }
 
 impl Connection {
-    pub fn new(id: ConnectionId, client_origin: &ClientOrigin, access: Access, stats: Arc<Stats>) -> Self {
+    pub fn new(
+        id: ConnectionId,
+        client_origin: &ClientOrigin,
+        access: Access,
+        write_share: WriteShare,
+        stats: Arc<Stats>,
+    ) -> Self {
         Self {
             id,
             peer: client_origin.peer,
             encrypted: client_origin.encrypted,
             access,
+            write_share,
             stats,
             received: Counter::default(),
             sent: Counter::default(),

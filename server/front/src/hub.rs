@@ -29,6 +29,7 @@ use crate::endings::{Cause, CloseReason, Endings, Evidence};
 use crate::pending::Pending;
 use crate::quota_log::QuotaLog;
 use crate::stats::Stats;
+use crate::write_shares::WriteShares;
 
 pub struct Hub {
     pub pending: Pending,
@@ -69,6 +70,7 @@ struct Local {
     /// The connections by id. The map is sorted, so that a simulation always closes them in the same order.
     connections: BTreeMap<ConnectionId, Arc<Connection>>,
     sessions: HashMap<SessionId, ConnectionId>,
+    write_shares: WriteShares,
 }
 
 /// Buffers that are used again for each entry.
@@ -110,7 +112,8 @@ impl Hub {
         local.admitted += 1;
         let id = ConnectionId(local.admitted);
         let mode = if local.serving { Access::Full } else { Access::ReadOnly };
-        let connection = Arc::new(Connection::new(id, client_origin, mode, Arc::clone(&self.stats)));
+        let share = local.write_shares.join(client_origin.peer.ip());
+        let connection = Arc::new(Connection::new(id, client_origin, mode, share, Arc::clone(&self.stats)));
         local.connections.insert(id, Arc::clone(&connection));
         drop(local);
         self.watches.lock().add_watcher(id, client_origin.peer.ip());
@@ -123,7 +126,9 @@ impl Hub {
         connection.end(CloseStage::Cut);
         let (session, evidence) = (connection.session(), self.evidence(connection));
         let mut local = self.local.lock();
-        local.connections.remove(&connection.id());
+        if local.connections.remove(&connection.id()).is_some() {
+            local.write_shares.leave(connection.peer().ip());
+        }
         if local.sessions.get(&session) == Some(&connection.id()) {
             local.sessions.remove(&session);
             // Record this under the lock, so that the end of the session finds either the connection or the record.

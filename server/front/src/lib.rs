@@ -44,3 +44,4 @@ pub mod socket;
 pub mod stats;
 pub mod throttle;
 pub mod token;
+pub mod write_shares;

@@ -11,11 +11,12 @@ use zke_consensus::{AsyncRuntime, Busy, MemberHandle};
 use zke_tree::Command;
 
 use crate::connection::Connection;
+use crate::write_shares::Reservation;
 
 /// The waiting connections with the sequences of their commands, in rising order. Commands without a waiting connection
-/// are not listed.
+/// are not listed. The reservations are kept here, because a command stays in the backlog if its connection is cut.
 #[derive(Debug, Default)]
-pub struct Pending(Mutex<VecDeque<(u64, Arc<Connection>)>>);
+pub struct Pending(Mutex<VecDeque<(u64, Arc<Connection>, Reservation)>>);
 
 impl Pending {
     /// Proposes a command for `connection`. The caller must hold the connection's lock, so that commands are numbered
@@ -30,20 +31,21 @@ impl Pending {
         connection: &Arc<Connection>,
         before: Option<Command>,
         command: Command,
+        reservation: Reservation,
     ) -> Result<u64, Busy> {
         let mut waiting = self.0.lock();
         let sequence = match before {
             Some(before) => member.propose_after(before, command)?,
             None => member.propose(command)?,
         };
-        waiting.push_back((sequence, Arc::clone(connection)));
+        waiting.push_back((sequence, Arc::clone(connection), reservation));
         Ok(sequence)
     }
 
     /// Returns the connection that waits for `sequence`, which was just applied. Removes everything before it.
     pub fn take(&self, sequence: u64) -> Option<Arc<Connection>> {
         let mut waiting = self.0.lock();
-        while let Some((first, connection)) = waiting.pop_front_if(|(first, _)| *first <= sequence) {
+        while let Some((first, connection, _)) = waiting.pop_front_if(|(first, ..)| *first <= sequence) {
             if first == sequence {
                 return Some(connection);
             }

@@ -9,6 +9,7 @@ use zke_wire::{ConnectRequest, ConnectResponse, SessionId};
 use super::{Arrival, AttachedSession, CloseStage, Connection, Watches};
 use crate::pending::Pending;
 use crate::requests::Read;
+use crate::write_shares::Reservation;
 
 /// Methods for the reader task.
 impl Connection {
@@ -26,7 +27,7 @@ impl Connection {
     ) -> Result<u64, Busy> {
         let mut inner = self.inner.lock();
         inner.request = Some(Box::new(request));
-        pending.propose(member, self, None, command)
+        pending.propose(member, self, None, command, Reservation::default())
     }
 
     /// Begins or continues a session for reads only. Nothing about it is written to the log.

@@ -208,12 +208,19 @@ mod tests {
     use super::*;
     use crate::client_origin::ClientOrigin;
     use crate::connection::{Access, ConnectionId};
+    use crate::write_shares::WriteShare;
 
     #[test]
     fn in_read_only_mode_a_few_wrong_passwords_are_ignored_only_for_a_resumed_session() {
         for (session_id, ignored) in [(SessionId::NONE, 0), (SessionId(1), IGNORED_PASSWORDS_MAX)] {
             let origin = ClientOrigin { peer: ([127, 0, 0, 1], 1).into(), encrypted: false, subject: None };
-            let connection = Connection::new(ConnectionId(1), &origin, Access::ReadOnly, Arc::default());
+            let connection = Connection::new(
+                ConnectionId(1),
+                &origin,
+                Access::ReadOnly,
+                WriteShare::default(),
+                Arc::default(),
+            );
             let request = ConnectRequest {
                 protocol_version: 0,
                 last_zxid_seen: Zxid(0),
@@ -234,7 +241,8 @@ mod tests {
     #[test]
     fn credentials_are_checked_without_the_lock_that_events_need() {
         let origin = ClientOrigin { peer: ([127, 0, 0, 1], 1).into(), encrypted: false, subject: None };
-        let connection = Connection::new(ConnectionId(1), &origin, Access::Full, Arc::default());
+        let connection =
+            Connection::new(ConnectionId(1), &origin, Access::Full, WriteShare::default(), Arc::default());
         let added = connection.add_identity(1, |identities| {
             assert!(!connection.inner.is_locked());
             identities.add_super()

@@ -130,13 +130,14 @@ mod tests {
     use crate::hub::Hub;
     use crate::requests::ReadOp;
     use crate::stats::Stats;
+    use crate::write_shares::WriteShare;
 
     /// Returns a connection of a member whose other clients have this many unwritten bytes.
     fn connection_with_others(unwritten_bytes: u64) -> Connection {
         let stats = Arc::new(Stats::default());
         stats.unwritten_bytes.add(unwritten_bytes);
         let origin = ClientOrigin { peer: ([127, 0, 0, 1], 1).into(), encrypted: false, subject: None };
-        Connection::new(ConnectionId(1), &origin, Access::Full, stats)
+        Connection::new(ConnectionId(1), &origin, Access::Full, WriteShare::default(), stats)
     }
 
     #[test]

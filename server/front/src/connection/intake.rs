@@ -18,6 +18,7 @@ use crate::identity;
 use crate::pending::Pending;
 use crate::reads::{self, ReplyLimits};
 use crate::requests::Read;
+use crate::write_shares::Reservation;
 
 /// Methods for the reader task.
 impl Connection {
@@ -57,7 +58,13 @@ impl Connection {
         self.until(|inner| inner.room_unless_closing(inner.fifo.takes_writes())).await
     }
 
-    /// Proposes a write, or the end of the session if `op` is `None`.
+    /// Waits until the share of the client's address has room for a write of `bytes`.
+    pub async fn reserve(&self, bytes: usize) -> Reservation {
+        self.write_share.reserve(bytes).await
+    }
+
+    /// Proposes a write, or the end of the session if `op` is `None`. `reserved` is the result of
+    /// [`reserve`](Self::reserve), if the write had to wait for it.
     ///
     /// # Errors
     /// [`Blocked`]; the request is not queued then.
@@ -65,6 +72,7 @@ impl Connection {
         self: &Arc<Self>,
         mut arrival: Arrival,
         mut op: Option<WriteOp>,
+        reserved: Option<Reservation>,
         pending: &Pending,
         member: &MemberHandle<R>,
     ) -> Result<(), Blocked> {
@@ -113,7 +121,9 @@ impl Connection {
         };
         // There are at most 64 identities.
         let identified = identify.as_ref().map(|_| identities.len() as u8);
-        pending.propose(member, self, identify, command)?;
+        let reserved = reserved.or_else(|| self.write_share.try_reserve(arrival.bytes));
+        let reservation = reserved.ok_or(Blocked::Share { bytes: arrival.bytes })?;
+        pending.propose(member, self, identify, command, reservation)?;
         if identified.is_some() {
             inner.identities_in_log = identified;
             self.stats.identities_bytes.add(added_bytes);
@@ -219,11 +229,13 @@ mod tests {
     use super::*;
     use crate::client_origin::ClientOrigin;
     use crate::connection::{Access, ConnectionId};
+    use crate::write_shares::WriteShare;
 
     #[test]
     fn acls_are_checked_without_the_lock_that_events_need() {
         let origin = ClientOrigin { peer: ([127, 0, 0, 1], 1).into(), encrypted: false, subject: None };
-        let connection = Connection::new(ConnectionId(1), &origin, Access::Full, Arc::default());
+        let connection =
+            Connection::new(ConnectionId(1), &origin, Access::Full, WriteShare::default(), Arc::default());
         connection.with_identities(|identities| {
             assert_eq!(identities, [Id::new("ip", "127.0.0.1")]);
             assert!(!connection.inner.is_locked());

@@ -28,6 +28,7 @@ use crate::read_buffer::release_buffer;
 use crate::refusal_log::Reason;
 use crate::requests::{self, Action, Read};
 use crate::stats::Stats;
+use crate::write_shares::Reservation;
 
 /// The initial and the maximum size of a read while a request is incomplete. The size grows for a client that sends a
 /// lot.
@@ -85,7 +86,8 @@ async fn requests<R: AsyncRuntime>(
                 Ok(Some(frame)) => {
                     frames += 1;
                     turn_bytes += frame.len().max(REQUEST_MIN_BYTES);
-                    let stop = match handle(clients, connection, frame.clone(), buffer_bytes, received) {
+                    let stop = match handle(clients, connection, frame.clone(), buffer_bytes, received, None)
+                    {
                         Ok(stop) => stop,
                         Err(wait) => {
                             let handled =
@@ -219,6 +221,8 @@ enum Wait {
     Reads,
     /// There must be room in the backlog of the ensemble.
     Backlog,
+    /// There must be room for a write of this length in the share of the client's address.
+    Share { bytes: usize },
     /// The ensemble change that the request has proposed must be complete.
     Ensemble,
 }
@@ -234,6 +238,8 @@ async fn wait_and_handle<R: AsyncRuntime>(
     received: Instant,
 ) -> Option<Stop> {
     loop {
+        // A reservation is not kept during another wait, whose length may depend on the client.
+        let mut reserved = None;
         let goes_on = match wait {
             Wait::Room => {
                 if connection.is_server_full(clients.options.outstanding_max) {
@@ -248,6 +254,12 @@ async fn wait_and_handle<R: AsyncRuntime>(
                 clients.member.room().await;
                 true
             }
+            Wait::Share { bytes } => {
+                clients.stats.throttle_waits.add(1);
+                connection.output_follows();
+                reserved = Some(connection.reserve(bytes).await);
+                true
+            }
             Wait::Ensemble => {
                 wait_for_ensemble(clients, connection).await;
                 return None;
@@ -256,7 +268,7 @@ async fn wait_and_handle<R: AsyncRuntime>(
         if !goes_on {
             return Some(Stop::NoMore);
         }
-        match handle(clients, connection, frame.clone(), buffer_bytes, received) {
+        match handle(clients, connection, frame.clone(), buffer_bytes, received, reserved) {
             Ok(stop) => return stop,
             Err(again) => wait = again,
         }
@@ -273,6 +285,7 @@ fn handle<R: AsyncRuntime>(
     frame: Bytes,
     buffer_bytes: usize,
     received: Instant,
+    reserved: Option<Reservation>,
 ) -> Result<Option<Stop>, Wait> {
     if !connection.has_room_now(clients.options.outstanding_max).ok_or(Wait::Room)? {
         return Ok(Some(Stop::NoMore));
@@ -333,12 +346,13 @@ fn handle<R: AsyncRuntime>(
     };
     let last = op.is_none();
     let changes_ensemble = matches!(op, Some(WriteOp::Reconfig(_)));
-    match connection.propose(arrival, op, &clients.hub.pending, &clients.member) {
+    match connection.propose(arrival, op, reserved, &clients.hub.pending, &clients.member) {
         Ok(()) if changes_ensemble => Err(Wait::Ensemble),
         Ok(()) => Ok(last.then_some(Stop::NoMore)),
         Err(Blocked::Over) => Ok(Some(Stop::NoMore)),
         Err(Blocked::Reads) => Err(Wait::Reads),
         Err(Blocked::Busy) => Err(Wait::Backlog),
+        Err(Blocked::Share { bytes }) => Err(Wait::Share { bytes }),
     }
 }
 

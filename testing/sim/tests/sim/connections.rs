@@ -102,7 +102,7 @@ fn a_write_is_not_proposed_while_an_earlier_read_is_postponed() {
         let arrival = Arrival { xid: 1, received: Instant::now(), bytes: 0 };
         assert!(connection.sync(arrival, "/".to_owned()).is_some());
         let write = WriteOp::Delete { path: "/none".to_owned(), version: -1 };
-        let proposed = connection.propose(arrival, Some(write), &clients.hub.pending, &clients.member);
+        let proposed = connection.propose(arrival, Some(write), None, &clients.hub.pending, &clients.member);
         assert!(matches!(proposed, Err(Blocked::Reads)));
         connection.end(CloseStage::Cut);
     });
