@@ -7,9 +7,10 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio::task::{JoinHandle, yield_now};
+use zke_admin::turn::end_turn;
 
 /// The encrypted bytes after which the other clients of the thread get a turn: at most 4 ms of work. tokio alone would
 /// allow 2 MiB.
@@ -19,9 +20,9 @@ const TURN_BYTES: usize = 16 << 10;
 pub struct PacedSocket {
     socket: TcpStream,
     turn_bytes: usize,
-    /// A task that ends after the other tasks of this thread have run. A single `Pending` would not end the turn:
+    /// Completes after the other tasks of this thread have run. A single `Pending` would not end the turn:
     /// tokio-rustls ignores it if it has data, and the caller then reads again.
-    pause: Option<JoinHandle<()>>,
+    pause: Option<BoxFuture<'static, ()>>,
 }
 
 impl PacedSocket {
@@ -37,8 +38,7 @@ impl AsyncRead for PacedSocket {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if let Some(pause) = &mut self.pause {
-            // The task fails only if the runtime shuts down.
-            let _ = ready!(Pin::new(pause).poll(cx));
+            ready!(pause.as_mut().poll(cx));
             self.pause = None;
         }
         let before = buf.filled().len();
@@ -46,7 +46,7 @@ impl AsyncRead for PacedSocket {
         self.turn_bytes += buf.filled().len() - before;
         if self.turn_bytes >= TURN_BYTES {
             self.turn_bytes = 0;
-            self.pause = Some(tokio::spawn(yield_now()));
+            self.pause = Some(Box::pin(end_turn()));
         }
         Poll::Ready(Ok(()))
     }
