@@ -33,9 +33,9 @@ use tonic::transport::Channel;
 use crate::certificate;
 use crate::dial::{endpoint, host_and_port, tcp, within_deadline};
 use crate::resolver::Resolver;
-use chain::BoundedVerifier;
+use chain::{BoundedVerifier, usable_intermediates};
 
-pub use chain::usable_intermediates;
+pub use chain::usable_intermediates_with;
 
 /// Time limit for the TCP and TLS handshakes, on both sides. They take two round trips and a few
 /// signatures, which is some milliseconds. A stalled handshake must not occupy a task forever.

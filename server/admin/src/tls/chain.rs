@@ -20,16 +20,26 @@ const REPEATED_SUBJECTS_MAX: usize = 2;
 const TOTAL_MAX_BYTES: usize = 20 << 10;
 
 /// Returns the intermediate certificates that may be given to webpki. The others are ignored.
-pub fn usable_intermediates<'a>(presented: &[CertificateDer<'a>]) -> Vec<CertificateDer<'a>> {
-    let (mut usable, mut subjects, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
+pub(super) fn usable_intermediates<'a>(presented: &[CertificateDer<'a>]) -> Vec<CertificateDer<'a>> {
+    usable_intermediates_with(presented, |_| true)
+}
+
+/// Returns the intermediate certificates that may be given to webpki and have a `property`. Those without it also count
+/// towards the limits.
+pub fn usable_intermediates_with<'a>(
+    presented: &[CertificateDer<'a>],
+    property: impl Fn(&X509Certificate<'_>) -> bool,
+) -> Vec<CertificateDer<'a>> {
+    let (mut usable, mut subjects, mut repeated, mut bytes) = (Vec::new(), BTreeSet::new(), 0, 0);
     for der in presented.iter().take(INTERMEDIATES_MAX) {
         bytes += der.len();
         if bytes > TOTAL_MAX_BYTES {
             break;
         }
         let Ok((_, certificate)) = X509Certificate::from_der(der) else { continue };
-        let repeated = usable.len() - subjects.len();
-        if subjects.insert(certificate.subject().as_raw().to_vec()) || repeated < REPEATED_SUBJECTS_MAX {
+        let is_new = subjects.insert(certificate.subject().as_raw().to_vec());
+        repeated += usize::from(!is_new);
+        if (is_new || repeated <= REPEATED_SUBJECTS_MAX) && property(&certificate) {
             usable.push(der.clone());
         }
     }

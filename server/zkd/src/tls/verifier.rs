@@ -28,7 +28,7 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
 use webpki::KeyUsage;
 use x509_parser::prelude::{FromDer as _, X509Certificate, X509Version};
-use zke_admin::tls::usable_intermediates;
+use zke_admin::tls::usable_intermediates_with;
 
 use super::TlsError;
 use super::ca_leaf::CaLeaf;
@@ -242,16 +242,20 @@ fn key_of(spki: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((algorithm, spki.take(0x03)?.strip_prefix(&[0])?))
 }
 
-/// Returns whether a certificate of the trust store may sign others. Version 1 has no way to forbid that.
+/// Returns whether a certificate of the trust store may sign others.
 pub(super) fn is_signer(anchor: &[u8]) -> bool {
-    X509Certificate::from_der(anchor)
-        .is_ok_and(|(_, anchor)| anchor.version() != X509Version::V3 || may_sign(&anchor))
+    X509Certificate::from_der(anchor).is_ok_and(|(_, anchor)| is_old_or_may_sign(&anchor))
 }
 
 /// Returns the usable certificates of a peer's chain that may sign others. webpki ignores their key usage; Java checks
 /// it.
 pub(super) fn only_signers<'a>(intermediates: &[CertificateDer<'a>]) -> Vec<CertificateDer<'a>> {
-    usable_intermediates(intermediates).into_iter().filter(|certificate| is_signer(certificate)).collect()
+    usable_intermediates_with(intermediates, is_old_or_may_sign)
+}
+
+/// Certificates before version 3 have no way to forbid signing.
+fn is_old_or_may_sign(certificate: &X509Certificate<'_>) -> bool {
+    certificate.version() != X509Version::V3 || may_sign(certificate)
 }
 
 fn may_sign(anchor: &X509Certificate<'_>) -> bool {
