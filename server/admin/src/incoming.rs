@@ -4,10 +4,14 @@
 //! limit, [`Handshakes`] selects a connection to close. There is one limit for connections that
 //! have not started HTTP/2 yet, and another one for those that have.
 //!
+//! Handshakes from known addresses have their own limit and their own thread, so that a flood from any number of other
+//! addresses neither closes them nor runs before them.
+//!
 //! Members may also start with [`FRAMES`] instead of HTTP/2. tonic does not serve such connections, so they are passed
 //! on separately.
 
 mod handshake_thread;
+mod known;
 
 use std::io;
 use std::net::IpAddr;
@@ -31,10 +35,13 @@ use crate::handshakes::{Handshake, Handshakes};
 use crate::log_limiter::LogLimiter;
 use crate::tls::{self, HANDSHAKE_TIMEOUT, PeerInfo, TlsError};
 use handshake_thread::HandshakeThread;
+use known::{KnownAddresses, Origin};
 
-/// Maximum number of connections that have not started HTTP/2 yet. Members and the operator start it within
-/// milliseconds.
-pub const HANDSHAKES_MAX: usize = 64;
+pub use known::MemberAddresses;
+
+/// Maximum number of connections that have not started HTTP/2 yet: half for known addresses, and half for all others.
+/// Members and the operator start it within milliseconds.
+pub const HANDSHAKES_MAX: usize = 128;
 /// Maximum number of connections that have completed the handshake. A member has at most six to each other member, and
 /// the operator has one or two.
 const CONNECTIONS_MAX: usize = 256;
@@ -71,11 +78,13 @@ pub fn tls_incoming(
     listener: TcpListener,
     config: impl Fn() -> Result<Arc<ServerConfig>, TlsError> + Send + Sync + 'static,
     check: Option<CallerCheck>,
+    members: Option<MemberAddresses>,
     frames: Frames<TlsStream<TcpStream>>,
 ) -> mpsc::Receiver<io::Result<Connection<TlsStream<TcpStream>>>> {
     let mut config = kept(config);
-    let thread = HandshakeThread::start();
-    let greet = move |tcp| {
+    let (for_known, for_unknown) = (HandshakeThread::start(), HandshakeThread::start());
+    let greet = move |tcp, origin: Origin| {
+        let thread = if origin == Origin::Known { &for_known } else { &for_unknown };
         let (config, check) = (config(Instant::now()), check.clone());
         let mut handshake = thread.spawn(async move { accept_checked(tcp, config?, check).await });
         async move {
@@ -83,7 +92,7 @@ pub fn tls_incoming(
             ended.unwrap_or_else(|| Err(TlsError::Accept(io::ErrorKind::ConnectionAborted.into())))
         }
     };
-    incoming(listener, greet, frames)
+    incoming(listener, greet, members, frames)
 }
 
 async fn accept_checked(
@@ -122,7 +131,7 @@ pub fn plain_incoming(
     listener: TcpListener,
     frames: Frames<TcpStream>,
 ) -> mpsc::Receiver<io::Result<Connection<TcpStream>>> {
-    incoming(listener, |tcp| async move { Ok((tcp, PeerInfo::default())) }, frames)
+    incoming(listener, |tcp, _| async move { Ok((tcp, PeerInfo::default())) }, None, frames)
 }
 
 /// Like [`plain_incoming`], but refuses callers with a public address.
@@ -130,7 +139,7 @@ pub fn private_incoming(
     listener: TcpListener,
     frames: Frames<TcpStream>,
 ) -> mpsc::Receiver<io::Result<Connection<TcpStream>>> {
-    let greet = |tcp: TcpStream| async move {
+    let greet = |tcp: TcpStream, _: Origin| async move {
         if is_private(tcp.peer_addr().map_err(TlsError::Accept)?.ip()) {
             return Ok((tcp, PeerInfo::default()));
         }
@@ -138,7 +147,7 @@ pub fn private_incoming(
                    or set sslQuorum=false if you trust the network";
         Err(TlsError::Accept(io::Error::new(io::ErrorKind::PermissionDenied, why)))
     };
-    incoming(listener, greet, frames)
+    incoming(listener, greet, None, frames)
 }
 
 /// Whether the internet does not route this address.
@@ -157,7 +166,8 @@ fn is_private(address: IpAddr) -> bool {
 
 fn incoming<S, F>(
     listener: TcpListener,
-    mut greet: impl FnMut(TcpStream) -> F + Send + 'static,
+    mut greet: impl FnMut(TcpStream, Origin) -> F + Send + 'static,
+    members: Option<MemberAddresses>,
     frames: Frames<S>,
 ) -> mpsc::Receiver<io::Result<Connection<S>>>
 where
@@ -166,8 +176,9 @@ where
 {
     let (ready, incoming) = mpsc::channel(READY_MAX);
     tokio::spawn(async move {
-        let (handshakes, connections) =
-            (ConnectionSlots::new(HANDSHAKES_MAX), ConnectionSlots::new(CONNECTIONS_MAX));
+        let [for_known, for_unknown, connections] =
+            [HANDSHAKES_MAX / 2, HANDSHAKES_MAX / 2, CONNECTIONS_MAX].map(ConnectionSlots::new);
+        let known = Arc::new(KnownAddresses::new(members));
         let refusals = Arc::new(LogLimiter::default());
         loop {
             let accepted = tokio::select! {
@@ -196,9 +207,11 @@ where
                 tracing::debug!(%address, %error, "closed a connection: cannot set its keepalive");
                 continue;
             }
+            let origin = known.origin(address);
+            let handshakes = if origin == Origin::Known { &for_known } else { &for_unknown };
             let mut place = handshakes.take(address);
-            let (ready, connections, greeting) = (ready.clone(), connections.clone(), greet(tcp));
-            let (refusals, frames) = (refusals.clone(), frames.clone());
+            let (ready, connections, greeting) = (ready.clone(), connections.clone(), greet(tcp, origin));
+            let (refusals, frames, known) = (refusals.clone(), frames.clone(), known.clone());
             tokio::spawn(async move {
                 let greeted = tokio::select! {
                     () = place.lost() => return,
@@ -207,6 +220,7 @@ where
                 drop(place);
                 match greeted.unwrap_or_else(|_| Err(TlsError::Accept(io::ErrorKind::TimedOut.into()))) {
                     Ok((stream, info, start)) => {
+                        known.remember(address);
                         let place = connections.take(address);
                         // Sending fails only if the server has stopped in the meantime.
                         match (start, frames) {

@@ -36,6 +36,8 @@ type Lookup = fn(&str) -> io::Result<Vec<SocketAddr>>;
 /// Opens TCP connections to addresses of the form `host:port`.
 pub struct Resolver {
     names: Mutex<BTreeMap<String, Arc<Name>>>,
+    /// The members whose host is an IP address, and needs no lookup.
+    literals: Mutex<Vec<IpAddr>>,
     lookup: Lookup,
 }
 
@@ -60,6 +62,7 @@ impl Default for Resolver {
     fn default() -> Resolver {
         Resolver {
             names: Mutex::default(),
+            literals: Mutex::default(),
             lookup: |address| Ok(host_and_port(address)?.to_socket_addrs()?.collect()),
         }
     }
@@ -68,6 +71,9 @@ impl Default for Resolver {
 impl Resolver {
     /// Remembers these addresses and no others, and starts the lookups that are due. Call this regularly.
     pub fn keep(&self, mut addresses: Vec<String>) {
+        let literals =
+            addresses.iter().filter_map(|address| host_and_port(address).ok()?.0.parse::<IpAddr>().ok());
+        *self.literals.lock() = literals.collect();
         addresses
             .retain(|address| host_and_port(address).is_ok_and(|(host, _)| host.parse::<IpAddr>().is_err()));
         let mut names = self.names.lock();
@@ -93,6 +99,13 @@ impl Resolver {
     /// The result of the last successful lookup of `address`. Empty if there is none.
     pub fn last(&self, address: &str) -> Vec<SocketAddr> {
         self.name(address).map(|name| name.known.borrow().sockets.clone()).unwrap_or_default()
+    }
+
+    /// Whether one of the remembered addresses has this IP address, according to its last successful lookup.
+    pub fn knows(&self, ip: IpAddr) -> bool {
+        let has_ip = |name: &Arc<Name>| name.known.borrow().sockets.iter().any(|socket| socket.ip() == ip);
+        let is_literal = self.literals.lock().contains(&ip);
+        is_literal || self.names.lock().values().any(has_ip)
     }
 
     /// Connects to `address`. The caller sets the time limit.
@@ -187,7 +200,7 @@ mod tests {
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let listeners = (socket.listen(1).unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
         let (old, new) = (listeners.0.local_addr().unwrap(), listeners.1.local_addr().unwrap());
-        let resolver = Resolver { names: Mutex::default(), lookup };
+        let resolver = Resolver { lookup, ..Resolver::default() };
 
         // The name is resolved before the first connection.
         *DNS.lock() = (0, Some(old));
@@ -195,6 +208,7 @@ mod tests {
         while resolver.last(NAME).is_empty() {
             sleep(Duration::from_millis(1)).await;
         }
+        assert!(resolver.knows(old.ip()));
         *DNS.lock() = (0, None);
         assert_eq!(reached(&resolver).await, old);
 
@@ -216,7 +230,8 @@ mod tests {
         }
         assert_eq!(resolver.name(NAME).unwrap().lookups.available_permits(), 0);
 
-        resolver.keep(Vec::new());
+        resolver.keep(vec!["10.0.0.1:2888".to_owned()]);
         assert!(resolver.last(NAME).is_empty());
+        assert!(resolver.knows([10, 0, 0, 1].into()) && !resolver.knows(new.ip()));
     }
 }

@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::marker::PhantomData;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -169,6 +170,10 @@ impl<R: AsyncRuntime> Transport for Addresses<R> {
             }
             Err(failure.unwrap_or_else(closed))
         })
+    }
+
+    fn is_member_at(&self, address: IpAddr) -> bool {
+        self.transport.is_member_at(address)
     }
 }
 

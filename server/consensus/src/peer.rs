@@ -4,6 +4,7 @@
 //! network of the tests. All communication between members uses it.
 
 use std::io;
+use std::net::IpAddr;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::BoxFuture;
@@ -127,6 +128,11 @@ pub trait Transport: Send + Sync + 'static {
     /// Announces all other members, so that their names can be resolved before a stream is needed. Called regularly.
     /// Never blocks.
     fn prepare(&self, _members: Vec<PeerNode>) {}
+
+    /// Whether one of the announced members has this address, as far as their names were resolved. Never blocks.
+    fn is_member_at(&self, _address: IpAddr) -> bool {
+        false
+    }
 }
 
 #[cfg(test)]

@@ -85,7 +85,7 @@ pub(crate) async fn serve(
     let socket = listener::bind(&listen)
         .await
         .with_context(|| format!("cannot listen for the operator on {listen}"))?;
-    let incoming = tls_incoming(socket, move || credentials.server(), None, None);
+    let incoming = tls_incoming(socket, move || credentials.server(), None, None, None);
     let server = Server::builder().max_concurrent_streams(STREAMS_MAX).add_routes(routes);
     server.serve_with_incoming(ReceiverStream::new(incoming)).await.context("cannot serve the admin API")
 }

@@ -1,4 +1,4 @@
-//! The thread for the TLS handshakes of one port.
+//! A thread for the TLS handshakes of one port.
 //!
 //! Anybody can begin a handshake, which costs a key exchange and a signature. The ports for members and for the operator
 //! are served by the only thread of Raft, where a flood of handshakes would delay every message between members.

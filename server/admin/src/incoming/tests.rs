@@ -64,6 +64,39 @@ async fn idle_connections_do_not_block_a_valid_caller() {
     }
 }
 
+/// Connects, waits until a flood from many addresses has exceeded the limit, and then does the handshake.
+async fn handshake_after_flood(server: SocketAddr, ca: &Ca) -> io::Result<()> {
+    let connector = TlsConnector::from(Arc::new(ca.identity(OPERATOR).config(POD_0.to_owned()).unwrap()));
+    let tcp = TcpStream::connect(server).await.unwrap();
+    let mut flood = Vec::new();
+    for host in 2..100 {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, host], 0).into()).unwrap();
+        flood.push(socket.connect(server).await.unwrap());
+    }
+    assert_eq!(flood[0].read(&mut [0]).await.unwrap_or(0), 0, "it is closed");
+    connector.connect(ServerName::try_from("zkd").unwrap(), tcp).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_flood_from_many_addresses_does_not_evict_the_handshake_of_an_earlier_caller() {
+    let ca = Ca::new();
+    let server = serve_as(&ca, &[POD_0]).await;
+    ask(connect(&server, POD_0, &ca.identity(OPERATOR)).await.unwrap()).await.unwrap();
+    handshake_after_flood(server.parse().unwrap(), &ca).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_flood_from_many_addresses_does_not_evict_the_first_handshake_of_a_member() {
+    let ca = Ca::new();
+    let config = ca.server(&[POD_0]);
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let server = listener.local_addr().unwrap();
+    let members: MemberAddresses = Box::new(move |address| address == server.ip());
+    let _incoming = tls_incoming(listener, move || Ok(config.clone()), None, Some(members), None);
+    handshake_after_flood(server, &ca).await.unwrap();
+}
+
 #[tokio::test]
 async fn tls_handshakes_do_not_run_on_the_thread_of_the_server() {
     let ca = Ca::new();
@@ -76,9 +109,15 @@ async fn tls_handshakes_do_not_run_on_the_thread_of_the_server() {
         report.try_send(std::thread::current().id()).unwrap();
         Box::pin(async { Ok(()) })
     });
-    let _incoming = tls_incoming(listener, move || Ok(config.clone()), Some(check), None);
-    let _caller = open(address, &ca, FloodPayload::Tls).await;
-    assert_ne!(reported.recv().await.unwrap(), std::thread::current().id());
+    let mut incoming = tls_incoming(listener, move || Ok(config.clone()), Some(check), None, None);
+    let mut threads = Vec::new();
+    for _ in 0..2 {
+        let _caller = open(address, &ca, FloodPayload::Preface).await;
+        incoming.recv().await.unwrap().unwrap();
+        threads.push(reported.recv().await.unwrap());
+    }
+    assert!(!threads.contains(&std::thread::current().id()));
+    assert_ne!(threads[0], threads[1], "a known address must not wait for the handshakes of unknown ones");
 }
 
 #[test]

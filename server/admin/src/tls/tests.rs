@@ -163,7 +163,7 @@ impl Admin for EchoIdentity {
 async fn serve(config: Arc<ServerConfig>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let incoming = tls_incoming(listener, move || Ok(config.clone()), None, None);
+    let incoming = tls_incoming(listener, move || Ok(config.clone()), None, None, None);
     tokio::spawn(
         tonic::transport::Server::builder()
             .add_service(AdminServer::new(EchoIdentity(Mutex::new(0))))

@@ -16,7 +16,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 use tonic::transport::server::Connected as _;
 use tonic::{Request, Response, Status, Streaming};
-use zke_admin::incoming::{Connection, plain_incoming, private_incoming, tls_incoming};
+use zke_admin::incoming::{Connection, MemberAddresses, plain_incoming, private_incoming, tls_incoming};
 use zke_admin::tls::{PeerInfo, TlsError};
 
 use super::v1::peer_server::{Peer, PeerServer};
@@ -24,7 +24,7 @@ use super::v1::{Frame, Nothing};
 use super::{Credentials, FRAME_BYTES_MAX, HELLO, Security, pump, to_status};
 use crate::direct::Direct;
 use crate::handle::MemberHandle;
-use crate::peer::{FrameStream, Hello};
+use crate::peer::{FrameStream, Hello, Transport as _};
 
 /// Maximum number of streams per connection. A member has one link, and at most one vote and one snapshot for
 /// each other member.
@@ -42,6 +42,8 @@ pub async fn serve(
         Security::Plain | Security::PrivateNetworks | Security::Stores(_) => None,
         Security::Tls(credentials) => Some(credentials.clone()),
     };
+    let addresses = member.parts.addresses.clone();
+    let members: MemberAddresses = Box::new(move |address| addresses.is_member_at(address));
     let service = Service { member, credentials };
     let direct = service.clone();
     let service = PeerServer::new(service).max_decoding_message_size(FRAME_BYTES_MAX);
@@ -64,12 +66,18 @@ pub async fn serve(
             let callers =
                 tls.callers.map(|check| check(Box::new(move || parts.addresses.hosts(&parts.core))));
             let config = move || (tls.accepting)().map_err(TlsError::Accept);
-            let incoming = tls_incoming(listener, config, callers, Some(direct.serve_direct()));
+            let incoming =
+                tls_incoming(listener, config, callers, Some(members), Some(direct.serve_direct()));
             server.serve_with_incoming(ReceiverStream::new(incoming)).await
         }
         Security::Tls(credentials) => {
-            let incoming =
-                tls_incoming(listener, move || credentials.server(), None, Some(direct.serve_direct()));
+            let incoming = tls_incoming(
+                listener,
+                move || credentials.server(),
+                None,
+                Some(members),
+                Some(direct.serve_direct()),
+            );
             server.serve_with_incoming(ReceiverStream::new(incoming)).await
         }
     }

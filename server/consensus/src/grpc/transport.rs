@@ -6,7 +6,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use futures::StreamExt;
@@ -257,6 +257,10 @@ impl Transport for SharedTransport {
 
     fn prepare(&self, members: Vec<PeerNode>) {
         self.0.resolver.keep(members.into_iter().map(|member| member.address).collect());
+    }
+
+    fn is_member_at(&self, address: IpAddr) -> bool {
+        self.0.resolver.knows(address)
     }
 }
 
