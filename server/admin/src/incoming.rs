@@ -11,6 +11,7 @@
 //! on separately.
 
 mod handshake_thread;
+mod identities;
 mod known;
 
 use std::io;
@@ -37,6 +38,7 @@ use crate::tls::{self, HANDSHAKE_TIMEOUT, PeerInfo, TlsError};
 use handshake_thread::HandshakeThread;
 use known::{KnownAddresses, Origin};
 
+pub use identities::only_pods;
 pub use known::MemberAddresses;
 
 /// Maximum number of connections that have not started HTTP/2 yet: half for known addresses, and half for all others.

@@ -25,8 +25,8 @@ pub(crate) fn reserved(config: &Config, limit: usize) -> usize {
         // The admin API has a port too.
         Ensemble::Managed(_) => PEER_CONNECTIONS + 2 * HANDSHAKES_MAX,
     };
-    // Raft and the listeners have one runtime each.
-    let needed = FILES + (workers::count() + 2) * PER_RUNTIME + http_ports * CONNECTIONS_MAX + members;
+    // Raft, the admin API and the listeners have one runtime each.
+    let needed = FILES + (workers::count() + 3) * PER_RUNTIME + http_ports * CONNECTIONS_MAX + members;
     let available = limit - limit / 4;
     if needed > available {
         tracing::warn!(

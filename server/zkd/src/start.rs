@@ -1,6 +1,7 @@
 //! Start and shutdown of the process: what runs on which runtime, and in which order it stops.
 //!
 //! Raft and the streams between members have a runtime of their own, so that no burst of clients delays a heartbeat.
+//! The admin API has one too, because callers with few permissions, such as backups, can keep its thread busy.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::collections::BTreeMap;
@@ -45,6 +46,8 @@ use crate::{conversion, http, listener, logging, metrics, old_data, peer_port, r
 /// single write on three members took a tenth more CPU, and was answered in 0.49 ms instead of 0.46. Long tasks run on
 /// separate threads.
 const RAFT_THREADS: usize = 1;
+/// The number of threads for the admin API. Long work runs on other threads.
+const ADMIN_THREADS: usize = 1;
 /// The number of threads that accept clients and serve probes and administrators, which needs little CPU. A panic
 /// ends only the task that panicked, as on the threads that serve clients.
 const FRONT_THREADS: usize = 1;
@@ -80,13 +83,15 @@ pub fn run(loaded: Loaded) -> anyhow::Result<StopReason> {
         tracing::warn!("skipACL=yes: every client may read and change all nodes");
     }
     let raft = runtime("raft", RAFT_THREADS)?;
+    let admin = runtime("admin", ADMIN_THREADS)?;
     let front = runtime(workers::NAME, FRONT_THREADS)?;
     let signalled = shutdown::listen(&front).context("cannot wait for signals")?;
-    let outcome = front.block_on(serve(config, &raft, &signalled)).inspect(|_| logging::finish(""));
+    let outcome = front.block_on(serve(config, &raft, &admin, &signalled)).inspect(|_| logging::finish(""));
     // A signal cancels a restart. Check this after all waits, because the next run does not get the signal.
     let outcome = outcome.map(|reason| if signalled.is_cancelled() { StopReason::Stopped } else { reason });
     // Remaining tasks, such as peer streams or a blocked read of a mounted file, end with the process.
     raft.shutdown_background();
+    admin.shutdown_background();
     front.shutdown_background();
     outcome
 }
@@ -116,7 +121,12 @@ fn runtime(name: &str, threads: usize) -> anyhow::Result<Runtime> {
     builder.build().with_context(|| format!("cannot start the {name} runtime"))
 }
 
-async fn serve(config: Config, raft: &Runtime, signalled: &CancellationToken) -> anyhow::Result<StopReason> {
+async fn serve(
+    config: Config,
+    raft: &Runtime,
+    admin: &Runtime,
+    signalled: &CancellationToken,
+) -> anyhow::Result<StopReason> {
     let stats = Arc::new(Stats::default());
     let hub = Arc::new(Hub::new(Arc::clone(&stats)));
     // Load these files before the disk is changed, because an error in them needs a manual fix.
@@ -189,7 +199,7 @@ async fn serve(config: Config, raft: &Runtime, signalled: &CancellationToken) ->
     let (resets, mut requested_resets) = mpsc::channel(1);
     let open = Disk::Open(Front { daemon: Arc::clone(&daemon), runtime: Handle::current() });
     let administration = admin::serve(open, members.clone(), daemon.config.data_dir.clone(), resets);
-    let administration = raft.spawn(async {
+    let administration = admin.spawn(async {
         if let Err(error) = administration.await {
             tracing::error!("the admin API has failed, so backups are not possible: {error:#}");
         }

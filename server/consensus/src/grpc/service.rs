@@ -16,7 +16,9 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 use tonic::transport::server::Connected as _;
 use tonic::{Request, Response, Status, Streaming};
-use zke_admin::incoming::{Connection, MemberAddresses, plain_incoming, private_incoming, tls_incoming};
+use zke_admin::incoming::{
+    Connection, MemberAddresses, only_pods, plain_incoming, private_incoming, tls_incoming,
+};
 use zke_admin::tls::{PeerInfo, TlsError};
 
 use super::v1::peer_server::{Peer, PeerServer};
@@ -71,13 +73,10 @@ pub async fn serve(
             server.serve_with_incoming(ReceiverStream::new(incoming)).await
         }
         Security::Tls(credentials) => {
-            let incoming = tls_incoming(
-                listener,
-                move || credentials.server(),
-                None,
-                Some(members),
-                Some(direct.serve_direct()),
-            );
+            let callers = Some(only_pods(credentials.identities.clone()));
+            let config = move || credentials.server();
+            let incoming =
+                tls_incoming(listener, config, callers, Some(members), Some(direct.serve_direct()));
             server.serve_with_incoming(ReceiverStream::new(incoming)).await
         }
     }
@@ -94,12 +93,8 @@ impl Service {
     /// The member's name in the caller's certificate, or `None` without certificates.
     fn certified_name(&self, caller: &PeerInfo) -> Result<Option<String>, Status> {
         let Some(credentials) = &self.credentials else { return Ok(None) };
-        let Some(name) = caller.uri.as_deref().and_then(|uri| credentials.identities.pod(uri)) else {
-            let caller = caller.uri.as_deref().unwrap_or("a certificate without an identity");
-            return Err(Status::permission_denied(format!(
-                "{caller} is not a member: this port is for members"
-            )));
-        };
+        let name = caller.uri.as_deref().and_then(|uri| credentials.identities.pod(uri));
+        let name = name.ok_or_else(|| Status::permission_denied("this port is for members"))?;
         if credentials.refuses(caller.issue) {
             // Do not return `PermissionDenied`: a member that used its previous certificate must reconnect with its
             // current one.
@@ -177,7 +172,7 @@ impl Service {
     }
 }
 
-/// Refuses callers that are not members before their message is read, because tonic buffers a whole message before it
+/// Refuses a replaced certificate before its message is read, because tonic buffers a whole message before it
 /// calls a handler.
 impl Interceptor for Service {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {

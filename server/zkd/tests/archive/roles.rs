@@ -6,13 +6,16 @@ use std::time::Duration;
 use std::{fs, io};
 
 use tempfile::TempDir;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
+use tokio_rustls::client::TlsStream;
 use tonic::client::Grpc;
 use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
 use zke_admin::certificate::{LOWEST_ISSUE_FILE, digest_of_cas, issue_name};
 use zke_admin::roles::{Identities, Method, Role, StreamKind};
-use zke_admin::tls::{ClientIdentity, connect};
+use zke_admin::tls::{ClientIdentity, Target, connect};
 use zke_admin::v1::admin_client::AdminClient;
 use zke_admin::v1::{self as api, BootstrapRequest};
 use zke_consensus::PeerNode;
@@ -75,8 +78,10 @@ fn each_role_has_exactly_the_permissions_in_the_table() {
             for kind in StreamKind::ALL {
                 let opened = open(&pems, &member, kind, id, member_id).await.map(drop);
                 assert_eq!(opened.is_ok(), role.may_open(kind), "{name} opens {kind:?}: {opened:?}");
-                let refused = opened.err().map(|error| error.kind());
-                assert!(matches!(refused, None | Some(io::ErrorKind::PermissionDenied)), "{refused:?}");
+                // The connections of other roles are closed without a reply.
+                if let (Role::Member | Role::Newcomer, Err(refused)) = (role, opened) {
+                    assert_eq!(refused.kind(), io::ErrorKind::PermissionDenied, "{refused}");
+                }
             }
             let [ca, certificate, key] = &pems;
             let identity = ClientIdentity::load(ca, certificate, key).unwrap();
@@ -115,17 +120,16 @@ fn forbidden_calls_and_long_messages_are_refused_before_they_are_read() {
     let _turn = turn();
     let temp = TempDir::new().unwrap();
     let certificates = Certificates::new(temp.path());
-    let FirstMember { _server, admin, member, mut operator, .. } = begin(temp.path(), &certificates);
+    let FirstMember { _server, admin, mut operator, .. } = begin(temp.path(), &certificates);
     let [ca, certificate, key] = certificates.pems(&["zkensemble://apps/prod/backup"]);
     let identity = ClientIdentity::load(&ca, &certificate, &key).unwrap();
 
-    for (address, path, code) in [
-        (&member.address, "/zkensemble.peer.v1.Peer/AcceptsFrames", Code::PermissionDenied),
-        (&admin, "/zkensemble.admin.v1.Admin/Bootstrap", Code::PermissionDenied),
-        (&admin, "/zkensemble.admin.v1.Admin/OfALaterRelease", Code::Unimplemented),
+    for (path, code) in [
+        ("/zkensemble.admin.v1.Admin/Bootstrap", Code::PermissionDenied),
+        ("/zkensemble.admin.v1.Admin/OfALaterRelease", Code::Unimplemented),
     ] {
         operator.runtime.block_on(async {
-            let mut client = Grpc::new(connect(address, MEMBER, &identity).await.unwrap());
+            let mut client = Grpc::new(connect(&admin, MEMBER, &identity).await.unwrap());
             client.ready().await.unwrap();
             // The message never arrives.
             let request = Request::new(tokio_stream::pending::<api::StatusRequest>());
@@ -139,6 +143,57 @@ fn forbidden_calls_and_long_messages_are_refused_before_they_are_read() {
     let long = api::TakeControlRequest { holder: "x".repeat(300 << 10) };
     let refused = operator.runtime.block_on(operator.member.take_control(long)).unwrap_err();
     assert_eq!(refused.code(), Code::OutOfRange, "{refused}");
+}
+
+/// Starts HTTP/2 with the certificate for backups, and waits for the first byte of the server.
+async fn start_http_as_backup(
+    address: &str,
+    certificates: &Certificates,
+) -> io::Result<TlsStream<TcpStream>> {
+    let [ca, certificate, key] = certificates.pems(&["zkensemble://apps/prod/backup"]);
+    let identity = ClientIdentity::load(&ca, &certificate, &key).unwrap();
+    let mut tls = Target::with_identity(address, MEMBER, &identity).unwrap().dial().await?;
+    // The preface, and an empty SETTINGS frame.
+    tls.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await?;
+    tls.flush().await?;
+    tls.read_u8().await?;
+    Ok(tls)
+}
+
+/// The CPU time of a process, and of its threads for Raft, in clock ticks.
+fn cpu_ticks(pid: u32) -> (u64, u64) {
+    let ticks = |stat: String| -> u64 {
+        let fields = stat.rsplit_once(") ").unwrap().1.split(' ');
+        // `utime` and `stime`, see proc_pid_stat(5).
+        fields.skip(11).take(2).map(|field| field.parse::<u64>().unwrap()).sum()
+    };
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).unwrap();
+    let stats = threads.filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("stat")).ok());
+    let of_raft: u64 = stats.filter(|stat| stat.contains("(raft)")).map(ticks).sum();
+    (ticks(fs::read_to_string(format!("/proc/{pid}/stat")).unwrap()), of_raft)
+}
+
+#[test]
+fn a_certificate_for_backups_cannot_occupy_the_thread_of_raft() {
+    let _turn = turn();
+    let temp = TempDir::new().unwrap();
+    let certificates = Certificates::new(temp.path());
+    let FirstMember { _server: server, admin, member, operator, .. } = begin(temp.path(), &certificates);
+    let pid = server.pid().unwrap();
+    operator.runtime.block_on(async {
+        let mut tls = start_http_as_backup(&admin, &certificates).await.unwrap();
+        // Empty frames of an unknown type, which a server must ignore.
+        let frames = b"\0\0\0\xfa\0\0\0\0\0".repeat(10_000);
+        let (all_before, raft_before) = cpu_ticks(pid);
+        while cpu_ticks(pid).0 < all_before + 50 {
+            tls.write_all(&frames).await.unwrap();
+        }
+        let (all, raft) = cpu_ticks(pid);
+        let (all, raft) = (all - all_before, raft.saturating_sub(raft_before));
+        assert!(raft < all / 2, "Raft has used {raft} of {all} ticks");
+        let is_refused = start_http_as_backup(&member.address, &certificates).await.is_err();
+        assert!(is_refused, "the port for members has started HTTP/2");
+    });
 }
 
 /// The operator replaces the CA: the member trusts both CAs, gets a new certificate, and stops trusting the old CA.
