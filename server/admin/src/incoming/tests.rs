@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use futures::FutureExt as _;
 use rustls_pki_types::ServerName;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpSocket;
@@ -165,6 +166,17 @@ async fn a_member_connection_has_tcp_keepalive_and_a_user_timeout() {
     let connection = accepted.recv().await.unwrap();
     assert!(rustix::net::sockopt::socket_keepalive(&connection.stream).unwrap());
     assert!(rustix::net::sockopt::tcp_user_timeout(&connection.stream).unwrap() > 0);
+}
+
+#[tokio::test]
+async fn an_evicted_connection_fails_although_its_caller_does_not_read() {
+    let (slots, address) = (ConnectionSlots::new(1), IpAddr::from([10, 0, 0, 1]));
+    let (stream, _caller) = tokio::io::duplex(1);
+    let mut connection =
+        Connection { stream, info: PeerInfo::default(), replayed: 0, place: slots.take(address) };
+    let _next = slots.take(address);
+    let written = connection.write_all(b"more than the buffer").now_or_never();
+    assert!(matches!(written, Some(Err(_))), "{written:?}");
 }
 
 #[test]

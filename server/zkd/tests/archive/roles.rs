@@ -196,6 +196,23 @@ fn a_certificate_for_backups_cannot_occupy_the_thread_of_raft() {
     });
 }
 
+#[test]
+fn one_identity_has_only_a_few_connections_to_the_admin_port() {
+    let _turn = turn();
+    let temp = TempDir::new().unwrap();
+    let certificates = Certificates::new(temp.path());
+    let FirstMember { _server, admin, operator, .. } = begin(temp.path(), &certificates);
+    operator.runtime.block_on(async {
+        let mut connections = Vec::new();
+        for _ in 0..33 {
+            connections.push(start_http_as_backup(&admin, &certificates).await.unwrap());
+        }
+        let mut rest = Vec::new();
+        let closed = timeout(Duration::from_secs(30), connections[0].read_to_end(&mut rest)).await;
+        assert!(closed.is_ok(), "the oldest connection is still open");
+    });
+}
+
 /// The operator replaces the CA: the member trusts both CAs, gets a new certificate, and stops trusting the old CA.
 #[test]
 fn connections_of_a_replaced_ca_are_closed_when_it_is_no_longer_trusted() {
