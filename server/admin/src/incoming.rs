@@ -38,7 +38,7 @@ use crate::tls::{self, HANDSHAKE_TIMEOUT, PeerInfo, TlsError};
 use handshake_thread::HandshakeThread;
 use known::{KnownAddresses, Origin};
 
-pub use identities::only_pods;
+pub use identities::{IdentityLimit, only_pods};
 pub use known::MemberAddresses;
 
 /// Maximum number of connections that have not started HTTP/2 yet: half for known addresses, and half for all others.
@@ -286,6 +286,7 @@ struct SlotState {
 /// The permission of one connection to stay open, until it is dropped.
 struct ConnectionSlot {
     places: ConnectionSlots,
+    address: IpAddr,
     name: Handshake,
     /// `None` after the slot was given to another connection.
     held: Option<oneshot::Receiver<()>>,
@@ -316,7 +317,7 @@ impl ConnectionSlots {
                 "too many connections to this port: closing the oldest connection of the network with the most connections"
             );
         }
-        ConnectionSlot { places: self.clone(), name, held: Some(held) }
+        ConnectionSlot { places: self.clone(), address, name, held: Some(held) }
     }
 }
 

@@ -13,12 +13,13 @@ use std::sync::Arc;
 use anyhow::Context;
 use axum::extract::{self, State};
 use axum::middleware::{Next, from_fn_with_state};
+use futures::TryStreamExt as _;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::{ReceiverStream, UnixListenerStream};
 use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status, Streaming};
-use zke_admin::incoming::tls_incoming;
+use zke_admin::incoming::{IdentityLimit, tls_incoming};
 use zke_admin::roles::Method;
 use zke_admin::tls::PeerInfo;
 use zke_admin::v1::admin_server::{Admin, AdminServer};
@@ -86,8 +87,10 @@ pub(crate) async fn serve(
         .await
         .with_context(|| format!("cannot listen for the operator on {listen}"))?;
     let incoming = tls_incoming(socket, move || credentials.server(), None, None, None);
+    let mut limit = IdentityLimit::default();
+    let incoming = ReceiverStream::new(incoming).map_ok(move |connection| limit.admit(connection));
     let server = Server::builder().max_concurrent_streams(STREAMS_MAX).add_routes(routes);
-    server.serve_with_incoming(ReceiverStream::new(incoming)).await.context("cannot serve the admin API")
+    server.serve_with_incoming(incoming).await.context("cannot serve the admin API")
 }
 
 /// Refuses a call before its message is read, because tonic buffers a whole message before it calls a handler.

@@ -1,14 +1,33 @@
 //! Rules for the identity in a caller's certificate that apply before a server reads from the connection.
 
+use std::collections::HashMap;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use rustls_pki_types::CertificateDer;
 
-use super::CallerCheck;
+use super::{CallerCheck, Connection, ConnectionSlots};
 use crate::certificate;
 use crate::roles::Identities;
+
+/// Maximum number of connections of one identity. The operator has one or two, and each waiting backup has one.
+const CONNECTIONS_PER_IDENTITY_MAX: usize = 32;
+
+/// A separate limit of connections for each identity, so that one certificate can neither evict the connections of
+/// another nor use much memory. Only the CA can create identities, which bounds their number.
+#[derive(Default)]
+pub struct IdentityLimit(HashMap<Option<String>, ConnectionSlots>);
+
+impl IdentityLimit {
+    /// Moves a connection from the limit of its port to that of its identity, which may close an older connection.
+    pub fn admit<S>(&mut self, mut connection: Connection<S>) -> Connection<S> {
+        let slots = self.0.entry(connection.info.uri.clone());
+        let slots = slots.or_insert_with(|| ConnectionSlots::new(CONNECTIONS_PER_IDENTITY_MAX));
+        connection.place = slots.take(connection.place.address);
+        connection
+    }
+}
 
 /// Accepts only the pods of an ensemble. Refusing each call would not be enough: frames without a call cost CPU too.
 pub fn only_pods(identities: Identities) -> CallerCheck {
