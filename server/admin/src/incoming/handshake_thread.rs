@@ -1,7 +1,7 @@
 //! A thread for the TLS handshakes of one port.
 //!
-//! Anybody can begin a handshake, which costs a key exchange and a signature. The ports for members and for the operator
-//! are served by the only thread of Raft, where a flood of handshakes would delay every message between members.
+//! Anybody can begin a handshake, which costs a key exchange and a signature. The port for members is served by the only
+//! thread of Raft, where a flood of handshakes would delay every message between members.
 //!
 //! This thread has no I/O driver: a socket stays registered with the runtime that has accepted it.
 

@@ -8,8 +8,7 @@ use std::net::IpAddr;
 
 use parking_lot::Mutex;
 
-/// Maximum number of remembered addresses. It is below the limit of handshakes, so that the only handshake of an address
-/// is never closed.
+/// Maximum number of remembered addresses. It is below the limit of handshakes, so that each has room for one.
 const RECENT_MAX: usize = 32;
 
 /// Returns whether a member has this address. It is called for each new connection, and must not block.

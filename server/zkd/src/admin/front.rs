@@ -1,5 +1,5 @@
 //! The calls that concern clients. They run on the runtime of the clients, because they take the lock of the state and
-//! visit every connection, and heartbeats must not wait for that.
+//! visit every connection, and other calls must not wait for that.
 
 use std::sync::Arc;
 
