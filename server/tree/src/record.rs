@@ -31,6 +31,27 @@ pub(crate) struct Record {
     pub data: Option<bytes::Bytes>,
 }
 
+impl Record {
+    /// Checks that this record can follow the record with the index `previous`, and returns the node's name.
+    pub fn checked_name(&self, previous: Option<u32>) -> Result<&str, &'static str> {
+        if previous.is_some_and(|previous| self.index <= previous) {
+            return Err("order of nodes");
+        }
+        let is_root = previous.is_none();
+        let name = std::str::from_utf8(&self.name).map_err(|_| "name of a node")?;
+        if is_root != self.parent.is_none() || is_root != name.is_empty() || name.contains('/') {
+            return Err("parent or name of a node");
+        }
+        Ok(name)
+    }
+
+    /// The additional fields of the node, as if it had no children.
+    pub fn extra(&self) -> Extra {
+        let Record { owner, pzxid, cversion, written, aversion, .. } = *self;
+        Extra { owner, pzxid, cversion, written, aversion, ..Extra::first(self.stamps.czxid) }
+    }
+}
+
 /// A node as it was at one moment.
 pub(crate) enum Image {
     Encoded(Box<[u8]>),

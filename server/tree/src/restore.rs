@@ -42,54 +42,19 @@ impl State {
 /// Restores a snapshot from a stream of bytes. It holds the nodes that were read so far, and one
 /// incomplete frame.
 pub struct SnapshotReader {
-    unread: BytesMut,
-    /// The number of bytes before `unread`.
-    offset: u64,
-    /// The kind of the last frame.
-    last: u8,
-    version: u8,
-    /// The frame with expanded lists that is being read in parts, because it may not fit into
-    /// memory.
-    written_out: Option<ExpandedListReader>,
-    lists: ListReader,
-    facts: Option<Facts>,
-    sessions: Sessions,
-    marks: Marks,
+    frames: FrameReader,
     nodes: Nodes,
-    /// The digest and the number of nodes in the last frame.
-    promised: Option<(u64, u64)>,
 }
 
 impl SnapshotReader {
     pub fn new() -> Self {
-        Self {
-            unread: BytesMut::new(),
-            offset: 0,
-            last: 0,
-            version: 0,
-            written_out: None,
-            lists: ListReader::default(),
-            facts: None,
-            sessions: Sessions::new(),
-            marks: Marks::default(),
-            nodes: Nodes::new(),
-            promised: None,
-        }
+        Self { frames: FrameReader::new(), nodes: Nodes::new() }
     }
 
     /// # Errors
     /// [`CorruptSnapshot`]. Do not feed more bytes after an error.
     pub fn feed(&mut self, chunk: &[u8]) -> Result<(), CorruptSnapshot> {
-        self.unread.extend_from_slice(chunk);
-        while self.pass_written_out_lists()?
-            && let Some((kind, body)) = self.next_frame()
-        {
-            let len = body.len();
-            let body_at = self.offset + FRAME_HEADER_LEN as u64;
-            self.frame(kind, body).map_err(|malformed| CorruptSnapshot::at(body_at, malformed))?;
-            self.offset = body_at + len as u64;
-        }
-        Ok(())
+        self.frames.feed(chunk, &mut self.nodes)
     }
 
     /// # Errors
@@ -106,27 +71,104 @@ impl SnapshotReader {
     /// # Errors
     /// See [`finish`](Self::finish).
     pub fn finish_with(self, join: Join<'_>) -> Result<State, CorruptSnapshot> {
-        let offset = self.offset;
-        let wrong = |what| CorruptSnapshot { what, offset };
-        let is_whole = self.unread.is_empty() && self.written_out.is_none();
-        let (Some(facts), Some((digest, num_nodes)), true) = (self.facts, self.promised, is_whole) else {
-            return Err(wrong("end (the snapshot is truncated)"));
-        };
-        let tree = self.nodes.into_tree(join).map_err(wrong)?;
-        if tree.len() as u64 != num_nodes {
-            return Err(wrong("number of nodes"));
-        }
-        let mut sessions = self.sessions;
+        let Self { frames, nodes } = self;
+        frames.end()?;
+        let tree = nodes.into_tree(join).map_err(|what| frames.wrong(what))?;
+        let facts = frames.verify(tree.len(), tree.digest())?.clone();
+        let mut sessions = frames.sessions;
         for (slot, owner) in tree.owned() {
             sessions.own(owner, slot, tree.path_of(slot).len());
         }
-        let state = State::of_parts(tree, sessions, self.marks, facts);
-        if state.digest() == digest { Ok(state) } else { Err(wrong("digest")) }
+        Ok(State::of_parts(tree, sessions, frames.marks, facts))
+    }
+}
+
+impl Default for SnapshotReader {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+/// The receiver of the lists and nodes of a snapshot. An error names what is invalid.
+pub(crate) trait NodeSink {
+    fn push_list(&mut self, index: u32, list: AccessList) -> Result<(), &'static str>;
+    fn push(&mut self, record: Record) -> Result<(), &'static str>;
+}
+
+/// Decodes the frames of a snapshot. It keeps the small tables, and passes lists and nodes to a [`NodeSink`].
+pub(crate) struct FrameReader {
+    unread: BytesMut,
+    /// The number of bytes before `unread`.
+    offset: u64,
+    /// The kind of the last frame.
+    last: u8,
+    version: u8,
+    /// The frame with expanded lists that is being read in parts, because it may not fit into
+    /// memory.
+    written_out: Option<ExpandedListReader>,
+    lists: ListReader,
+    facts: Option<Facts>,
+    sessions: Sessions,
+    marks: Marks,
+    /// The digest and the number of nodes in the last frame.
+    promised: Option<(u64, u64)>,
+}
+
+impl FrameReader {
+    pub fn new() -> Self {
+        Self {
+            unread: BytesMut::new(),
+            offset: 0,
+            last: 0,
+            version: 0,
+            written_out: None,
+            lists: ListReader::default(),
+            facts: None,
+            sessions: Sessions::new(),
+            marks: Marks::default(),
+            promised: None,
+        }
+    }
+
+    pub fn feed(&mut self, chunk: &[u8], nodes: &mut impl NodeSink) -> Result<(), CorruptSnapshot> {
+        self.unread.extend_from_slice(chunk);
+        while self.pass_written_out_lists(nodes)?
+            && let Some((kind, body)) = self.next_frame()
+        {
+            let len = body.len();
+            let body_at = self.offset + FRAME_HEADER_LEN as u64;
+            self.frame(kind, body, nodes).map_err(|malformed| CorruptSnapshot::at(body_at, malformed))?;
+            self.offset = body_at + len as u64;
+        }
+        Ok(())
+    }
+
+    /// Checks that the snapshot is complete, and that its last frame describes a state with such a tree.
+    pub fn verify(&self, num_nodes: usize, tree_digest: u64) -> Result<&Facts, CorruptSnapshot> {
+        let (facts, (promised_digest, promised_nodes)) = self.end()?;
+        if num_nodes as u64 != promised_nodes {
+            return Err(self.wrong("number of nodes"));
+        }
+        if facts.digest_with(tree_digest, &self.sessions, &self.marks) != promised_digest {
+            return Err(self.wrong("digest"));
+        }
+        Ok(facts)
+    }
+
+    /// The content of the first and the last frame of a complete snapshot.
+    fn end(&self) -> Result<(&Facts, (u64, u64)), CorruptSnapshot> {
+        let is_whole = self.unread.is_empty() && self.written_out.is_none();
+        let both = self.facts.as_ref().zip(self.promised).filter(|_| is_whole);
+        both.ok_or_else(|| self.wrong("end (the snapshot is truncated)"))
+    }
+
+    fn wrong(&self, what: &'static str) -> CorruptSnapshot {
+        CorruptSnapshot { what, offset: self.offset }
     }
 
     /// Reads the available part of a frame with expanded lists. Returns false if it needs more
     /// bytes.
-    fn pass_written_out_lists(&mut self) -> Result<bool, CorruptSnapshot> {
+    fn pass_written_out_lists(&mut self, nodes: &mut impl NodeSink) -> Result<bool, CorruptSnapshot> {
         if self.version == VERSION_WRITTEN_OUT
             && self.last == kind::MARKS
             && let Some(&[kind::ACLS, len @ ..]) = self.unread.first_chunk::<FRAME_HEADER_LEN>()
@@ -139,7 +181,6 @@ impl SnapshotReader {
         let Some(frame) = &mut self.written_out else { return Ok(true) };
         let mut unread = self.unread.split().freeze();
         let before = unread.len();
-        let nodes = &mut self.nodes;
         let finished = frame.read(&mut unread, &mut |index, list| nodes.push_list(index, list));
         let finished = finished.map_err(|malformed| CorruptSnapshot::at(self.offset, malformed))?;
         self.offset += (before - unread.len()) as u64;
@@ -160,7 +201,7 @@ impl SnapshotReader {
         Some((kind, self.unread.split_to(end).freeze().slice(FRAME_HEADER_LEN..)))
     }
 
-    fn frame(&mut self, kind: u8, body: Bytes) -> Result<(), Malformed> {
+    fn frame(&mut self, kind: u8, body: Bytes, nodes: &mut impl NodeSink) -> Result<(), Malformed> {
         let mut from = Reader::new(body);
         if kind == kind::IDENTITIES && self.last == kind::SESSIONS {
             read_identities(&mut from, &mut self.sessions)?;
@@ -185,25 +226,19 @@ impl SnapshotReader {
             kind::ACLS => {
                 while from.remaining() > 0 {
                     let (index, list) = self.lists.read(&mut from)?;
-                    self.nodes.push_list(index, list).map_err(|what| from.malformed(what))?;
+                    nodes.push_list(index, list).map_err(|what| from.malformed(what))?;
                 }
             }
             kind::NODES => {
                 while from.remaining() > 0 {
                     let record = record::read(&mut from)?;
-                    self.nodes.push(record).map_err(|what| from.malformed(what))?;
+                    nodes.push(record).map_err(|what| from.malformed(what))?;
                 }
             }
             kind::END => self.promised = Some((from.u64("digest")?, from.u64("number of nodes")?)),
             _ => return Err(from.malformed("kind of frame")),
         }
         from.finish()
-    }
-}
-
-impl Default for SnapshotReader {
-    fn default() -> Self {
-        Self::new()
     }
 }
 
@@ -248,35 +283,6 @@ impl Nodes {
         }
     }
 
-    fn push_list(&mut self, index: u32, list: AccessList) -> Result<(), &'static str> {
-        let list = self.acls.acquire(Arc::new(list));
-        if self.lists.insert(index, list).is_none() { Ok(()) } else { Err("acl (duplicate number)") }
-    }
-
-    fn push(&mut self, record: Record) -> Result<(), &'static str> {
-        let is_root = self.old_index.is_empty();
-        if self.old_index.last().is_some_and(|&last| record.index <= last) {
-            return Err("order of nodes");
-        }
-        let name = std::str::from_utf8(&record.name).map_err(|_| "name of a node")?;
-        if is_root != record.parent.is_none() || is_root != name.is_empty() || name.contains('/') {
-            return Err("parent or name of a node");
-        }
-        let acl = *self.lists.get(&record.acl).ok_or("acl of a node")?;
-        self.acls.share(acl);
-        let mut node = Node::new(name, record.data.as_deref(), acl, &record.stamps);
-        let usual = Extra::first(record.stamps.czxid);
-        let Record { owner, pzxid, cversion, written, aversion, .. } = record;
-        let extra = Extra { owner, pzxid, cversion, written, aversion, ..usual.clone() };
-        if extra != usual {
-            node.extra = Some(self.extras.insert(extra));
-        }
-        self.nodes.insert(node);
-        self.old_index.push(record.index);
-        self.old_parent.push(record.parent.unwrap_or_default());
-        Ok(())
-    }
-
     fn into_tree(mut self, join: Join<'_>) -> Result<Tree, &'static str> {
         if self.old_index.is_empty() {
             return Err("tree (there is no root)");
@@ -298,6 +304,28 @@ impl Nodes {
             _ => self.old_index.binary_search(&old_index).ok()? as u32,
         };
         Slot::from_index(new_index)
+    }
+}
+
+impl NodeSink for Nodes {
+    fn push_list(&mut self, index: u32, list: AccessList) -> Result<(), &'static str> {
+        let list = self.acls.acquire(Arc::new(list));
+        if self.lists.insert(index, list).is_none() { Ok(()) } else { Err("acl (duplicate number)") }
+    }
+
+    fn push(&mut self, record: Record) -> Result<(), &'static str> {
+        let name = record.checked_name(self.old_index.last().copied())?;
+        let acl = *self.lists.get(&record.acl).ok_or("acl of a node")?;
+        self.acls.share(acl);
+        let mut node = Node::new(name, record.data.as_deref(), acl, &record.stamps);
+        let extra = record.extra();
+        if extra != Extra::first(record.stamps.czxid) {
+            node.extra = Some(self.extras.insert(extra));
+        }
+        self.nodes.insert(node);
+        self.old_index.push(record.index);
+        self.old_parent.push(record.parent.unwrap_or_default());
+        Ok(())
     }
 }
 

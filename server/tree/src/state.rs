@@ -71,6 +71,18 @@ impl Facts {
         self.apply_level >= AGE_LEVEL
     }
 
+    /// The digest of the state that consists of these facts and the given parts.
+    pub fn digest_with(&self, tree_digest: u64, sessions: &Sessions, marks: &Marks) -> u64 {
+        let (LogIndex(index), Term(term)) = self.applied;
+        let digest = Digest::new(6).signed(self.zxid.0).word(index).word(term).signed(self.wall_ms);
+        let digest = if self.has_age() { digest.word(self.age.ms()) } else { digest };
+        let digest = digest.word(self.serving.into()).word(self.control_epoch).word(self.apply_level.into());
+        let digest = digest.word(self.retired.len() as u64);
+        let digest = self.retired.iter().fold(digest, |digest, member| digest.word(member.0));
+        let digest = self.overwritten_config.iter().fold(digest, |digest, text| digest.bytes(text));
+        digest.word(tree_digest).word(sessions.digest()).word(marks.digest()).value()
+    }
+
     fn now(&self) -> Now {
         Now { wall_ms: self.wall_ms, age: self.has_age().then_some(self.age) }
     }
@@ -249,16 +261,7 @@ impl State {
     /// A digest of all replicated state, which is equal on members that applied the same entries.
     /// It is kept up to date, so this call is cheap.
     pub fn digest(&self) -> u64 {
-        let facts = &self.facts;
-        let (LogIndex(index), Term(term)) = facts.applied;
-        let digest = Digest::new(6).signed(facts.zxid.0).word(index).word(term).signed(facts.wall_ms);
-        let digest = if facts.has_age() { digest.word(facts.age.ms()) } else { digest };
-        let digest =
-            digest.word(facts.serving.into()).word(facts.control_epoch).word(facts.apply_level.into());
-        let digest = digest.word(facts.retired.len() as u64);
-        let digest = facts.retired.iter().fold(digest, |digest, member| digest.word(member.0));
-        let digest = facts.overwritten_config.iter().fold(digest, |digest, text| digest.bytes(text));
-        digest.word(self.tree.digest()).word(self.sessions.digest()).word(self.marks.digest()).value()
+        self.facts.digest_with(self.tree.digest(), &self.sessions, &self.marks)
     }
 
     pub(crate) fn apply_command(
@@ -399,6 +402,15 @@ impl State {
     pub fn damage(&mut self) {
         let root = self.tree.root();
         self.tree.change_extra(root, |extra| extra.cversion += 1);
+    }
+
+    /// Flips a bit in the version of a node. Unlike [`damage`](Self::damage), this does not change the digest.
+    pub fn flip_bit(&mut self, path: &str) {
+        let place = self.tree.find(path).expect("the test names a node that exists");
+        let node = &mut self.tree.nodes[place.slot];
+        let stamps = node.stamps();
+        let flipped = node.written_at(stamps.version ^ 1, node.data(), stamps.mzxid, stamps.mtime_ms);
+        node.replace_written(flipped);
     }
 }
 

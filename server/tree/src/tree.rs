@@ -19,7 +19,7 @@ use crate::age::Now;
 use crate::arena::{Arena, Slot};
 use crate::capture::Capture;
 use crate::child_table::ChildTable;
-use crate::digest::Digest;
+use crate::digest;
 use crate::node::{Extra, Node, NodeContent, Stamps};
 use crate::owner::Owner;
 use crate::quota_text::QuotaText;
@@ -53,7 +53,7 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    const ROOT: Place = Place { slot: Slot::FIRST, path_hash: 0, path_len: 0 };
+    const ROOT: Place = Place { slot: Slot::FIRST, path_hash: digest::OF_ROOT_PATH, path_len: 0 };
 
     /// The length of the node's path; 0 for the root.
     pub fn path_len(self) -> usize {
@@ -61,7 +61,7 @@ impl Place {
     }
 
     fn child(self, slot: Slot, name: &[u8]) -> Place {
-        let path_hash = Digest::new(self.path_hash).bytes(name).value();
+        let path_hash = digest::of_path(self.path_hash, name);
         Place { slot, path_hash, path_len: self.path_len + 1 + name.len() }
     }
 }

@@ -3,10 +3,8 @@
 //! A node is subtracted before it changes and added again afterwards, so no change reads the whole tree.
 
 use super::{Place, Tree};
-use crate::age::Age;
 use crate::arena::Slot;
-use crate::digest::Digest;
-use crate::node::Stamps;
+use crate::digest;
 use crate::owner::Owner;
 use crate::quota_text::QuotaText;
 
@@ -65,27 +63,15 @@ impl Tree {
         self.quota_texts.remove(&place.slot).map(Box::new)
     }
 
-    /// The digest of a node's path and data. It is separate from the digest of the other fields, so that a new child
-    /// does not require hashing its parent's data.
     pub(super) fn content_digest(&self, place: Place) -> u64 {
-        if let Some(digest) = self.node(place).kept_digest() {
-            return digest;
-        }
-        let data = self.node(place).data();
-        let digest = Digest::new(1).word(place.path_hash).word(data.is_some().into());
-        digest.bytes(data.unwrap_or_default()).value()
+        let node = self.node(place);
+        node.kept_digest().unwrap_or_else(|| digest::of_content(place.path_hash, node.data()))
     }
 
     pub(super) fn stat_digest(&self, place: Place) -> u64 {
         let node = self.node(place);
-        let Stamps { czxid, mzxid, ctime_ms, mtime_ms, version } = node.stamps();
-        let extra = self.extra_since(node, czxid);
-        let versions = (u64::from(version as u32) << 32) | u64::from(extra.aversion as u32);
-        let times = [czxid, mzxid, extra.pzxid, ctime_ms, mtime_ms];
-        let digest = Digest::new(2).word(place.path_hash).word(versions).word(self.acls.digest(node.acl));
-        let digest = digest.signed(extra.cversion).signed(extra.owner);
-        // Apply level 1 has no ages, and its digests must stay the same.
-        let digest = if extra.written == Age::ZERO { digest } else { digest.word(extra.written.ms()) };
-        times.into_iter().fold(digest, Digest::signed).value()
+        let stamps = node.stamps();
+        let extra = self.extra_since(node, stamps.czxid);
+        digest::of_stat(place.path_hash, &stamps, &extra, self.acls.digest(node.acl))
     }
 }

@@ -1,7 +1,9 @@
-//! A member whose state differs from the others shuts down, and its disk is not served again.
+//! A member whose state differs from the others shuts down, and its disk is not served again. If only its memory is
+//! damaged, it starts again from its disk.
 
 use std::time::Duration;
 
+use zke_consensus::Options;
 use zke_consensus::peer::{FrameStream, Hello, StreamKind};
 use zke_sim::commands::delete;
 use zke_sim::world::End;
@@ -97,4 +99,39 @@ fn without_a_majority_all_members_continue_and_a_metric_reports_it() {
             assert!((0..3).all(|member| world.is_well(member)), "seed {seed}: one was told to go");
         });
     }
+}
+
+/// Starts three members, and flips a bit in a node of a follower. Returns the leader and that follower.
+async fn start_with_flipped_bit(world: &World) -> (usize, usize) {
+    let leader = world.start_with_session(3).await;
+    let wrong = (leader + 1) % 3;
+    world.member(wrong).state().write().flip_bit("/zookeeper/quota");
+    (leader, wrong)
+}
+
+async fn assert_repaired_by_a_restart(world: &World, wrong: usize) {
+    assert!(world.holds_within(DEADLINE, || !world.is_well(wrong)).await, "the member did not stop");
+    world.end(wrong, End::Kill).await;
+    assert!(world.starts(wrong).await, "its newest snapshot cannot be loaded");
+    world.wait_all_serving(DEADLINE).await;
+    assert!(world.member(wrong).capture().await.is_ok(), "its state is still damaged");
+}
+
+#[test]
+fn a_flipped_bit_in_memory_does_not_reach_a_backup() {
+    world::run(1, |world| async move {
+        let (_, wrong) = start_with_flipped_bit(&world).await;
+        assert!(world.member(wrong).capture().await.is_err(), "the backup succeeded");
+        assert_repaired_by_a_restart(&world, wrong).await;
+    });
+}
+
+#[test]
+fn a_flipped_bit_in_memory_does_not_reach_a_snapshot() {
+    let options = Options { snapshot_entries: 20, ..Options::default() };
+    world::run_with(1, options, |world| async move {
+        let (leader, wrong) = start_with_flipped_bit(&world).await;
+        write(&world, leader).await;
+        assert_repaired_by_a_restart(&world, wrong).await;
+    });
 }
