@@ -31,6 +31,7 @@ use crate::member::Refusal;
 use crate::peer::{FrameStream, Hello};
 use crate::promises::Promises;
 use crate::proposer::Busy;
+use crate::replica::DAMAGED;
 use crate::serving::{NotServing, Serving, ServingState};
 use crate::space::Space;
 use crate::start::{self, MemberParts, Setup, StartError};
@@ -272,11 +273,12 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     }
 
     /// Completes when this member cannot continue: because its disk failed, or did not respond while this
-    /// member led, because its state differs from the others', or because this version cannot read an entry.
-    /// The process must end then.
+    /// member led, because its state is damaged or differs from the others', or because this version cannot read
+    /// an entry. The process must end then.
     pub async fn failed(&self) -> String {
         tokio::select! {
             reason = self.raft_stopped() => reason,
+            () = self.parts.core.replica.damaged() => DAMAGED.to_owned(),
             () = self.parts.stalls.hung() => {
                 "a disk flush has hung for three seconds, and no other leader is known".to_owned()
             }

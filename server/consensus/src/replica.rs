@@ -29,6 +29,10 @@ const STATE_LOCK_TIMEOUT: Duration = Duration::from_millis(10);
 /// The pause before a task of Raft tries the state's lock again. Other tasks of its thread run meanwhile.
 const CHECK_PAUSE: Duration = Duration::from_millis(10);
 
+/// The reason why a member stops after [`Replica::on_damage`].
+pub(crate) const DAMAGED: &str =
+    "the state in the memory of this member is damaged: restart it, and check the memory of its machine";
+
 /// The daemon's reaction to applied commands.
 ///
 /// Called in log order under the write lock of the state, so implementations must not block. Only
@@ -67,6 +71,7 @@ pub struct Replica {
     /// The number of installed snapshots. A read barrier from before an installation is not valid after it.
     installs: AtomicU64,
     installed: Notify,
+    damage: Notify,
 }
 
 impl Replica {
@@ -95,6 +100,7 @@ impl Replica {
             applied_more: Notify::new(),
             installs: AtomicU64::new(0),
             installed: Notify::new(),
+            damage: Notify::new(),
         }
     }
 
@@ -162,6 +168,17 @@ impl Replica {
     /// one caller may use it.
     pub async fn replaced(&self) {
         self.installed.notified().await;
+    }
+
+    /// Reports that the state does not match its own digest. The process must end. The disk stays in use, because the
+    /// damage has not reached it.
+    pub(crate) fn on_damage(&self) {
+        self.damage.notify_one();
+    }
+
+    /// Completes after [`Replica::on_damage`]. Only one caller may use it.
+    pub(crate) async fn damaged(&self) {
+        self.damage.notified().await;
     }
 
     /// Waits until the entry at `index` is applied here, without a time limit.

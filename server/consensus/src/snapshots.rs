@@ -5,9 +5,9 @@
 //! This module connects both to openraft.
 
 use std::io::{self, Read, Write};
-use std::mem;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
+use std::{iter, mem};
 
 use bytes::Bytes;
 use openraft::Snapshot;
@@ -16,12 +16,12 @@ use zke_storage::{
     Disk, DiskFile, LogId, SnapshotFingerprint, SnapshotMeta, SnapshotReader, SnapshotReceiver,
     SnapshotSource, SnapshotStore, SnapshotWriter, StorageError, delete_set_aside,
 };
-use zke_tree::State;
+use zke_tree::{SnapshotCheck, State};
 use zke_wire::Zxid;
 
 use crate::codec;
 use crate::loading;
-use crate::replica::Replica;
+use crate::replica::{DAMAGED, Replica};
 use crate::shares;
 use crate::transfer_frame::Header;
 use crate::types::{
@@ -142,7 +142,8 @@ impl Snapshots {
     /// Writes the state of another member for the next start of this process.
     pub(crate) fn stage(&self, meta: &RaftSnapshotMeta, mut state: State) -> io::Result<()> {
         let mut snapshot = state.snapshot_begin();
-        self.files.stage(&from_raft(meta)?, &mut |out| state.snapshot_next(&mut snapshot, out, STEP_BYTES))
+        self.files
+            .stage(&from_raft(meta)?, &mut |out| Ok(state.snapshot_next(&mut snapshot, out, STEP_BYTES)))
     }
 
     /// The thread that writes snapshots.
@@ -169,9 +170,11 @@ impl Snapshots {
     }
 }
 
-/// A snapshot that is being written.
+/// A snapshot that is being written. Its bytes are checked while the state is not locked, so that a file that cannot
+/// be loaded neither replaces a good snapshot nor becomes a backup.
 struct PendingSnapshot {
     snapshot: zke_tree::Snapshot,
+    check: SnapshotCheck,
     meta: RaftSnapshotMeta,
     zxid: Zxid,
 }
@@ -183,11 +186,23 @@ impl PendingSnapshot {
             return Err(io::Error::other("nothing is applied yet: there is nothing to take a snapshot of"));
         };
         let meta = RaftSnapshotMeta { last_log_id: Some(last), last_membership };
-        Ok(PendingSnapshot { snapshot: state.snapshot_begin(), meta, zxid: state.last_zxid() })
+        let (mut snapshot, zxid) = (state.snapshot_begin(), state.last_zxid());
+        drop(state);
+        let parents = iter::from_fn(|| replica.state().read().snapshot_parents(&mut snapshot, STEP_BYTES));
+        let check = SnapshotCheck::new(parents.flatten());
+        Ok(PendingSnapshot { snapshot, check, meta, zxid })
     }
 
-    fn next(&mut self, replica: &Replica, out: &mut Vec<u8>) -> bool {
-        replica.state().write().snapshot_next(&mut self.snapshot, out, STEP_BYTES)
+    fn next(&mut self, replica: &Replica, out: &mut Vec<u8>) -> io::Result<bool> {
+        let start = out.len();
+        let done = replica.state().write().snapshot_next(&mut self.snapshot, out, STEP_BYTES);
+        let checked =
+            self.check.feed(&out[start..]).and_then(|()| if done { self.check.finish() } else { Ok(()) });
+        checked.map(|()| done).map_err(|corrupt| {
+            tracing::error!(invalid = corrupt.what, "discarding a new snapshot that could not be loaded");
+            replica.on_damage();
+            io::Error::other(DAMAGED)
+        })
     }
 }
 
@@ -303,7 +318,7 @@ trait DynSnapshotReceiver: Send {
 }
 
 /// Appends the next bytes of a snapshot. Returns true if there are no more.
-type Next<'a> = &'a mut dyn FnMut(&mut Vec<u8>) -> bool;
+type Next<'a> = &'a mut dyn FnMut(&mut Vec<u8>) -> io::Result<bool>;
 
 /// A [`SnapshotStore`] on any kind of disk.
 trait Files: Send + Sync {
@@ -312,7 +327,7 @@ trait Files: Send + Sync {
     fn verify_newest(&self) -> io::Result<()>;
     fn read(&self, last: LogId) -> io::Result<(SnapshotMeta, Box<dyn Read + Send>)>;
     fn source(&self, last: LogId) -> io::Result<Arc<dyn DynSnapshotSource>>;
-    /// Writes what `next` appends to its buffer, until `next` returns true.
+    /// Writes what `next` appends to its buffer, until `next` returns true. After an error, no file remains.
     fn write(&self, meta: &SnapshotMeta, next: Next<'_>) -> io::Result<()>;
     /// Like `write`, but under a temporary name. Deletes an earlier file with that name.
     fn stage(&self, meta: &SnapshotMeta, next: Next<'_>) -> io::Result<()>;
@@ -422,7 +437,7 @@ fn write_all<D: Disk>(
     let mut writer = store.create(meta).map_err(io::Error::other)?;
     let mut buffer = Vec::with_capacity(STEP_BYTES + STEP_BYTES / 4);
     loop {
-        let done = next(&mut buffer);
+        let done = next(&mut buffer)?;
         writer.write_all(&buffer)?;
         buffer.clear();
         if done {

@@ -58,6 +58,11 @@ impl<T> Capture<T> {
         Some((index, running.before.remove(&index)))
     }
 
+    /// The original value of a slot that has changed and is not written yet.
+    pub fn original(&self, index: u32) -> Option<&OriginalSlot<T>> {
+        self.running.as_ref()?.before.get(&index)
+    }
+
     pub fn end(&mut self) {
         self.running = None;
     }

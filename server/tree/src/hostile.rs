@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::ids::{LogIndex, Term};
 use crate::proposal::Proposal;
+use crate::snapshot_check::SnapshotCheck;
 use crate::state::State;
 
 /// Decodes and applies a sequence of commands, as a faulty member could send them. Every command
@@ -37,9 +38,12 @@ pub fn snapshot(bytes: &[u8]) {
 /// Panics unless a snapshot of this state can be restored and gives the same state.
 pub fn assert_survives(state: &mut State) {
     let mut snapshot = state.snapshot_begin();
+    let parents = std::iter::from_fn(|| state.snapshot_parents(&mut snapshot, 1 << 20));
+    let mut check = SnapshotCheck::new(parents.flatten());
     let mut bytes = Vec::new();
     while !state.snapshot_next(&mut snapshot, &mut bytes, 1 << 20) {}
     drop(snapshot);
+    check.feed(&bytes).and_then(|()| check.finish()).expect("a snapshot of a state");
     let restored = State::restore([bytes]).expect("a snapshot of a state");
     assert_eq!(restored.digest(), state.digest());
 }

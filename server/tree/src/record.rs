@@ -9,6 +9,7 @@ use crate::age::Age;
 use crate::arena::Slot;
 use crate::codec::{BufMutExt, Malformed, Reader};
 use crate::node::{Extra, Node, Stamps};
+use crate::snapshot_check::NodeLink;
 
 /// Flags in the byte after a node's name, for optional fields.
 const HAS_DATA: u8 = 1;
@@ -76,6 +77,21 @@ impl Image {
             Self::Shared(node) => write(out, index, &node.0, &node.1),
         }
     }
+
+    /// The node's place in the tree. `None` if its record is damaged.
+    pub fn link(&self, index: u32) -> Option<NodeLink> {
+        match self {
+            Self::Encoded(record) => {
+                let record = read(&mut Reader::new(bytes::Bytes::copy_from_slice(record))).ok()?;
+                Some(NodeLink { index, parent: record.parent, name: record.name[..].into() })
+            }
+            Self::Shared(node) => Some(link(index, &node.0)),
+        }
+    }
+}
+
+pub(crate) fn link(index: u32, node: &Node) -> NodeLink {
+    NodeLink { index, parent: node.parent.map(Slot::index), name: node.name_bytes().into() }
 }
 
 pub(crate) fn write(out: &mut Vec<u8>, index: u32, node: &Node, extra: &Extra) {

@@ -162,7 +162,7 @@ impl FrameReader {
         both.ok_or_else(|| self.wrong("end (the snapshot is truncated)"))
     }
 
-    fn wrong(&self, what: &'static str) -> CorruptSnapshot {
+    pub fn wrong(&self, what: &'static str) -> CorruptSnapshot {
         CorruptSnapshot { what, offset: self.offset }
     }
 

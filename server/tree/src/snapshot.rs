@@ -8,6 +8,7 @@
 //! that version 1 has a single `ACLS`. The storage crate adds checksums and file names, and syncs
 //! the file.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::vec;
 
@@ -19,6 +20,7 @@ use crate::level::{BOUNDED_APPLY_LEVEL, CONFIG_DATA_LEVEL};
 use crate::list_record::{self, ListWriter};
 use crate::record;
 use crate::session::IdentifiedSessions;
+use crate::snapshot_check::NodeLink;
 use crate::state::State;
 use crate::tree::Tree;
 
@@ -45,6 +47,9 @@ pub(crate) mod kind {
 /// Maximum number of slots per step. A tree that was once large has many empty slots, and skipping
 /// millions of them in one step would block writers although hardly any bytes are written.
 const SLOTS_PER_STEP: usize = 65_536;
+/// A slot counts as this many bytes in a step of the search for parents. That is about the size of the shortest record,
+/// so such a step reads no more nodes than a step that writes them.
+const SEARCHED_SLOT_BYTES: usize = 70;
 
 /// The most that a node adds to a snapshot, without its path and data: 98 bytes for its record, 21 for the numbers at
 /// the start of its list, and the header of a frame.
@@ -65,6 +70,8 @@ pub struct Snapshot {
     /// Like `head`, for `MARKS` and for the `ACLS` of version 1.
     tables: Bytes,
     lists: ListWriter,
+    /// The slots that [`State::snapshot_parents`] has not searched yet.
+    unsearched: Range<u32>,
     digest: u64,
     num_nodes: u64,
     done: bool,
@@ -118,10 +125,34 @@ impl State {
             identities: self.sessions.by_identities().into_iter(),
             tables: self.snapshot_tables(version),
             lists: ListWriter::default(),
+            unsearched: 0..self.tree.nodes.end(),
             digest: self.digest(),
             num_nodes: self.tree.len() as u64,
             done: false,
         }
+    }
+
+    /// Returns the next nodes that may have children in the snapshot, for a [`SnapshotCheck`](crate::SnapshotCheck).
+    /// Returns `None` after the last ones. Get all of them before the first call of
+    /// [`snapshot_next`](Self::snapshot_next). `max_bytes` limits the work of one call, as it does there.
+    ///
+    /// # Panics
+    /// If `snapshot` belongs to another state.
+    pub fn snapshot_parents(&self, snapshot: &mut Snapshot, max_bytes: usize) -> Option<Vec<NodeLink>> {
+        self.expect_own(snapshot);
+        if snapshot.unsearched.is_empty() {
+            return None;
+        }
+        let (mut links, mut bytes) = (Vec::new(), 0);
+        for index in snapshot.unsearched.by_ref() {
+            let link = parent_at(&self.tree, index);
+            bytes += SEARCHED_SLOT_BYTES + link.as_ref().map_or(0, |link| link.name.len());
+            links.extend(link);
+            if bytes >= max_bytes {
+                break;
+            }
+        }
+        Some(links)
     }
 
     /// Appends the next bytes to `out`, up to about `max_bytes`, which may be exceeded by one znode
@@ -133,10 +164,7 @@ impl State {
         if snapshot.done {
             return true;
         }
-        assert!(
-            self.tree.capture.belongs_to(&snapshot.handle),
-            "a snapshot is continued by the state that began it"
-        );
+        self.expect_own(snapshot);
         let limit = out.len().saturating_add(max_bytes.max(1));
         // Each part either ends or reaches the limit, so no part begins before the previous one has ended.
         put_some(out, &mut snapshot.head, limit);
@@ -166,6 +194,13 @@ impl State {
         self.tree.acls.capture.end();
         snapshot.done = true;
         true
+    }
+
+    fn expect_own(&self, snapshot: &Snapshot) {
+        assert!(
+            self.tree.capture.belongs_to(&snapshot.handle),
+            "a snapshot is continued by the state that began it"
+        );
     }
 
     fn snapshot_head(&self, version: u8) -> Bytes {
@@ -249,6 +284,20 @@ fn put_all(
         out.truncate(start);
     }
     finished
+}
+
+/// The node that was in a slot at the start of the snapshot, unless it had no children then.
+fn parent_at(tree: &Tree, index: u32) -> Option<NodeLink> {
+    match tree.capture.original(index) {
+        // An image has no number of children.
+        Some(OriginalSlot::Occupied(image)) => image.link(index),
+        Some(OriginalSlot::Empty) => None,
+        // The creation or deletion of a child changes the parent, so this node has its original children.
+        None => {
+            let node = tree.nodes.get(index)?;
+            (tree.extras[node.extra?].num_children > 0).then(|| record::link(index, node))
+        }
+    }
 }
 
 fn put_next_node(tree: &mut Tree, out: &mut Vec<u8>) -> bool {

@@ -2,7 +2,7 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use zke_tree::{Age, CONFIG_PATH, Command, Snapshot, SnapshotReader, State, WriteOp};
+use zke_tree::{Age, CONFIG_PATH, Command, Snapshot, SnapshotCheck, SnapshotReader, State, WriteOp};
 use zke_wire::{Acl, Id, SessionId, Zxid};
 
 use crate::ensemble::Ensemble;
@@ -42,6 +42,16 @@ fn whole(state: &mut State) -> Vec<u8> {
     bytes
 }
 
+/// The check for a snapshot that begins now.
+fn check_of(state: &mut State) -> SnapshotCheck {
+    let mut snapshot = state.snapshot_begin();
+    SnapshotCheck::new(std::iter::from_fn(|| state.snapshot_parents(&mut snapshot, 1_000)).flatten())
+}
+
+fn passes(mut check: SnapshotCheck, bytes: &[u8]) -> bool {
+    check.feed(bytes).and_then(|()| check.finish()).is_ok()
+}
+
 fn filled(commands: Vec<Command>) -> Ensemble {
     let mut ensemble = Ensemble::new();
     for command in commands {
@@ -73,6 +83,47 @@ proptest! {
         }
         let restored = State::restore(bytes.chunks(chunk_bytes)).expect("a whole snapshot");
         prop_assert_eq!(dump(&restored), expected);
+    }
+
+    /// A false alarm would stop all members. Commands are applied before each step of the search and of the snapshot.
+    #[test]
+    fn a_snapshot_passes_its_check_despite_writes(
+        before in vec(random::command(), 0..150),
+        between in vec(vec(random::command(), 0..20), 0..40),
+        step_bytes in 1..400usize,
+    ) {
+        let mut ensemble = filled(before);
+        let mut snapshot = ensemble.state.snapshot_begin();
+        let mut writes = between.into_iter();
+        let mut write = |ensemble: &mut Ensemble| {
+            for command in writes.next().unwrap_or_default() {
+                ensemble.apply(command);
+            }
+        };
+        let parents = std::iter::from_fn(|| {
+            write(&mut ensemble);
+            ensemble.state.snapshot_parents(&mut snapshot, step_bytes)
+        });
+        let check = SnapshotCheck::new(parents.flatten());
+        let mut bytes = Vec::new();
+        while !ensemble.state.snapshot_next(&mut snapshot, &mut bytes, step_bytes) {
+            write(&mut ensemble);
+        }
+        prop_assert!(passes(check, &bytes));
+    }
+
+    #[test]
+    fn the_check_refuses_what_a_restore_refuses(
+        commands in vec(random::command(), 0..60),
+        at: prop::sample::Index,
+        flip in 1..=255u8,
+    ) {
+        let mut ensemble = filled(commands);
+        let check = check_of(&mut ensemble.state);
+        let mut bytes = whole(&mut ensemble.state);
+        let at = at.index(bytes.len());
+        bytes[at] ^= flip;
+        prop_assert!(!passes(check, &bytes) || State::restore([&bytes]).is_ok());
     }
 
     /// A snapshot that was dropped half-way has no effect, and the next one is correct.
@@ -150,6 +201,26 @@ fn a_snapshot_contains_the_original_of_a_large_node() {
         let changed = State::restore([whole(&mut ensemble.state)]).expect("a whole snapshot");
         assert_eq!(dump(&changed), dump(&ensemble.state));
     }
+}
+
+#[test]
+fn a_snapshot_with_nodes_before_their_parents_passes_its_check() {
+    let session = SessionId(1);
+    let mut ensemble = filled(vec![Command::CreateSession { session, password: [1; 16], timeout_ms: 4_000 }]);
+    let create = |path: &str| {
+        let (path, acl) = (path.to_owned(), vec![Acl::open()]);
+        WriteOp::Create { path, data: None, acl, flags: 0, with_stat: false }
+    };
+    let delete = |path: &str| WriteOp::Delete { path: path.to_owned(), version: -1 };
+    // The slot that was freed last is used first.
+    let flat = ["/x", "/y", "/z"];
+    for op in [flat.map(create), flat.map(delete), ["/a", "/a/b", "/a/b/c"].map(create)].into_iter().flatten()
+    {
+        let command = Command::Client { session, attach_epoch: 0, identities: Vec::new(), op };
+        assert!(ensemble.apply(command).result.is_ok());
+    }
+    let check = check_of(&mut ensemble.state);
+    assert!(passes(check, &whole(&mut ensemble.state)));
 }
 
 #[test]
