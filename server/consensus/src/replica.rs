@@ -4,6 +4,7 @@
 //! the lock is released, so watchers of a change are notified before anybody can read it. This module makes
 //! no decisions about the state: the state machine does.
 
+use std::cell::OnceCell;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,7 +14,9 @@ use openraft::AsyncRuntime;
 use openraft::impls::EntryPayload;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::Notify;
-use zke_tree::{Age, Applied, Command, LogIndex, Origin, Proposal, State, Term, expect_apply_level};
+use zke_tree::{
+    Age, Applied, Command, CorruptProposal, LogIndex, Origin, Proposal, State, Term, expect_apply_level,
+};
 use zke_wire::SessionId;
 
 use crate::age_clock::AgeClock;
@@ -52,6 +55,27 @@ pub trait Observer: Send + Sync + 'static {
     /// Called on the leader before it proposes to expire a session. `reporter` is the process that last reported the
     /// session in this term, and `reporting` are the processes that still send reports.
     fn expiring(&self, _session: SessionId, _reporter: Option<Origin>, _reporting: &[Origin]) {}
+}
+
+/// A committed entry. Its proposal is decoded once, on the first thread that needs it.
+pub struct Committed {
+    entry: RaftEntry,
+    proposal: OnceCell<Result<Proposal, CorruptProposal>>,
+}
+
+impl Committed {
+    /// `None` for a blank entry or a membership.
+    pub fn proposal(&self) -> Result<Option<&Proposal>, CorruptProposal> {
+        let EntryPayload::Normal(payload) = &self.entry.payload else { return Ok(None) };
+        let decoded = self.proposal.get_or_init(|| Proposal::decode(payload.0.clone()));
+        decoded.as_ref().map(Some).map_err(Clone::clone)
+    }
+}
+
+impl From<RaftEntry> for Committed {
+    fn from(entry: RaftEntry) -> Committed {
+        Committed { entry, proposal: OnceCell::new() }
+    }
 }
 
 pub struct Replica {
@@ -196,14 +220,10 @@ impl Replica {
 
     /// Applies one committed entry. After an error, this version cannot read the entry, and the member must
     /// stop instead of skipping it.
-    pub fn apply(&self, entry: RaftEntry) -> io::Result<()> {
-        let proposal = match &entry.payload {
-            EntryPayload::Normal(payload) => {
-                Some(Proposal::decode(payload.0.clone()).map_err(io::Error::other)?)
-            }
-            EntryPayload::Blank | EntryPayload::Membership(_) => None,
-        };
-        if let Some(proposal) = &proposal {
+    pub fn apply(&self, committed: impl Into<Committed>) -> io::Result<()> {
+        let committed: Committed = committed.into();
+        let (entry, proposal) = (&committed.entry, committed.proposal().map_err(io::Error::other)?);
+        if let Some(proposal) = proposal {
             self.expect_levels(proposal)?;
         }
         let index = LogIndex(entry.log_id.index);
@@ -212,13 +232,13 @@ impl Replica {
         {
             let mut applied = self.applied.lock();
             applied.0 = Some(entry.log_id);
-            if let EntryPayload::Membership(membership) = entry.payload {
-                applied.1 = RaftStoredMembership::new(Some(entry.log_id), membership);
+            if let EntryPayload::Membership(membership) = &entry.payload {
+                applied.1 = RaftStoredMembership::new(Some(entry.log_id), membership.clone());
             }
         }
         if let Some(proposal) = proposal {
-            self.apply_proposal(&mut state, &proposal);
-            self.summary.lock().follow(&state, &proposal);
+            self.apply_proposal(&mut state, proposal);
+            self.summary.lock().follow(&state, proposal);
             self.age.follow(state.now().age, term_of(&entry.log_id));
         } else {
             self.summary.lock().last_zxid = state.last_zxid();

@@ -9,10 +9,10 @@ use openraft::impls::EntryPayload;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{AsyncRuntime, OptionalSend};
 use zke_storage::StorageError;
-use zke_tree::{Command, Proposal};
+use zke_tree::Command;
 
 use crate::log_room::LogRoom;
-use crate::replica::Replica;
+use crate::replica::{Committed, Replica};
 use crate::snapshots::{RaftSnapshot, SnapshotHandle, Snapshots};
 use crate::sole_member::{self, SoleMember};
 use crate::types::{RaftEntry, RaftLogId, RaftSnapshotMeta, RaftStoredMembership, TypeConfig};
@@ -67,10 +67,12 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
                 chunk.into_iter().collect::<io::Result<Vec<_>>>()?.into_iter().unzip();
             #[cfg(feature = "fault")]
             let entries = crate::fault::to_apply(entries);
+            let are_small = sole_member::are_small(entries.iter().map(bytes_of));
+            let entries: Vec<_> = entries.into_iter().map(Committed::from).collect();
             // Small entries are applied on the thread that Raft runs on, so that a single write does not wait for
             // another thread to wake up. This takes microseconds, but up to 50 ms for each session that is closed. A
             // read may hold the lock for longer. Neither may delay the messages to other members for long.
-            let here = sole_member::are_small(entries.iter().map(bytes_of))
+            let here = are_small
                 && (self.sole_member.is_alone()
                     || entries.iter().map(closed_sessions).sum::<usize>() <= 1 && self.replica.is_free());
             let replica = self.replica.clone();
@@ -122,11 +124,10 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
     }
 }
 
-fn closed_sessions(entry: &RaftEntry) -> usize {
-    let EntryPayload::Normal(payload) = &entry.payload else { return 0 };
+fn closed_sessions(entry: &Committed) -> usize {
     // Apply reports an entry that cannot be decoded.
-    let commands = Proposal::decode(payload.0.clone()).into_iter().flat_map(|proposal| proposal.commands);
-    commands.filter(|command| matches!(command, Command::CloseSession { .. })).count()
+    let Ok(Some(proposal)) = entry.proposal() else { return 0 };
+    proposal.commands.iter().filter(|command| matches!(command, Command::CloseSession { .. })).count()
 }
 
 fn bytes_of(entry: &RaftEntry) -> usize {
@@ -215,6 +216,7 @@ mod tests {
     use futures::FutureExt as _;
     use openraft_rt_tokio::TokioRuntime;
     use zke_storage::{Log, LogId, LogOptions, SimDisk, SnapshotFingerprint, SnapshotStore};
+    use zke_tree::Proposal;
     use zke_wire::SessionId;
 
     use super::*;
