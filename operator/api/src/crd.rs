@@ -18,6 +18,7 @@ pub fn crds() -> Vec<CustomResourceDefinition> {
     vec![ZkEnsemble::crd(), ZkBackup::crd(), ZkBackupSchedule::crd(), ZkRecovery::crd(), ZkUser::crd()]
         .into_iter()
         .map(without_empty_names)
+        .map(with_protection_from_pruning)
         .map(with_status_of_new_objects)
         .map(with_bounded_lists_and_maps)
         .collect()
@@ -44,6 +45,18 @@ fn without_empty_names(mut crd: CustomResourceDefinition) -> CustomResourceDefin
     let names = &mut crd.spec.names;
     names.categories = names.categories.take().filter(|list| !list.is_empty());
     names.short_names = names.short_names.take().filter(|list| !list.is_empty());
+    crd
+}
+
+/// The deletion of a definition deletes all ensembles, or all backups with their files. Argo CD prunes an object even
+/// if it has `helm.sh/resource-policy: keep`.
+fn with_protection_from_pruning(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
+    let annotations = [
+        ("argocd.argoproj.io/sync-options", "Prune=false,Delete=false"),
+        ("kustomize.toolkit.fluxcd.io/prune", "disabled"),
+    ];
+    let annotations = annotations.map(|(key, value)| (key.to_owned(), value.to_owned()));
+    crd.metadata.annotations.get_or_insert_default().extend(annotations);
     crd
 }
 
@@ -97,6 +110,15 @@ mod tests {
             }
             let files = std::fs::read_dir(path).unwrap().count();
             assert_eq!(files, render().len(), "{folder} has a file of no kind");
+        }
+    }
+
+    #[test]
+    fn gitops_tools_do_not_delete_a_definition() {
+        for crd in crds() {
+            let annotations = json!(crd.metadata.annotations);
+            assert_eq!(annotations["argocd.argoproj.io/sync-options"], "Prune=false,Delete=false");
+            assert_eq!(annotations["kustomize.toolkit.fluxcd.io/prune"], "disabled");
         }
     }
 
