@@ -4,15 +4,22 @@
 {{- if gt (len $name) 40 }}
   {{- fail (print "the name " $name " has more than 40 characters: set a shorter ensemble.name. The Services keep their names") }}
 {{- end }}
-{{- if not (regexMatch "^[0-9]+$" (toString .values.replicaCount)) }}{{ fail "replicaCount must be 1, 3, 5 or 7" }}{{ end }}
-{{- $asked := int64 .values.replicaCount }}
+{{- $isUnset := kindIs "invalid" .values.replicaCount }}
+{{- $count := $isUnset | ternary 1 .values.replicaCount }}
+{{- if not (regexMatch "^[0-9]+$" (toString $count)) }}{{ fail "replicaCount must be 1, 3, 5 or 7" }}{{ end }}
+{{- $asked := int64 $count }}
+{{- $live := dict }}
+{{- if and (or $isUnset (not $asked)) (.root.Capabilities.APIVersions.Has "zkensemble.dev/v1alpha1") }}
+  {{- $live = lookup "zkensemble.dev/v1alpha1" "ZkEnsemble" (include "zke.namespace" .root) $name }}
+{{- end }}
+{{- /* `helm upgrade --set` resets all other values. That would also remove authentication and the generated passwords. */}}
+{{- $present := dig "spec" "replicas" 1 $live | int }}
+{{- if and $isUnset (not .own.replicas) (gt $present 1) }}
+  {{- fail (print "the ZkEnsemble " $name " has " $present " members, but replicaCount is not set, so other values may be missing too. Add your values file or --reuse-values, or set replicaCount") }}
+{{- end }}
 {{- $replicas := div $asked 2 | mul 2 | add1 | min 7 }}
 {{- if not $asked }}
   {{- /* `zke resume` ends the hibernation with this number of members. */}}
-  {{- $live := dict }}
-  {{- if .root.Capabilities.APIVersions.Has "zkensemble.dev/v1alpha1" }}
-    {{- $live = lookup "zkensemble.dev/v1alpha1" "ZkEnsemble" (include "zke.namespace" .root) $name }}
-  {{- end }}
   {{- $replicas = dig "spec" "replicas" $replicas $live }}
   {{- if not (or $live .own.replicas) }}
 replicaCount is 0 and no ZkEnsemble was found, so `zke resume` would keep only 1 member: end the hibernation by setting replicaCount.

@@ -292,6 +292,21 @@ fn a_replica_count_of_zero_keeps_the_number_of_members() -> Result<()> {
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
+fn an_upgrade_without_the_earlier_values_is_refused() -> Result<()> {
+    let scenario = Scenario::open("chart-values")?;
+    let helm =
+        "helm upgrade --install --namespace chart-values shop charts/zke --set ensemble.spec.suspend=true";
+    typed(&scenario, &format!("{helm} --set replicaCount=3"))?;
+    let said = format!("{:?}", typed(&scenario, helm));
+    ensure!(said.contains("has 3 members"), "{said}");
+    for arguments in ["--reuse-values", "--set ensemble.spec.replicas=3", "--set replicaCount=1"] {
+        typed(&scenario, &format!("{helm} --dry-run=server {arguments}"))?;
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test"]
 fn the_chart_warns_if_it_cannot_keep_generated_passwords() -> Result<()> {
     let scenario = Scenario::open("chart-render")?;
     let warns = |arguments: &str| {
