@@ -349,6 +349,7 @@ pub struct Resources {
     #[x_kube(
         validation = Rule::new(RESOURCE_NAMES).message(ARE_RESOURCE_NAMES),
         validation = Rule::new(ENOUGH_MEMORY).message(IS_ENOUGH_MEMORY),
+        validation = Rule::new(ENOUGH_STORAGE).message(IS_ENOUGH_STORAGE),
     )]
     pub limits: BTreeMap<String, Quantity>,
 }
@@ -360,6 +361,10 @@ const ARE_RESOURCE_NAMES: &str = "resources must be cpu, memory, ephemeral-stora
 const ENOUGH_MEMORY: &str = "!('memory' in self) || !isQuantity(string(self['memory'])) || quantity(string(self['memory'])).compareTo(quantity('16Mi')) >= 0";
 const IS_ENOUGH_MEMORY: &str =
     "memory must be at least 16Mi: write 512Mi for half a gigabyte; 512m is less than one byte";
+/// The kubelet measures this usage only periodically, so the first member can pass an update before it is evicted.
+const ENOUGH_STORAGE: &str = "!('ephemeral-storage' in self) || !isQuantity(string(self['ephemeral-storage'])) || quantity(string(self['ephemeral-storage'])).compareTo(quantity('16Mi')) >= 0";
+const IS_ENOUGH_STORAGE: &str =
+    "ephemeral-storage must be at least 16Mi: write 512Mi for half a gigabyte; 512m is less than one byte";
 
 /// The schema of a pod is larger than a definition may be, so the operator checks the fields.
 fn pod_template_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
