@@ -32,8 +32,8 @@ pub struct Progress {
     pub created: Timestamp,
     /// Every slot up to this time is done: started, missed or skipped.
     pub settled: Option<Timestamp>,
-    /// Set after a change of the spec: the next slot of the previous spec, or the greatest time if it had none. Earlier
-    /// slots were not scheduled when they passed.
+    /// Set after a change of the spec: the next slot of the previous spec, or the greatest time if it had none. Before
+    /// this time, no backup is overdue, so slots that have passed are skipped.
     pub earliest: Option<Timestamp>,
     /// A backup of this schedule has not ended.
     pub under_way: bool,
@@ -70,7 +70,7 @@ pub fn turn(timetable: &Timetable, progress: &Progress, now: Timestamp) -> Sched
         // The immediate backup is not skipped: it is made when the schedule is resumed.
         return if at_once { ScheduleAction::Rest } else { ScheduleAction::Pass(due) };
     }
-    if !at_once && progress.earliest.is_some_and(|earliest| due < earliest) {
+    if !at_once && progress.earliest.is_some_and(|earliest| now < earliest) {
         return ScheduleAction::Pass(due);
     }
     let late_s = now.as_second().saturating_sub(due.as_second());
@@ -151,6 +151,16 @@ mod tests {
         progress.under_way = true;
         assert_eq!(turn(&timetable, &progress, at("09:00:10")), ScheduleAction::Hold(at("09:00:00")));
         assert_eq!(turn(&timetable, &progress, at("09:15:10")), ScheduleAction::Miss(at("09:00:00")));
+    }
+
+    #[test]
+    fn a_backup_that_the_previous_spec_missed_is_made_for_an_earlier_slot_of_the_new_spec() {
+        let (mut timetable, mut progress) = hourly();
+        progress.earliest = Some(at("09:10:00"));
+        assert_eq!(turn(&timetable, &progress, at("09:09:59")), ScheduleAction::Pass(at("09:00:00")));
+        assert_eq!(turn(&timetable, &progress, at("09:30:00")), ScheduleAction::Miss(at("09:00:00")));
+        timetable.starting_deadline_s = None;
+        assert_eq!(turn(&timetable, &progress, at("09:30:00")), ScheduleAction::Start(at("09:00:00")));
     }
 
     #[test]
