@@ -39,7 +39,7 @@ pub(crate) const DAMAGED: &str =
 /// The daemon's reaction to applied commands.
 ///
 /// Called in log order under the write lock of the state, so implementations must not block. Only
-/// [`Observer::drain_touched`] is called from elsewhere.
+/// [`Observer::drain_touched`], [`Observer::may_be_slow`] and [`Observer::expiring`] are called from elsewhere.
 pub trait Observer: Send + Sync + 'static {
     /// Called when a command took effect. `own`: this process proposed it, so the client that waits for
     /// `applied.sequence` is connected here. Some own commands have no client, because expiry and
@@ -52,6 +52,10 @@ pub trait Observer: Send + Sync + 'static {
     fn replaced(&self, state: &State);
     /// Appends the sessions whose clients have sent something since the last call.
     fn drain_touched(&self, out: &mut Vec<SessionId>);
+    /// Whether even a small entry could cause tens of milliseconds of work here. Called on the thread of Raft.
+    fn may_be_slow(&self) -> bool {
+        false
+    }
     /// Called on the leader before it proposes to expire a session. `reporter` is the process that last reported the
     /// session in this term, and `reporting` are the processes that still send reports.
     fn expiring(&self, _session: SessionId, _reporter: Option<Origin>, _reporting: &[Origin]) {}
@@ -147,9 +151,9 @@ impl Replica {
         self.state.try_read_for(STATE_LOCK_TIMEOUT).map(|state| read(&state))
     }
 
-    /// Whether the state is unlocked at this moment.
+    /// Whether a small entry would be delayed neither by the lock of the state nor by the observer at this moment.
     pub fn is_free(&self) -> bool {
-        self.state.try_write().is_some()
+        !self.observer.may_be_slow() && self.state.try_write().is_some()
     }
 
     /// The facts that Raft's tasks read instead of the state, because they must not wait for its lock.
@@ -309,5 +313,29 @@ impl Replica {
         drop(state);
         self.applied_more.notify_waiters();
         self.installed.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log_store::suite::{blank_replica, blank_replica_with};
+
+    struct SlowObserver;
+
+    impl Observer for SlowObserver {
+        fn applied(&self, _: &State, _: &Applied<'_>, _: bool) {}
+        fn entry_done(&self, _: &State, _: LogIndex) {}
+        fn replaced(&self, _: &State) {}
+        fn drain_touched(&self, _: &mut Vec<SessionId>) {}
+        fn may_be_slow(&self) -> bool {
+            true
+        }
+    }
+
+    #[test]
+    fn a_slow_observer_keeps_entries_off_the_thread_of_raft() {
+        assert!(blank_replica().is_free());
+        assert!(!blank_replica_with(Arc::new(SlowObserver)).is_free());
     }
 }

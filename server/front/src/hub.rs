@@ -411,6 +411,15 @@ impl Observer for Hub {
         self.endings.expiring(session, reporter, reporting);
     }
 
+    fn may_be_slow(&self) -> bool {
+        /// The approximate maximum number of commands in a small entry.
+        const COMMANDS: usize = 64;
+        /// The number of watches that can be triggered in about 25 ms.
+        const TRIGGERED_MAX: usize = 50_000;
+        // A list of watches for an administrator holds the lock for milliseconds.
+        self.watches.try_lock().is_none_or(|watches| watches.triggered_max(COMMANDS) > TRIGGERED_MAX)
+    }
+
     fn entry_done(&self, state: &State, _: LogIndex) {
         for connection in self.apply.lock().to_wake.drain(..) {
             connection.wake_writer();
@@ -485,5 +494,20 @@ mod tests {
         let connection = hub.admit(&client_origin, true).expect("it is content with reads");
         hub.touch(&connection);
         assert!(hub.touched.lock().is_empty());
+    }
+
+    #[test]
+    fn many_watches_are_not_triggered_on_the_thread_of_raft() {
+        type Arm = fn(&mut WatchTable<ConnectionId>, &str, ConnectionId);
+        let may_be_slow = |arm: Arm, watchers: u64| {
+            let hub = Hub::new(Arc::default());
+            (0..watchers).for_each(|id| arm(&mut hub.watches.lock(), "/a", ConnectionId(id)));
+            hub.may_be_slow()
+        };
+        assert!(!may_be_slow(WatchTable::arm_data, 5_000) && may_be_slow(WatchTable::arm_data, 60_000));
+        assert!(
+            !may_be_slow(WatchTable::arm_persistent, 100) && may_be_slow(WatchTable::arm_persistent, 1_000)
+        );
+        assert!(may_be_slow(WatchTable::arm_child, 60_000) && may_be_slow(WatchTable::arm_recursive, 1_000));
     }
 }

@@ -48,18 +48,14 @@ impl Observer for NoopObserver {
 }
 
 pub(crate) fn blank_replica() -> Arc<Replica> {
+    blank_replica_with(Arc::new(NoopObserver))
+}
+
+pub(crate) fn blank_replica_with(observer: Arc<dyn Observer>) -> Arc<Replica> {
     let origin = Origin { member: MEMBER, incarnation: 1 };
     let proposals = Arc::new(Proposals::new(origin));
     let age = AgeClock::new(Arc::new(SystemClock));
-    Arc::new(Replica::new(
-        State::new(),
-        Default::default(),
-        origin,
-        1,
-        age,
-        proposals,
-        Arc::new(NoopObserver),
-    ))
+    Arc::new(Replica::new(State::new(), Default::default(), origin, 1, age, proposals, observer))
 }
 
 /// Creates a store for each test of the suite, on an empty disk of its own and with the given driver.
