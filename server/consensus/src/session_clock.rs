@@ -55,7 +55,9 @@ struct Deadline {
 pub struct SessionClock {
     now_ms: u64,
     lease_ms: u64,
-    deadlines: HashMap<SessionId, Deadline>,
+    /// Sorted like the replicated sessions, so that a tick compares both in one pass. A tick runs on the thread of Raft,
+    /// and there can be a million abandoned sessions.
+    deadlines: Vec<(SessionId, Deadline)>,
     /// When each process last reported, by this clock. A process is removed when that can no longer extend a timeout.
     reported_ms: HashMap<Origin, u64>,
     /// The sessions that were reported since the clock last advanced, with their reporters. A report can arrive before
@@ -68,7 +70,7 @@ impl SessionClock {
         SessionClock {
             now_ms: 0,
             lease_ms,
-            deadlines: HashMap::new(),
+            deadlines: Vec::new(),
             reported_ms: HashMap::new(),
             touched: HashMap::new(),
         }
@@ -80,10 +82,7 @@ impl SessionClock {
         self.reported_ms.insert(origin, self.now_ms);
         for id in sessions {
             self.touched.insert(*id, origin);
-            if let Some(&Deadline { timeout_ms, attach_epoch, .. }) = self.deadlines.get(id) {
-                let deadline = self.full(timeout_ms, attach_epoch);
-                self.deadlines.insert(*id, Deadline { reporter: Some(origin), ..deadline });
-            }
+            self.restart(*id, Some(origin));
         }
     }
 
@@ -100,28 +99,26 @@ impl SessionClock {
         let sessions = sessions.as_ref();
         let touched = std::mem::take(&mut self.touched);
         let mut due = Vec::new();
+        let mut known = std::mem::take(&mut self.deadlines).into_iter().peekable();
+        self.deadlines.reserve_exact(sessions.len());
         for &session in sessions {
             let SessionTiming { id, timeout_ms, attach_epoch, .. } = session;
-            match self.deadlines.get(&id) {
-                Some(deadline) if deadline.attach_epoch == attach_epoch => {
-                    let end_ms = self.end_ms(deadline);
+            while known.next_if(|(other, _)| *other < id).is_some() {}
+            let deadline = match known.next_if(|(other, _)| *other == id) {
+                Some((_, deadline)) if deadline.attach_epoch == attach_epoch => {
+                    let end_ms = self.end_ms(&deadline);
                     if end_ms <= self.now_ms {
                         due.push((end_ms, session));
                     }
+                    deadline
                 }
-                _ => {
-                    let reporter = touched.get(&id).copied();
-                    self.deadlines.insert(id, Deadline { reporter, ..self.full(timeout_ms, attach_epoch) });
-                }
-            }
+                _ => Deadline { reporter: touched.get(&id).copied(), ..self.full(timeout_ms, attach_epoch) },
+            };
+            self.deadlines.push((id, deadline));
         }
         let longest_ms = sessions.iter().map(|session| session.timeout_ms).max().unwrap_or(0);
         let kept_ms = renew_interval_ms(self.lease_ms) + self.allowed_ms(longest_ms);
         self.reported_ms.retain(|_, at_ms| self.now_ms <= *at_ms + kept_ms);
-        if self.deadlines.len() > sessions.len() {
-            self.deadlines.retain(|id, _| sessions.binary_search_by_key(id, |session| session.id).is_ok());
-            self.deadlines.shrink_to(2 * sessions.len());
-        }
         // The most overdue session comes first. Otherwise a session with many nodes would wait as long as other
         // sessions keep expiring.
         due.sort_unstable_by_key(|(end_ms, session)| (*end_ms, session.id));
@@ -132,10 +129,9 @@ impl SessionClock {
         let smallest = count_within(rest, SMALL_ENDINGS_MAX);
         due.truncate(overdue + smallest);
         let mut expired = Vec::new();
-        for (_, SessionTiming { id, timeout_ms, attach_epoch, .. }) in due {
+        for (_, SessionTiming { id, attach_epoch, .. }) in due {
             expired.push((id, attach_epoch));
-            self.deadlines
-                .insert(id, Deadline { reporter: self.reporter(id), ..self.full(timeout_ms, attach_epoch) });
+            self.restart(id, self.reporter(id));
         }
         expired.sort_unstable();
         expired
@@ -143,13 +139,24 @@ impl SessionClock {
 
     /// Returns the process that last reported this session.
     pub fn reporter(&self, id: SessionId) -> Option<Origin> {
-        self.deadlines.get(&id)?.reporter
+        self.deadlines[self.place(id)?].1.reporter
     }
 
     /// Returns the processes that have reported within the last lease, in no particular order.
     pub fn reporting(&self) -> Vec<Origin> {
         let recent = self.reported_ms.iter().filter(|(_, at_ms)| self.now_ms <= **at_ms + self.lease_ms);
         recent.map(|(origin, _)| *origin).collect()
+    }
+
+    fn place(&self, id: SessionId) -> Option<usize> {
+        self.deadlines.binary_search_by_key(&id, |(id, _)| *id).ok()
+    }
+
+    /// Gives a session its full timeout again, if the clock has seen it.
+    fn restart(&mut self, id: SessionId, reporter: Option<Origin>) {
+        let Some(place) = self.place(id) else { return };
+        let Deadline { timeout_ms, attach_epoch, .. } = self.deadlines[place].1;
+        self.deadlines[place].1 = Deadline { reporter, ..self.full(timeout_ms, attach_epoch) };
     }
 
     /// Returns when a session expires unless its client sends something.
@@ -292,6 +299,17 @@ mod tests {
             clock.advance(1_000, 1_000, [session(1, 4_000, 0)]);
         }
         assert_eq!(clock.reported_ms.len(), 5);
+    }
+
+    #[test]
+    fn a_session_keeps_its_deadline_while_others_begin_and_end() {
+        let mut clock = SessionClock::new(0);
+        let sessions = |ids: &[i64]| ids.iter().map(|id| session(*id, 1_000, 0)).collect::<Vec<_>>();
+        clock.advance(0, 500, sessions(&[1, 2, 4, 6, 7]));
+        assert_eq!(clock.advance(500, 500, sessions(&[3, 4, 5, 6])), []);
+        clock.touch(Origin::default(), &[SessionId(2), SessionId(6)]);
+        assert_eq!(clock.advance(500, 500, sessions(&[3, 4, 5, 6])), [(SessionId(4), 0)]);
+        assert_eq!(clock.deadlines.len(), 4);
     }
 
     #[test]
