@@ -167,7 +167,7 @@ impl Run<'_> {
                 self.start(&observation, member, now).await?;
                 Ok(Action::requeue(AT_ONCE))
             }
-            Verdict::Restart => {
+            Verdict::Restart if !observation.is_job_being_deleted() => {
                 if !self.context.held.is_held() {
                     return Err(Error::LeaseLost { step: "RestartBackup" });
                 }

@@ -67,6 +67,10 @@ impl Observation {
         self.job.as_ref().filter(own)
     }
 
+    pub fn is_job_being_deleted(&self) -> bool {
+        self.job.as_ref().is_some_and(|job| job.metadata.deletion_timestamp.is_some())
+    }
+
     pub fn job_state(&self, request: &Request) -> JobState {
         match (self.own_job(request), &self.job) {
             (Some(job), _) => outcome::state(job),

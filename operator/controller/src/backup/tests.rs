@@ -146,6 +146,49 @@ fn the_removal_job_has_the_resources_of_the_backup_if_the_ensemble_is_deleted() 
     assert_eq!(cpu(Some(&ensemble())), "1");
 }
 
+#[tokio::test]
+async fn an_outdated_job_is_deleted_once_and_its_backup_stays_pending() {
+    let (mut object, mut job) = (object(), made());
+    let (uid, now) = (object.uid().unwrap(), Timestamp::now());
+    object.annotations_mut().insert(origin::UID_ANNOTATION.to_owned(), uid);
+    object.metadata.creation_timestamp = Some(now.into());
+    job.metadata.deletion_timestamp = Some(now.into());
+    let Ensemble { spec, status, .. } = with_small_jobs();
+    let metadata = json!({"name": "shop", "namespace": "retail", "uid": "e"});
+    let client = crate::fake_api::client(json!({
+        "retail": {"metadata": {"name": "retail"}},
+        "shop": {"metadata": metadata, "spec": spec, "status": status},
+        "before-sale-backup": job,
+        "pods": {"apiVersion": "v1", "kind": "PodList", "metadata": {}, "items": []},
+        "events": [{"metadata": {}, "involvedObject": {}, "reason": "FailedCreate", "message": "limit"}],
+        "status": object,
+    }));
+    let metrics = crate::metrics::Metrics::new().unwrap();
+    // Without the Lease, an attempt to delete the Job fails.
+    let context = Context {
+        client: client.clone(),
+        watches: watches::Watches { client: client.clone(), failures: metrics.watch_failures.clone() },
+        recorder: kube::runtime::events::Recorder::new(client.clone(), FIELD_MANAGER.into()),
+        metrics,
+        held: crate::lease::LeaseValidity::default(),
+        holder: String::new(),
+        release: String::new(),
+        pods: crate::build::network_policy::OperatorPods::default(),
+        memory: Arc::new(crate::memory::Memory::new(std::time::Instant::now())),
+        update_slots: crate::update_gate::UpdateSlots::new(0),
+        backups: crate::observe::Backups::default(),
+        leadership: crate::leadership::Leadership::default(),
+    };
+    let (backups, request) = (Api::namespaced(client, "retail"), Request::resolve(object.clone()));
+    let run = Run { context: &context, backups: &backups, object, request };
+    assert_eq!(run.once().await.unwrap(), Action::requeue(AGAIN));
+
+    let observation = Observation::take(&context.client, &run.request).await.unwrap();
+    let verdict = judge(&observation.attempt(&run.request, &[]), now);
+    let next = status::next(&run.request, &observation, &verdict, now);
+    assert_eq!((next.phase, next.job), (Some(BackupPhase::Pending), None));
+}
+
 #[test]
 fn a_job_has_no_sidecar_if_the_members_have_none() {
     let mut ensemble = ensemble();
