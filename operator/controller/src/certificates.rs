@@ -70,9 +70,10 @@ impl Pair {
         Ok(Pair { certificate: signed?.pem(), key: key.serialize_pem() })
     }
 
-    /// Whether this CA can sign a certificate.
+    /// Whether this CA can sign a certificate, and is recognised as its signer.
     pub fn can_sign(&self) -> bool {
-        KeyPair::generate().and_then(|key| self.sign(&CertificateParams::default(), &key)).is_ok()
+        let signed = KeyPair::generate().and_then(|key| self.sign(&CertificateParams::default(), &key));
+        signed.is_ok_and(|leaf| signer_of(leaf.certificate.as_bytes(), [self.authority()].iter()).is_some())
     }
 
     /// Whether members accept the certificates that this CA signs for them: the key belongs to it, and it may sign for

@@ -112,7 +112,8 @@ pub fn server_certificate(data: &Data, now: Timestamp) -> Result<ServerCertifica
         return Err("its certificate has expired, or is not valid yet".into());
     }
     // The CA is published, and its file may contain a key by mistake.
-    Ok(ServerCertificate { ca: server.ca.as_deref().map(only_certificates), ..server })
+    let ca = server.ca.as_deref().map(only_certificates).filter(|ca| !ca.is_empty());
+    Ok(ServerCertificate { ca, ..server })
 }
 
 pub fn client_cas(data: &Data) -> Result<String, String> {
@@ -185,6 +186,18 @@ mod tests {
         assert_eq!(client_cas(&data(&[("ca.crt", &with_key)])).unwrap(), one.certificate);
         assert!(client_cas(&data(&[("ca.crt", &one.certificate.replace("MI", "AA"))])).is_err());
         assert!(client_cas(&Data::new()).is_err());
+    }
+
+    /// Each difference gives a new revision, whose status triggers the next reconciliation.
+    #[test]
+    fn a_ca_file_without_certificates_does_not_change_the_secret_again() {
+        use crate::access::files::Files;
+
+        let now = Timestamp::now();
+        let own = new_ca("ca", now).unwrap();
+        let source = data(&[("tls.crt", &own.certificate), ("tls.key", &own.key), ("ca.crt", "\n")]);
+        let files = Files { server: Some(server_certificate(&source, now).unwrap()), ..Files::default() };
+        assert!(Files::read(&files.data()) == files);
     }
 
     #[test]

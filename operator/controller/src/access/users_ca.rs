@@ -101,6 +101,21 @@ mod tests {
         }
     }
 
+    /// rcgen keeps only one attribute of each type, so the issuer of new certificates differs from this subject.
+    #[test]
+    fn a_ca_whose_certificates_would_be_replaced_in_each_round_is_refused() {
+        let is_usable = |params: &CertificateParams| {
+            let (key, mut secret) = (KeyPair::generate().unwrap(), Secret::default());
+            let ca = Pair { certificate: params.self_signed(&key).unwrap().pem(), key: key.serialize_pem() };
+            secrets::insert(secret.data.get_or_insert_default(), "ca", ca);
+            read(&secret).is_ok()
+        };
+        let mut params = CertificateParams::default();
+        assert!(is_usable(&params));
+        params.distinguished_name.push(rcgen::DnType::CustomDnType(vec![2, 5, 4, 3]), "second common name");
+        assert!(!is_usable(&params));
+    }
+
     #[test]
     fn a_renewal_revokes_nothing_and_a_new_key_does() {
         let (ca, foreign) = (ca(None, 0), ca(None, 0));
