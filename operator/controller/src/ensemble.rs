@@ -18,6 +18,12 @@ use crate::update_gate;
 /// The longest time for which an update holds a slot. The deadline is no limit, because each change of the spec extends
 /// it. This is enough for seven members that need 15 minutes each.
 const SLOT_TIME_MAX: SignedDuration = SignedDuration::from_hours(2);
+/// The maximum number of kept volumes, and of recoveries, in a status. Each kept volume costs one call in each
+/// reconciliation.
+pub const HISTORY_MAX: usize = 32;
+/// The maximum number of templates in a status: one for each pod, four for future pods and rollbacks, and that of the
+/// spec. Each is parsed in each reconciliation.
+const TEMPLATES_MAX: usize = ORDINALS_MAX as usize + 5;
 
 /// A ZkEnsemble as it was read, with its defaults resolved. The defaults are never written back to the spec.
 #[derive(Clone, Debug)]
@@ -26,7 +32,7 @@ pub struct Ensemble {
     pub uid: String,
     pub generation: i64,
     pub spec: ZkEnsembleSpec,
-    /// The status as it was read, with at most [`ORDINALS_MAX`] members. The next status replaces it.
+    /// The status as it was read, with limits on its counts and lists. The next status replaces it.
     pub status: ZkEnsembleStatus,
     /// The version of the servers: from the spec, otherwise the one that this ensemble already has, otherwise the
     /// operator's version.
@@ -50,6 +56,8 @@ impl Ensemble {
         if let Some(operation) = &mut status.operation {
             operation.replicas = operation.replicas.min(ORDINALS_MAX);
         }
+        status.templates.truncate(TEMPLATES_MAX);
+        status.kept_volumes.truncate(HISTORY_MAX);
         let version = spec
             .version
             .clone()

@@ -224,12 +224,17 @@ fn stored_templates(
     revisions: &Revisions,
     used: &BTreeSet<String>,
 ) -> Vec<StoredTemplate> {
-    let mut known = Vec::new();
+    let mut known: Vec<StoredTemplate> = Vec::new();
     for status in &ensemble.status.templates {
+        // An edited status can name one large template many times.
+        let is_new = |revision: &str| !known.iter().any(|kept| kept.is(revision));
+        if !is_new(&status.revision) {
+            continue;
+        }
         // A user may have deleted our ControllerRevision.
         let of_pods = || {
-            let StoredTemplate { template, .. } =
-                revisions.find(&ensemble.names, status.pod_revision.as_deref()?)?;
+            let revision = status.pod_revision.as_deref().filter(|revision| is_new(revision))?;
+            let StoredTemplate { template, .. } = revisions.find(&ensemble.names, revision)?;
             Some(Template { spec_digest: status.spec_digest.clone(), ..template })
         };
         if let Some(template) = revisions.kept(&status.revision).or_else(of_pods) {

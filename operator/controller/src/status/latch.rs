@@ -10,17 +10,13 @@ use zke_plan::{
 
 use crate::build::pod_template::TERMINATION_GRACE_PERIOD_S;
 use crate::claims::volume_name;
-use crate::ensemble::Ensemble;
+use crate::ensemble::{Ensemble, HISTORY_MAX};
 use crate::names::Names;
 use crate::observe::Observation;
 use crate::status::members::log_end;
 use crate::status::upgrade::finalize;
 use crate::status::{diagnosis, pluralize};
 use crate::template::WantedTemplate;
-
-/// The maximum number of kept volumes, and of recoveries, in a status. Each kept volume costs one call in each
-/// reconciliation.
-const HISTORY_MAX: usize = 32;
 
 /// Returns the latched operation in the form that the plan needs. `None` if there is none, or if it cannot be parsed.
 /// The plan then examines the volumes again, as after the loss of the status.

@@ -506,3 +506,20 @@ fn the_digest_depends_only_on_spec_fields_that_affect_pods() {
     restarted.restarted_at = Some("now".to_owned());
     assert_ne!(Template::render(&restarted).spec_digest, digest(""));
 }
+
+#[test]
+fn long_lists_in_the_status_do_not_multiply_templates_or_calls() {
+    let mut cluster = Cluster::default();
+    let empty = cluster.ensemble("");
+    cluster.revisions.push(controller_revision(&empty, "stored", &this_release(&empty)));
+    let entry = |number: u32| TemplateStatus {
+        revision: if number.is_multiple_of(2) { "stored".to_owned() } else { format!("deleted-{number}") },
+        spec_digest: String::new(),
+        pod_revision: Some("stored".to_owned()),
+    };
+    cluster.status.templates = (0..1024).map(entry).collect();
+    cluster.status.kept_volumes = vec!["volume".to_owned(); 1024];
+    let ensemble = cluster.ensemble("");
+    assert_eq!(stored_templates(&ensemble, &cluster.revisions(&ensemble), &BTreeSet::new()).len(), 1);
+    assert_eq!((ensemble.status.templates.len(), ensemble.status.kept_volumes.len()), (37, 32));
+}
