@@ -9,7 +9,7 @@ use zke_plan::FaultClocks;
 
 use crate::observe::Backoff;
 use crate::pod_state::PodClocks;
-use crate::requeue::DecisionAge;
+use crate::requeue::{DecisionAge, RateLimit};
 use crate::second_operator::Writers;
 use crate::status::Failure;
 
@@ -41,6 +41,7 @@ pub struct EnsembleMemory {
     pub pods: PodClocks,
     pub faults: FaultClocks,
     pub decision_age: DecisionAge,
+    pub rate_limit: RateLimit,
     /// Other releases of the operator that write the same status.
     pub writers: Writers,
 }

@@ -64,6 +64,10 @@ pub async fn reconcile(
     object: Arc<DeserializeGuard<ZkEnsemble>>,
     context: Arc<Context>,
 ) -> Result<Action, Error> {
+    let uid = object.uid().unwrap_or_default();
+    if let Err(pause) = context.memory.of(&uid, |known| known.rate_limit.admit(Instant::now())) {
+        return Ok(Action::requeue(pause));
+    }
     let _duration = context.metrics.reconcile_seconds.start_timer();
     context.metrics.reconciles.inc();
     if let Err(invalid) = &object.0 {

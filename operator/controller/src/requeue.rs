@@ -1,5 +1,5 @@
 //! Computes the pause until the next reconciliation of an ensemble. A change of one of its objects, or of its leader,
-//! ends the pause at once. Pure.
+//! ends the pause at once, within a [`RateLimit`]. Pure.
 
 use std::time::{Duration, Instant};
 
@@ -16,6 +16,28 @@ const IDLE: Duration = Duration::from_secs(60);
 const STUCK: Duration = Duration::from_secs(600);
 /// The interval while nodes deliver new certificates to their members, which takes about a minute.
 const WHILE_CERTIFICATES_ARRIVE: Duration = Duration::from_secs(10);
+/// The shortest average interval between the reconciliations of one ensemble. Each makes dozens of calls.
+const AVERAGE_INTERVAL_MIN: Duration = Duration::from_millis(500);
+/// The number of reconciliations that may follow each other without a pause, so that operations are not delayed.
+const BURST: u32 = 200;
+
+/// Limits the reconciliations of one ensemble. A new status triggers the next one, so a member that changes its answer
+/// each time would otherwise cause a loop without a pause. Holds the time at which the whole [`BURST`] is available again.
+#[derive(Debug, Default)]
+pub struct RateLimit(Option<Instant>);
+
+impl RateLimit {
+    /// Counts a reconciliation, or returns the pause after which it is allowed.
+    pub fn admit(&mut self, now: Instant) -> Result<(), Duration> {
+        let restored = self.0.unwrap_or(now).max(now) + AVERAGE_INTERVAL_MIN;
+        let pause = restored.duration_since(now).saturating_sub(AVERAGE_INTERVAL_MIN * BURST);
+        if !pause.is_zero() {
+            return Err(pause);
+        }
+        self.0 = Some(restored);
+        Ok(())
+    }
+}
 
 /// The generation of the spec, the last decision about it, and the time at which that decision was first made.
 #[derive(Debug, Default)]
@@ -77,6 +99,19 @@ mod tests {
     fn rest_s(decision: &Decision, unchanged_s: u64) -> f64 {
         let unchanged = Duration::from_secs(unchanged_s);
         after(decision, &ZkEnsembleStatus::default(), unchanged, false, 1.0, at(0)).as_secs_f64()
+    }
+
+    #[test]
+    fn endless_triggers_cause_two_rounds_a_second_after_a_burst() {
+        let (mut limit, start) = (RateLimit::default(), Instant::now());
+        let rounds_at = |second| {
+            let now = start + Duration::from_secs(second);
+            (0..1_000).filter(|_| limit.admit(now).is_ok()).count()
+        };
+        assert_eq!([0, 1, 2, 3_600].map(rounds_at), [200, 2, 2, 200]);
+        let now = start + Duration::from_secs(3_600);
+        let pause = limit.admit(now).unwrap_err();
+        assert_eq!(limit.admit(now + pause), Ok(()));
     }
 
     #[test]
