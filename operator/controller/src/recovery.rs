@@ -11,7 +11,7 @@ use futures::future::join_all;
 use jiff::Timestamp;
 use kube::api::{ListParams, PostParams};
 use kube::core::DeserializeGuard;
-use kube::runtime::controller::Action;
+use kube::runtime::controller::{Action, Config};
 use kube::runtime::events::EventType;
 use kube::{Api, Client, ResourceExt};
 use zke_api::{RecoveryPhase, ZkEnsemble, ZkRecovery, condition};
@@ -21,6 +21,7 @@ use crate::ensemble::Ensemble;
 use crate::error::{Error, catch_panic};
 use crate::events::{event, publish};
 use crate::reconcile::Context;
+use crate::run::CONCURRENCY;
 use crate::{malformed, watches};
 
 /// The pause until the ensemble is read again. A person waits for the result, and recoveries are rare.
@@ -32,6 +33,7 @@ pub type Guarded = DeserializeGuard<ZkRecovery>;
 pub async fn watch(namespaces: &[Option<&str>], context: &Arc<Context>) {
     let runs = namespaces.iter().map(|namespace| {
         watches::controller(&context.watches, *namespace)
+            .with_config(Config::default().concurrency(CONCURRENCY))
             .run(|object, context| catch_panic(reconcile(object, context)), after_error, context.clone())
             .for_each(async |_| {})
     });
