@@ -2,6 +2,9 @@
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   name: zkbackups.zkensemble.dev
 spec:
   group: zkensemble.dev
@@ -272,6 +275,30 @@ spec:
                   The `jobResources` of the ensemble when the Job started. The Job that later deletes the file uses them if the
                   ensemble no longer exists.
                 maxProperties: 3
+                type: object
+              jobUser:
+                description: >-
+                  The user and the groups of the backup Job. The Job that later deletes the file
+                  uses them too.
+                nullable: true
+                properties:
+                  groups:
+                    description: IDs of the other groups, including the `fsGroup`.
+                    items:
+                      format: int64
+                      type: integer
+                    maxItems: 1024
+                    type: array
+                  runAsGroup:
+                    description: ID of the primary group.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  runAsUser:
+                    description: ID of the user.
+                    format: int64
+                    nullable: true
+                    type: integer
                 type: object
               member:
                 description: The pod from which the snapshot is taken.

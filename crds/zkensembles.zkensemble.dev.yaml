@@ -2,6 +2,9 @@
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   name: zkensembles.zkensemble.dev
 spec:
   group: zkensemble.dev
@@ -718,6 +721,8 @@ spec:
                         name.startsWith('hugepages-') || name.contains('/'))
                     - message: "memory must be at least 16Mi: write 512Mi for half a gigabyte; 512m is less than one byte"
                       rule: "!('memory' in self) || !isQuantity(string(self['memory'])) || quantity(string(self['memory'])).compareTo(quantity('16Mi')) >= 0"
+                    - message: "ephemeral-storage must be at least 16Mi: write 512Mi for half a gigabyte; 512m is less than one byte"
+                      rule: "!('ephemeral-storage' in self) || !isQuantity(string(self['ephemeral-storage'])) || quantity(string(self['ephemeral-storage'])).compareTo(quantity('16Mi')) >= 0"
                   requests:
                     additionalProperties:
                       maxLength: 32
