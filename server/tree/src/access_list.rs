@@ -14,19 +14,23 @@ use zke_wire::{Acl, Id};
 
 use crate::codec::varint_len;
 use crate::digest::{Digest, DigestStream};
+use crate::grants::Grants;
 
 /// The hasher has a random seed, so that clients cannot choose lists or identities whose hashes collide.
-static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::default);
+pub(crate) static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::default);
 
 /// The cost of one step of a permission check, as the number of bytes that could be copied in that time. A step with a
 /// longer id costs the length of that id, because the id is hashed.
 pub(crate) const STEP_COST: usize = 64;
+/// A list whose entries cost more than this gets an index. Shorter lists are faster without one.
+const UNINDEXED_MAX_COST: usize = 16 * STEP_COST;
 
 /// A stored access control list.
 #[derive(Debug, Clone)]
 pub struct AccessList {
     entries: Box<[Entry]>,
     group: Arc<Group>,
+    grants: Option<Box<Grants>>,
     /// The digest of the list. It is computed on first use, because only the first of several equal lists needs it.
     digest: OnceLock<u64>,
     /// Hash of the entries and the group, so that the lookup of a stored list does not depend on its length.
@@ -85,14 +89,27 @@ impl AccessList {
             Grantee::One(one) => Some(&**one),
             Grantee::Anyone | Grantee::Group => None,
         });
-        let (mut principals, mut check_cost) = (0, STEP_COST * (entries.len() + group.members.len()));
-        for one in named.chain(&group.members) {
-            principals += size_of::<Principal>() + one.id.len();
-            check_cost += one.id.len().saturating_sub(STEP_COST);
-        }
-        let memory_bytes = size_of::<Self>() + size_of_val(&entries[..]) + principals;
+        let extra_cost = |one: &Principal| one.id.len().saturating_sub(STEP_COST);
+        let entries_cost = STEP_COST * entries.len() + named.clone().map(extra_cost).sum::<usize>();
+        let group_cost =
+            STEP_COST * group.members.len() + group.members.iter().map(extra_cost).sum::<usize>();
+        let check_cost = entries_cost + group_cost;
+        let grants = (entries_cost > UNINDEXED_MAX_COST).then(|| Box::new(Grants::of(&entries)));
+        let principals = named.chain(&group.members).map(|one| size_of::<Principal>() + one.id.len());
+        let memory_bytes = size_of::<Self>()
+            + size_of_val(&entries[..])
+            + principals.sum::<usize>()
+            + grants.as_deref().map_or(0, Grants::memory_bytes);
         let hash = HASHER.hash_one((&entries, &group));
-        Self { entries: entries.into(), group, digest: OnceLock::new(), hash, memory_bytes, check_cost }
+        Self {
+            entries: entries.into(),
+            group,
+            grants,
+            digest: OnceLock::new(),
+            hash,
+            memory_bytes,
+            check_cost,
+        }
     }
 
     /// The approximate memory that this list keeps in use, including the identities that it shares with other lists.
@@ -116,6 +133,11 @@ impl AccessList {
 
     pub(crate) fn group(&self) -> &Arc<Group> {
         &self.group
+    }
+
+    /// The index of the entries, if the list is long.
+    pub(crate) fn grants(&self) -> Option<&Grants> {
+        self.grants.as_deref()
     }
 
     /// Replaces the list's group with an equal one, so that only one copy is in memory.
@@ -276,6 +298,30 @@ impl Network {
         let width = if matches!(address, IpAddr::V4(_)) { 32 } else { 128 };
         let prefix_len = u8::try_from(prefix_len.unwrap_or(width)).ok()?;
         (u32::from(prefix_len) <= width).then_some(Self { address, prefix_len })
+    }
+
+    /// The block with this prefix length that contains `address`. `None` if the address is shorter than the prefix.
+    pub fn block(address: IpAddr, prefix_len: u8) -> Option<Self> {
+        let address = match address {
+            IpAddr::V4(address) => {
+                let mask = u32::MAX.unbounded_shl(32u8.checked_sub(prefix_len)?.into());
+                IpAddr::V4((address.to_bits() & mask).into())
+            }
+            IpAddr::V6(address) => {
+                let mask = u128::MAX.unbounded_shl(128u8.checked_sub(prefix_len)?.into());
+                IpAddr::V6((address.to_bits() & mask).into())
+            }
+        };
+        Some(Self { address, prefix_len })
+    }
+
+    /// The same block, without the bits after its prefix.
+    pub fn normalized(self) -> Option<Self> {
+        Self::block(self.address, self.prefix_len)
+    }
+
+    pub fn prefix_len(&self) -> u8 {
+        self.prefix_len
     }
 
     pub fn contains(&self, address: IpAddr) -> bool {

@@ -2,8 +2,7 @@
 //!
 //! The rules are those of ZooKeeper's `ZooKeeperServer.checkACL` and
 //! `PrepRequestProcessor.fixupACL`, with additional limits. The memory of a list is proportional to
-//! the request that sets it, and a check takes at most as many steps as the list has entries and
-//! the client has identities.
+//! the request that sets it, and long lists are checked through an index ([`Grants`]).
 
 use std::cell::{OnceCell, RefCell};
 use std::net::IpAddr;
@@ -16,9 +15,10 @@ use zke_wire::{Acl, ErrorCode, Id, perms};
 use crate::access_list::{AccessList, Entry, Grantee, Group, Principal, STEP_COST, Scheme};
 use crate::command::WriteOp;
 use crate::distinguished_name;
+use crate::grants::{Grants, Key};
 
 /// Maximum number of entries of a stored list, after `auth` is expanded. Real lists have a few.
-/// Every permission check and every event may have to read all of them.
+/// The limit bounds the reply to getACL, and the time to hash a new list.
 pub const ACL_MAX_ENTRIES: usize = 1_000;
 /// Maximum size of a stored list, after `auth` is expanded. This is twice the limit for the
 /// identities of one connection, and small enough for every client to read the list
@@ -40,6 +40,8 @@ pub fn may_read(acl: &AccessList, identities: &[Id]) -> bool {
 pub(crate) struct Requester<'a> {
     identities: &'a [Id],
     proved: OnceCell<IdentitySet<'a>>,
+    /// The names of `proved` with their hashes, for the index of a long list.
+    keys: OnceCell<Vec<(Key<'a>, u64)>>,
     group: OnceCell<Arc<Group>>,
     granted: RefCell<PermissionCache>,
 }
@@ -60,8 +62,8 @@ struct IdentitySet<'a> {
 
 impl<'a> Requester<'a> {
     pub fn new(identities: &'a [Id]) -> Self {
-        let (proved, group, granted) = (OnceCell::new(), OnceCell::new(), RefCell::default());
-        Self { identities, proved, group, granted }
+        let (proved, keys, group, granted) = Default::default();
+        Self { identities, proved, keys, group, granted }
     }
 
     /// # Errors
@@ -95,6 +97,14 @@ impl<'a> Requester<'a> {
         if acl.is_empty() {
             return wanted;
         }
+        let granted = match acl.grants() {
+            Some(grants) => self.look_up(acl, grants, wanted),
+            None => self.scan(acl, wanted),
+        };
+        if granted != wanted && self.proved().is_super { wanted } else { granted }
+    }
+
+    fn scan(&self, acl: &AccessList, wanted: i32) -> i32 {
         let mut granted = 0;
         let in_group = OnceCell::new();
         for Entry { perms, who } in acl.entries() {
@@ -103,9 +113,7 @@ impl<'a> Requester<'a> {
             }
             let is_named = match who {
                 Grantee::Anyone => true,
-                Grantee::Group => {
-                    *in_group.get_or_init(|| acl.group().members().iter().any(|one| self.proved().is(one)))
-                }
+                Grantee::Group => *in_group.get_or_init(|| self.is_in(acl.group())),
                 Grantee::One(one) => self.proved().is(one),
             };
             if is_named {
@@ -115,7 +123,28 @@ impl<'a> Requester<'a> {
                 }
             }
         }
-        if self.proved().is_super { wanted } else { granted }
+        granted
+    }
+
+    /// Like [`scan`](Self::scan), with the index of the list.
+    fn look_up(&self, acl: &AccessList, grants: &Grants, wanted: i32) -> i32 {
+        let proved = self.proved();
+        let hashed = |key: Key<'a>| (key, key.hashed());
+        let names = proved.names.iter().map(|(scheme, id)| hashed(Key::Name(*scheme, id)));
+        let names = self.keys.get_or_init(|| names.collect()).iter().copied();
+        let blocks = proved.addresses.iter().flat_map(|address| grants.blocks_of(*address)).map(hashed);
+        let mut granted = (grants.anyone | if proved.is_sasl_super { grants.any_sasl } else { 0 }) & wanted;
+        for (key, hash) in names.chain(blocks) {
+            granted |= grants.of_key(acl.entries(), key, hash, wanted & !granted);
+        }
+        if grants.group & wanted & !granted != 0 && self.is_in(acl.group()) {
+            granted |= grants.group & wanted;
+        }
+        granted
+    }
+
+    fn is_in(&self, group: &Group) -> bool {
+        group.members().iter().any(|one| self.proved().is(one))
     }
 
     fn proved(&self) -> &IdentitySet<'a> {
@@ -305,6 +334,9 @@ fn is_principal(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
     use super::*;
 
     fn entry(perms: i32, scheme: &str, id: &str) -> Acl {
@@ -324,6 +356,39 @@ mod tests {
 
     fn users(count: usize, len: usize) -> Vec<Id> {
         (0..count).map(|number| Id::new("digest", format!("{number:0len$}:x"))).collect()
+    }
+
+    fn identity() -> impl Strategy<Value = Id> {
+        prop_oneof![
+            "[a-d]:x".prop_map(|id| Id::new("digest", id)),
+            "[a-d]|super".prop_map(|id| Id::new("sasl", id)),
+            "(10|128)\\.0\\.[01]\\.[0-3]|(::|ff00::)[0-3]".prop_map(|id| Id::new("ip", id)),
+        ]
+    }
+
+    fn any_entry() -> impl Strategy<Value = Acl> {
+        let network = "(10|128)\\.0\\.[01]\\.[0-3]/(0|1|23|24|31|32)|(::|ff00::)[0-3]/(0|8|32|127|128)";
+        let id = prop_oneof![
+            10 => identity(),
+            10 => network.prop_map(|id| Id::new("ip", id)),
+            1 => Just(Id::new("world", "anyone")),
+            2 => Just(Id::new("auth", "")),
+        ];
+        // Most entries give no permission that is asked for, so that single entries decide.
+        (0..24, id).prop_map(|(bit, id)| Acl { perms: 1 << bit, id })
+    }
+
+    proptest! {
+        #[test]
+        fn the_index_of_a_long_list_gives_the_same_permissions_as_its_entries(
+            acl in vec(any_entry(), 25..50),
+            identities in vec(identity(), 0..4),
+            wanted in 0..=perms::ALL,
+        ) {
+            let list = stored_form(&acl, &Requester::new(&[Id::new("digest", "a:x")])).unwrap();
+            let (requester, grants) = (Requester::new(&identities), list.grants().expect("the list is long"));
+            prop_assert_eq!(requester.look_up(&list, grants, wanted), requester.scan(&list, wanted));
+        }
     }
 
     #[test]

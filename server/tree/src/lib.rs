@@ -30,6 +30,7 @@ mod event;
 mod expired_nodes;
 #[cfg(feature = "fault")]
 pub mod fault;
+mod grants;
 mod growth;
 #[cfg(any(test, fuzzing))]
 pub mod hostile;

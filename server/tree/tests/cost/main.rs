@@ -69,6 +69,11 @@ fn no_request_costs_more_than_its_bounds() {
                 panic!("seed {seed}: {request}: {excess}");
             }
         });
+        let (short_ns, long_ns) = (scene.ns_of_checks(30), scene.ns_of_checks(1_000));
+        assert!(
+            long_ns < 5 * short_ns,
+            "checks take {long_ns} ns with long lists, {short_ns} with short ones"
+        );
         let kept_bytes = scene.kept_by_creates(1_000);
         assert!(kept_bytes <= KEPT_BYTES_MAX, "seed {seed}: a small node keeps {kept_bytes} bytes");
         let begin_bytes = scene.allocated_by_snapshot_of_sessions(100);

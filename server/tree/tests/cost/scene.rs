@@ -156,6 +156,18 @@ impl Scene {
         })
     }
 
+    /// Returns the time for a multi that checks 100 nodes, each with a different list of this length, in ns.
+    pub fn ns_of_checks(&mut self, entries: usize) -> u64 {
+        let mut ops = Vec::new();
+        for number in 0..100 {
+            let (path, others) = (format!("/checked-{entries}-{number}"), number..number + entries - 1);
+            self.create(&path, "", others.map(address).chain([Acl::open()]).collect());
+            ops.push(WriteOp::Check { path, version: -1 });
+        }
+        let request = Request { kind: "", what: Workload::Write(WriteOp::Multi { ops }), proved: false };
+        (0..5).map(|_| self.cost_of(&request).ns).fold(u64::MAX, u64::min)
+    }
+
     fn close(&mut self, ephemerals: usize) -> Cost {
         self.sessions += 1;
         let session = SessionId(self.sessions);
