@@ -75,13 +75,8 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
             let here = are_small
                 && (self.sole_member.is_alone()
                     || entries.iter().map(closed_sessions).sum::<usize>() <= 1 && self.replica.is_free());
-            let replica = self.replica.clone();
-            let apply = move || entries.into_iter().try_for_each(|entry| replica.apply(entry));
-            if here {
-                apply()?;
-            } else {
-                self.apply.run(apply).await??;
-            }
+            let (replica, worker) = (self.replica.clone(), if here { &Worker::Inline } else { &self.apply });
+            worker.run_steps(entries, move |entry| replica.apply(entry)).await?;
             responders.into_iter().flatten().for_each(|responder| responder.send(()));
         }
         Ok(())

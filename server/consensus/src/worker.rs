@@ -6,6 +6,7 @@
 use std::io;
 use std::sync::mpsc;
 use std::thread;
+use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 
@@ -13,6 +14,11 @@ type Job = Box<dyn FnOnce() + Send>;
 
 /// The number of jobs that may wait for a worker thread. Callers wait for their job, and there are only a few callers.
 const JOBS_WAITING_MAX: usize = 16;
+
+/// A step of [`Worker::run_steps`] that takes longer is followed by a pause. A full batch of ordinary writes is faster.
+const LONG_STEP: Duration = Duration::from_millis(10);
+/// The longest such pause. A step can also seem long because the process was suspended.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
 pub enum Worker {
@@ -47,8 +53,50 @@ impl Worker {
             }
         }
     }
+
+    /// Like [`run`](Self::run), for steps that each hold a lock that other threads need. Stops at the first error.
+    ///
+    /// After a long step, a thread pauses for a quarter of its duration. Without the pause, each of the other threads
+    /// would get the lock only once between two steps.
+    pub async fn run_steps<T: Send + 'static>(
+        &self,
+        items: Vec<T>,
+        step: impl Fn(T) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<()> {
+        if let Worker::Inline = self {
+            return items.into_iter().try_for_each(step);
+        }
+        let paced = move |item| {
+            let start = Instant::now();
+            step(item)?;
+            let duration = start.elapsed();
+            if duration > LONG_STEP {
+                thread::sleep(PAUSE_MAX.min(duration / 4));
+            }
+            Ok(())
+        };
+        self.run(move || items.into_iter().try_for_each(paced)).await?
+    }
 }
 
 fn died() -> io::Error {
     io::Error::other("a worker thread of this process died; its panic is in the log above")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn other_threads_get_time_for_the_lock_after_a_long_step() {
+        let (report, times) = mpsc::sync_channel(2);
+        let step = move |duration| {
+            let start = Instant::now();
+            thread::sleep(duration);
+            report.send((start, Instant::now())).map_err(io::Error::other)
+        };
+        Worker::thread("test").unwrap().run_steps(vec![LONG_STEP * 8, Duration::ZERO], step).await.unwrap();
+        let ((_, first_end), (second_start, _)) = (times.recv().unwrap(), times.recv().unwrap());
+        assert!(second_start - first_end >= LONG_STEP * 2);
+    }
 }
