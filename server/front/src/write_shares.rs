@@ -1,4 +1,5 @@
-//! Limits the bytes of the writes that one client address has proposed and that are not applied yet.
+//! Limits the writes that one client address has proposed and that are not applied yet. A write counts with its length,
+//! plus the work that its length does not show.
 //!
 //! Writes are applied in the order of their proposal, so this also limits the delay that one address causes to the
 //! writes of others. Further writes wait in the readers of their connections, and are admitted in the order in which
@@ -9,6 +10,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use zke_tree::{Session, WriteOp};
 
 /// The maximum that one write counts. A longer write fills one batch, too.
 const COUNTED_MAX_BYTES: usize = 1 << 20;
@@ -17,6 +19,29 @@ const COUNTED_MAX_BYTES: usize = 1 << 20;
 const SHARE_BYTES: usize = 5 * COUNTED_MAX_BYTES;
 /// A write up to this length is not counted, so it takes no further lock. A full backlog of them has only 4 MiB.
 const SHORT_BYTES: usize = 256;
+/// Added for each level of a path, because every connection can have a recursive watch on each level.
+const LEVEL_BYTES: usize = 16;
+/// Added for each ephemeral node that the end of a session deletes.
+const EPHEMERAL_BYTES: usize = 64;
+
+/// The bytes that a write counts in addition to its length.
+pub fn extra_bytes_of_write(op: &WriteOp) -> usize {
+    match op {
+        WriteOp::Create { path, .. }
+        | WriteOp::CreateContainer { path, .. }
+        | WriteOp::CreateTtl { path, .. }
+        | WriteOp::Delete { path, .. }
+        | WriteOp::SetData { path, .. } => LEVEL_BYTES * path.bytes().filter(|byte| *byte == b'/').count(),
+        WriteOp::Multi { ops } => ops.iter().map(extra_bytes_of_write).sum(),
+        // These trigger no watch.
+        WriteOp::SetAcl { .. } | WriteOp::Check { .. } | WriteOp::Reconfig(_) => 0,
+    }
+}
+
+/// The bytes that the end of a session counts in addition to its length.
+pub fn extra_bytes_of_close(session: &Session) -> usize {
+    EPHEMERAL_BYTES * session.weighted_ephemerals()
+}
 
 /// The shares of the addresses that have connections, each with the number of these connections.
 ///

@@ -18,7 +18,7 @@ use crate::identity;
 use crate::pending::Pending;
 use crate::reads::{self, ReplyLimits};
 use crate::requests::Read;
-use crate::write_shares::Reservation;
+use crate::write_shares::{Reservation, extra_bytes_of_close, extra_bytes_of_write};
 
 /// Methods for the reader task.
 impl Connection {
@@ -76,10 +76,14 @@ impl Connection {
         pending: &Pending,
         member: &MemberHandle<R>,
     ) -> Result<(), Blocked> {
-        if let Some(op) = &mut op {
+        let extra_bytes = if let Some(op) = &mut op {
             // Apply hashes the expanded lists, which can be a thousand times as long as the request.
             arrival.bytes += self.with_identities(|identities| op.empty_invalid_lists(identities));
-        }
+            extra_bytes_of_write(op)
+        } else {
+            let session = self.session();
+            member.state().read().session(session).map_or(0, extra_bytes_of_close)
+        };
         let mut inner = self.inner.lock();
         let Some(AttachedSession { id: session, epoch: attach_epoch, .. }) = inner.session else {
             return Err(Blocked::Over);
@@ -121,8 +125,9 @@ impl Connection {
         };
         // There are at most 64 identities.
         let identified = identify.as_ref().map(|_| identities.len() as u8);
-        let reserved = reserved.or_else(|| self.write_share.try_reserve(arrival.bytes));
-        let reservation = reserved.ok_or(Blocked::Share { bytes: arrival.bytes })?;
+        let bytes = arrival.bytes + extra_bytes;
+        let reserved = reserved.or_else(|| self.write_share.try_reserve(bytes));
+        let reservation = reserved.ok_or(Blocked::Share { bytes })?;
         pending.propose(member, self, identify, command, reservation)?;
         if identified.is_some() {
             inner.identities_in_log = identified;

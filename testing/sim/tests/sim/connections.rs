@@ -137,6 +137,28 @@ fn the_pending_writes_of_one_address_fill_the_batches_but_no_long_queue() {
     });
 }
 
+/// The end of a session, and a write to a deep path, take much longer than other requests of their length.
+#[test]
+fn requests_that_cause_much_work_count_more_in_the_share_of_their_address() {
+    world::run(0, |world| async move {
+        let member = world.start_with_session(1).await;
+        let mut client =
+            Connection::open(&world, 0, member, new_session(TIMEOUT_MS)).await.expect("it serves");
+        let ephemerals: Vec<_> = (0..10).map(|number| create(&format!("/{number}"), "", 1)).collect();
+        client.call(&ephemerals).await;
+        let clients = world.process(member).expect("it runs").clients;
+        let connection = clients.hub.connections().pop().expect("the client is connected");
+        let _full = join_all((0..5).map(|_| connection.reserve(1 << 20))).await;
+        let arrival = Arrival { xid: 1, received: Instant::now(), bytes: 100 };
+        let propose = |op| connection.propose(arrival, op, None, &clients.hub.pending, &clients.member);
+        let delete = |levels| Some(WriteOp::Delete { path: "/a".repeat(levels), version: -1 });
+        assert!(matches!(propose(None), Err(Blocked::Share { bytes: 740 })));
+        assert!(matches!(propose(delete(40)), Err(Blocked::Share { bytes: 740 })));
+        assert!(propose(delete(4)).is_ok());
+        connection.end(CloseStage::Cut);
+    });
+}
+
 /// Other connections of the thread can run whenever the task of a connection returns from a poll.
 #[test]
 fn a_connection_with_many_or_long_requests_lets_other_connections_run() {
