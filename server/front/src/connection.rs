@@ -187,7 +187,7 @@ pub enum Blocked {
     /// The ensemble's backlog is full: wait for room, then try again.
     Busy,
     /// The client's address has too many pending writes: [`Connection::reserve`] these bytes, then try again.
-    Share { bytes: usize },
+    Share { bytes: u32 },
     /// Earlier reads must be answered first: wait for [`Connection::takes_writes`], then try again.
     Reads,
     /// The connection is closing and refuses further requests.

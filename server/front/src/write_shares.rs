@@ -12,17 +12,23 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use zke_tree::{Session, WriteOp};
 
-/// The maximum that one write counts. A longer write fills one batch, too.
-const COUNTED_MAX_BYTES: usize = 1 << 20;
+/// The maximum that the length of one write counts. A longer write fills one batch, too.
+const LENGTH_MAX_BYTES: usize = 1 << 20;
 /// The share of one address: enough for the four batches that are in flight and for the next one, whatever the length
 /// of the writes. More would only wait in the backlog.
-const SHARE_BYTES: usize = 5 * COUNTED_MAX_BYTES;
+const SHARE_BYTES: usize = 5 * LENGTH_MAX_BYTES;
 /// A write up to this length is not counted, so it takes no further lock. A full backlog of them has only 4 MiB.
-const SHORT_BYTES: usize = 256;
+const SHORT_BYTES: u32 = 256;
 /// Added for each level of a path, because every connection can have a recursive watch on each level.
 const LEVEL_BYTES: usize = 16;
-/// Added for each ephemeral node that the end of a session deletes.
-const EPHEMERAL_BYTES: usize = 64;
+/// Added for each ephemeral node that the end of a session deletes. A session with the maximum number takes up to
+/// 200 ms, and needs nearly the whole share.
+const EPHEMERAL_BYTES: usize = 256;
+
+/// The part of the share that a request needs.
+pub fn counted_bytes(length: usize, extra_bytes: usize) -> u32 {
+    (length.min(LENGTH_MAX_BYTES) + extra_bytes).min(SHARE_BYTES) as u32
+}
 
 /// The bytes that a write counts in addition to its length.
 pub fn extra_bytes_of_write(op: &WriteOp) -> usize {
@@ -85,24 +91,20 @@ impl Default for WriteShare {
 }
 
 impl WriteShare {
-    /// Reserves room for a write of `bytes`. Returns `None` if there is too little, or if other writes wait.
-    pub fn try_reserve(&self, bytes: usize) -> Option<Reservation> {
+    /// Reserves the [`counted_bytes`] of a write. Returns `None` if there is too little, or if other writes wait.
+    pub fn try_reserve(&self, bytes: u32) -> Option<Reservation> {
         if bytes <= SHORT_BYTES {
             return Some(Reservation::default());
         }
-        let permit = Arc::clone(&self.0).try_acquire_many_owned(counted(bytes)).ok()?;
+        let permit = Arc::clone(&self.0).try_acquire_many_owned(bytes).ok()?;
         Some(Reservation { _permit: Some(permit) })
     }
 
-    /// Waits for room for a write of `bytes`, and reserves it.
-    pub async fn reserve(&self, bytes: usize) -> Reservation {
-        let permit = Arc::clone(&self.0).acquire_many_owned(counted(bytes)).await;
+    /// Like [`try_reserve`](Self::try_reserve), but waits for room.
+    pub async fn reserve(&self, bytes: u32) -> Reservation {
+        let permit = Arc::clone(&self.0).acquire_many_owned(bytes).await;
         Reservation { _permit: Some(permit.expect("the semaphore is never closed")) }
     }
-}
-
-fn counted(bytes: usize) -> u32 {
-    bytes.min(COUNTED_MAX_BYTES) as u32
 }
 
 #[cfg(test)]
@@ -117,7 +119,8 @@ mod tests {
     fn a_full_share_delays_only_the_long_writes_of_its_address_and_admits_them_in_order() {
         let (mut shares, address) = (WriteShares::default(), IpAddr::from([10, 0, 0, 1]));
         let (first, second) = (shares.join(address), shares.join(address));
-        let mut pending: Vec<_> = std::iter::from_fn(|| first.try_reserve(16 << 20)).collect();
+        let mut pending: Vec<_> =
+            std::iter::from_fn(|| first.try_reserve(counted_bytes(16 << 20, 0))).collect();
         assert_eq!(pending.len(), 5);
         assert!(second.try_reserve(SHORT_BYTES).is_some());
         assert!(shares.join([10, 0, 0, 2].into()).try_reserve(1 << 20).is_some());

@@ -18,7 +18,7 @@ use crate::identity;
 use crate::pending::Pending;
 use crate::reads::{self, ReplyLimits};
 use crate::requests::Read;
-use crate::write_shares::{Reservation, extra_bytes_of_close, extra_bytes_of_write};
+use crate::write_shares::{Reservation, counted_bytes, extra_bytes_of_close, extra_bytes_of_write};
 
 /// Methods for the reader task.
 impl Connection {
@@ -59,7 +59,7 @@ impl Connection {
     }
 
     /// Waits until the share of the client's address has room for a write of `bytes`.
-    pub async fn reserve(&self, bytes: usize) -> Reservation {
+    pub async fn reserve(&self, bytes: u32) -> Reservation {
         self.write_share.reserve(bytes).await
     }
 
@@ -125,7 +125,7 @@ impl Connection {
         };
         // There are at most 64 identities.
         let identified = identify.as_ref().map(|_| identities.len() as u8);
-        let bytes = arrival.bytes + extra_bytes;
+        let bytes = counted_bytes(arrival.bytes, extra_bytes);
         let reserved = reserved.or_else(|| self.write_share.try_reserve(bytes));
         let reservation = reserved.ok_or(Blocked::Share { bytes })?;
         pending.propose(member, self, identify, command, reservation)?;

@@ -222,7 +222,7 @@ enum Wait {
     /// There must be room in the backlog of the ensemble.
     Backlog,
     /// There must be room for a write of this length in the share of the client's address.
-    Share { bytes: usize },
+    Share { bytes: u32 },
     /// The ensemble change that the request has proposed must be complete.
     Ensemble,
 }

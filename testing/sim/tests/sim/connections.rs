@@ -152,7 +152,7 @@ fn requests_that_cause_much_work_count_more_in_the_share_of_their_address() {
         let arrival = Arrival { xid: 1, received: Instant::now(), bytes: 100 };
         let propose = |op| connection.propose(arrival, op, None, &clients.hub.pending, &clients.member);
         let delete = |levels| Some(WriteOp::Delete { path: "/a".repeat(levels), version: -1 });
-        assert!(matches!(propose(None), Err(Blocked::Share { bytes: 740 })));
+        assert!(matches!(propose(None), Err(Blocked::Share { bytes: 2_660 })));
         assert!(matches!(propose(delete(40)), Err(Blocked::Share { bytes: 740 })));
         assert!(propose(delete(4)).is_ok());
         connection.end(CloseStage::Cut);
