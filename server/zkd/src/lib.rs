@@ -14,6 +14,7 @@ pub mod commands;
 pub mod config;
 mod conversion;
 pub mod daemon;
+mod fair;
 pub mod figures;
 mod followed_files;
 pub mod four_letter;

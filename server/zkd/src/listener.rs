@@ -18,6 +18,7 @@ use zke_front::refusal_log::Reason;
 use crate::accept::{self, ConnectionResources, PortProtocol};
 use crate::config::Listen;
 use crate::daemon::Daemon;
+use crate::fair::Fair;
 use crate::workers::Workers;
 
 /// The length of the kernel's accept queue. It is large because all clients of a failed member connect at once.
@@ -190,7 +191,8 @@ fn admit(
     };
     let (worker, place) = workers.place();
     let resources = ConnectionResources { slot, _worker_token: place };
-    connections.spawn_on(accept::serve(Arc::clone(daemon), stream, peer, protocol, resources), worker);
+    let connection = accept::serve(Arc::clone(daemon), stream, peer, protocol, resources);
+    connections.spawn_on(Fair::new(peer.ip(), connection), worker);
 }
 
 fn report(ended: Result<(), tokio::task::JoinError>) {
