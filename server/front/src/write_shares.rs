@@ -63,7 +63,13 @@ pub struct WriteShare(Arc<Semaphore>);
 /// The part of a share that one write occupies, until this value is dropped.
 #[derive(Debug, Default)]
 pub struct Reservation {
-    _permit: Option<OwnedSemaphorePermit>,
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Reservation {
+    pub fn covers(&self, bytes: u32) -> bool {
+        self.permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits) >= bytes as usize
+    }
 }
 
 impl WriteShares {
@@ -97,13 +103,13 @@ impl WriteShare {
             return Some(Reservation::default());
         }
         let permit = Arc::clone(&self.0).try_acquire_many_owned(bytes).ok()?;
-        Some(Reservation { _permit: Some(permit) })
+        Some(Reservation { permit: Some(permit) })
     }
 
     /// Like [`try_reserve`](Self::try_reserve), but waits for room.
     pub async fn reserve(&self, bytes: u32) -> Reservation {
         let permit = Arc::clone(&self.0).acquire_many_owned(bytes).await;
-        Reservation { _permit: Some(permit.expect("the semaphore is never closed")) }
+        Reservation { permit: Some(permit.expect("the semaphore is never closed")) }
     }
 }
 

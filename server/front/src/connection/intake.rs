@@ -126,6 +126,8 @@ impl Connection {
         // There are at most 64 identities.
         let identified = identify.as_ref().map(|_| identities.len() as u8);
         let bytes = counted_bytes(arrival.bytes, extra_bytes);
+        // A session can get more ephemeral nodes while its close waits.
+        let reserved = reserved.filter(|reserved| reserved.covers(bytes));
         let reserved = reserved.or_else(|| self.write_share.try_reserve(bytes));
         let reservation = reserved.ok_or(Blocked::Share { bytes })?;
         pending.propose(member, self, identify, command, reservation)?;

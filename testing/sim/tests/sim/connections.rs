@@ -159,6 +159,26 @@ fn requests_that_cause_much_work_count_more_in_the_share_of_their_address() {
     });
 }
 
+/// The earlier writes of a session are applied while its close waits for the share.
+#[test]
+fn a_close_that_has_waited_counts_the_ephemeral_nodes_that_were_created_meanwhile() {
+    world::run(0, |world| async move {
+        let member = world.start_with_session(1).await;
+        let mut client =
+            Connection::open(&world, 0, member, new_session(TIMEOUT_MS)).await.expect("it serves");
+        let clients = world.process(member).expect("it runs").clients;
+        let connection = clients.hub.connections().pop().expect("the client is connected");
+        let for_one_node = Some(connection.reserve(356).await);
+        let ephemerals: Vec<_> = (0..10).map(|number| create(&format!("/{number}"), "", 1)).collect();
+        client.call(&ephemerals).await;
+        let _rest = connection.reserve((5 << 20) - 356).await;
+        let arrival = Arrival { xid: 1, received: Instant::now(), bytes: 100 };
+        let proposed = connection.propose(arrival, None, for_one_node, &clients.hub.pending, &clients.member);
+        assert!(matches!(proposed, Err(Blocked::Share { bytes: 2_660 })));
+        connection.end(CloseStage::Cut);
+    });
+}
+
 /// Other connections of the thread can run whenever the task of a connection returns from a poll.
 #[test]
 fn a_connection_with_many_or_long_requests_lets_other_connections_run() {
