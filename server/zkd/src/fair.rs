@@ -2,7 +2,8 @@
 //!
 //! Limits on bytes cannot cover every request that is short but costly. So after a connection has occupied its thread
 //! for long, all connections of its address wait until the thread has served the others. An address therefore delays
-//! other addresses by one long step, however many connections it has. Its own connections continue in their order.
+//! other addresses by one long step, and by one short step for each of its connections. Its own connections continue
+//! in their order.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
