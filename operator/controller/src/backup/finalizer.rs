@@ -74,10 +74,12 @@ pub(super) async fn finalize(run: &Run<'_>) -> Result<Action, Error> {
             return Ok(Action::requeue(AGAIN));
         }
         Removal::StopBackup => {
-            if let Some(job) = &own {
-                // The pods are deleted first, so that nothing writes to the archive after the Job is gone.
-                delete_job(client, job, PropagationPolicy::Foreground).await?;
-            }
+            // On a lost node, the pod of a deleted Job can stay until the time limit of the removal.
+            let Some(job) = own.as_ref().filter(|job| job.metadata.deletion_timestamp.is_none()) else {
+                return Ok(Action::requeue(AGAIN));
+            };
+            // The pods are deleted first, so that nothing writes to the archive after the Job is gone.
+            delete_job(client, job, PropagationPolicy::Foreground).await?;
         }
         Removal::Cancel => {
             if let Some(job) = &remover {

@@ -84,6 +84,18 @@ async fn created_job(backup: &ZkBackup, ensemble: Option<&Ensemble>) -> Value {
 }
 
 #[tokio::test]
+async fn the_job_of_a_backup_is_not_deleted_again_while_its_pod_stops() {
+    let (backup, name) = (deleted(&ensemble()), request().job());
+    let next = async |job: Job| {
+        step(&backup, Some(&ensemble()), &[(name.as_str(), json!(job))]).await.map(|(method, _)| method)
+    };
+    assert_eq!(next(made()).await, Some(Method::DELETE));
+    let mut stopping = made();
+    stopping.metadata.deletion_timestamp = Some(Time(at(60)));
+    assert_eq!(next(stopping).await, None);
+}
+
+#[tokio::test]
 async fn a_removal_has_the_ids_of_the_backup_and_does_not_change_the_group_of_the_claim() {
     let with_ids = |user: i64, group: i64| {
         let mut ensemble = ensemble();
