@@ -65,8 +65,10 @@ pub(super) async fn finalize(run: &Run<'_>) -> Result<Action, Error> {
     let path = archive.as_deref().unwrap_or_default();
     match step {
         Removal::Wait => {
-            // The next round creates the Job again. An interrupted removal can be repeated.
+            // The next round creates the Job again. A Job that is not blocked is kept, because its replacement may be
+            // worse: without the ensemble, it has no tolerations and no pull secrets.
             if let Some(job) = &remover
+                && problem.is_some()
                 && job::is_outdated(job, &wanted_job(client, &request, path).await?)
             {
                 delete_job(client, job, PropagationPolicy::Background).await?;

@@ -83,6 +83,12 @@ async fn created_job(backup: &ZkBackup, ensemble: Option<&Ensemble>) -> Value {
     job
 }
 
+/// Returns the events of a Job whose pod is refused.
+fn refusal() -> (&'static str, Value) {
+    let event = json!({"metadata": {}, "involvedObject": {}, "reason": "FailedCreate", "message": "quota"});
+    ("events", json!([event]))
+}
+
 #[tokio::test]
 async fn the_job_of_a_backup_is_not_deleted_again_while_its_pod_stops() {
     let (backup, name) = (deleted(&ensemble()), request().job());
@@ -125,8 +131,10 @@ async fn a_removal_has_the_ids_of_the_backup_and_does_not_change_the_group_of_th
 async fn a_removal_job_is_replaced_after_its_resources_or_nodes_have_changed() {
     let (backup, name) = (deleted(&ensemble()), request().removal_job());
     let next = async |earlier: Ensemble| {
-        let job = created_job(&backup, Some(&earlier)).await;
-        step(&backup, Some(&ensemble()), &[(name.as_str(), job)]).await.map(|(method, _)| method)
+        let objects = [(name.as_str(), created_job(&backup, Some(&earlier)).await), refusal()];
+        let (_, written) = step(&backup, Some(&earlier), &objects).await.expect("the status is written");
+        let blocked: ZkBackup = serde_json::from_value(written).unwrap();
+        step(&blocked, Some(&ensemble()), &objects).await.map(|(method, _)| method)
     };
     assert_eq!(next(ensemble()).await, None);
     assert_eq!(next(with_small_jobs()).await, Some(Method::DELETE));
@@ -136,10 +144,16 @@ async fn a_removal_job_is_replaced_after_its_resources_or_nodes_have_changed() {
 }
 
 #[tokio::test]
+async fn a_removal_job_that_is_not_blocked_is_kept_when_its_ensemble_is_deleted() {
+    let (backup, name) = (deleted(&ensemble()), request().removal_job());
+    let job = created_job(&backup, Some(&ensemble())).await;
+    assert_eq!(step(&backup, None, &[(name.as_str(), job)]).await, None);
+}
+
+#[tokio::test]
 async fn the_status_shows_why_the_pod_of_a_removal_is_refused() {
     let (backup, name) = (deleted(&ensemble()), request().removal_job());
-    let refusal = json!({"metadata": {}, "involvedObject": {}, "reason": "FailedCreate", "message": "quota"});
-    let objects = [(name.as_str(), created_job(&backup, None).await), ("events", json!([refusal]))];
+    let objects = [(name.as_str(), created_job(&backup, None).await), refusal()];
     let (_, written) = step(&backup, None, &objects).await.expect("the status is written");
     assert!(written["status"].to_string().contains("the API server refuses its pod: quota"), "{written}");
 
