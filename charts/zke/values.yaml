@@ -38,6 +38,7 @@ image:
 # 1, 3, 5 or 7. Use 3 or more in production. 0 removes all pods and keeps the data.
 # Under Argo CD, 0 also sets the number of members to 1: set ensemble.spec.hibernate to true instead.
 # 1 when not set. `helm upgrade` then refuses to shrink a larger ensemble.
+# A parent chart that builds the addresses of the members from this value must set it.
 replicaCount: null
 
 # A change of these three restarts no member.
