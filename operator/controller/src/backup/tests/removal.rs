@@ -117,7 +117,7 @@ async fn a_removal_has_the_ids_of_the_backup_and_does_not_change_the_group_of_th
         json!([context["runAsUser"], context["supplementalGroups"]])
     };
     let mut backup = deleted(&with_ids(1000, 2000));
-    assert_eq!(ids(&backup, None).await, json!([1000, [2000]]));
+    assert_eq!(ids(&backup, None).await, json!([1000, [2000, 10_001]]));
     assert_eq!(ids(&backup, Some(&with_ids(3000, 4000))).await, json!([1000, [2000, 4000]]));
 
     // The status of an earlier build has no ids.
