@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 use pin_project_lite::pin_project;
 use zke_admin::turn::end_turn;
 
-/// A longer step pauses the address. A full turn of ordinary requests takes a fraction of this time.
-const LONG_STEP: Duration = Duration::from_millis(1);
+/// A longer step pauses the address. A TLS handshake, or a full turn of ordinary requests, is shorter.
+const LONG_STEP: Duration = Duration::from_millis(3);
 
 thread_local! {
     /// The paused addresses of this thread, each with its connections that wait. A pause lasts for two turns, which
