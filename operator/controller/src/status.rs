@@ -79,7 +79,7 @@ pub fn next(
         status.storage_size = Some(size.0.clone());
     }
     status.kept_volumes.retain(|name| !observation.volumes.deleted.contains(name));
-    status.orphaned_claims = orphaned_claims(&status, &observation.claims);
+    status.orphaned_claims = orphaned_claims(&status, observation);
     Report { ensemble, observation, decision, members: &members, cut_off: &cut_off, now }
         .conditions(&mut status);
     status.members = members;

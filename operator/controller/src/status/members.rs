@@ -1,7 +1,5 @@
 //! Reports each member, and their leader, in the status.
 
-use std::collections::BTreeMap;
-
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::{Resource, ResourceExt};
@@ -130,16 +128,21 @@ fn state(
     (state, lag)
 }
 
-pub(super) fn orphaned_claims(
-    status: &ZkEnsembleStatus,
-    claims: &BTreeMap<u32, PersistentVolumeClaim>,
-) -> Vec<String> {
+pub(super) fn orphaned_claims(status: &ZkEnsembleStatus, observation: &Observation) -> Vec<String> {
     let highest = status.operation.as_ref().map(|operation| operation.replicas).max(status.replicas);
     let Some(highest) = highest else { return Vec::new() };
+    // If another operation interrupts a scale-up, neither number includes the new members.
+    let highest = highest.max(observation.replicas().unwrap_or(0));
     let ours = |claim: &&PersistentVolumeClaim| {
         claim.annotations().get(ENSEMBLE_ID_ANNOTATION) == status.ensemble_id.as_ref()
     };
-    claims.range(highest..).map(|(_, claim)| claim).filter(ours).map(ResourceExt::name_any).collect()
+    observation
+        .claims
+        .range(highest..)
+        .map(|(_, claim)| claim)
+        .filter(ours)
+        .map(ResourceExt::name_any)
+        .collect()
 }
 
 /// Whether a voter accepts clients. Uses the member's own answer, or the kubelet's report if the member cannot be

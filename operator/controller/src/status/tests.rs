@@ -203,6 +203,22 @@ fn a_claim_that_requests_more_than_its_volume_has_is_reported() {
 }
 
 #[test]
+fn the_claims_of_pods_that_an_interrupted_scale_up_has_added_are_not_orphaned() {
+    let mut observation = observation(&[0, 1, 2]);
+    let set = "spec: {replicas: 5, selector: {}, template: {}}";
+    observation.stateful_set = Some(serde_saphyr::from_str(set).unwrap());
+    for ordinal in 0..6 {
+        let claim = serde_json::json!({"metadata": {
+            "name": format!("data-shop-{ordinal}"),
+            "annotations": {zke_api::ENSEMBLE_ID_ANNOTATION: "0000000000000000000000000000000a"},
+        }});
+        observation.claims.insert(ordinal, serde_json::from_value(claim).unwrap());
+    }
+    let status = next(&ensemble(), &observation, &begin(OperationKind::Update, 3), now());
+    assert_eq!(status.orphaned_claims, ["data-shop-5"]);
+}
+
+#[test]
 fn a_lost_member_degrades_but_stays_available() {
     let wait = Decision::Wait(Reason::PodsPending { ordinals: vec![2] });
     let status = next(&ensemble(), &observation(&[0, 1]), &wait, now());
