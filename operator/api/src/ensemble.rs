@@ -177,6 +177,7 @@ pub struct ZkEnsembleSpec {
     pub bootstrap: Option<Bootstrap>,
 
     /// Time in seconds after which an unfinished operation is reported as stalled. The operator continues to retry it.
+    /// An update is rolled back if its first member is not ready within this time.
     #[serde(default = "progress_deadline_seconds")]
     #[schemars(range(min = 10, max = 86_400))]
     pub progress_deadline_seconds: u32,

@@ -81,7 +81,8 @@ pub struct ZkBackupScheduleSpec {
 }
 
 /// Retention of the backups of this schedule. keepLast and keepWithin apply only to successful backups; when neither is
-/// set, all successful backups are kept. The newest successful backup of each ensembleID is always kept.
+/// set, all successful backups are kept. The newest successful backup of each ensembleID is always kept, except by
+/// whenDeleted: Delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupRetention {

@@ -34,7 +34,7 @@ pub struct Storage {
     pub size: Quantity,
 
     /// Storage class of the volumes. Defaults to the cluster's default class. A change replaces the members one at a
-    /// time.
+    /// time. Removing the field replaces no member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
