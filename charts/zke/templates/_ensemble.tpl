@@ -15,7 +15,7 @@
 {{- /* `helm upgrade --set` resets all other values. That would also remove authentication and the generated passwords. */}}
 {{- $present := dig "spec" "replicas" 1 $live | int }}
 {{- if and $isUnset (not .own.replicas) (gt $present 1) }}
-  {{- fail (print "the ZkEnsemble " $name " has " $present " members, but replicaCount is not set, so other values may be missing too. Add your values file or --reuse-values, or set replicaCount") }}
+  {{- fail (print "the ZkEnsemble " $name " has " $present " members, but replicaCount is not set, so other values may be missing too. Add --reuse-values, or your values file with replicaCount. Setting only replicaCount resets all other values, including authentication") }}
 {{- end }}
 {{- $replicas := div $asked 2 | mul 2 | add1 | min 7 }}
 {{- if not $asked }}
