@@ -6,13 +6,13 @@
 //! with secrets take constant time.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use subtle::{Choice, ConstantTimeEq as _};
 use zke_tree::State;
+use zke_tree::{AccessList, IndexedIdentities};
 use zke_wire::Id;
 
 use crate::auth_config::{AuthConfig, Switch};
@@ -29,7 +29,7 @@ const MAX_IDENTITY_BYTES: usize = 32 << 10;
 
 /// The identities of one connection. Clones share them, because each write needs one.
 #[derive(Debug, Clone)]
-pub struct Identities(Arc<[Id]>);
+pub struct Identities(IndexedIdentities);
 
 /// Why credentials are refused. The answer is AuthFailed, or none for `OtherEnsemble` and `SchemeTooNew`. Then the
 /// connection is closed.
@@ -65,16 +65,21 @@ pub enum AuthError {
 impl Identities {
     /// Returns the identities of a connection from `address` that has not authenticated yet.
     pub fn of(address: IpAddr) -> Self {
-        Self(Arc::new([Id::new("ip", address.to_string())]))
+        Self(IndexedIdentities::new([Id::new("ip", address.to_string())]))
     }
 
     pub fn as_slice(&self) -> &[Id] {
-        &self.0
+        self.0.as_slice()
+    }
+
+    /// Whether the connection receives the events of a node with this list.
+    pub fn may_read(&self, acl: &AccessList) -> bool {
+        self.0.may_read(acl)
     }
 
     /// Whether any identity has one of these schemes.
     pub fn has_any(&self, schemes: &[String]) -> bool {
-        self.0.iter().any(|id| schemes.contains(&id.scheme))
+        self.as_slice().iter().any(|id| schemes.contains(&id.scheme))
     }
 
     /// Adds the identity that an `auth` request proves by `scheme`.
@@ -86,7 +91,7 @@ impl Identities {
             // The address is an identity from the start of the connection, and nothing in the request can change it.
             "ip" => Ok(()),
             // The certificate is an identity from the start of the connection.
-            "x509" if self.0.iter().any(|id| id.scheme == "x509") => Ok(()),
+            "x509" if self.as_slice().iter().any(|id| id.scheme == "x509") => Ok(()),
             "x509" => Err(AuthError::NoCertificate),
             // The scheme `ensemble` adds no identity. It only checks that the client has reached the right ensemble.
             "ensemble" => match &auth_config.ensembles {
@@ -134,7 +139,7 @@ impl Identities {
     /// # Errors
     /// [`AuthError`]; the identities are as before.
     pub fn add_by_token(&mut self, token: &[u8], tokens: &Tokens) -> Result<(), AuthError> {
-        let account = tokens.identity(token, |account| self.0.contains(&Id::new("k8s", account)));
+        let account = tokens.identity(token, |account| self.as_slice().contains(&Id::new("k8s", account)));
         self.insert(Id::new("k8s", account.map_err(AuthError::Token)?))
     }
 
@@ -169,15 +174,15 @@ impl Identities {
     }
 
     fn insert(&mut self, id: Id) -> Result<(), AuthError> {
-        if self.0.contains(&id) {
+        if self.as_slice().contains(&id) {
             return Ok(());
         }
         let bytes = |id: &Id| id.scheme.len() + id.id.len();
-        let together = self.0.iter().map(bytes).sum::<usize>() + bytes(&id);
-        if self.0.len() == MAX_IDENTITIES || together > MAX_IDENTITY_BYTES {
+        let together = self.as_slice().iter().map(bytes).sum::<usize>() + bytes(&id);
+        if self.as_slice().len() == MAX_IDENTITIES || together > MAX_IDENTITY_BYTES {
             return Err(AuthError::TooMany);
         }
-        self.0 = self.0.iter().cloned().chain([id]).collect();
+        self.0 = IndexedIdentities::new(self.as_slice().iter().cloned().chain([id]));
         Ok(())
     }
 }
@@ -277,7 +282,7 @@ mod tests {
         let schemes = |auth: &'static str, auth_config: &AuthConfig| {
             let mut identities = identities();
             identities.add("digest", &Bytes::from(auth), auth_config).ok()?;
-            Some(identities.0.iter().map(|id| id.scheme.as_str()).collect::<Vec<_>>().join(" "))
+            Some(identities.as_slice().iter().map(|id| id.scheme.as_str()).collect::<Vec<_>>().join(" "))
         };
         assert_eq!(schemes("ann:wrong", &auth_config).unwrap(), "ip digest", "the users of a JAAS file");
         auth_config.accounts = Some(Accounts { super_user: Some("super".to_owned()), ..Accounts::default() });

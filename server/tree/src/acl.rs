@@ -4,8 +4,8 @@
 //! `PrepRequestProcessor.fixupACL`, with additional limits. The memory of a list is proportional to
 //! the request that sets it, and long lists are checked through an index ([`Grants`]).
 
+use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use foldhash::fast::{FixedState, RandomState};
@@ -15,7 +15,8 @@ use zke_wire::{Acl, ErrorCode, Id, perms};
 use crate::access_list::{AccessList, Entry, Grantee, Group, Principal, STEP_COST, Scheme};
 use crate::command::WriteOp;
 use crate::distinguished_name;
-use crate::grants::{Grants, Key};
+use crate::grants::Grants;
+use crate::identity_index::{IdentityIndex, LazyIndex};
 
 /// Maximum number of entries of a stored list, after `auth` is expanded. Real lists have a few.
 /// The limit bounds the reply to getACL, and the time to hash a new list.
@@ -29,19 +30,11 @@ pub const ACL_MAX_BYTES: usize = 64 << 10;
 /// into a request stays below the limit if its client has one identity.
 const AUTH_MAX_BYTES: usize = 4 << 20;
 
-/// Whether a connection with these identities may read a node with this list. Also used when an
-/// event is delivered.
-pub fn may_read(acl: &AccessList, identities: &[Id]) -> bool {
-    Requester::new(identities).allows_once(acl, perms::READ)
-}
-
 /// The identities of a client whose permissions are checked. Results are cached for the next
 /// operations of the same request.
 pub(crate) struct Requester<'a> {
     identities: &'a [Id],
-    proved: OnceCell<IdentitySet<'a>>,
-    /// The names of `proved` with their hashes, for the index of a long list.
-    keys: OnceCell<Vec<(Key<'a>, u64)>>,
+    index: Cow<'a, LazyIndex>,
     group: OnceCell<Arc<Group>>,
     granted: RefCell<PermissionCache>,
 }
@@ -50,20 +43,15 @@ pub(crate) struct Requester<'a> {
 /// that its address cannot be reused for another list.
 type PermissionCache = HashMap<*const AccessList, (Arc<AccessList>, i32), FixedState>;
 
-/// A client's identities, in a form that is fast to compare with entries.
-struct IdentitySet<'a> {
-    is_super: bool,
-    /// Whether this is the user `super` of the scheme `sasl`, who matches every entry of that scheme.
-    is_sasl_super: bool,
-    names: HashSet<(Scheme, &'a str), RandomState>,
-    /// The client's addresses; a connection has one.
-    addresses: Vec<IpAddr>,
-}
-
 impl<'a> Requester<'a> {
     pub fn new(identities: &'a [Id]) -> Self {
-        let (proved, keys, group, granted) = Default::default();
-        Self { identities, proved, keys, group, granted }
+        let (index, group, granted) = Default::default();
+        Self { identities, index, group, granted }
+    }
+
+    /// Like `new`, with an index of these identities that outlives the request.
+    pub fn with_index(identities: &'a [Id], index: &'a LazyIndex) -> Self {
+        Self { index: Cow::Borrowed(index), ..Self::new(identities) }
     }
 
     /// # Errors
@@ -88,7 +76,8 @@ impl<'a> Requester<'a> {
         *granted & needed != 0
     }
 
-    fn allows_once(&self, acl: &AccessList, needed: i32) -> bool {
+    /// Like [`allows`](Self::allows), without the cache.
+    pub fn allows_once(&self, acl: &AccessList, needed: i32) -> bool {
         self.granted_by(acl, needed) & needed != 0
     }
 
@@ -114,7 +103,7 @@ impl<'a> Requester<'a> {
             let is_named = match who {
                 Grantee::Anyone => true,
                 Grantee::Group => *in_group.get_or_init(|| self.is_in(acl.group())),
-                Grantee::One(one) => self.proved().is(one),
+                Grantee::One(one) => self.proved().matches(self.identities, one),
             };
             if is_named {
                 granted |= perms & wanted;
@@ -129,12 +118,10 @@ impl<'a> Requester<'a> {
     /// Like [`scan`](Self::scan), with the index of the list.
     fn look_up(&self, acl: &AccessList, grants: &Grants, wanted: i32) -> i32 {
         let proved = self.proved();
-        let hashed = |key: Key<'a>| (key, key.hashed());
-        let names = proved.names.iter().map(|(scheme, id)| hashed(Key::Name(*scheme, id)));
-        let names = self.keys.get_or_init(|| names.collect()).iter().copied();
-        let blocks = proved.addresses.iter().flat_map(|address| grants.blocks_of(*address)).map(hashed);
+        let blocks = proved.addresses.iter().flat_map(|address| grants.blocks_of(*address));
+        let keys = proved.keys(self.identities).chain(blocks.map(|key| (key, key.hashed())));
         let mut granted = (grants.anyone | if proved.is_sasl_super { grants.any_sasl } else { 0 }) & wanted;
-        for (key, hash) in names.chain(blocks) {
+        for (key, hash) in keys {
             granted |= grants.of_key(acl.entries(), key, hash, wanted & !granted);
         }
         if grants.group & wanted & !granted != 0 && self.is_in(acl.group()) {
@@ -144,11 +131,11 @@ impl<'a> Requester<'a> {
     }
 
     fn is_in(&self, group: &Group) -> bool {
-        group.members().iter().any(|one| self.proved().is(one))
+        group.members().iter().any(|one| self.proved().matches(self.identities, one))
     }
 
-    fn proved(&self) -> &IdentitySet<'a> {
-        self.proved.get_or_init(|| IdentitySet::of(self.identities))
+    fn proved(&self) -> &IdentityIndex {
+        self.index.get_or_init(|| IdentityIndex::of(self.identities).into())
     }
 
     /// The identities that `auth` stands for.
@@ -158,33 +145,6 @@ impl<'a> Requester<'a> {
             Group::new(proved.filter_map(|identity| Principal::of(&identity.scheme, &identity.id)).collect())
                 .into()
         })
-    }
-}
-
-impl<'a> IdentitySet<'a> {
-    fn of(identities: &'a [Id]) -> Self {
-        let with_scheme = |identity: &'a Id| Some((Scheme::of(&identity.scheme)?, &*identity.id));
-        let names: HashSet<_, _> = identities.iter().filter_map(with_scheme).collect();
-        let addresses = identities.iter().filter(|identity| identity.scheme == "ip");
-        Self {
-            is_super: identities.iter().any(|identity| identity.scheme == "super"),
-            is_sasl_super: names.contains(&(Scheme::Sasl, "super")),
-            addresses: addresses.filter_map(|identity| identity.id.parse().ok()).collect(),
-            names,
-        }
-    }
-
-    /// Whether one of the client's identities matches this principal.
-    fn is(&self, Principal { scheme, id, network }: &Principal) -> bool {
-        match scheme {
-            Scheme::Ip => {
-                network.is_some_and(|network| self.addresses.iter().any(|address| network.contains(*address)))
-            }
-            Scheme::Sasl if self.is_sasl_super => true,
-            Scheme::Digest | Scheme::Sasl | Scheme::X509 | Scheme::Key | Scheme::K8s => {
-                self.names.contains(&(*scheme, &**id))
-            }
-        }
     }
 }
 
@@ -252,7 +212,7 @@ fn without_duplicates(list: AccessList, requester: &Requester<'_>) -> AccessList
         entries.filter(|entry| entry.who == Grantee::Group).map(|entry| entry.perms).collect();
     let in_group = |entry: &Entry| match &entry.who {
         Grantee::One(one) if of_group.contains(&entry.perms) => {
-            one.scheme != Scheme::Ip && requester.proved().names.contains(&(one.scheme, &*one.id))
+            requester.proved().has_name(requester.identities, one)
         }
         _ => false,
     };
@@ -345,7 +305,8 @@ mod tests {
 
     fn reads(scheme: &str, pattern: &str, identity: (&str, &str)) -> bool {
         let acl = stored_form(&[entry(perms::READ, scheme, pattern)], &Requester::new(&[]));
-        may_read(&acl.expect("a valid list"), &[Id::new(identity.0, identity.1)])
+        Requester::new(&[Id::new(identity.0, identity.1)])
+            .allows_once(&acl.expect("a valid list"), perms::READ)
     }
 
     /// The stored form at apply level 2, expanded.

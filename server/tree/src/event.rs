@@ -68,7 +68,7 @@ pub struct Event {
     pub kind: EventKind,
     pub path: Arc<str>,
     pub table: Table,
-    /// The access control list that decides which connections receive the event ([`may_read`](crate::may_read)). It is
+    /// The access control list that decides which connections receive the event ([`may_read`](crate::IndexedIdentities::may_read)). It is
     /// the parent's list for NodeChildrenChanged, the list at the time of deletion for NodeDeleted, and otherwise the
     /// node's own list.
     pub acl: Arc<AccessList>,

@@ -34,6 +34,7 @@ mod grants;
 mod growth;
 #[cfg(any(test, fuzzing))]
 pub mod hostile;
+mod identity_index;
 mod ids;
 mod interned;
 mod level;
@@ -65,7 +66,7 @@ mod watch_memory;
 mod wide;
 
 pub use access_list::AccessList;
-pub use acl::{ACL_MAX_BYTES, ACL_MAX_ENTRIES, may_read};
+pub use acl::{ACL_MAX_BYTES, ACL_MAX_ENTRIES};
 pub use age::{Age, Now};
 pub use builder::{InvalidNode, StateBuilder, is_session_id};
 pub use command::{Command, RAISE_EPOCH_MAX, WriteOp};
@@ -73,6 +74,7 @@ pub use configuration::{CONFIG_PATH, Configuration, Reconfig};
 pub use event::{Applied, Event, Reply, Table};
 pub use expired_nodes::ExpiredNodes;
 pub use growth::GROWTH_PER_BYTE_MAX;
+pub use identity_index::IndexedIdentities;
 pub use ids::{EnsembleId, LogIndex, MemberId, Origin, ParseIdError, Term};
 pub use level::{ApplyLevelTooNew, OLDEST_APPLY_LEVEL, expect_apply_level, newest_apply_level};
 pub use new_ensemble::{EPOCH_MARGIN, FIRST_INDEX, NewEnsembleError};

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use zke_tree::{Applied, Event, Reply, State, may_read};
+use zke_tree::{Applied, Event, Reply, State};
 use zke_wire::{ConnectResponse, ErrorCode, SessionId, Zxid};
 
 use super::expensive::room;
@@ -129,7 +129,7 @@ impl Connection {
     /// Queues an encoded watch event, unless this connection may not read the node of the event.
     pub fn deliver(&self, event: &Event, encoded: &[u8]) -> bool {
         let mut inner = self.inner.lock();
-        if !may_read(&event.acl, inner.identities.as_slice()) {
+        if !inner.identities.may_read(&event.acl) {
             return false;
         }
         self.push(&mut inner, 1, |_, out| out.extend_from_slice(encoded));

@@ -7,9 +7,10 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use zke_tree::{AccessList, Event, EventList, may_read};
-use zke_wire::{Id, WatcherEvent, encode_event};
+use zke_tree::{AccessList, Event, EventList};
+use zke_wire::{WatcherEvent, encode_event};
 
+use crate::identity::Identities;
 use crate::stats::Stats;
 
 /// The encoded events. They count as unwritten bytes as long as a connection has to send any of them.
@@ -51,10 +52,10 @@ impl SharedEvents {
     }
 
     /// Appends the message of one event if `identities` may read its node; else returns false.
-    fn write(&self, number: usize, identities: &[Id], out: &mut BytesMut) -> bool {
+    fn write(&self, number: usize, identities: &Identities, out: &mut BytesMut) -> bool {
         let Some(event) = self.events.get(number) else { return false };
         let begin = number.checked_sub(1).map_or(0, |before| self.events[before].end);
-        let may_read = event.acl.as_ref().is_some_and(|acl| may_read(acl, identities));
+        let may_read = event.acl.as_ref().is_some_and(|acl| identities.may_read(acl));
         if may_read {
             out.extend_from_slice(&self.messages[begin..event.end]);
         }
@@ -89,7 +90,12 @@ impl EventText {
     }
 
     /// Appends the next messages, up to a cost of `cost_max`. Returns their number, and whether there are more.
-    pub fn write_some(&mut self, identities: &[Id], cost_max: usize, out: &mut BytesMut) -> (u64, bool) {
+    pub fn write_some(
+        &mut self,
+        identities: &Identities,
+        cost_max: usize,
+        out: &mut BytesMut,
+    ) -> (u64, bool) {
         let Self { events, lists, merged, next } = self;
         let numbers = match &**lists {
             [list] => &list.numbers,

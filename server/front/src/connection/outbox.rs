@@ -105,7 +105,7 @@ impl Connection {
         if cost <= if is_full { copied_bytes } else { COPIED_EVENTS_BYTES } {
             let mut messages = 0;
             self.push(&mut inner, 0, |identities, out| {
-                (messages, _) = text.write_some(identities.as_slice(), usize::MAX, out);
+                (messages, _) = text.write_some(identities, usize::MAX, out);
             });
             self.count_sent(messages);
         } else if is_full || inner.outbox.event_bytes() > OUTBOX_MAX_BYTES {
@@ -155,7 +155,7 @@ impl Connection {
         let inner = &mut *inner;
         inner.woken = false;
         let had_output = !inner.outbox.is_empty();
-        let messages = inner.outbox.take(inner.identities.as_slice(), out);
+        let messages = inner.outbox.take(&inner.identities, out);
         if messages > 0 {
             self.count_sent(messages);
         }

@@ -4,12 +4,12 @@ use std::collections::VecDeque;
 use std::mem;
 
 use bytes::BytesMut;
-use zke_wire::Id;
 
 use super::children_text::ChildrenText;
 use super::data_text::DataText;
 use super::event_text::EventText;
 use super::expensive::LONG_ANSWERS_MAX_BYTES;
+use crate::identity::Identities;
 
 /// The number of bytes of a long text that are encoded at a time. This is enough to keep a socket busy, and is quick to
 /// encode while the connection's lock is held.
@@ -83,7 +83,7 @@ impl Unsent {
 
     /// Moves the bytes that are to be sent next into `out`, which must be empty. Encodes at most one piece, and
     /// `out` stays empty if the client may read none of its events. Returns how many messages of long texts were written.
-    pub fn take(&mut self, identities: &[Id], out: &mut BytesMut) -> u64 {
+    pub fn take(&mut self, identities: &Identities, out: &mut BytesMut) -> u64 {
         if let Some((before, text)) = self.earlier.front_mut() {
             if !before.is_empty() {
                 self.earlier_bytes -= before.len();
@@ -146,7 +146,7 @@ mod tests {
             unsent.push_text(LongText::Events(EventText::new(events.clone(), vec![list.clone()])));
         }
         while !unsent.is_empty() {
-            unsent.take(&[], &mut BytesMut::new());
+            unsent.take(&Identities::of([127, 0, 0, 1].into()), &mut BytesMut::new());
         }
         assert!(unsent.earlier.capacity() < 10);
     }
@@ -159,7 +159,7 @@ mod tests {
         unsent.push_text(LongText::Events(EventText::new(events, vec![Arc::new(list)])));
         let mut pieces = 0;
         while !unsent.is_empty() {
-            unsent.take(&[], &mut out);
+            unsent.take(&Identities::of([127, 0, 0, 1].into()), &mut out);
             pieces += 1;
         }
         assert_eq!((pieces, out.len()), (50, 0));

@@ -28,7 +28,9 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use bytes::Bytes;
-use zke_tree::{Age, Command, MemberId, Missed, Reconfig, Reply, WatchKind, WatchTable, WriteOp, may_read};
+use zke_tree::{
+    Age, Command, IndexedIdentities, MemberId, Missed, Reconfig, Reply, WatchKind, WatchTable, WriteOp,
+};
 use zke_wire::{Acl, ErrorCode, Id, SessionId, Stat, Zxid, perms};
 
 use crate::ensemble::{Ensemble, Outcome};
@@ -236,7 +238,8 @@ impl ScriptRunner {
             let mut watchers = self.watches.trigger(event);
             watchers.sort_unstable();
             for watcher in watchers {
-                let reads = may_read(&event.acl, &self.clients[&watcher].identities);
+                let reads =
+                    IndexedIdentities::new(self.clients[&watcher].identities.clone()).may_read(&event.acl);
                 let hears = if reads { "hears" } else { "may not hear" };
                 _ = writeln!(out, "  {watcher} {hears} {:?} {}", event.kind, event.path);
             }
