@@ -21,6 +21,8 @@ const SHARE_BYTES: usize = 5 * LENGTH_MAX_BYTES;
 const SHORT_BYTES: u32 = 256;
 /// Added for each level of a path, because every connection can have a recursive watch on each level.
 const LEVEL_BYTES: usize = 16;
+/// Added for each operation of a multi, because the check of its ACL can take 10 µs.
+const OPERATION_BYTES: usize = 128;
 /// Added for each ephemeral node that the end of a session deletes. A session with the maximum number takes up to
 /// 200 ms, and needs nearly the whole share.
 const EPHEMERAL_BYTES: usize = 256;
@@ -38,7 +40,7 @@ pub fn extra_bytes_of_write(op: &WriteOp) -> usize {
         | WriteOp::CreateTtl { path, .. }
         | WriteOp::Delete { path, .. }
         | WriteOp::SetData { path, .. } => LEVEL_BYTES * path.bytes().filter(|byte| *byte == b'/').count(),
-        WriteOp::Multi { ops } => ops.iter().map(extra_bytes_of_write).sum(),
+        WriteOp::Multi { ops } => ops.iter().map(|op| OPERATION_BYTES + extra_bytes_of_write(op)).sum(),
         // These trigger no watch.
         WriteOp::SetAcl { .. } | WriteOp::Check { .. } | WriteOp::Reconfig(_) => 0,
     }

@@ -154,6 +154,8 @@ fn requests_that_cause_much_work_count_more_in_the_share_of_their_address() {
         let delete = |levels| Some(WriteOp::Delete { path: "/a".repeat(levels), version: -1 });
         assert!(matches!(propose(None), Err(Blocked::Share { bytes: 2_660 })));
         assert!(matches!(propose(delete(40)), Err(Blocked::Share { bytes: 740 })));
+        let ops = vec![WriteOp::Check { path: "/".to_owned(), version: -1 }; 5];
+        assert!(matches!(propose(Some(WriteOp::Multi { ops })), Err(Blocked::Share { bytes: 740 })));
         assert!(propose(delete(4)).is_ok());
         connection.end(CloseStage::Cut);
     });
