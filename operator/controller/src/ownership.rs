@@ -95,6 +95,15 @@ mod tests {
     }
 
     #[test]
+    fn a_claim_without_labels_is_reported_with_the_labels_that_adopt_it() {
+        let message =
+            |kind: &str| ensemble().must_own(kind, &ObjectMeta::default(), None).unwrap_err().to_string();
+        let claim = message("PersistentVolumeClaim");
+        assert!(claim.contains("zkensemble.dev/name=shop") && !claim.contains("Delete it"), "{claim}");
+        assert!(message("Service").contains("Delete it"));
+    }
+
+    #[test]
     fn objects_without_our_owner_or_labels_belong_to_others() {
         for metadata in [
             "{}".to_owned(),

@@ -23,6 +23,8 @@ pub struct Attempt<'a> {
     pub job: JobState,
     /// Whether the API server refuses the pod of the Job, and a new Job would have other resources.
     pub is_job_outdated: bool,
+    /// Whether a pod of the Job cannot start, and no other one runs or has succeeded.
+    pub is_pod_blocked: bool,
     pub ensemble: EnsembleState<'a>,
     /// Whether the destination is the claim of a member of any ensemble.
     pub to_member_claim: bool,
@@ -99,6 +101,8 @@ pub enum Failure {
     MemberClaim,
     /// The backup is a copy of another one. It would store later data under the old name.
     Copied,
+    /// The pod needs a Secret of the deleted ensemble. It would block the claim until the deadline.
+    EnsembleDeleted,
     /// The Job has failed, and reports the cause.
     Job,
 }
@@ -108,6 +112,9 @@ pub fn judge<'a>(attempt: &Attempt<'a>, now: Timestamp) -> Verdict<'a> {
         JobState::Succeeded => return Verdict::Succeeded,
         JobState::Failed => return Verdict::Failed(Failure::Job),
         JobState::Active if attempt.is_job_outdated && now < attempt.deadline => return Verdict::Restart,
+        JobState::Active if attempt.is_pod_blocked && matches!(attempt.ensemble, EnsembleState::Missing) => {
+            return Verdict::Failed(Failure::EnsembleDeleted);
+        }
         JobState::Active => {
             let over_s = now.as_second().saturating_sub(attempt.deadline.as_second());
             return if over_s > GRACE_S {
@@ -249,6 +256,7 @@ mod tests {
             is_copy: false,
             job,
             is_job_outdated: false,
+            is_pod_blocked: false,
             ensemble,
             to_member_claim: false,
             ahead: None,

@@ -44,7 +44,7 @@ impl Observation {
             if outcome::state(&job) == JobState::Active {
                 observation.obstacle = obstacle::read(client, &job, &observation.pods).await;
             }
-            if observation.is_pod_refused() {
+            if observation.is_pod_refused() || observation.is_pod_blocked() {
                 observation.ensemble = ensemble(client, request).await?;
             }
             return Ok(observation);
@@ -119,6 +119,7 @@ impl Observation {
             is_copy: request.original.is_some(),
             job: self.job_state(request),
             is_job_outdated: self.is_job_outdated(request),
+            is_pod_blocked: self.is_pod_blocked(),
             ensemble: self.ensemble_state(sources),
             to_member_claim: self.is_member_claim(request),
             ahead: ahead_of(request.created, &request.name, &rivals),
@@ -127,6 +128,14 @@ impl Observation {
 
     fn is_pod_refused(&self) -> bool {
         self.pods.is_empty() && self.obstacle.is_some()
+    }
+
+    fn is_pod_blocked(&self) -> bool {
+        let has = |phase: &str| {
+            let mut statuses = self.pods.iter().filter_map(|pod| pod.status.as_ref());
+            statuses.any(|status| status.phase.as_deref() == Some(phase))
+        };
+        self.obstacle.is_some() && has("Pending") && !has("Running") && !has("Succeeded")
     }
 
     fn is_job_outdated(&self, request: &Request) -> bool {

@@ -159,6 +159,10 @@ fn job_failure(request: &Request, observation: &Observation, failure: Failure) -
             ),
         }),
         Failure::Copied => Some(JobFailure { reason: "Copied".to_owned(), message: copy_message(request) }),
+        Failure::EnsembleDeleted => Some(JobFailure {
+            reason: "EnsembleDeleted".to_owned(),
+            message: format!("the ensemble was deleted, and the pod of Job {} cannot start", request.job()),
+        }),
         Failure::DeadlineExceeded => None,
     };
     // The Job controller's message about the deadline does not mention what the Job was waiting for.

@@ -130,6 +130,7 @@ async fn a_job_whose_pod_is_refused_is_created_again_with_changed_resources() {
     assert_eq!(deleted.phase, Some(BackupPhase::Pending), "the backup is not lost with this Job");
 
     assert_eq!(next(made(), vec![Pod::default()]).await.phase, Some(BackupPhase::Running));
+    assert_eq!(next(made(), vec![pod_in_phase("Pending")]).await.phase, Some(BackupPhase::Running));
     let current = job::backup(&request(), &with_small_jobs(), "shop-2", at(45));
     assert_eq!(next(current, Vec::new()).await.phase, Some(BackupPhase::Running));
 }
@@ -391,10 +392,34 @@ fn an_exceeded_deadline_is_reported_with_the_last_status() {
     request.status = seen(&request, Some(made()), vec![pending], 60);
     assert_eq!(request.status.phase, Some(BackupPhase::Running));
     assert!(ready(&request.status).1.contains("\"vault\" not found"));
+    // Kubernetes deletes the pod before it marks the Job as failed.
+    request.status = seen(&request, Some(made()), Vec::new(), 600);
     let job = ended("Failed", "DeadlineExceeded", "Job was active longer than specified deadline");
     let status = seen(&request, Some(job), Vec::new(), 601);
     assert_eq!(ready(&status).0, "DeadlineExceeded");
     assert!(ready(&status).1.contains("not done within 600 s; last status: its pod cannot be scheduled"));
+}
+
+fn pod_in_phase(phase: &str) -> Pod {
+    serde_json::from_value(json!({"metadata": {"name": "p"}, "status": {"phase": phase}})).unwrap()
+}
+
+#[test]
+fn a_backup_of_a_deleted_ensemble_fails_only_if_its_pod_cannot_start() {
+    let request = request();
+    let reason = |phases: &[&str]| {
+        let pods = phases.iter().copied().map(pod_in_phase).collect();
+        let mut observation = Observation::of(Some(made()), pods);
+        observation.obstacle = Some("secret not found".to_owned());
+        let verdict = judge(&observation.attempt(&request, &[]), at(60));
+        let status = status::next(&request, &observation, &verdict, at(60));
+        ready(&status).0.to_owned()
+    };
+    assert_eq!(reason(&["Pending"]), "EnsembleDeleted");
+    assert_eq!(reason(&["Failed", "Pending"]), "EnsembleDeleted");
+    assert_eq!(reason(&["Running"]), "Running");
+    assert_eq!(reason(&["Running", "Pending"]), "Running");
+    assert_eq!(reason(&["Succeeded"]), "Running");
 }
 
 #[test]
