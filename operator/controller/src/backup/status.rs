@@ -42,6 +42,8 @@ pub fn next(
             let message = "spec.jobResources of the ensemble has changed: the Job is created again";
             report.set_active_phase(BackupPhase::Pending, "JobOutdated", message.to_owned());
         }
+        // Kubernetes deletes the pod at the deadline, so only the last message still names the cause.
+        Verdict::Running if now >= request.deadline() && request.phase() == BackupPhase::Running => {}
         Verdict::Running => {
             let member = report.status.member.as_deref().unwrap_or("a member");
             let is_suspended = observation.own_job(request).and_then(|job| job.spec.as_ref()?.suspend);
