@@ -7,6 +7,17 @@ use futures::FutureExt;
 use kube::core::Status;
 use zke_admin::tls::TlsError;
 
+/// A claim may hold the only copy of the data, so its deletion is not advised.
+fn advice_for_taken_name(object: &str, ensemble: &str) -> String {
+    if object.starts_with("PersistentVolumeClaim ") {
+        format!(
+            "It may hold data. To use it for this ensemble, remove its ownerReferences, and add the labels zkensemble.dev/name={ensemble} and app.kubernetes.io/managed-by=zke-operator. Otherwise give the ZkEnsemble another name"
+        )
+    } else {
+        "Delete it, or give the ZkEnsemble another name".to_owned()
+    }
+}
+
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("{what}")]
@@ -26,7 +37,8 @@ pub enum Error {
     #[error("{owner} has just been deleted: the objects that it no longer owns are not changed")]
     OwnerDeleted { owner: String },
     #[error(
-        "{object} exists already and does not belong to ZkEnsemble {ensemble}, which needs that name: nothing was changed. Delete it, or give the ZkEnsemble another name"
+        "{object} exists already and does not belong to ZkEnsemble {ensemble}, which needs that name: nothing was changed. {advice}",
+        advice = advice_for_taken_name(.object, .ensemble)
     )]
     NameTaken { object: String, ensemble: String },
     #[error(
