@@ -209,7 +209,7 @@ impl fmt::Display for Reason {
                     None => formatter.write_str(", and other volumes have the data of another ensemble")?,
                 }
                 formatter.write_str(
-                    ": delete the claims that do not belong here, or give the ZkEnsemble another name",
+                    ". The member may be serving that data and accepting writes: stop the clients, then delete the claims that do not belong here, or give the ZkEnsemble another name",
                 )
             }
             Self::FormerMajority { ordinals, found } => write!(
