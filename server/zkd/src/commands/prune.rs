@@ -1,6 +1,6 @@
 //! `zkd prune`: deletes archives with their manifests.
 //!
-//! Deletes nothing except archives below the folder that was named.
+//! Deletes nothing except finished and unfinished archives below the folder that was named.
 
 use std::fs::File;
 use std::path::{Component, Path, PathBuf};
@@ -71,6 +71,9 @@ fn remove(parent: &File, dir: &Path, path: &Path) -> Outcome<bool> {
     let manifest = archive.with_extension("json");
     let had_manifest = remove_file(&folder, &manifest).map_err(failed("remove the manifest of"))?;
     let had_archive = remove_file(&folder, archive).map_err(failed("remove"))?;
+    // The pod of a backup that was stopped cannot delete its own file.
+    let unfinished = archive.with_extension(format!("{EXTENSION}.tmp"));
+    remove_file(&folder, &unfinished).map_err(failed("remove the unfinished file of"))?;
     open_in(&folder, ".").and_then(fsync).map_err(failed("sync the folder of"))?;
     Ok(had_manifest || had_archive)
 }
@@ -99,7 +102,7 @@ mod tests {
     fn an_archive_is_deleted_with_its_manifest_and_a_missing_archive_is_not_an_error() {
         let temp = tempfile::tempdir().unwrap();
         fs::create_dir(temp.path().join("e5")).unwrap();
-        for name in ["a.zks", "a.json", "b.zks", "b.json"] {
+        for name in ["a.zks", "a.json", "b.zks", "b.json", "gone.zks.tmp"] {
             fs::write(temp.path().join("e5").join(name), name).unwrap();
         }
         let report = prune(temp.path(), &["e5/a.zks", "e5/gone.zks", "e6/gone.zks"]).unwrap();
