@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use axum::Router;
 use axum::extract::{Path, Query, State};
-use axum::http::{StatusCode, Uri, header};
+use axum::http::{Method, StatusCode, Uri, header};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{any, get};
 use serde_json::{Map, Value};
@@ -75,11 +75,20 @@ async fn index(State(daemon): State<Arc<Daemon>>) -> Html<String> {
     Html(names.map(|name| format!("<a href=\"{url}/{name}\">{name}</a>\n<br/>\n")).collect())
 }
 
-async fn command(State(daemon): State<Arc<Daemon>>, Path(asked): Path<String>, uri: Uri) -> Response {
+async fn command(
+    State(daemon): State<Arc<Daemon>>,
+    Path(asked): Path<String>,
+    method: Method,
+    uri: Uri,
+) -> Response {
     /// The limit of ZooKeeper's Jetty for all headers. Each parameter costs an allocation, and callers are anonymous.
     const URI_MAX_BYTES: usize = 8 << 10;
     if uri.path_and_query().is_some_and(|all| all.as_str().len() > URI_MAX_BYTES) {
         return StatusCode::URI_TOO_LONG.into_response();
+    }
+    // As in ZooKeeper (ZOOKEEPER-3772), because security scanners report this method.
+    if method == Method::TRACE {
+        return StatusCode::FORBIDDEN.into_response();
     }
     let Query(query) = Query::try_from_uri(&uri).unwrap_or_default();
     let Some(name) = full_name(&asked) else {

@@ -110,6 +110,7 @@ fn options_requests_and_the_command_index_are_answered() {
     let server = Server::start();
     let address = server.serve_http(http::admin(Arc::clone(&server.daemon)));
     assert_eq!(ask(address, "OPTIONS /", "").0, 200);
+    assert_eq!(ask(address, "TRACE /commands/ruok", "").0, 403);
     let (status, index) = get(address, "/commands");
     assert!(status == 200 && index.contains("/commands/ruok"), "{index}");
     assert_eq!(get(address, "/commands/"), (status, index));
