@@ -38,6 +38,9 @@ pub struct EnsembleMemory {
     pub problem: Option<Failure>,
     /// The members that did not answer, by ordinal.
     pub silences: BTreeMap<u32, Backoff>,
+    /// Whether the restore Jobs were deleted after the ensemble had served clients. None is created after that, so
+    /// they need not be listed again.
+    pub is_restore_cleaned_up: bool,
     pub pods: PodClocks,
     pub faults: FaultClocks,
     pub decision_age: DecisionAge,

@@ -273,11 +273,8 @@ async fn explain(client: &Client, subject: &str, job: &Job) -> Result<Option<Str
     Ok(hindrance.map(|hindrance| format!("{subject}: {hindrance}")))
 }
 
-/// Deletes the Jobs of an ensemble that already has its data.
+/// Deletes the Jobs of an ensemble that already has its data. They can exist even if `spec.bootstrap` was removed.
 pub async fn clean_up(client: &Client, ensemble: &Ensemble) -> Result<(), Error> {
-    if ensemble.spec.bootstrap.is_none() {
-        return Ok(());
-    }
     for job in jobs_of(client, ensemble).await?.values() {
         if ensemble.ownership(&job.metadata, None) == Ownership::Ours {
             delete(client, job).await?;
@@ -460,6 +457,7 @@ fn state(job: Option<&Job>) -> JobState {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fake_api;
 
     #[test]
     fn a_restore_that_failed_or_never_began_is_tried_again_with_the_next_pod() {
@@ -538,6 +536,35 @@ mod tests {
             BTreeMap::from([("shop-check-archive-current".to_owned(), Data { files, epoch_above: 0 })]);
         let outdated = earlier_checks(&jobs, "shop-check-archive-", &checks);
         assert_eq!(outdated, [jobs["shop-check-archive-earlier"].clone()]);
+    }
+
+    /// Returns an ensemble with this `spec.bootstrap`, and the Job that checks its archive `b.zks`.
+    fn with_check_job(bootstrap: &serde_json::Value) -> (Ensemble, Job) {
+        let object = json!({
+            "apiVersion": "zkensemble.dev/v1alpha1", "kind": "ZkEnsemble",
+            "metadata": {"name": "shop", "namespace": "retail", "uid": "u"},
+            "spec": {"replicas": 3, "storage": {"size": "5Gi"}, "bootstrap": bootstrap},
+        });
+        let ensemble = Ensemble::resolve(serde_json::from_value(object).unwrap());
+        let source = Source::of(&serde_json::from_value(from_archive()).unwrap(), None);
+        let files = Files::Archive { claim: "vault".to_owned(), file: "b.zks".to_owned(), sha256: None };
+        let job = jobs::check(&ensemble, check_job(&ensemble, &source, &files, ""), &files);
+        (ensemble, job)
+    }
+
+    fn from_archive() -> serde_json::Value {
+        json!({"restore": {"persistentVolumeClaim": {"claimName": "vault", "path": "b.zks"}}})
+    }
+
+    #[tokio::test]
+    async fn the_check_job_is_deleted_after_the_bootstrap_was_removed_from_the_spec() {
+        let (ensemble, job) = with_check_job(&json!(null));
+        let mut answers = json!({"jobs": {"metadata": {}, "items": [job]}});
+        answers[job.name_any()] = json!(job);
+        let (client, writes) = fake_api::recording_client(answers);
+        clean_up(&client, &ensemble).await.unwrap();
+        let methods: Vec<_> = writes.lock().unwrap().iter().map(|(method, _)| method.to_string()).collect();
+        assert_eq!(methods, ["DELETE"]);
     }
 
     #[test]

@@ -323,7 +323,12 @@ impl Run<'_> {
     /// Deletes objects that are no longer needed once the ensemble matches the spec.
     async fn clean_up(&self, template: &WantedTemplate, observation: &Observation) -> Result<(), Error> {
         self.apply_template(template, observation).await?;
-        restore::clean_up(&self.context.client, &self.ensemble).await
+        let (Context { client, memory, .. }, ensemble) = (self.context, &self.ensemble);
+        if !memory.of(&ensemble.uid, |known| known.is_restore_cleaned_up) {
+            restore::clean_up(client, ensemble).await?;
+            memory.of(&ensemble.uid, |known| known.is_restore_cleaned_up = ensemble.is_initialized());
+        }
+        Ok(())
     }
 
     /// Completes a reconciliation in which no step is taken.
