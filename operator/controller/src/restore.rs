@@ -136,6 +136,12 @@ impl Restoration {
             let begun = seen.checks.iter().filter_map(|(name, data)| Some((jobs.get(name)?, data)));
             let telling: Vec<_> = begun.filter(|(job, _)| state(Some(job)) == seen.check).collect();
             for (job, data) in telling {
+                if outcome::is_out_of_attempts(job) && are_all_deleted(&pods_of(client, job).await?) {
+                    // No report shows that the data is the cause.
+                    seen.outdated.push(job.clone());
+                    seen.check = JobState::Absent;
+                    break;
+                }
                 seen.check_message = explain(client, &data.files.read_by(job), job).await?;
                 if seen.check_message.is_some() {
                     break;
@@ -248,6 +254,10 @@ fn check_job(ensemble: &Ensemble, source: &Source, files: &Files, revision: &str
 fn earlier_checks(jobs: &BTreeMap<String, Job>, prefix: &str, checks: &BTreeMap<String, Data>) -> Vec<Job> {
     let earlier = jobs.iter().filter(|(name, _)| name.starts_with(prefix) && !checks.contains_key(*name));
     earlier.map(|(_, job)| job).filter(|job| job.metadata.deletion_timestamp.is_none()).cloned().collect()
+}
+
+fn are_all_deleted(pods: &[Pod]) -> bool {
+    pods.iter().all(|pod| pod.metadata.deletion_timestamp.is_some())
 }
 
 /// Returns the combined state of Jobs that are all needed.
@@ -565,6 +575,29 @@ mod tests {
         clean_up(&client, &ensemble).await.unwrap();
         let methods: Vec<_> = writes.lock().unwrap().iter().map(|(method, _)| method.to_string()).collect();
         assert_eq!(methods, ["DELETE"]);
+    }
+
+    #[tokio::test]
+    async fn a_check_whose_pods_were_all_deleted_runs_again() {
+        let kept = json!({"metadata": {"name": "a"}});
+        let leaving = json!({"metadata": {"name": "b", "deletionTimestamp": "2026-01-01T00:00:00Z"}});
+        for (reason, pods, expected) in [
+            ("BackoffLimitExceeded", json!([]), JobState::Absent),
+            ("BackoffLimitExceeded", json!([leaving]), JobState::Absent),
+            ("BackoffLimitExceeded", json!([kept, leaving]), JobState::Failed),
+            ("DeadlineExceeded", json!([]), JobState::Failed),
+        ] {
+            let (ensemble, mut job) = with_check_job(&from_archive());
+            let status = json!({"conditions": [{"type": "Failed", "status": "True", "reason": reason}]});
+            job.status = Some(serde_json::from_value(status).unwrap());
+            let client = fake_api::client(json!({
+                "jobs": {"metadata": {}, "items": [job]},
+                "pods": {"metadata": {}, "items": pods},
+            }));
+            let seen = Restoration::read(&client, &ensemble, None, None).await.unwrap();
+            assert_eq!(seen.check, expected, "{reason}: {pods}");
+            assert_eq!(seen.outdated.len(), usize::from(expected == JobState::Absent));
+        }
     }
 
     #[test]

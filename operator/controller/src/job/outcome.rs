@@ -65,6 +65,11 @@ pub fn state(job: &Job) -> JobState {
     }
 }
 
+/// Whether a Job has failed because all its attempts have failed. Kubernetes counts a deleted pod as a failed attempt.
+pub fn is_out_of_attempts(job: &Job) -> bool {
+    finished(job, "Failed").is_some_and(|failed| failed.reason.as_deref() == Some("BackoffLimitExceeded"))
+}
+
 /// Returns the time at which a Job has ended. Only a successful Job has a `completionTime`.
 pub fn end_time(job: &Job) -> Option<Time> {
     let completed = job.status.as_ref()?.completion_time.clone();
