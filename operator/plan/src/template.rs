@@ -88,10 +88,11 @@ pub(crate) fn roll_back(observed: &Observed, latched: Option<&Operation>) -> Opt
     let tries = |pod: &Pod| pod.revision.as_ref() == Some(target) && pod.state != PodState::Leaving;
     let answers = |ordinal| observed.disks.contains_key(ordinal);
     // A process counts as working if it answers, even if its disk is empty. A lost disk or node is not the fault of the
-    // template.
+    // template, and neither is a claim that cannot be created: the StatefulSet creates the claim before the pod.
     let lost = |ordinal: &u32| {
         observed.disks.get(ordinal).is_some_and(|disk| disk.state != DiskState::Member)
             || observed.fault(*ordinal).is_some()
+            || !observed.claims.contains_key(ordinal)
     };
     let mut tried = observed.late.iter().filter(|ordinal| {
         is_voter(observed, **ordinal) && !lost(ordinal) && observed.pods.get(ordinal).is_none_or(tries)

@@ -197,6 +197,15 @@ fn the_template_is_rolled_back_if_the_first_updated_member_does_not_become_ready
 }
 
 #[test]
+fn the_template_is_not_rolled_back_for_a_member_that_has_no_claim() {
+    let pending = || canary(PodState::Down).with(|s| drop(s.observed.claims.remove(&2)));
+    for s in [pending(), pending().with(|s| drop(s.observed.pods.remove(&2)))] {
+        let decision = plan(&s.observed, &s.desired, s.operation.as_ref());
+        assert!(!matches!(decision, Decision::Act(Step::PutBack { .. })), "{decision:?}");
+    }
+}
+
+#[test]
 fn a_scale_down_to_one_member_waits_for_the_first_updated_member() {
     let shrinking = || canary(PodState::Down).with(|s| s.desired.replicas = 1);
     let in_time = || shrinking().with(|s| s.observed.late.clear());
