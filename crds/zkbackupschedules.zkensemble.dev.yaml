@@ -85,7 +85,8 @@ spec:
                   whenDeleted: Retain
                 description: |-
                   Retention of the backups of this schedule. keepLast and keepWithin apply only to successful backups; when neither is
-                  set, all successful backups are kept. The newest successful backup of each ensembleID is always kept.
+                  set, all successful backups are kept. The newest successful backup of each ensembleID is always kept, except by
+                  whenDeleted: Delete.
                 properties:
                   failedHistoryLimit:
                     default: 3

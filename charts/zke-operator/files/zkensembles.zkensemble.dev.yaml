@@ -652,9 +652,9 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
               progressDeadlineSeconds:
                 default: 600
-                description: >-
-                  Time in seconds after which an unfinished operation is reported as stalled. The
-                  operator continues to retry it.
+                description: |-
+                  Time in seconds after which an unfinished operation is reported as stalled. The operator continues to retry it.
+                  An update is rolled back if its first member is not ready within this time.
                 format: uint32
                 maximum: 86400.0
                 minimum: 10.0
@@ -1239,7 +1239,7 @@ spec:
                   storageClassName:
                     description: |-
                       Storage class of the volumes. Defaults to the cluster's default class. A change replaces the members one at a
-                      time.
+                      time. Removing the field replaces no member.
                     maxLength: 253
                     minLength: 1
                     nullable: true
