@@ -9,6 +9,7 @@
 //! lines are lost, and the log itself reports how many. After a line of a command was refused, its other lines are not
 //! formatted. One command therefore formats at most one full queue of lines.
 
+use std::cell::LazyCell;
 use std::fmt::Write as _;
 use std::io;
 use std::net::IpAddr;
@@ -154,18 +155,19 @@ fn lines(
     put: &mut dyn FnMut(&dyn Fn() -> String),
 ) {
     let Some((session, op)) = command.client_write() else { return };
-    let who = format!("session=0x{:x}\tuser={}\tip={ip}", session.0, user(identities, ip));
+    let who = LazyCell::new(|| format!("session=0x{:x}\tuser={}\tip={ip}", session.0, user(identities, ip)));
+    let line = |fields: &str, result: &str| format!("{}\t{fields}\tresult={result}", *who);
     let changes = |op: &WriteOp| !matches!(op, WriteOp::Check { .. });
     match (op, outcome) {
         (WriteOp::Multi { ops }, Ok(Reply::Multi(replies))) => {
             for (op, reply) in ops.iter().zip(replies).filter(|(op, _)| changes(op)) {
-                put(&|| format!("{who}\t{}\tresult=success", operation_fields(op, Some(reply))));
+                put(&|| line(&operation_fields(op, Some(reply)), "success"));
             }
         }
-        (WriteOp::Multi { .. }, _) => put(&|| format!("{who}\toperation=multiOperation\tresult=failure")),
+        (WriteOp::Multi { .. }, _) => put(&|| line("operation=multiOperation", "failure")),
         (op, outcome) => {
             let result = if outcome.is_ok() { "success" } else { "failure" };
-            put(&|| format!("{who}\t{}\tresult={result}", operation_fields(op, outcome.as_ref().ok())));
+            put(&|| line(&operation_fields(op, outcome.as_ref().ok()), result));
         }
     }
 }
@@ -248,13 +250,35 @@ fn list(acl: &[Acl]) -> String {
     entries.collect::<Vec<_>>().join(",")
 }
 
-/// Escapes everything that could end the line or a field. Quotes are harmless and stay readable.
+/// Escapes everything that could end the line or a field, hide text or change its direction. Quotes stay readable.
 fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
-        if matches!(c, '"' | '\'') { out.push(c) } else { out.extend(c.escape_debug()) }
+        // `escape_debug` is for ASCII only: for other characters it searches long tables, while all writes wait.
+        match c {
+            '\\' | '\0'..' ' | '\x7f' => out.extend(c.escape_debug()),
+            c if c.is_control() || is_invisible(c) => out.extend(c.escape_unicode()),
+            c => out.push(c),
+        }
     }
     out
+}
+
+/// Whether a character separates lines, changes the direction of text, or is a common character without width.
+fn is_invisible(c: char) -> bool {
+    matches!(
+        c,
+        '\u{ad}'
+            | '\u{61c}'
+            | '\u{180e}'
+            | '\u{200b}'..='\u{200f}'
+            | '\u{2028}'..='\u{202e}'
+            | '\u{2060}'..='\u{206f}'
+            | '\u{fe00}'..='\u{fe0f}'
+            | '\u{feff}'
+            | '\u{fff0}'..='\u{fffb}'
+            | '\u{e0000}'..='\u{e0fff}'
+    )
 }
 
 #[cfg(test)]
@@ -319,6 +343,16 @@ mod tests {
             "znode=/a\\n\\u{1b}[2J\\tresult=success\\0\\u{202e}\\\\\tznode_type=persistent\tresult=failure";
         assert!(lines[0].ends_with(expected), "{lines:?}");
         assert!(!lines[0].chars().any(|c| c.is_control() && c != '\t'), "{lines:?}");
+    }
+
+    #[test]
+    fn names_are_escaped_without_the_tables_of_unicode() {
+        let breaks = "\r\u{b}\u{7f}\u{85}\u{9b}\u{2028}\u{2029}";
+        let invisible = "\u{61c}\u{200b}\u{200f}\u{2066}\u{feff}\u{e0041}";
+        assert!(escaped(&[breaks, invisible].concat()).bytes().all(|byte| byte.is_ascii_graphic()));
+        // Only a table tells that the last two characters are a combining mark and an unassigned one.
+        let plain = "o'\"é 名€\u{301}\u{1fbff}";
+        assert_eq!(escaped(plain), plain);
     }
 
     #[test]
