@@ -159,6 +159,11 @@ impl Connection {
         .await
     }
 
+    /// Waits until no further answer can be queued.
+    pub async fn last_answer_queued(&self) {
+        self.until(|inner| (inner.ending >= CloseStage::Flushing).then_some(())).await;
+    }
+
     /// Sends the answer that was held back.
     pub fn release(&self) {
         let mut inner = self.inner.lock();

@@ -47,6 +47,8 @@ enum Stop {
     HungUp,
     /// No further request is read. Queued answers are still written.
     NoMore,
+    /// The end of the session was proposed. Its answer is not queued yet.
+    Closing,
 }
 
 /// Reads requests until the connection cannot accept another one. Then returns at once if the peer has disconnected,
@@ -58,8 +60,11 @@ pub(super) async fn read<R: AsyncRuntime>(
     buffer: &mut BytesMut,
     is_attached: bool,
 ) {
-    if is_attached && let Stop::HungUp = requests(clients, connection, from, buffer).await {
-        return;
+    let stop = if is_attached { requests(clients, connection, from, buffer).await } else { Stop::NoMore };
+    match stop {
+        Stop::HungUp => return,
+        Stop::NoMore => {}
+        Stop::Closing => Box::pin(wait_for_close::<R>(connection)).await,
     }
     connection.output_follows();
     R::sleep(FLUSH_TIMEOUT).await;
@@ -348,11 +353,23 @@ fn handle<R: AsyncRuntime>(
     let changes_ensemble = matches!(op, Some(WriteOp::Reconfig(_)));
     match connection.propose(arrival, op, reserved, &clients.hub.pending, &clients.member) {
         Ok(()) if changes_ensemble => Err(Wait::Ensemble),
-        Ok(()) => Ok(last.then_some(Stop::NoMore)),
+        Ok(()) => Ok(last.then_some(Stop::Closing)),
         Err(Blocked::Over) => Ok(Some(Stop::NoMore)),
         Err(Blocked::Reads) => Err(Wait::Reads),
         Err(Blocked::Busy) => Err(Wait::Backlog),
         Err(Blocked::Share { bytes }) => Err(Wait::Share { bytes }),
+    }
+}
+
+/// Waits until the answer to a close is queued. The wait is limited to the session's timeout, because the socket is not
+/// read meanwhile, so a client that has disconnected is not noticed.
+async fn wait_for_close<R: AsyncRuntime>(connection: &Connection) {
+    let (_, session) = connection.activity();
+    let timeout_ms = session.map_or(0, |(_, timeout_ms)| timeout_ms.unsigned_abs());
+    tokio::select! {
+        biased;
+        () = connection.last_answer_queued() => {}
+        () = R::sleep(Duration::from_millis(timeout_ms.into())) => {}
     }
 }
 

@@ -16,7 +16,7 @@ use zke_front::socket::serve;
 use zke_sim::connection::Connection;
 use zke_sim::{commands, world};
 use zke_tree::WriteOp;
-use zke_wire::{ConnectRequest, Zxid, xid};
+use zke_wire::{ConnectRequest, Request, Zxid, xid};
 
 const DEADLINE: Duration = Duration::from_secs(10);
 /// The longest session timeout. No session expires during a scenario.
@@ -178,6 +178,21 @@ fn a_close_that_has_waited_counts_the_ephemeral_nodes_that_were_created_meanwhil
         let proposed = connection.propose(arrival, None, for_one_node, &clients.hub.pending, &clients.member);
         assert!(matches!(proposed, Err(Blocked::Share { bytes: 2_660 })));
         connection.end(CloseStage::Cut);
+    });
+}
+
+/// The only voter of an ensemble keeps its clients while it waits for its disk.
+#[test]
+fn a_close_is_answered_even_if_it_takes_longer_than_the_limit_for_the_last_bytes() {
+    world::run(0, |world| async move {
+        let member = world.start_with_session(1).await;
+        let mut client =
+            Connection::open(&world, 0, member, new_session(TIMEOUT_MS)).await.expect("it serves");
+        world.set_flush_time_ms(member, Some(2_500..2_501));
+        let replies = client.call(&[Request::Close]).await;
+        assert!(replies.first().is_some_and(|reply| reply.result.is_ok()), "the close got no reply");
+        assert!(client.closes_within(DEADLINE).await);
+        world.set_flush_time_ms(member, None);
     });
 }
 
