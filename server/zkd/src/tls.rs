@@ -89,6 +89,18 @@ pub enum TlsError {
     Store { path: PathBuf, source: StoreError },
     #[error("cannot use the key of {}: use RSA with 2,048 to 8,192 bits, ECDSA or Ed25519", path.display())]
     Key { path: PathBuf, source: rustls::Error },
+    #[error(
+        "the other servers would refuse the certificate in {}, because its chain has an unsupported signature, such as \
+         SHA-1 or RSA-PSS with a long salt: issue it again with SHA-256",
+        path.display()
+    )]
+    Signature { path: PathBuf },
+    #[error(
+        "the other servers would refuse the certificate in {}, because servers both accept and open connections, even \
+         with ssl.quorum.clientAuth=none: issue it again with the extended key usages serverAuth and clientAuth",
+        path.display()
+    )]
+    Usage { path: PathBuf },
     #[error("the certificate and the key of {} do not match: replace both", path.display())]
     Mismatch { path: PathBuf },
     #[error(

@@ -10,6 +10,7 @@
 
 use std::io;
 use std::net::IpAddr;
+use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
@@ -17,6 +18,7 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::server::ParsedCertificate;
+use rustls::server::danger::ClientCertVerifier as _;
 use rustls::sign::SingleCertAndKey;
 use rustls::version::TLS13;
 use rustls::{
@@ -29,9 +31,9 @@ use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 use zke_consensus::grpc::StoreTls;
 
 use super::ca_leaf::CaLeaf;
-use super::verifier::{check_validity, is_signer, only_signers};
+use super::verifier::{ClientVerifier, check_validity, is_signer, only_signers};
 use super::{Contents, TlsError, callers, provider, subject};
-use crate::config::{HostNames, QuorumTls};
+use crate::config::{ClientAuth, HostNames, QuorumTls};
 use crate::followed_files::FollowedFiles;
 
 /// The name of gRPC's protocol in a handshake.
@@ -80,6 +82,7 @@ fn configs(settings: &QuorumTls, contents: &Contents) -> Result<Configs, TlsErro
     let setup = |error: Error| TlsError::Setup(Box::new(error));
     let certified = contents.certified_key(&settings.stores, &provider)?;
     let verifier = MemberVerifier::new(contents.anchors(&settings.stores)?, settings.names, &provider)?;
+    check_own(&certified.cert, &verifier, &settings.stores.key_store.path)?;
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
     let mut connecting = builder
         .with_protocol_versions(&[&TLS13])
@@ -93,6 +96,29 @@ fn configs(settings: &QuorumTls, contents: &Contents) -> Result<Configs, TlsErro
     let mut accepting = (*contents.server_config(&settings.stores)?).clone();
     accepting.alpn_protocols = vec![HTTP2.to_vec()];
     Ok((Arc::new(connecting), Arc::new(accepting)))
+}
+
+/// Refuses this server's chain if a trusted CA has issued it in a form that no server accepts. Other failures are
+/// ignored, because the other servers may have other trust stores.
+fn check_own(chain: &[CertificateDer<'_>], verifier: &MemberVerifier, path: &Path) -> Result<(), TlsError> {
+    use CertificateError::{InvalidPurposeContext, UnsupportedSignatureAlgorithmContext};
+    use Error::InvalidCertificate;
+
+    let [own, intermediates @ ..] = chain else { return Ok(()) };
+    let callers = ClientVerifier::new(verifier.anchors.clone(), ClientAuth::Need, &verifier.provider)?;
+    let now = UnixTime::now();
+    let as_server = verifier.verify_chain(own, intermediates, now).err();
+    let as_client = callers.verify_client_cert(own, intermediates, now).err();
+    match (as_server, as_client) {
+        (Some(InvalidCertificate(UnsupportedSignatureAlgorithmContext { .. })), _) => {
+            Err(TlsError::Signature { path: path.to_owned() })
+        }
+        (None, Some(InvalidCertificate(InvalidPurposeContext { .. })))
+        | (Some(InvalidCertificate(InvalidPurposeContext { .. })), None) => {
+            Err(TlsError::Usage { path: path.to_owned() })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Decides whether the server at the other end of a connection is a member.
@@ -116,17 +142,14 @@ impl MemberVerifier {
         }
         Ok(MemberVerifier { anchors, signers, names, provider: Arc::clone(provider) })
     }
-}
 
-impl ServerCertVerifier for MemberVerifier {
-    fn verify_server_cert(
+    /// Verifies everything but the host's name, and returns the parsed certificate.
+    fn verify_chain<'a>(
         &self,
-        end_entity: &CertificateDer<'_>,
+        end_entity: &'a CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
         now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
+    ) -> Result<X509Certificate<'a>, Error> {
         let (_, own) = X509Certificate::from_der(end_entity).map_err(|_| CertificateError::BadEncoding)?;
         let algorithms = self.provider.signature_verification_algorithms.all;
         let intermediates = &only_signers(intermediates);
@@ -144,6 +167,20 @@ impl ServerCertVerifier for MemberVerifier {
                 algorithms,
             )?;
         }
+        Ok(own)
+    }
+}
+
+impl ServerCertVerifier for MemberVerifier {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let own = self.verify_chain(end_entity, intermediates, now)?;
         let host = server_name.to_str();
         if self.names == HostNames::Any || is_named(&own, &host) {
             return Ok(ServerCertVerified::assertion());
@@ -215,9 +252,62 @@ fn ip(bytes: &[u8]) -> Option<IpAddr> {
 
 #[cfg(test)]
 mod tests {
-    use rcgen::{CertificateParams, DnType, KeyPair, SanType};
+    use rcgen::ExtendedKeyUsagePurpose::{ClientAuth as ForClients, ServerAuth as ForServers};
+    use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, SanType};
 
     use super::*;
+    use crate::config::{Store, StoreKind, Tls, Versions};
+
+    /// Returns why a server does not start with these stores, or an empty text.
+    fn refusal(key_store: &str, trust_store: &str) -> String {
+        let folder = tempfile::tempdir().unwrap();
+        let store = |name: &str, pem: &str| {
+            let path = folder.path().join(name);
+            std::fs::write(&path, pem).unwrap();
+            Store { path, kind: StoreKind::Pem, password: None }
+        };
+        let stores = Tls {
+            key_store: store("own.pem", key_store),
+            key_file: None,
+            trust_store: Some(store("trusted.pem", trust_store)),
+            client_auth: ClientAuth::Need,
+            versions: Versions { tls12: false, tls13: true },
+            cipher_suites: Vec::new(),
+            handshakes_max: 1,
+        };
+        let loaded = load(QuorumTls { stores, names: HostNames::Checked, caller_names: HostNames::Any });
+        loaded.err().map(|error| error.to_string()).unwrap_or_default()
+    }
+
+    #[test]
+    fn a_server_does_not_start_with_sha1_or_a_short_key() {
+        let (ca, sha1) = (include_str!("testdata/ca.pem"), include_str!("testdata/sha1.pem"));
+        for (own, advice) in [(include_str!("testdata/rsa-1024.pem"), "2,048"), (sha1, "SHA-1")] {
+            let error = refusal(own, ca);
+            assert!(error.contains("own.pem") && error.contains(advice), "{advice}: {error}");
+        }
+        assert_eq!(refusal(sha1, sha1), "", "the signature of a trusted certificate is not verified");
+    }
+
+    #[test]
+    fn a_server_does_not_start_with_a_certificate_for_only_one_side_of_a_connection() {
+        let (mut ca, ca_key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        ca.distinguished_name.push(DnType::CommonName, "issuer");
+        ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let trusted = ca.self_signed(&ca_key).unwrap().pem();
+        let issuer = Issuer::new(ca, ca_key);
+        for usages in [vec![ForServers], vec![ForClients], vec![ForServers, ForClients], vec![]] {
+            let is_refused = usages.len() == 1;
+            let (mut own, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+            own.distinguished_name.push(DnType::CommonName, "server");
+            own.extended_key_usages = usages;
+            let own = own.signed_by(&key, &issuer).unwrap().pem() + &key.serialize_pem();
+            let error = refusal(&own, &trusted);
+            assert!(if is_refused { error.contains("clientAuth") } else { error.is_empty() }, "{error}");
+            // The other servers may have this certificate itself in their trust stores.
+            assert_eq!(refusal(&own, include_str!("testdata/ca.pem")), "");
+        }
+    }
 
     fn certificate(common_name: &str, names: &[&str]) -> Vec<u8> {
         let mut params = CertificateParams::default();
