@@ -178,7 +178,8 @@ pub fn is_read_only(view: &ServerView) -> Answer {
 }
 
 /// Describes the newest snapshot by its time and the index of its last entry. zkd names snapshots by index, and
-/// ZooKeeper by zxid.
+/// ZooKeeper by zxid. Without a snapshot, all values are -1, as in ZooKeeper. Returns `None` if the directory or the
+/// time cannot be read.
 pub fn last_snapshot(data_dir: &Path) -> Option<Answer> {
     let newest = fs::read_dir(data_dir)
         .ok()?
@@ -190,7 +191,9 @@ pub fn last_snapshot(data_dir: &Path) -> Option<Answer> {
             Some((last, file.metadata().ok()?.modified().ok()?))
         })
         .max_by_key(|(last, _)| *last);
-    let ((term, index), time) = newest?;
+    let Some(((term, index), time)) = newest else {
+        return Some(keys(json!({ "log_term": -1, "log_index": -1, "timestamp": -1 })));
+    };
     let seconds = time.duration_since(UNIX_EPOCH).ok()?.as_secs();
     Some(keys(json!({ "log_term": term, "log_index": index, "timestamp": seconds })))
 }

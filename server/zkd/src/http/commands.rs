@@ -182,7 +182,7 @@ async fn answer(
         "last_snapshot" => daemon
             .render(|daemon| answers::last_snapshot(&daemon.config.data_dir))
             .await?
-            .ok_or("there is no snapshot yet: all data is in the log")?,
+            .ok_or("cannot read the snapshots in dataDir: check the disk")?,
         "leader" => answers::leader(&clients.member.status()).ok_or("server is not initialized")?,
         "monitor" => {
             let view = view::server(daemon).await;

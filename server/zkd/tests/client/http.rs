@@ -106,6 +106,15 @@ fn the_configuration_shows_the_directories_as_zookeeper_does() {
 }
 
 #[test]
+fn last_snapshot_has_no_error_on_a_new_ensemble() {
+    let server = Server::start();
+    let address = server.serve_http(http::admin(Arc::clone(&server.daemon)));
+    let (_, body) = get(address, "/commands/last_snapshot");
+    let answer: serde_json::Value = serde_json::from_str(&body).unwrap();
+    assert!(answer["error"].is_null() && answer["timestamp"].as_i64() == Some(-1), "{body}");
+}
+
+#[test]
 fn options_requests_and_the_command_index_are_answered() {
     let server = Server::start();
     let address = server.serve_http(http::admin(Arc::clone(&server.daemon)));
