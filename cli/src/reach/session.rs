@@ -203,7 +203,7 @@ pub fn refused(what: &str, code: ErrorCode) -> Error {
         ErrorCode::NoNode => (Exit::NotFound, "it does not exist"),
         ErrorCode::NoAuth => (
             Exit::Denied,
-            "an ACL forbids it: log in as a user that it allows (--user, --zk-user), or with --super",
+            "an ACL forbids it: repeat the command with --super, or as another user (--user, --zk-user)",
         ),
         ErrorCode::AuthFailed => (Exit::Denied, "the server refuses these credentials"),
         ErrorCode::SessionClosedRequireSaslAuth => {
