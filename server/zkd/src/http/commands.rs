@@ -56,7 +56,7 @@ const ZABSTATE: &str = "zabstate";
 
 const TOO_MANY: &str = "too many requests for long lists are in progress: try again";
 const REFUSED: &str =
-    "not served over HTTP, because it needs an admin identity: use zkd's admin API (see docs/operations.md)";
+    "not served over HTTP, because it needs an admin identity: use zkd's admin API (see docs/backup.md)";
 
 /// Returns the index and the commands below `url`, which is ZooKeeper's `admin.commandURL`.
 pub fn routes(url: &str) -> Router<Arc<Daemon>> {
