@@ -92,7 +92,7 @@ pub(crate) fn roll_back(observed: &Observed, latched: Option<&Operation>) -> Opt
     let lost = |ordinal: &u32| {
         observed.disks.get(ordinal).is_some_and(|disk| disk.state != DiskState::Member)
             || observed.fault(*ordinal).is_some()
-            || !observed.claims.contains_key(ordinal)
+            || !(observed.claims.contains_key(ordinal) || observed.foreign_claims.contains(ordinal))
     };
     let mut tried = observed.late.iter().filter(|ordinal| {
         is_voter(observed, **ordinal) && !lost(ordinal) && observed.pods.get(ordinal).is_none_or(tries)

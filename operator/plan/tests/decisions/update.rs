@@ -206,6 +206,15 @@ fn the_template_is_not_rolled_back_for_a_member_that_has_no_claim() {
 }
 
 #[test]
+fn the_template_is_rolled_back_for_a_member_that_uses_a_foreign_claim() {
+    let foreign = canary(PodState::Down).with(|s| {
+        s.observed.claims.remove(&2);
+        s.observed.foreign_claims.insert(2);
+    });
+    foreign.acts(Step::PutBack { failed: revision(NEW), good: revision(OLD) });
+}
+
+#[test]
 fn a_scale_down_to_one_member_waits_for_the_first_updated_member() {
     let shrinking = || canary(PodState::Down).with(|s| s.desired.replicas = 1);
     let in_time = || shrinking().with(|s| s.observed.late.clear());
