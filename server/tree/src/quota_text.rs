@@ -8,6 +8,8 @@ use std::fmt;
 pub(crate) const LIMITS: &str = "zookeeper_limits";
 /// The name of the node with the usage.
 pub(crate) const STATS: &str = "zookeeper_stats";
+/// No pair with a known key is shorter.
+const SHORTEST_PAIR: &str = "count=0";
 
 /// The parsed text of a limits node or a stats node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -23,10 +25,23 @@ impl QuotaText {
         if name != LIMITS.as_bytes() && name != STATS.as_bytes() {
             return None;
         }
-        let data = data.unwrap_or_default();
-        let find = |wanted: &str| numbers(data).find_map(|(key, number)| (key == wanted).then_some(number));
-        let usage = find("count").zip(find("bytes")).map(|(count, bytes)| Usage { count, bytes });
-        Some(Self { limits: Limits::parse(data), usage })
+        Some(Self::parse(data.unwrap_or_default()))
+    }
+
+    /// If a key is repeated, its first number is the usage, and its last number is the limit.
+    fn parse(data: &[u8]) -> Self {
+        let (mut limits, mut count, mut bytes) = (Limits::default(), None, None);
+        for (key, number) in pairs(data).filter_map(key_and_number) {
+            let limit = Some(number).filter(|number| *number >= 0);
+            match key {
+                "count" => (limits.count, count) = (limit, count.or(Some(number))),
+                "bytes" => (limits.bytes, bytes) = (limit, bytes.or(Some(number))),
+                "countHardLimit" => limits.count_hard = limit,
+                "byteHardLimit" => limits.bytes_hard = limit,
+                _ => {}
+            }
+        }
+        Self { limits, usage: count.zip(bytes).map(|(count, bytes)| Usage { count, bytes }) }
     }
 }
 
@@ -78,32 +93,24 @@ pub(crate) struct Limits {
     pub bytes_hard: Option<i64>,
 }
 
-impl Limits {
-    fn parse(data: &[u8]) -> Self {
-        let mut limits = Limits::default();
-        for (key, number) in numbers(data) {
-            let limit = Some(number).filter(|number| *number >= 0);
-            match key {
-                "count" => limits.count = limit,
-                "bytes" => limits.bytes = limit,
-                "countHardLimit" => limits.count_hard = limit,
-                "byteHardLimit" => limits.bytes_hard = limit,
-                _ => {}
-            }
-        }
-        limits
-    }
+/// Splits a text such as `count=3,bytes=-1=;byteHardLimit=9;countHardLimit=-1` into its pairs.
+///
+/// Any client can write a megabyte of separators, which every member parses while all writes wait. So parts that are too
+/// short for a known key are skipped without further work.
+fn pairs(data: &[u8]) -> impl Iterator<Item = &str> {
+    let text = str::from_utf8(data).unwrap_or_default();
+    let mut start = 0;
+    text.as_bytes().split(|byte| matches!(byte, b',' | b';')).filter_map(move |part| {
+        let range = start..start + part.len();
+        start = range.end + 1;
+        if part.len() < SHORTEST_PAIR.len() { None } else { text.get(range) }
+    })
 }
 
-/// Reads the `key=number` pairs of a text such as
-/// `count=3,bytes=-1=;byteHardLimit=9;countHardLimit=-1`. The additional `=` hides the rest from
-/// older versions of ZooKeeper. Anything else is skipped.
-fn numbers(data: &[u8]) -> impl Iterator<Item = (&str, i64)> {
-    let text = str::from_utf8(data).unwrap_or_default();
-    text.split([',', ';']).filter_map(|pair| {
-        let (key, number) = pair.split_once('=')?;
-        Some((key.trim(), number.trim_end_matches('=').trim().parse().ok()?))
-    })
+/// Reads `key=number`. An additional `=` hides the following pairs from older versions of ZooKeeper.
+fn key_and_number(pair: &str) -> Option<(&str, i64)> {
+    let (key, number) = pair.split_at_checked(pair.bytes().position(|byte| byte == b'=')?)?;
+    Some((key.trim(), number.strip_prefix('=')?.trim_end_matches('=').trim().parse().ok()?))
 }
 
 #[cfg(test)]
@@ -112,15 +119,29 @@ mod tests {
 
     #[test]
     fn limits_are_read_as_zookeeper_writes_them() {
-        let limits = Limits::parse(b"count=5,bytes=-1");
+        let limits = QuotaText::parse(b"count=5,bytes=-1").limits;
         assert_eq!(limits, Limits { count: Some(5), ..Limits::default() });
-        let limits = Limits::parse(b"count=-1,bytes=7=;byteHardLimit=20;countHardLimit=4");
+        let limits = QuotaText::parse(b"count=-1,bytes=7=;byteHardLimit=20;countHardLimit=4").limits;
         let expected = Limits { count: None, bytes: Some(7), count_hard: Some(4), bytes_hard: Some(20) };
         assert_eq!(limits, expected);
         for junk in
             [&b"hello"[..], b"", b"count=", b"count=x,=,;;", b"\xff\xfe=1", b"count=99999999999999999999"]
         {
-            assert_eq!(Limits::parse(junk), Limits::default(), "{junk:?}");
+            assert_eq!(QuotaText::parse(junk), QuotaText::default(), "{junk:?}");
         }
+    }
+
+    /// Members of different builds must read the same numbers from every text.
+    #[test]
+    fn unusual_texts_keep_their_meaning() {
+        let text = QuotaText::parse("é,\u{a0}count = +1 ==;;bytes=2,count=3,bytes==4,bytes=-5".as_bytes());
+        assert_eq!(text.usage, Some(Usage { count: 1, bytes: 2 }));
+        assert_eq!(text.limits, Limits { count: Some(3), ..Limits::default() });
+    }
+
+    #[test]
+    fn short_parts_of_a_quota_text_are_not_parsed() {
+        let text = "=,;a=1,count=;".repeat(1000) + "bytes=7";
+        assert_eq!(pairs(text.as_bytes()).collect::<Vec<_>>(), ["bytes=7"]);
     }
 }
