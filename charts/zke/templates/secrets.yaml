@@ -29,7 +29,9 @@
     {{- range $users }}{{ $listed = append $listed (get $known . | b64dec | default (randAlphaNum 24)) }}{{ end }}
   {{- end }}
 {{- end }}
-{{- if or (not $users) (ne (len $users) (len $listed)) }}
+{{- if not $users }}
+  {{- fail "auth.client has no user: set clientUser or serverUsers. Missing passwords are generated." }}
+{{- else if ne (len $users) (len $listed) }}
   {{- fail (printf "auth.client has %d users and %d passwords: set serverUsers, and one password for each in serverPasswords" (len $users) (len $listed)) }}
 {{- end }}
 {{- $passwords := dict }}

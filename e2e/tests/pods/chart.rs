@@ -131,6 +131,7 @@ fn applications_of_bitnamis_chart_connect_unchanged() -> Result<()> {
         ("--set ensemble.name=new old", "data-old-zookeeper-0 contains data"),
         ("--set 'extraVolumes[0].name=tls' new", "already have a volume named tls"),
         ("--set 'extraVolumeMounts[0].name=empty-dir' new", "mounts the volume empty-dir"),
+        ("--set auth.client.enabled=true new", "set clientUser or serverUsers"),
     ] {
         let said = format!("{:?}", install(arguments));
         ensure!(said.contains(refusal), "{said}");
