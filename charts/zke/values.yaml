@@ -61,7 +61,8 @@ auth:
     # user gets a random one.
     serverUsers: ""
     serverPasswords: ""
-    # The only user if serverUsers is empty.
+    # The only user if serverUsers is empty. Clients without a password can then still connect, unless you set
+    # ensemble.spec.auth.requireAuthentication.
     clientUser: ""
     # The password of clientUser. The members use serverPasswords instead if both lists are set.
     clientPassword: ""
