@@ -20,6 +20,7 @@ pub(crate) mod member;
 mod paced;
 mod pkcs12;
 mod subject;
+mod trust_store;
 mod verifier;
 
 use std::io;

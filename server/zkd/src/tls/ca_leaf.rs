@@ -4,9 +4,7 @@
 //! copy with `CA:FALSE`, and the signature is verified over the original. All other checks of the chain stay those of
 //! webpki. The copy is never used as an identity.
 
-use std::sync::Arc;
-
-use rustls::{CertificateError, OtherError, RootCertStore};
+use rustls::RootCertStore;
 use rustls_pki_types::{
     AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm, UnixTime,
 };
@@ -21,7 +19,7 @@ pub struct CaLeaf<'a> {
     original: &'a [u8],
     /// Differs from the original in one byte: the flag.
     copy: CertificateDer<'static>,
-    may_sign_handshakes: bool,
+    pub may_sign_handshakes: bool,
 }
 
 impl<'a> CaLeaf<'a> {
@@ -45,7 +43,7 @@ impl<'a> CaLeaf<'a> {
     /// Verifies the chain to one of `signers`, for the extended key usage `usage`.
     ///
     /// # Errors
-    /// The chain is invalid, or the key is only for signing certificates, which Java refuses too.
+    /// The chain is invalid.
     pub fn verify(
         &self,
         signers: &RootCertStore,
@@ -53,20 +51,15 @@ impl<'a> CaLeaf<'a> {
         usage: KeyUsage,
         now: UnixTime,
         algorithms: &[&'static dyn SignatureVerificationAlgorithm],
-    ) -> Result<(), CertificateError> {
-        if !self.may_sign_handshakes {
-            return Err(CertificateError::InvalidPurpose);
-        }
-        let original = signed_part(self.original).ok_or(CertificateError::BadEncoding)?;
-        let copy = signed_part(&self.copy).ok_or(CertificateError::BadEncoding)?;
+    ) -> Result<(), webpki::Error> {
+        let original = signed_part(self.original).ok_or(webpki::Error::BadDer)?;
+        let copy = signed_part(&self.copy).ok_or(webpki::Error::BadDer)?;
         let algorithms: Vec<_> =
             algorithms.iter().map(|&algorithm| OverOriginal { algorithm, original, copy }).collect();
         let algorithms: Vec<_> =
             algorithms.iter().map(|it| it as &dyn SignatureVerificationAlgorithm).collect();
-        let refused = |error: webpki::Error| CertificateError::Other(OtherError(Arc::new(error)));
-        let leaf = EndEntityCert::try_from(&self.copy).map_err(refused)?;
-        leaf.verify_for_usage(&algorithms, &signers.roots, intermediates, now, usage, None, None)
-            .map_err(refused)?;
+        let leaf = EndEntityCert::try_from(&self.copy)?;
+        leaf.verify_for_usage(&algorithms, &signers.roots, intermediates, now, usage, None, None)?;
         Ok(())
     }
 }

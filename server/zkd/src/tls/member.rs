@@ -14,26 +14,21 @@ use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
+use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
-use rustls::server::ParsedCertificate;
-use rustls::server::danger::ClientCertVerifier as _;
 use rustls::sign::SingleCertAndKey;
 use rustls::version::TLS13;
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, OtherError, RootCertStore, ServerConfig,
-    SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, OtherError, ServerConfig, SignatureScheme,
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use webpki::KeyUsage;
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 use zke_consensus::grpc::StoreTls;
 
-use super::ca_leaf::CaLeaf;
-use super::verifier::{ClientVerifier, check_validity, is_signer, only_signers};
+use super::trust_store::{TrustStore, check_validity};
 use super::{Contents, TlsError, callers, provider, subject};
-use crate::config::{ClientAuth, HostNames, QuorumTls};
+use crate::config::{HostNames, QuorumTls};
 use crate::followed_files::FollowedFiles;
 
 /// The name of gRPC's protocol in a handshake.
@@ -81,8 +76,9 @@ fn configs(settings: &QuorumTls, contents: &Contents) -> Result<Configs, TlsErro
     let provider = Arc::new(provider(&[])?);
     let setup = |error: Error| TlsError::Setup(Box::new(error));
     let certified = contents.certified_key(&settings.stores, &provider)?;
-    let verifier = MemberVerifier::new(contents.anchors(&settings.stores)?, settings.names, &provider)?;
-    check_own(&certified.cert, &verifier, &settings.stores.key_store.path)?;
+    let trusted = TrustStore::new(contents.anchors(&settings.stores)?, &provider)?;
+    check_own(&certified.cert, &trusted, &settings.stores.key_store.path)?;
+    let verifier = MemberVerifier { trusted, names: settings.names };
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
     let mut connecting = builder
         .with_protocol_versions(&[&TLS13])
@@ -100,21 +96,17 @@ fn configs(settings: &QuorumTls, contents: &Contents) -> Result<Configs, TlsErro
 
 /// Refuses this server's chain if a trusted CA has issued it in a form that no server accepts. Other failures are
 /// ignored, because the other servers may have other trust stores.
-fn check_own(chain: &[CertificateDer<'_>], verifier: &MemberVerifier, path: &Path) -> Result<(), TlsError> {
-    use CertificateError::{InvalidPurposeContext, UnsupportedSignatureAlgorithmContext};
-    use Error::InvalidCertificate;
+fn check_own(chain: &[CertificateDer<'_>], trusted: &TrustStore, path: &Path) -> Result<(), TlsError> {
+    use CertificateError::{InvalidPurpose, UnsupportedSignatureAlgorithmContext};
 
     let [own, intermediates @ ..] = chain else { return Ok(()) };
-    let callers = ClientVerifier::new(verifier.anchors.clone(), ClientAuth::Need, &verifier.provider)?;
     let now = UnixTime::now();
-    let as_server = verifier.verify_chain(own, intermediates, now).err();
-    let as_client = callers.verify_client_cert(own, intermediates, now).err();
-    match (as_server, as_client) {
-        (Some(InvalidCertificate(UnsupportedSignatureAlgorithmContext { .. })), _) => {
+    let verify = |usage| trusted.verify_chain(own, intermediates, usage, now);
+    match (verify(KeyUsage::server_auth()), verify(KeyUsage::client_auth())) {
+        (Err(UnsupportedSignatureAlgorithmContext { .. }), _) => {
             Err(TlsError::Signature { path: path.to_owned() })
         }
-        (None, Some(InvalidCertificate(InvalidPurposeContext { .. })))
-        | (Some(InvalidCertificate(InvalidPurposeContext { .. })), None) => {
+        (Ok(()), Err(InvalidPurpose)) | (Err(InvalidPurpose), Ok(())) => {
             Err(TlsError::Usage { path: path.to_owned() })
         }
         _ => Ok(()),
@@ -124,51 +116,8 @@ fn check_own(chain: &[CertificateDer<'_>], verifier: &MemberVerifier, path: &Pat
 /// Decides whether the server at the other end of a connection is a member.
 #[derive(Debug)]
 struct MemberVerifier {
-    anchors: Vec<CertificateDer<'static>>,
-    signers: RootCertStore,
+    trusted: TrustStore,
     names: HostNames,
-    provider: Arc<CryptoProvider>,
-}
-
-impl MemberVerifier {
-    fn new(
-        anchors: Vec<CertificateDer<'static>>,
-        names: HostNames,
-        provider: &Arc<CryptoProvider>,
-    ) -> Result<MemberVerifier, TlsError> {
-        let mut signers = RootCertStore::empty();
-        for anchor in anchors.iter().filter(|anchor| is_signer(anchor)) {
-            signers.add(anchor.clone()).map_err(|error| TlsError::Setup(Box::new(error)))?;
-        }
-        Ok(MemberVerifier { anchors, signers, names, provider: Arc::clone(provider) })
-    }
-
-    /// Verifies everything but the host's name, and returns the parsed certificate.
-    fn verify_chain<'a>(
-        &self,
-        end_entity: &'a CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<X509Certificate<'a>, Error> {
-        let (_, own) = X509Certificate::from_der(end_entity).map_err(|_| CertificateError::BadEncoding)?;
-        let algorithms = self.provider.signature_verification_algorithms.all;
-        let intermediates = &only_signers(intermediates);
-        if self.anchors.contains(end_entity) {
-            check_validity(&own, i64::try_from(now.as_secs()).unwrap_or(i64::MAX))?;
-        } else if let Some(leaf) = CaLeaf::parse(end_entity) {
-            leaf.verify(&self.signers, intermediates, KeyUsage::server_auth(), now, algorithms)?;
-        } else {
-            let parsed = ParsedCertificate::try_from(end_entity)?;
-            verify_server_cert_signed_by_trust_anchor(
-                &parsed,
-                &self.signers,
-                intermediates,
-                now,
-                algorithms,
-            )?;
-        }
-        Ok(own)
-    }
 }
 
 impl ServerCertVerifier for MemberVerifier {
@@ -180,7 +129,10 @@ impl ServerCertVerifier for MemberVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let own = self.verify_chain(end_entity, intermediates, now)?;
+        self.trusted.verify_chain(end_entity, intermediates, KeyUsage::server_auth(), now)?;
+        let (_, own) = X509Certificate::from_der(end_entity).map_err(|_| CertificateError::BadEncoding)?;
+        // The trust store accepts its own certificates after they have expired.
+        check_validity(&own, now)?;
         let host = server_name.to_str();
         if self.names == HostNames::Any || is_named(&own, &host) {
             return Ok(ServerCertVerified::assertion());
@@ -197,7 +149,7 @@ impl ServerCertVerifier for MemberVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, cert, dss, &self.provider.signature_verification_algorithms)
+        self.trusted.verify_tls12_signature(message, cert, dss)
     }
 
     fn verify_tls13_signature(
@@ -206,11 +158,11 @@ impl ServerCertVerifier for MemberVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, cert, dss, &self.provider.signature_verification_algorithms)
+        self.trusted.verify_tls13_signature(message, cert, dss)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
+        self.trusted.schemes()
     }
 }
 
@@ -254,12 +206,19 @@ fn ip(bytes: &[u8]) -> Option<IpAddr> {
 mod tests {
     use rcgen::ExtendedKeyUsagePurpose::{ClientAuth as ForClients, ServerAuth as ForServers};
     use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, SanType};
+    use rustls::sign::CertifiedKey;
+    use rustls_pki_types::PrivateKeyDer;
+    use rustls_pki_types::pem::PemObject as _;
+    use tokio_rustls::{TlsAcceptor, TlsConnector};
 
     use super::*;
-    use crate::config::{Store, StoreKind, Tls, Versions};
+    use crate::config::{ClientAuth, Store, StoreKind, Tls, Versions};
 
-    /// Returns why a server does not start with these stores, or an empty text.
-    fn refusal(key_store: &str, trust_store: &str) -> String {
+    /// A certificate of version 1 for the host `zk-1`, and its key.
+    const VERSION1: &str = include_str!("testdata/version1.pem");
+    const VERSION1_CA: &str = include_str!("testdata/version1-ca.pem");
+
+    fn configs_of(key_store: &str, trust_store: &str) -> Result<Configs, TlsError> {
         let folder = tempfile::tempdir().unwrap();
         let store = |name: &str, pem: &str| {
             let path = folder.path().join(name);
@@ -275,8 +234,46 @@ mod tests {
             cipher_suites: Vec::new(),
             handshakes_max: 1,
         };
-        let loaded = load(QuorumTls { stores, names: HostNames::Checked, caller_names: HostNames::Any });
-        loaded.err().map(|error| error.to_string()).unwrap_or_default()
+        let tls = load(QuorumTls { stores, names: HostNames::Checked, caller_names: HostNames::Any })?;
+        Ok(((tls.connecting)().unwrap(), (tls.accepting)().unwrap()))
+    }
+
+    /// Returns why a server does not start with these stores, or an empty text.
+    fn refusal(key_store: &str, trust_store: &str) -> String {
+        configs_of(key_store, trust_store).err().map(|error| error.to_string()).unwrap_or_default()
+    }
+
+    /// Performs a handshake in memory, and returns the first error of the connecting or the accepting side.
+    async fn handshake((connecting, accepting): Configs, host: &'static str) -> Result<(), String> {
+        let (near, far) = tokio::io::duplex(64 << 10);
+        let (connected, accepted) = tokio::join!(
+            TlsConnector::from(connecting).connect(ServerName::try_from(host).unwrap(), near),
+            TlsAcceptor::from(accepting).accept(far)
+        );
+        connected.and(accepted).map(drop).map_err(|error| error.to_string())
+    }
+
+    #[tokio::test]
+    async fn servers_with_certificates_of_version_1_connect_to_each_other() {
+        let (connecting, accepting) = configs_of(VERSION1, VERSION1_CA).unwrap();
+        for trusted in [VERSION1_CA, VERSION1] {
+            assert_eq!(handshake(configs_of(VERSION1, trusted).unwrap(), "zk-1").await, Ok(()));
+        }
+
+        let (of_other_ca, _) = configs_of(VERSION1, include_str!("testdata/ca.pem")).unwrap();
+        let other_key = PrivateKeyDer::from_pem_slice(include_bytes!("testdata/sha1.pem")).unwrap();
+        let other_key = provider(&[]).unwrap().key_provider.load_private_key(other_key).unwrap();
+        let chain = vec![CertificateDer::from_pem_slice(VERSION1.as_bytes()).unwrap()];
+        let mut without_key = ServerConfig::clone(&accepting);
+        without_key.cert_resolver = Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, other_key)));
+        for (sides, host, expected) in [
+            ((Arc::clone(&connecting), Arc::clone(&accepting)), "zk-2", "does not name zk-2"),
+            ((of_other_ca, accepting), "zk-1", "UnknownIssuer"),
+            ((connecting, Arc::new(without_key)), "zk-1", "BadSignature"),
+        ] {
+            let error = handshake(sides, host).await.unwrap_err();
+            assert!(error.contains(expected), "{expected}: {error}");
+        }
     }
 
     #[test]
