@@ -21,6 +21,7 @@ mod paced;
 mod pkcs12;
 mod subject;
 mod trust_store;
+mod usage;
 mod verifier;
 
 use std::io;

@@ -8,11 +8,12 @@ use rustls::RootCertStore;
 use rustls_pki_types::{
     AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm, UnixTime,
 };
-use webpki::{EndEntityCert, KeyUsage};
+use webpki::EndEntityCert;
 use x509_parser::oid_registry::OID_X509_EXT_BASIC_CONSTRAINTS;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::der::Der;
+use super::usage::Usage;
 
 /// A certificate with `CA:TRUE` at the beginning of a chain.
 pub struct CaLeaf<'a> {
@@ -48,7 +49,7 @@ impl<'a> CaLeaf<'a> {
         &self,
         signers: &RootCertStore,
         intermediates: &[CertificateDer<'_>],
-        usage: KeyUsage,
+        usage: Usage,
         now: UnixTime,
         algorithms: &[&'static dyn SignatureVerificationAlgorithm],
     ) -> Result<(), webpki::Error> {

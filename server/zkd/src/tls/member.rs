@@ -22,11 +22,11 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, OtherError, ServerConfig, SignatureScheme,
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
-use webpki::KeyUsage;
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 use zke_consensus::grpc::StoreTls;
 
 use super::trust_store::{TrustStore, check_validity};
+use super::usage::Usage;
 use super::{Contents, TlsError, callers, provider, subject};
 use crate::config::{HostNames, QuorumTls};
 use crate::followed_files::FollowedFiles;
@@ -97,16 +97,15 @@ fn configs(settings: &QuorumTls, contents: &Contents) -> Result<Configs, TlsErro
 /// Refuses this server's chain if a trusted CA has issued it in a form that no server accepts. Other failures are
 /// ignored, because the other servers may have other trust stores.
 fn check_own(chain: &[CertificateDer<'_>], trusted: &TrustStore, path: &Path) -> Result<(), TlsError> {
-    use CertificateError::{InvalidPurpose, UnsupportedSignatureAlgorithmContext};
-
     let [own, intermediates @ ..] = chain else { return Ok(()) };
     let now = UnixTime::now();
     let verify = |usage| trusted.verify_chain(own, intermediates, usage, now);
-    match (verify(KeyUsage::server_auth()), verify(KeyUsage::client_auth())) {
-        (Err(UnsupportedSignatureAlgorithmContext { .. }), _) => {
+    // webpki checks the usage before the issuer, so a wrong usage would hide whether the CA is trusted.
+    match verify(Usage::Ignored) {
+        Err(CertificateError::UnsupportedSignatureAlgorithmContext { .. }) => {
             Err(TlsError::Signature { path: path.to_owned() })
         }
-        (Ok(()), Err(InvalidPurpose)) | (Err(InvalidPurpose), Ok(())) => {
+        Ok(()) if verify(Usage::Server).is_err() || verify(Usage::Client).is_err() => {
             Err(TlsError::Usage { path: path.to_owned() })
         }
         _ => Ok(()),
@@ -129,7 +128,7 @@ impl ServerCertVerifier for MemberVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.trusted.verify_chain(end_entity, intermediates, KeyUsage::server_auth(), now)?;
+        self.trusted.verify_chain(end_entity, intermediates, Usage::Server, now)?;
         let (_, own) = X509Certificate::from_der(end_entity).map_err(|_| CertificateError::BadEncoding)?;
         // The trust store accepts its own certificates after they have expired.
         check_validity(&own, now)?;
@@ -204,7 +203,9 @@ fn ip(bytes: &[u8]) -> Option<IpAddr> {
 
 #[cfg(test)]
 mod tests {
-    use rcgen::ExtendedKeyUsagePurpose::{ClientAuth as ForClients, ServerAuth as ForServers};
+    use rcgen::ExtendedKeyUsagePurpose::{
+        self, Any, ClientAuth as ForClients, CodeSigning, ServerAuth as ForServers,
+    };
     use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, SanType};
     use rustls::sign::CertifiedKey;
     use rustls_pki_types::PrivateKeyDer;
@@ -283,26 +284,49 @@ mod tests {
             let error = refusal(own, ca);
             assert!(error.contains("own.pem") && error.contains(advice), "{advice}: {error}");
         }
+        let error = refusal(include_str!("testdata/version1-sha1.pem"), VERSION1_CA);
+        assert!(error.contains("SHA-1"), "{error}");
         assert_eq!(refusal(sha1, sha1), "", "the signature of a trusted certificate is not verified");
     }
 
-    #[test]
-    fn a_server_does_not_start_with_a_certificate_for_only_one_side_of_a_connection() {
+    /// Returns a key store for the host `zk-1`, and a trust store with its CA.
+    fn issued(usages: &[ExtendedKeyUsagePurpose], is_ca: IsCa) -> (String, String) {
         let (mut ca, ca_key) = (CertificateParams::default(), KeyPair::generate().unwrap());
         ca.distinguished_name.push(DnType::CommonName, "issuer");
         ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let trusted = ca.self_signed(&ca_key).unwrap().pem();
         let issuer = Issuer::new(ca, ca_key);
-        for usages in [vec![ForServers], vec![ForClients], vec![ForServers, ForClients], vec![]] {
-            let is_refused = usages.len() == 1;
-            let (mut own, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
-            own.distinguished_name.push(DnType::CommonName, "server");
-            own.extended_key_usages = usages;
-            let own = own.signed_by(&key, &issuer).unwrap().pem() + &key.serialize_pem();
-            let error = refusal(&own, &trusted);
-            assert!(if is_refused { error.contains("clientAuth") } else { error.is_empty() }, "{error}");
-            // The other servers may have this certificate itself in their trust stores.
-            assert_eq!(refusal(&own, include_str!("testdata/ca.pem")), "");
+        let (mut own, key) =
+            (CertificateParams::new(["zk-1".to_owned()]).unwrap(), KeyPair::generate().unwrap());
+        own.extended_key_usages = usages.to_vec();
+        own.is_ca = is_ca;
+        (own.signed_by(&key, &issuer).unwrap().pem() + &key.serialize_pem(), trusted)
+    }
+
+    #[test]
+    fn a_server_does_not_start_with_a_certificate_for_only_one_side_of_a_connection() {
+        for usage in [ForServers, ForClients, CodeSigning] {
+            for is_ca in [IsCa::NoCa, IsCa::Ca(BasicConstraints::Unconstrained)] {
+                let (own, trusted) = issued(std::slice::from_ref(&usage), is_ca);
+                let error = refusal(&own, &trusted);
+                assert!(error.contains("clientAuth"), "{usage:?}: {error}");
+                // The other servers may have this certificate itself in their trust stores.
+                assert_eq!(refusal(&own, include_str!("testdata/ca.pem")), "");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn servers_with_certificates_for_both_sides_or_any_usage_connect_to_each_other() {
+        for usages in [vec![ForServers, ForClients], vec![], vec![Any]] {
+            for is_ca in [IsCa::NoCa, IsCa::Ca(BasicConstraints::Unconstrained)] {
+                let (own, trusted) = issued(&usages, is_ca);
+                assert_eq!(
+                    handshake(configs_of(&own, &trusted).unwrap(), "zk-1").await,
+                    Ok(()),
+                    "{usages:?}"
+                );
+            }
         }
     }
 

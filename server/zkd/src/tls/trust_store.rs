@@ -23,13 +23,14 @@ use rustls::{
     SignatureScheme,
 };
 use rustls_pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
-use webpki::{EndEntityCert, KeyUsage};
+use webpki::EndEntityCert;
 use x509_parser::prelude::{FromDer as _, X509Certificate, X509Version};
 use zke_admin::tls::usable_intermediates_with;
 
 use super::TlsError;
 use super::ca_leaf::CaLeaf;
 use super::der::Der;
+use super::usage::Usage;
 
 /// The trusted certificates, and the checks that both sides of a connection share.
 #[derive(Debug)]
@@ -61,7 +62,7 @@ impl TrustStore {
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        usage: KeyUsage,
+        usage: Usage,
         now: UnixTime,
     ) -> Result<(), CertificateError> {
         if self.anchors.contains(end_entity) {
@@ -197,6 +198,14 @@ impl<'a> Version1<'a> {
             }
             failure = match check_validity(&anchor, now) {
                 Ok(()) if self.is_signed_with(anchor.public_key().raw, algorithms) => return Ok(()),
+                Ok(())
+                    if !algorithms.all.iter().any(|it| it.signature_alg_id().as_ref() == self.algorithm) =>
+                {
+                    CertificateError::UnsupportedSignatureAlgorithmContext {
+                        signature_algorithm_id: self.algorithm.to_vec(),
+                        supported_algorithms: algorithms.all.iter().map(|it| it.signature_alg_id()).collect(),
+                    }
+                }
                 Ok(()) => CertificateError::BadSignature,
                 Err(error) => error,
             };

@@ -9,10 +9,10 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
 };
 use rustls_pki_types::{CertificateDer, UnixTime};
-use webpki::KeyUsage;
 
 use super::TlsError;
 use super::trust_store::TrustStore;
+use super::usage::Usage;
 use crate::config::ClientAuth;
 
 #[derive(Debug)]
@@ -55,7 +55,7 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trusted.verify_chain(end_entity, intermediates, KeyUsage::client_auth(), now)?;
+        self.trusted.verify_chain(end_entity, intermediates, Usage::Client, now)?;
         Ok(ClientCertVerified::assertion())
     }
 
