@@ -3,11 +3,20 @@
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use axum::http::{Method, Request, Response, Uri};
 use kube::Client;
 use kube::client::Body;
+use kube::runtime::events::{Recorder, Reporter};
 use serde_json::{Value, json};
+
+use crate::lease::{Candidate, LeaseTimes};
+use crate::memory::Memory;
+use crate::metrics::Metrics;
+use crate::reconcile::Context;
+use crate::update_gate::UpdateSlots;
+use crate::watches::Watches;
 
 /// Returns a client that reads `answers`: an object or an array for the last segment of each path. Watches are silent.
 pub fn client(answers: Value) -> Client {
@@ -37,6 +46,28 @@ pub fn recording_client(answers: Value) -> (Client, Writes) {
         }
     });
     (Client::new(server, "retail"), writes)
+}
+
+/// Returns the context of an operator that holds its Lease.
+pub async fn context(client: Client) -> Context {
+    let leases = self::client(json!({"zke": {"metadata": {"name": "zke"}}}));
+    let candidate = Candidate::new(leases, "system", "zke", "me", LeaseTimes::from_seconds(3_000, 2_000, 1));
+    candidate.acquire().await;
+    let metrics = Metrics::new().unwrap();
+    Context {
+        watches: Watches { client: client.clone(), failures: metrics.watch_failures.clone() },
+        recorder: Recorder::new(client.clone(), Reporter { controller: "zke".to_owned(), instance: None }),
+        client,
+        metrics,
+        held: candidate.held(),
+        holder: String::new(),
+        release: String::new(),
+        pods: Default::default(),
+        memory: Arc::new(Memory::new(Instant::now())),
+        update_slots: UpdateSlots::new(1),
+        backups: Default::default(),
+        leadership: Default::default(),
+    }
 }
 
 fn answer(answers: &Value, uri: &Uri) -> (u16, Value) {

@@ -1,16 +1,11 @@
 //! Tests the writes of the finalizer while it removes an archive.
 
-use std::time::Instant;
-
 use axum::http::Method;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::runtime::events::{Recorder, Reporter};
 use serde_json::Value;
 
 use super::*;
-use crate::lease::{Candidate, LeaseTimes};
-use crate::memory::Memory;
-use crate::update_gate::UpdateSlots;
+use crate::fake_api::context;
 
 /// Returns a backup of this ensemble that has succeeded and is being deleted.
 fn deleted(ensemble: &Ensemble) -> ZkBackup {
@@ -23,27 +18,6 @@ fn deleted(ensemble: &Ensemble) -> ZkBackup {
     backup.metadata.finalizers = Some(vec![zke_api::ARTIFACT_FINALIZER.to_owned()]);
     backup.metadata.deletion_timestamp = Some(Time(Timestamp::now()));
     backup
-}
-
-async fn context(client: kube::Client) -> Context {
-    let leases = crate::fake_api::client(json!({"zke": {"metadata": {"name": "zke"}}}));
-    let candidate = Candidate::new(leases, "system", "zke", "me", LeaseTimes::from_seconds(3_000, 2_000, 1));
-    candidate.acquire().await;
-    let metrics = crate::metrics::Metrics::new().unwrap();
-    Context {
-        watches: watches::Watches { client: client.clone(), failures: metrics.watch_failures.clone() },
-        recorder: Recorder::new(client.clone(), Reporter { controller: "zke".to_owned(), instance: None }),
-        client,
-        metrics,
-        held: candidate.held(),
-        holder: String::new(),
-        release: String::new(),
-        pods: Default::default(),
-        memory: Arc::new(Memory::new(Instant::now())),
-        update_slots: UpdateSlots::new(1),
-        backups: Default::default(),
-        leadership: Default::default(),
-    }
 }
 
 /// Returns the only write of one step, if there is one. `more` are further objects of the API server.
