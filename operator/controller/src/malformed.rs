@@ -18,6 +18,7 @@ use crate::error::Error;
 use crate::events::{event, publish};
 use crate::names::FIELD_MANAGER;
 use crate::reconcile::Context;
+use crate::status::withdraw_availability;
 
 /// The pause before another attempt, in case the status was not written. If it was written, the next attempt writes
 /// nothing.
@@ -54,6 +55,7 @@ where
     let known: Vec<Condition> =
         known.and_then(|known| serde_json::from_value(known).ok()).unwrap_or_default();
     let mut conditions = known.clone();
+    withdraw_availability(&mut conditions, Timestamp::now());
     for (type_, holds) in [(condition::READY, false), (condition::STALLED, true)] {
         let now = Time(Timestamp::now());
         let generation = object.meta().generation;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use jiff::Timestamp;
 use zke_plan::FaultClocks;
 
 use crate::observe::Backoff;
@@ -34,6 +35,8 @@ pub struct EnsembleMemory {
     pub control_epoch: Option<u64>,
     /// The failure of the last reconciliation or step.
     pub failure: Option<Failure>,
+    /// The time since which every reconciliation has failed before it could report the members.
+    pub unobserved_since: Option<Timestamp>,
     /// A problem that does not stop any step: a pod template that the API server refuses, or an unusable CA.
     pub problem: Option<Failure>,
     /// The members that did not answer, by ordinal.
@@ -93,8 +96,7 @@ mod tests {
     fn a_short_loss_of_the_lease_does_not_delay_a_replacement() {
         let manifest = "{metadata: {name: zk, namespace: shop}, spec: {replicas: 3, storage: {size: 1Gi}}}";
         let ensemble = Ensemble::resolve(serde_saphyr::from_str(manifest).unwrap());
-        let (template, now) =
-            (WantedTemplate::of_spec(&ensemble), (Instant::now(), jiff::Timestamp::UNIX_EPOCH));
+        let (template, now) = (WantedTemplate::of_spec(&ensemble), (Instant::now(), Timestamp::UNIX_EPOCH));
         let mut observed =
             Observation::default().observed(&ensemble, &template, EnsembleId(1), &PodClocks::default(), now);
         observed.claims.insert(0, Claim { lost: true, ..Claim::default() });

@@ -97,7 +97,12 @@ pub async fn reconcile(
     // A panic that is caught here appears in the status, and is retried with a back-off.
     match catch_panic(reconciled).await {
         Ok(interval) => Ok(Action::requeue(interval)),
-        Err(error) => Ok(Action::requeue(run.failed(&error, None).await)),
+        Err(error) => {
+            context.memory.of(&run.ensemble.uid, |known| {
+                known.unobserved_since.get_or_insert_with(Timestamp::now);
+            });
+            Ok(Action::requeue(run.failed(&error, None).await))
+        }
     }
 }
 

@@ -9,12 +9,13 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::join_all;
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ListParams, PostParams};
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::{Action, Config};
 use kube::runtime::events::EventType;
 use kube::{Api, Client, ResourceExt};
-use zke_api::{RecoveryPhase, ZkEnsemble, ZkRecovery, condition};
+use zke_api::{NAME_LABEL, RecoveryPhase, ZkEnsemble, ZkRecovery, condition};
 use zke_plan::Consent;
 
 use crate::ensemble::Ensemble;
@@ -22,7 +23,8 @@ use crate::error::{Error, catch_panic};
 use crate::events::{event, publish};
 use crate::reconcile::Context;
 use crate::run::CONCURRENCY;
-use crate::{malformed, watches};
+use crate::status::diagnosis;
+use crate::{malformed, pages, watches};
 
 /// The pause until the ensemble is read again. A person waits for the result, and recoveries are rare.
 const WHILE_OPEN: Duration = Duration::from_secs(3);
@@ -81,7 +83,11 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
         .get_opt(&recovery.spec.ensemble_ref.name)
         .await
         .map_err(Error::kubernetes("reading the ZkEnsemble"))?;
-    let next = status::next(recovery, ensemble.as_ref(), Timestamp::now());
+    let ready_pods = match &ensemble {
+        Some(ensemble) => count_ready_pods(&context.client, &Ensemble::resolve(ensemble.clone())).await?,
+        None => 0,
+    };
+    let next = status::next(recovery, ensemble.as_ref(), ready_pods, Timestamp::now());
     if recovery.status.as_ref() != Some(&next) {
         let api: Api<ZkRecovery> = Api::namespaced(context.client.clone(), &namespace);
         let changed = ZkRecovery { status: Some(next.clone()), ..recovery.clone() };
@@ -94,6 +100,15 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
     Ok(if status::has_ended(&next) { Action::await_change() } else { Action::requeue(WHILE_OPEN) })
 }
 
+async fn count_ready_pods(client: &Client, ensemble: &Ensemble) -> Result<usize, Error> {
+    let names = &ensemble.names;
+    let pods: Api<Pod> = Api::namespaced(client.clone(), &names.namespace);
+    let named = ListParams::default().labels(&format!("{NAME_LABEL}={}", names.name));
+    let is_ready = |pod: &Pod| names.pod_ordinal(&pod.name_any()).is_some() && diagnosis::is_ready(pod);
+    let ready = pages::list(&pods, &named, is_ready).await.map_err(Error::kubernetes("listing the pods"))?;
+    Ok(ready.len())
+}
+
 fn after_error(object: Arc<Guarded>, error: &Error, context: Arc<Context>) -> Action {
     context.metrics.errors.with_label_values(&[error.reason()]).inc();
     tracing::warn!(
@@ -102,4 +117,36 @@ fn after_error(object: Arc<Guarded>, error: &Error, context: Arc<Context>) -> Ac
         "the reconciliation failed; retrying later"
     );
     Action::requeue(WHILE_OPEN)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+    use crate::fake_api;
+
+    #[tokio::test]
+    async fn a_recovery_is_rejected_only_if_the_pods_confirm_the_availability() {
+        let available =
+            json!({"type": "Available", "status": "True", "lastTransitionTime": "2026-01-01T00:00:00Z"});
+        let shop = json!({
+            "metadata": {"name": "shop", "namespace": "retail", "uid": "u"},
+            "spec": {"replicas": 3, "storage": {"size": "1Gi"}},
+            "status": {"ensembleID": "0a", "replicas": 3, "conditions": [available]},
+        });
+        let recovery = json!({
+            "metadata": {"name": "now", "namespace": "retail"},
+            "spec": {"ensembleRef": {"name": "shop"}, "confirmEnsembleID": "0a", "acceptDataLoss": true},
+        });
+        let pod = |name: &str, ready: &str| json!({"metadata": {"name": name}, "status": {"conditions": [{"type": "Ready", "status": ready}]}});
+        for (second_is_ready, phase) in [("True", "Rejected"), ("False", "Pending")] {
+            let pods = [pod("shop-0", "True"), pod("shop-1", second_is_ready), pod("shop-debug", "True")];
+            let (client, writes) =
+                fake_api::recording_client(json!({"shop": shop, "pods": pods, "status": recovery}));
+            let context = Arc::new(fake_api::context(client).await);
+            let _ = reconcile(Arc::new(from_value(recovery.clone()).unwrap()), context).await.unwrap();
+            assert_eq!(writes.lock().unwrap()[0].1["status"]["phase"], phase);
+        }
+    }
 }

@@ -14,7 +14,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use zke_api::{Endpoints, ZkEnsembleStatus};
 use zke_plan::Decision;
 
-pub use failure::Failure;
+pub use failure::{Failure, is_observation_expired, withdraw_availability};
 pub use latch::latched;
 pub use upgrade::due_apply_level;
 
@@ -90,6 +90,16 @@ pub fn next(
         failure.report(&mut status, now);
     }
     keep_unchanged(&ensemble.status.conditions, &mut status.conditions);
+    status
+}
+
+/// Returns the status without the statements that only a recent observation can support.
+pub fn without_observation(before: &ZkEnsembleStatus, now: Timestamp) -> ZkEnsembleStatus {
+    let mut status = before.clone();
+    withdraw_availability(&mut status.conditions, now);
+    if status != *before && matches!(status.phase.as_deref(), Some("Running" | "Degraded")) {
+        status.phase = Some("Unreachable".to_owned());
+    }
     status
 }
 

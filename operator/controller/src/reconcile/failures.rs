@@ -62,7 +62,7 @@ impl Run<'_> {
     pub(super) async fn failed(&self, error: &Error, step: Option<&'static str>) -> Duration {
         let now = Timestamp::now();
         let failure = self.remember(error, step, now);
-        if failure.should_report(now)
+        if (failure.should_report(now) || self.is_observation_expired(now))
             && self.context.held.is_held()
             && let Err(unwritten) = self.report_error(&failure, error, now).await
         {
@@ -73,6 +73,11 @@ impl Run<'_> {
             );
         }
         failure.wait(now)
+    }
+
+    fn is_observation_expired(&self, now: Timestamp) -> bool {
+        let since = self.context.memory.of(&self.ensemble.uid, |known| known.unobserved_since);
+        since.is_some_and(|since| status::is_observation_expired(since, now))
     }
 
     fn failure(
@@ -97,7 +102,8 @@ impl Run<'_> {
             };
             let Some(newest) = found.filter(same) else { return Ok(()) };
             let before = newest.status.clone().unwrap_or_default();
-            let next = status::with_failure(&before, failure, now);
+            let expired = self.is_observation_expired(now).then(|| status::without_observation(&before, now));
+            let next = status::with_failure(expired.as_ref().unwrap_or(&before), failure, now);
             if !status::has_relevant_change(&before, &next) {
                 return Ok(());
             }
@@ -116,5 +122,48 @@ impl Run<'_> {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use axum::http::Method;
+    use serde_json::{Value, from_value, json};
+
+    use super::*;
+    use crate::fake_api;
+    use crate::reconcile::reconcile;
+
+    /// Reconciles a healthy ensemble whose Secret was replaced. Returns the status of `Available` that is written.
+    async fn written(replicas: Value, unobserved_since: Option<Timestamp>) -> Option<String> {
+        let holds = |type_: &str| json!({"type": type_, "status": "True", "reason": "", "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"});
+        let shop = json!({
+            "apiVersion": "zkensemble.dev/v1alpha1",
+            "kind": "ZkEnsemble",
+            "metadata": {"name": "shop", "namespace": "retail", "uid": "u", "generation": 4},
+            "spec": {"replicas": replicas, "storage": {"size": "1Gi"}},
+            "status": {"ensembleID": "0a", "observedGeneration": 4, "conditions": [holds("Available"), holds("Ready")]},
+        });
+        let (client, writes) = fake_api::recording_client(json!({
+            "retail": {"metadata": {"name": "retail"}},
+            "shop": shop,
+            "shop-peer-tls": {"metadata": {"name": "shop-peer-tls"}},
+            "status": shop,
+        }));
+        let context = Arc::new(fake_api::context(client).await);
+        context.memory.of("u", |known| known.unobserved_since = unobserved_since);
+        let _ = reconcile(Arc::new(from_value(shop).unwrap()), context).await;
+        let writes = writes.lock().unwrap();
+        let (_, object) = writes.iter().find(|(method, _)| *method != Method::POST)?;
+        object["status"]["conditions"][0]["status"].as_str().map(str::to_owned)
+    }
+
+    #[tokio::test]
+    async fn availability_becomes_unknown_if_the_members_stay_unobserved() {
+        assert_eq!(written(json!(3), None).await, None, "one failure changes nothing");
+        assert_eq!(written(json!(3), Some(Timestamp::UNIX_EPOCH)).await.as_deref(), Some("Unknown"));
+        assert_eq!(written(json!("unreadable"), None).await.as_deref(), Some("Unknown"));
     }
 }

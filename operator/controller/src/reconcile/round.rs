@@ -167,6 +167,7 @@ impl Run<'_> {
         let may_act = preparation.certificates.is_ok() && is_due && is_recent;
         let outcome = if may_act { StepOutcome::Taken } else { StepOutcome::HeldBack };
         let next = self.next_status(&round, &preparation, outcome, &failures).await;
+        self.context.memory.of(&ensemble.uid, |known| known.unobserved_since = None);
         let unchanged = self
             .context
             .memory

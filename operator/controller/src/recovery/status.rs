@@ -1,4 +1,4 @@
-//! Computes the status of a ZkRecovery from its spec and from the status of its ensemble. Pure.
+//! Computes the status of a ZkRecovery from its spec, and from the status and the pods of its ensemble. Pure.
 //!
 //! A ZkRecovery for an ensemble that serves is rejected permanently, so a manifest left in Git cannot start a recovery
 //! later.
@@ -19,7 +19,12 @@ pub(super) fn has_ended(status: &ZkRecoveryStatus) -> bool {
     matches!(status.phase, Succeeded | Rejected)
 }
 
-pub(super) fn next(recovery: &ZkRecovery, ensemble: Option<&ZkEnsemble>, now: Timestamp) -> ZkRecoveryStatus {
+pub(super) fn next(
+    recovery: &ZkRecovery,
+    ensemble: Option<&ZkEnsemble>,
+    ready_pods: usize,
+    now: Timestamp,
+) -> ZkRecoveryStatus {
     let (spec, generation) = (&recovery.spec, recovery.metadata.generation);
     let mut status =
         ZkRecoveryStatus { observed_generation: generation, ..recovery.status.clone().unwrap_or_default() };
@@ -31,7 +36,7 @@ pub(super) fn next(recovery: &ZkRecovery, ensemble: Option<&ZkEnsemble>, now: Ti
     let (phase, reason, message) = match ensemble.filter(|ensemble| ensemble.ensemble_id.is_some()) {
         Some(ensemble) => {
             follow(&mut status, spec, ensemble);
-            judge(&status, spec, ensemble, now)
+            judge(&status, spec, ensemble, ready_pods, now)
         }
         None => {
             let name = &spec.ensemble_ref.name;
@@ -82,6 +87,7 @@ fn judge(
     status: &ZkRecoveryStatus,
     spec: &ZkRecoverySpec,
     ensemble: &ZkEnsembleStatus,
+    ready_pods: usize,
     now: Timestamp,
 ) -> (RecoveryPhase, &'static str, String) {
     let find = |type_| ensemble.conditions.iter().find(|known| known.type_ == type_);
@@ -93,14 +99,15 @@ fn judge(
     match (&status.result, condition::is_true(&ensemble.conditions, condition::AVAILABLE)) {
         (Some(result), true) => return (Succeeded, "Recovered", describe(result)),
         (Some(_), false) => return running,
-        (None, true) => {
+        // The condition may be older than an outage, and a rejection is permanent.
+        (None, true) if ready_pods * 2 > ensemble.replicas.unwrap_or(0) as usize => {
             return (
                 Rejected,
                 "NotNeeded",
                 format!("the ensemble has a majority and serves clients. {FINAL}"),
             );
         }
-        (None, false) => {}
+        (None, _) => {}
     }
     if !spec.accept_data_loss || spec.confirm_ensemble_id != ensemble.ensemble_id {
         let id = ensemble.ensemble_id.as_deref().unwrap_or_default();
@@ -175,7 +182,7 @@ mod tests {
     }
 
     fn after_ten_minutes(recovery: &ZkRecovery, available: &str) -> ZkRecoveryStatus {
-        next(recovery, Some(&ensemble(available)), Timestamp::from_second(600).unwrap())
+        next(recovery, Some(&ensemble(available)), 5, Timestamp::from_second(600).unwrap())
     }
 
     #[test]

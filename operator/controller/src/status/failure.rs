@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use zke_api::ZkEnsembleStatus;
 use zke_api::condition::{self, condition};
 
@@ -133,6 +133,28 @@ impl Failure {
         let why = shortened(&self.message);
         if let Some(overdue) = overdue.find(|known| !known.message.contains(&why)) {
             overdue.message += &format!(": {why}");
+        }
+    }
+}
+
+/// Whether the members have been unobserved for too long to repeat the last observation.
+pub fn is_observation_expired(unobserved_since: Timestamp, now: Timestamp) -> bool {
+    elapsed(unobserved_since, now) >= PATIENCE
+}
+
+/// Makes the conditions unknown that say that members serve. A known outage stays, because alerts and the waiting time
+/// of a recovery depend on it. The generation stays that of the last observation.
+pub fn withdraw_availability(conditions: &mut [Condition], now: Timestamp) {
+    if !condition::is_true(conditions, condition::AVAILABLE) {
+        return;
+    }
+    for type_ in [condition::AVAILABLE, condition::READY, condition::CHANGE_ALLOWED] {
+        let holds = condition::is_true(conditions, type_);
+        if let Some(known) = conditions.iter_mut().find(|known| holds && known.type_ == type_) {
+            let message = "the operator cannot check the members, because the reconciliation fails. They may still serve clients: look at the pods";
+            let said =
+                condition(type_, false, "MembersNotObserved", message, known.observed_generation, Time(now));
+            *known = Condition { status: "Unknown".to_owned(), ..said };
         }
     }
 }
