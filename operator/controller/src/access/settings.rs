@@ -36,13 +36,15 @@ pub fn settings(ensemble: &Ensemble) -> impl Iterator<Item = (&'static str, Stri
 /// While a source is unusable, they could lock all clients out. A requirement that is latched is never removed.
 pub fn hold_back(asked: &mut Ensemble, latched: &ZooCfg) -> Vec<&'static str> {
     let has = |setting: &str| latched.text.lines().any(|line| line == setting);
+    // A new ensemble also has a template without TLS while it waits for its certificate, but no clients to lock out.
+    let needs_no_cert = has("ssl.clientAuth=want") || asked.is_initialized() && !has("ssl.clientAuth=need");
     let Some(auth) = &mut asked.spec.auth else { return Vec::new() };
     let mut held = Vec::new();
     if auth.require_authentication && !has("enforce.auth.enabled=true") {
         auth.require_authentication = false;
         held.push("requireAuthentication");
     }
-    if auth.require_client_cert && has("ssl.clientAuth=want") {
+    if auth.require_client_cert && needs_no_cert {
         auth.require_client_cert = false;
         held.push("requireClientCert");
     }
@@ -70,6 +72,22 @@ mod tests {
             let (latched, mut asked) = (Template::render(&ensemble(before)), ensemble(both));
             assert_eq!(hold_back(&mut asked, &latched.zoo_cfg).join(" "), held);
             assert_eq!(Template::render(&asked), latched, "no member restarts");
+        }
+    }
+
+    #[test]
+    fn a_client_certificate_that_is_required_together_with_tls_is_held_back_if_clients_exist() {
+        let ensemble = |access: &str, initialized: &str| {
+            let manifest = format!(
+                "{{metadata: {{name: shop, uid: u}}, spec: {{replicas: 3, storage: {{size: 5Gi}}, {access}}}, status: \
+                 {{conditions: [{{type: Initialized, status: '{initialized}', lastTransitionTime: '2026-01-01T00:00:00Z'}}]}}}}"
+            );
+            Ensemble::resolve(serde_saphyr::from_str(&manifest).unwrap())
+        };
+        let access = "tls: {client: {mode: Required}}, auth: {requireClientCert: true}";
+        for (initialized, held) in [("True", "requireClientCert"), ("False", "")] {
+            let latched = Template::render(&ensemble("auth: {}", initialized));
+            assert_eq!(hold_back(&mut ensemble(access, initialized), &latched.zoo_cfg).join(" "), held);
         }
     }
 }
