@@ -38,9 +38,14 @@ impl Warnings {
     ) -> Self {
         let api: Api<Event> = Api::namespaced(client.clone(), namespace);
         let mut read = Self::default();
-        if let Some(set) = set.filter(|set| lacks_pods(set, pods)) {
-            let events = about(&api, set).await;
+        if let Some(set) = set.filter(|set| lacks_any(set, pods)) {
+            let mut events = about(&api, set).await;
             read.pods = newest(&events, OF_PODS, last_change(set));
+            if read.pods.is_none() && lacks_any(set, claims) {
+                // The refusal of a claim does not depend on the pod template, and Kubernetes may not repeat it for minutes.
+                events.retain(|event| event.message.as_ref().is_some_and(|said| said.contains(" Claim ")));
+                read.pods = newest(&events, OF_PODS, None);
+            }
         }
         if let Some((ordinal, pod)) = pods.iter().find(|(_, pod)| lacks_containers(pod)) {
             let said = newest(&about(&api, pod).await, OF_CONTAINERS, None);
@@ -58,9 +63,10 @@ impl Warnings {
     }
 }
 
-fn lacks_pods(set: &StatefulSet, pods: &BTreeMap<u32, Pod>) -> bool {
+/// Whether the pod or the claim of a member is missing from `objects`.
+fn lacks_any<K>(set: &StatefulSet, objects: &BTreeMap<u32, K>) -> bool {
     let wanted = set.spec.as_ref().map_or(0, |spec| spec.replicas.unwrap_or(1));
-    (0..u32::try_from(wanted).unwrap_or(0)).any(|ordinal| !pods.contains_key(&ordinal))
+    (0..u32::try_from(wanted).unwrap_or(0)).any(|ordinal| !objects.contains_key(&ordinal))
 }
 
 /// Whether the node is still preparing the volumes and the network for the pod. If that fails, the pod itself does not
@@ -137,13 +143,31 @@ spec: {replicas: 3, selector: {}, template: {}}
         let told = |after| newest(&events, OF_PODS, after);
         assert_eq!(told(last_change(&set)).as_deref(), Some("limit"));
         assert_eq!(told(Some("2027-01-15T08:00:13Z".parse().unwrap())), None);
-        assert!(lacks_pods(&set, &BTreeMap::from([(0, Pod::default()), (2, Pod::default())])));
+        assert!(lacks_any(&set, &BTreeMap::from([(0, Pod::default()), (2, Pod::default())])));
         let pods = |ordinals: [u32; 3]| BTreeMap::from(ordinals.map(|ordinal| (ordinal, Pod::default())));
-        assert!(lacks_pods(&set, &pods([0, 2, 3])), "a surplus pod does not replace a missing one");
-        assert!(!lacks_pods(&set, &pods([0, 1, 2])));
+        assert!(lacks_any(&set, &pods([0, 2, 3])), "a surplus pod does not replace a missing one");
+        assert!(!lacks_any(&set, &pods([0, 1, 2])));
         let preparing = "{metadata: {}, status: {containerStatuses: [{name: zkd, image: i, imageID: '', ready: false, \
                          restartCount: 0, state: {waiting: {reason: ContainerCreating}}}]}}";
         assert!(lacks_containers(&serde_saphyr::from_str(preparing).unwrap()));
         assert!(!lacks_containers(&Pod::default()));
+    }
+
+    #[tokio::test]
+    async fn the_refusal_of_a_missing_claim_is_reported_also_after_a_change_of_the_template() {
+        let set = "{metadata: {managedFields: [{manager: zke-operator, time: '2027-01-15T08:00:10Z'}]}, \
+                   spec: {replicas: 1, selector: {}, template: {}}}";
+        let set: StatefulSet = serde_saphyr::from_str(set).unwrap();
+        let of_claim = "create Claim data-zk-0 for Pod zk-0 in StatefulSet zk failed error: exceeded quota";
+        let of_pod = "create Pod zk-0 in StatefulSet zk failed error: exceeded quota";
+        for (message, claims, is_told) in [(of_claim, 0, true), (of_claim, 1, false), (of_pod, 0, false)] {
+            let client = crate::fake_api::client(serde_json::json!({"events": [{
+                "metadata": {}, "involvedObject": {}, "reason": "FailedCreate", "message": message,
+                "lastTimestamp": "2027-01-15T08:00:09Z",
+            }]}));
+            let claims = (0..claims).map(|ordinal| (ordinal, PersistentVolumeClaim::default())).collect();
+            let read = Warnings::read(&client, "retail", Some(&set), &BTreeMap::new(), &claims).await;
+            assert_eq!(read.pods.as_deref(), is_told.then_some(message));
+        }
     }
 }
