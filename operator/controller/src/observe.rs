@@ -35,7 +35,7 @@ use crate::observe::volumes::Volumes;
 pub use crate::observe::warnings::Warnings;
 use crate::ownership::Ownership;
 use crate::restore::Restoration;
-use crate::{pod_state, recovery};
+use crate::{pages, pod_state, recovery};
 
 /// The largest value of `spec.replicas`.
 const MEMBERS_MAX: u32 = 7;
@@ -106,8 +106,8 @@ impl Observation {
                     .await
                     .map_err(Error::kubernetes("reading the PodDisruptionBudget"))
             },
-            async { pod_api.list(&ours).await.map_err(Error::kubernetes("listing the pods")) },
-            async { claims.list(&named).await.map_err(Error::kubernetes("listing the claims")) },
+            async { pages::read(&pod_api, &ours).await.map_err(Error::kubernetes("listing the pods")) },
+            async { pages::read(&claims, &named).await.map_err(Error::kubernetes("listing the claims")) },
         )?;
         let stateful_set = own(ensemble, "StatefulSet", stateful_set)?;
         if stateful_set.as_ref().is_some_and(|set| set.metadata.deletion_timestamp.is_some()) {

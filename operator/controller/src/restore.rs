@@ -408,8 +408,7 @@ fn epoch_of(ensemble: &serde_json::Value, ensemble_id: &str) -> Option<u32> {
 async fn jobs_of(client: &Client, ensemble: &Ensemble) -> Result<BTreeMap<String, Job>, Error> {
     let api: Api<Job> = Api::namespaced(client.clone(), &ensemble.names.namespace);
     let selector = format!("app.kubernetes.io/name={},{ENSEMBLE_LABEL}={}", jobs::NAME, ensemble.names.name);
-    let found = api
-        .list(&ListParams::default().labels(&selector))
+    let found = pages::read(&api, &ListParams::default().labels(&selector))
         .await
         .map_err(Error::kubernetes("listing the restore Jobs"))?;
     Ok(found.items.into_iter().map(|job| (job.name_any(), job)).collect())
@@ -418,8 +417,7 @@ async fn jobs_of(client: &Client, ensemble: &Ensemble) -> Result<BTreeMap<String
 async fn pods_of(client: &Client, job: &Job) -> Result<Vec<Pod>, Error> {
     let api: Api<Pod> = Api::namespaced(client.clone(), &job.namespace().unwrap_or_default());
     let selector = format!("batch.kubernetes.io/job-name={}", job.name_any());
-    let found = api
-        .list(&ListParams::default().labels(&selector))
+    let found = pages::read(&api, &ListParams::default().labels(&selector))
         .await
         .map_err(Error::kubernetes("listing the pods of a Job"))?;
     Ok(found.items)
