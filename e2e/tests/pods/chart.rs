@@ -283,6 +283,22 @@ fn a_refused_upgrade_of_the_chart_does_not_change_which_ensemble_is_protected() 
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
+fn the_chart_keeps_the_service_accounts_of_earlier_pod_templates() -> Result<()> {
+    let scenario = Scenario::open("chart-account")?;
+    let helm = |arguments: &str| typed(&scenario, &format!("helm --namespace chart-account {arguments}"));
+    let accounts = || scenario.run("get serviceaccounts first second --ignore-not-found --output=name");
+    for name in ["first", "second", ""] {
+        helm(&format!("upgrade --install shop charts/zke --set replicaCount=0,serviceAccount.name={name}"))?;
+    }
+    assert_eq!(accounts()?.trim(), "serviceaccount/first\nserviceaccount/second");
+    helm("rollback shop 1")?;
+    helm("uninstall shop")?;
+    assert_eq!(accounts()?.trim(), "");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test"]
 fn a_replica_count_of_zero_keeps_the_number_of_members() -> Result<()> {
     let scenario = Scenario::open("chart-zero")?;
     let helm = "helm upgrade --install --namespace chart-zero shop charts/zke";
