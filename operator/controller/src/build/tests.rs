@@ -160,3 +160,34 @@ fn claims_are_outdated_only_when_the_spec_changes() {
     let set = stateful_set::stateful_set(&changed, &template, 3, Some(&set));
     assert!(stateful_set::has_outdated_claims(&changed, &set));
 }
+
+#[test]
+fn the_services_of_a_restore_select_no_pod_until_all_disks_were_seen_blank() {
+    let restore = "  bootstrap: {restore: {backupRef: {name: good}}}";
+    let time = "'2026-01-01T00:00:00Z'";
+    let operation = |fields: &str| {
+        format!(
+            "operation: {{{fields}, replicas: 1, specGeneration: 4, startedAt: {time}, deadline: {time}}}"
+        )
+    };
+    let begun = operation("type: Bootstrap");
+    let served =
+        format!("{{type: Initialized, status: 'True', reason: a, message: a, lastTransitionTime: {time}}}");
+    for (bootstrap, status, expected) in [
+        (restore, begun.clone(), false),
+        (restore, operation("type: Bootstrap, seedMemberID: '0000000000000005'"), true),
+        // In these cases, the pods may be serving the right data.
+        (restore, String::new(), true),
+        (restore, operation("type: Adopt"), true),
+        (restore, format!("{begun}, conditions: [{served}]"), true),
+        ("", begun.clone(), true),
+    ] {
+        let shop = ensemble(&format!("{MANIFEST}{bootstrap}\nstatus: {{{status}}}"));
+        let labels = shop.names.labels();
+        for build in [services::client, services::headless] {
+            let selector = build(&shop, &Observation::default()).spec.unwrap().selector.unwrap();
+            let selects = selector.iter().all(|(key, value)| labels.get(key) == Some(value));
+            assert_eq!(selects, expected, "{bootstrap} {status}");
+        }
+    }
+}
