@@ -86,7 +86,8 @@ spec:
                 description: |-
                   Retention of the backups of this schedule. keepLast and keepWithin apply only to successful backups; when neither is
                   set, all successful backups are kept. The newest successful backup of each ensembleID is always kept, except by
-                  whenDeleted: Delete.
+                  whenDeleted: Delete. After a change of keepLast, keepWithin, schedule or timeZone, the earlier values also keep
+                  backups for 72 hours.
                 properties:
                   failedHistoryLimit:
                     default: 3
@@ -327,6 +328,48 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              retentionRules:
+                description: |-
+                  The present settings for the retention, and those that were replaced in the last 72 hours. A backup is deleted
+                  only if none of them keeps it. Remove this field to apply a change at once.
+                items:
+                  description: The fields of a spec that decide which successful backups are kept.
+                  properties:
+                    keepLast:
+                      description: The value of spec.retention.keepLast.
+                      format: uint32
+                      minimum: 0.0
+                      nullable: true
+                      type: integer
+                    keepWithin:
+                      description: The value of spec.retention.keepWithin.
+                      maxLength: 11
+                      nullable: true
+                      type: string
+                      x-kubernetes-validations:
+                      - message: "must be a whole number and a unit, at most 31 years: for example 500ms, 2s, 5m or 1h"
+                        rule: self.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$')
+                    schedule:
+                      description: The value of spec.schedule.
+                      maxLength: 120
+                      type: string
+                    timeZone:
+                      description: The value of spec.timeZone.
+                      maxLength: 64
+                      type: string
+                    until:
+                      description: >-
+                        Time at which these settings stop keeping backups. Absent for the present
+                        settings.
+                      format: date-time
+                      nullable: true
+                      type: string
+                  required:
+                  - schedule
+                  - timeZone
+                  type: object
+                maxItems: 8
+                type: array
               settledTime:
                 description: "Time up to which all scheduled runs are settled: created, missed, or skipped during a suspension."
                 format: date-time

@@ -242,6 +242,10 @@ fn a_schedule_makes_backups_and_keeps_the_last_two() -> Result<()> {
         let labelled = scenario.run("get configmaps --selector=team=orders,added=later --output=name")?;
         Ok(labelled.contains("zke-when-deleted-").then_some(()))
     })?;
+    // A lower limit deletes nothing yet: both backups are counted below.
+    let lower = json!({"spec": {"retention": {"keepLast": 1}}});
+    scenario.run(&format!("patch zkbs minutely --type=merge --patch={lower}"))?;
+    scenario.run("wait zkbs/minutely --for=condition=DeletionPending")?;
     let retain = json!({"spec": {"retention": {"whenDeleted": "Retain"}}});
     scenario.run(&format!("patch zkbs minutely --type=merge --patch={retain}"))?;
     scenario.run("delete zkbs minutely --cascade=foreground")?;

@@ -1,7 +1,7 @@
 //! The conditions of our kinds, in the form that kstatus, Flux, Argo CD and `kubectl wait` understand.
 //!
-//! `Reconciling`, `Stalled`, `Degraded`, `Failing` and `OperatorConflict` exist only while they are true. The others
-//! stay when they are false.
+//! `Reconciling`, `Stalled`, `Degraded`, `Failing`, `DeletionPending` and `OperatorConflict` exist only while they are
+//! true. The others stay when they are false.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
@@ -30,6 +30,8 @@ pub const OPERATOR_CONFLICT: &str = "OperatorConflict";
 
 /// On a schedule: its last backup failed, or a slot was missed, and no backup has succeeded since.
 pub const FAILING: &str = "Failing";
+/// On a schedule: some backups are kept only by the settings from before a recent change of the spec.
+pub const DELETION_PENDING: &str = "DeletionPending";
 
 /// On a backup that is being deleted: a restore still needs its file. Exists only if the deletion had to wait.
 pub const IN_USE: &str = "InUse";

@@ -53,7 +53,7 @@ pub use recovery::{
 };
 pub use reference::reference;
 pub use schedule::{
-    ActiveBackup, BackupRetention, BackupTemplate, ZkBackupSchedule, ZkBackupScheduleSpec,
+    ActiveBackup, BackupRetention, BackupTemplate, RetentionRule, ZkBackupSchedule, ZkBackupScheduleSpec,
     ZkBackupScheduleStatus,
 };
 pub use server::{Console, FourLetterWord, Limits, LogFormat, LogLevel, Logging, Server, Session};

@@ -82,7 +82,8 @@ pub struct ZkBackupScheduleSpec {
 
 /// Retention of the backups of this schedule. keepLast and keepWithin apply only to successful backups; when neither is
 /// set, all successful backups are kept. The newest successful backup of each ensembleID is always kept, except by
-/// whenDeleted: Delete.
+/// whenDeleted: Delete. After a change of keepLast, keepWithin, schedule or timeZone, the earlier values also keep
+/// backups for 72 hours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupRetention {
@@ -175,6 +176,12 @@ pub struct ZkBackupScheduleStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub active: Option<ActiveBackup>,
 
+    /// The present settings for the retention, and those that were replaced in the last 72 hours. A backup is deleted
+    /// only if none of them keeps it. Remove this field to apply a change at once.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = RetentionRule::COUNT_MAX))]
+    pub retention_rules: Vec<RetentionRule>,
+
     /// Conditions that describe the current state of the schedule.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
@@ -186,6 +193,36 @@ pub struct ZkBackupScheduleStatus {
 pub struct ActiveBackup {
     /// Name of the ZkBackup.
     pub name: String,
+}
+
+/// The fields of a spec that decide which successful backups are kept.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RetentionRule {
+    /// The value of spec.schedule.
+    #[schemars(length(max = 120))]
+    pub schedule: String,
+
+    /// The value of spec.timeZone.
+    #[schemars(length(max = 64))]
+    pub time_zone: String,
+
+    /// The value of spec.retention.keepLast.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_last: Option<u32>,
+
+    /// The value of spec.retention.keepWithin.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_within: Option<Duration>,
+
+    /// Time at which these settings stop keeping backups. Absent for the present settings.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until: Option<Time>,
+}
+
+impl RetentionRule {
+    /// The maximum number of rules in a status. Each costs one pass over the backups.
+    pub const COUNT_MAX: usize = 8;
 }
 
 fn keep_within_schema(_: &mut SchemaGenerator) -> Schema {

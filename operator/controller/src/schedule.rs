@@ -7,6 +7,7 @@
 
 mod observe;
 mod ownership;
+mod rules;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -26,7 +27,8 @@ use kube::runtime::events::EventType;
 use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Resource, ResourceExt};
 use zke_api::{
-    SCHEDULE_LABEL, ZkBackup, ZkBackupSchedule, ZkBackupScheduleSpec, ZkBackupScheduleStatus, ZkBackupSpec,
+    RetentionRule, SCHEDULE_LABEL, ZkBackup, ZkBackupSchedule, ZkBackupScheduleSpec, ZkBackupScheduleStatus,
+    ZkBackupSpec,
 };
 use zke_plan::retention::{Retention, expired_backups};
 use zke_plan::schedule::{
@@ -187,8 +189,13 @@ impl Run<'_> {
             }
         }
         let next = next_slot(&timetable, now);
-        self.write(&status::next(schedule, &observation, turn, next, finalizer_error, now)).await?;
-        self.prune(&timetable, &observation, now).await?;
+        let mut status = status::next(schedule, &observation, turn, next, finalizer_error, now);
+        let mut expired = backups_to_delete(schedule, &timetable, &observation, now);
+        let delayed = delayed_deletions(&expired, &status.retention_rules, schedule, &observation, now);
+        expired.retain(|name| !delayed.contains_key(name));
+        status::report_delayed(&mut status, &delayed, now);
+        self.write(&status).await?;
+        self.prune(expired, &observation).await?;
         Ok(Action::requeue(requeue_after(&timetable, turn, &observation, now, Timestamp::now())))
     }
 
@@ -254,13 +261,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn prune(
-        &self,
-        timetable: &Timetable,
-        observation: &Observation,
-        now: Timestamp,
-    ) -> Result<(), Error> {
-        for name in backups_to_delete(&self.schedule, timetable, observation, now) {
+    async fn prune(&self, names: Vec<String>, observation: &Observation) -> Result<(), Error> {
+        for name in names {
             let Some(backup) = observation.backups.iter().find(|backup| backup.name_any() == name) else {
                 continue;
             };
@@ -367,6 +369,25 @@ fn backups_to_delete(
     let regular: BTreeSet<_> = regular.into_iter().map(|backup| backup.name).collect();
     names.retain(|name| replaced.contains(name) || !regular.contains(name));
     names
+}
+
+/// Returns the `expired` backups that an earlier rule still keeps, each with the time at which the last such rule ends.
+fn delayed_deletions(
+    expired: &[String],
+    rules: &[RetentionRule],
+    schedule: &ZkBackupSchedule,
+    observation: &Observation,
+    now: Timestamp,
+) -> BTreeMap<String, Timestamp> {
+    let mut delayed = BTreeMap::new();
+    for rule in rules {
+        let earlier = rules::applied(rule, schedule);
+        let (Some(until), Ok(timetable)) = (&rule.until, timetable(&earlier.spec)) else { continue };
+        let also_expired = BTreeSet::from_iter(backups_to_delete(&earlier, &timetable, observation, now));
+        let kept = expired.iter().filter(|name| !also_expired.contains(*name));
+        delayed.extend(kept.map(|name| (name.clone(), until.0)));
+    }
+    delayed
 }
 
 fn backup_of(schedule: &ZkBackupSchedule, slot: Timestamp) -> ZkBackup {

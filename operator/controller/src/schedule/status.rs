@@ -1,5 +1,7 @@
 //! Computes the status of a schedule from an observation and the chosen action, and the events about it. Pure.
 
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
@@ -12,6 +14,7 @@ use zke_plan::schedule::ScheduleAction;
 use crate::error::Error;
 use crate::events::event;
 use crate::schedule::observe::Observation;
+use crate::schedule::rules;
 
 /// Returns the status after the action `turn` was carried out. `next` is the next scheduled time.
 pub fn next(
@@ -25,6 +28,7 @@ pub fn next(
     let mut status = schedule.status.clone().unwrap_or_default();
     status.observed_generation = schedule.metadata.generation;
     status.next_schedule_time = next.map(Time);
+    status.retention_rules = rules::next(schedule, now);
     match turn {
         ScheduleAction::Start(slot) => {
             status.last_schedule_time = Some(Time(slot));
@@ -60,6 +64,24 @@ pub fn next(
     report.status
 }
 
+/// Sets the condition DeletionPending. `delayed` has the time of deletion for each backup that only earlier rules keep.
+pub fn report_delayed(
+    status: &mut ZkBackupScheduleStatus,
+    delayed: &BTreeMap<String, Timestamp>,
+    now: Timestamp,
+) {
+    let type_ = condition::DELETION_PENDING;
+    let Some(first) = delayed.values().min() else { return condition::clear(&mut status.conditions, type_) };
+    let message = format!(
+        "the changed spec no longer keeps {} of the backups, and their deletion begins at {first:.0}. If this is a \
+         mistake, correct spec.retention or spec.schedule. To delete them now, remove status.retentionRules with \
+         kubectl patch --subresource=status",
+        delayed.len()
+    );
+    let pending = condition(type_, true, "RetentionChanged", message, status.observed_generation, Time(now));
+    condition::set(&mut status.conditions, pending);
+}
+
 /// Returns the status of a schedule that cannot work until a user changes it.
 pub fn invalid(schedule: &ZkBackupSchedule, message: &str, now: Timestamp) -> ZkBackupScheduleStatus {
     let mut status = schedule.status.clone().unwrap_or_default();
@@ -86,7 +108,7 @@ pub fn observation_failed(
 /// Returns the events for changed conditions.
 pub fn events_for_change(before: &ZkBackupScheduleStatus, after: &ZkBackupScheduleStatus) -> Vec<Event> {
     let mut news = Vec::new();
-    for type_ in [condition::READY, condition::FAILING] {
+    for type_ in [condition::READY, condition::FAILING, condition::DELETION_PENDING] {
         let find = |status: &ZkBackupScheduleStatus| {
             status.conditions.iter().find(|condition| condition.type_ == type_).cloned()
         };
@@ -96,7 +118,7 @@ pub fn events_for_change(before: &ZkBackupScheduleStatus, after: &ZkBackupSchedu
                 let type_of_event = if good { EventType::Normal } else { EventType::Warning };
                 news.push(event(type_of_event, &new.reason, new.message));
             }
-            (Some(_), None) => {
+            (Some(_), None) if type_ == condition::FAILING => {
                 let note = after.last_successful_backup.as_deref().unwrap_or("a backup");
                 news.push(event(EventType::Normal, "Recovered", format!("{note} succeeded")));
             }

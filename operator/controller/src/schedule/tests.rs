@@ -1,6 +1,10 @@
 //! Tests what follows from the spec of a schedule: its backups, their times, and their deletion.
 
+use jiff::SignedDuration;
+use serde_json::json;
+
 use super::*;
+use crate::fake_api;
 
 fn at(time: &str) -> Timestamp {
     format!("2026-06-01T{time}Z").parse().unwrap()
@@ -182,4 +186,87 @@ fn the_retention_is_read_from_the_spec() {
     let said = "  retention: {keepLast: 5, keepWithin: 2h, failedHistoryLimit: 1}";
     let some = Retention { keep_last: Some(5), keep_within_s: Some(7_200), failed_history_limit: 1 };
     assert_eq!(kept(said), some);
+}
+
+/// Reconciles a schedule that has a successful backup for each of `slots`, and stores its status. Returns the number
+/// of deleted backups.
+async fn deletions(schedule: &mut ZkBackupSchedule, slots: &[Timestamp]) -> usize {
+    let good = |slot: &Timestamp| {
+        let status = json!({"phase": "Succeeded", "completionTime": slot.to_string()});
+        ZkBackup { status: Some(serde_json::from_value(status).unwrap()), ..backup_of(schedule, *slot) }
+    };
+    let backups: Vec<_> = slots.iter().map(good).collect();
+    let (client, writes) =
+        fake_api::recording_client(json!({"zkbackups": backups, "zkensembles": [], "status": schedule}));
+    let run = Run {
+        context: &fake_api::context(client.clone()).await,
+        schedules: &Api::default_namespaced(client.clone()),
+        backups: Api::default_namespaced(client),
+        schedule: schedule.clone(),
+    };
+    run.once(None).await.unwrap();
+    let writes = writes.lock().unwrap();
+    if let Some((_, written)) = writes.iter().find(|(method, _)| method == "PUT") {
+        *schedule = serde_json::from_value(written.clone()).unwrap();
+    }
+    writes.iter().filter(|(method, _)| method == "DELETE").count()
+}
+
+/// Returns a schedule for which no backup is due.
+fn settled(retention: &str) -> ZkBackupSchedule {
+    let status = "{settledTime: '2999-01-01T00:00:00Z', lastScheduleTime: '2999-01-01T00:00:00Z'}";
+    schedule(&format!("  retention: {{{retention}}}\nstatus: {status}"))
+}
+
+/// Returns the slots of the days before today, the newest first.
+fn past_slots(days: i64) -> Vec<Timestamp> {
+    let today: Timestamp = Timestamp::now().strftime("%FT04:30:00Z").to_string().parse().unwrap();
+    (1..=days).map(|day| today - SignedDuration::from_hours(24 * day)).collect()
+}
+
+#[tokio::test]
+async fn a_mistyped_retention_is_reported_before_it_deletes_backups() {
+    for (meant, typed) in
+        [("keepLast: 14", "keepLast: 1"), ("keepWithin: 720h", "keepWithin: 720m"), ("", "keepLast: 1")]
+    {
+        let (mut schedule, slots) = (settled(meant), past_slots(14));
+        for (retention, expected) in [
+            (meant, "Scheduled"),
+            (typed, "RetentionChanged"),
+            (typed, ""),
+            (meant, ""),
+            (typed, "RetentionChanged"),
+        ] {
+            schedule.spec = settled(retention).spec;
+            let before = schedule.status.clone().unwrap();
+            assert_eq!(deletions(&mut schedule, &slots).await, 0, "{retention}");
+            let events = status::events_for_change(&before, schedule.status.as_ref().unwrap());
+            assert_eq!(events.into_iter().map(|event| event.reason).collect::<String>(), expected);
+        }
+        let mut later = json!(schedule);
+        later["status"]["retentionRules"][0]["until"] = json!(slots[0].to_string());
+        assert_eq!(deletions(&mut serde_json::from_value(later).unwrap(), &slots).await, 13, "{typed}");
+    }
+}
+
+#[tokio::test]
+async fn a_schedule_that_runs_too_often_does_not_replace_the_earlier_backups_at_once() {
+    let (mut schedule, mut slots) = (settled("keepLast: 3"), past_slots(3));
+    assert_eq!(deletions(&mut schedule, &slots).await, 0);
+    schedule.spec.schedule = "* 4 * * *".to_owned();
+    let newest = slots[0];
+    slots.extend((1..=4).map(|minute| newest + SignedDuration::from_mins(minute)));
+    assert_eq!(deletions(&mut schedule, &slots).await, 1, "three backups of each schedule are kept");
+}
+
+#[test]
+fn further_changes_neither_shorten_nor_extend_the_time_of_the_first_rule() {
+    let mut schedule = settled("");
+    for hour in 0..=73_u32 {
+        schedule.spec.retention.keep_last = Some(100 - hour);
+        let rules = rules::next(&schedule, at("00:00:00") + SignedDuration::from_hours(hour.into()));
+        assert!(rules.len() <= RetentionRule::COUNT_MAX);
+        assert_eq!(rules[0].keep_last == Some(100), hour < 73, "{hour}");
+        schedule.status.as_mut().unwrap().retention_rules = rules;
+    }
 }
