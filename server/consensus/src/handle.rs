@@ -158,10 +158,16 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         self.parts.core.proposals.propose(command)
     }
 
-    /// Like [`propose`](Self::propose), with a command that must be applied before it. Returns the sequence
-    /// number of `second`. After `Busy`, neither was proposed.
-    pub fn propose_after(&self, first: Command, second: Command) -> Result<u64, Busy> {
-        self.parts.core.proposals.propose_after(first, second)
+    /// Like [`propose`](Self::propose), but the caller must call [`send_queued`](Self::send_queued) afterwards. Several
+    /// commands can thus become one entry. `before` is applied just before `command`, whose sequence number is returned.
+    /// After `Busy`, neither was queued.
+    pub fn queue(&self, before: Option<Command>, command: Command) -> Result<u64, Busy> {
+        self.parts.core.proposals.queue(before, command)
+    }
+
+    /// Begins to send the commands of [`queue`](Self::queue) to the leader. Never blocks.
+    pub fn send_queued(&self) {
+        self.parts.core.proposals.send_queued();
     }
 
     /// Like [`propose`](Self::propose), but also if the backlog is full. Call this at most once for each connection with

@@ -47,13 +47,17 @@ impl Proposals {
         self.proposer.lock().withdraw(sequence);
     }
 
-    /// Proposes a command together with one that must be applied before it, so that one entry can contain
-    /// both. Returns the sequence number of the second. Either both are accepted or none.
-    pub fn propose_after(&self, first: Command, second: Command) -> Result<u64, Busy> {
-        self.change(|proposer| {
-            proposer.propose(first)?;
-            Ok(proposer.accept(second))
-        })
+    /// See [`MemberHandle::queue`](crate::MemberHandle::queue).
+    pub fn queue(&self, before: Option<Command>, command: Command) -> Result<u64, Busy> {
+        let mut proposer = self.proposer.lock();
+        let Some(before) = before else { return proposer.propose(command) };
+        proposer.propose(before)?;
+        Ok(proposer.accept(command))
+    }
+
+    /// Wakes the link if it can send queued commands.
+    pub fn send_queued(&self) {
+        self.change(|_| ());
     }
 
     /// See [`Proposer::accept`].
@@ -159,7 +163,7 @@ mod tests {
     fn identities_and_their_write_are_accepted_together_or_not_at_all() {
         let proposals = Proposals::new(Origin { member: MemberId(7), incarnation: 3 });
         let mut last = proposals.propose(Command::KeepTime {}).expect("there is room");
-        while let Ok(sequence) = proposals.propose_after(Command::KeepTime {}, Command::KeepTime {}) {
+        while let Ok(sequence) = proposals.queue(Some(Command::KeepTime {}), Command::KeepTime {}) {
             last = sequence;
         }
         assert_eq!(proposals.outstanding().end, last + 1);

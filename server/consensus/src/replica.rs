@@ -39,7 +39,8 @@ pub(crate) const DAMAGED: &str =
 /// The daemon's reaction to applied commands.
 ///
 /// Called in log order under the write lock of the state, so implementations must not block. Only
-/// [`Observer::drain_touched`], [`Observer::may_be_slow`] and [`Observer::expiring`] are called from elsewhere.
+/// [`Observer::unlocked`], [`Observer::drain_touched`], [`Observer::may_be_slow`] and [`Observer::expiring`] are called
+/// without that lock.
 pub trait Observer: Send + Sync + 'static {
     /// Called when a command took effect. `own`: this process proposed it, so the client that waits for
     /// `applied.sequence` is connected here. Some own commands have no client, because expiry and
@@ -47,6 +48,8 @@ pub trait Observer: Send + Sync + 'static {
     fn applied(&self, state: &State, applied: &Applied<'_>, own: bool);
     /// Called when the whole entry at `index` was applied, also for entries without commands.
     fn entry_done(&self, state: &State, index: LogIndex);
+    /// Called after each entry, when the lock is released. A thread that is woken earlier would wait for the lock.
+    fn unlocked(&self) {}
     /// Called when a snapshot has replaced the state. The events in between are unknown, so every client
     /// connection must be closed.
     fn replaced(&self, state: &State);
@@ -257,6 +260,7 @@ impl Replica {
         // at least as high.
         self.applied_index.store(index.0, Ordering::Release);
         drop(state);
+        self.observer.unlocked();
         self.applied_more.notify_waiters();
         Ok(())
     }

@@ -36,7 +36,7 @@ pub async fn send(context: &RequestContext, request: Request) -> Result<(), Prob
 async fn connect_and_send(context: RequestContext, request: Request) -> Result<(), Problem> {
     let (near, far) = tokio::io::duplex(PIPE_BYTES);
     let (from, to) = tokio::io::split(far);
-    let client_origin = ClientOrigin { peer: context.peer, encrypted: false, subject: None };
+    let client_origin = ClientOrigin::plain(context.peer, context.console.clients.relay.clone());
     let connect = ConnectRequest {
         protocol_version: 0,
         last_zxid_seen: Zxid(0),

@@ -1,6 +1,9 @@
-//! The address and TLS details of a client that has no session yet.
+//! The address, TLS details and thread of a client that has no session yet.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
+
+use crate::relay::Relay;
 
 pub struct ClientOrigin {
     pub peer: SocketAddr,
@@ -8,4 +11,13 @@ pub struct ClientOrigin {
     pub encrypted: bool,
     /// The subject of the client's certificate.
     pub subject: Option<String>,
+    /// The relay of the thread that serves the client.
+    pub relay: Arc<Relay>,
+}
+
+impl ClientOrigin {
+    /// Describes a client without TLS.
+    pub fn plain(peer: SocketAddr, relay: Arc<Relay>) -> Self {
+        Self { peer, encrypted: false, subject: None, relay }
+    }
 }

@@ -24,6 +24,7 @@ use crate::endings::{Cause, Sample};
 use crate::hub::Hub;
 use crate::options::Options;
 use crate::refusal_log::RefusalLog;
+use crate::relay::Relay;
 use crate::shares::Shares;
 use crate::stats::Stats;
 use crate::throttle::Bucket;
@@ -54,6 +55,8 @@ pub struct Clients<R: AsyncRuntime = TokioRuntime> {
     pub options: Options,
     pub frames: FrameDecoder,
     pub barriers: Barriers,
+    /// The relay of the thread on which [`run`](Self::run) is polled.
+    pub relay: Arc<Relay>,
     /// Cancelled when this process stops taking requests. Requests that were already read are answered, then the
     /// connections close.
     pub stop: CancellationToken,
@@ -90,6 +93,7 @@ impl<R: AsyncRuntime> Clients<R> {
             frames: FrameDecoder::new(options.max_message_len),
             options,
             barriers: Barriers::default(),
+            relay: Arc::default(),
             stop: CancellationToken::new(),
             refusal_log: RefusalLog::default(),
             busy_paths: BusyPaths::default(),
@@ -109,6 +113,7 @@ impl<R: AsyncRuntime> Clients<R> {
             biased;
             () = self.follow_serving() => {}
             () = self.barriers.run(&self.member, &self.hub) => {}
+            () = self.relay.run(|| self.member.send_queued()) => {}
             () = self.run_periodic_checks() => {}
         }
     }

@@ -37,6 +37,7 @@ use crate::activity::Activity;
 use crate::client_origin::ClientOrigin;
 use crate::fifo::Fifo;
 use crate::identity::Identities;
+use crate::relay::Relay;
 use crate::requests::Read;
 use crate::sasl::Exchange;
 use crate::stats::{Counter, Stats};
@@ -91,6 +92,7 @@ pub struct Connection {
     last_in_ms: AtomicU64,
     inner: Mutex<Inner>,
     signals: Signals,
+    pub(crate) relay: Arc<Relay>,
 }
 
 struct Inner {
@@ -242,6 +244,7 @@ impl Connection {
                 trace: Trace::default(),
             }),
             signals: Signals::default(),
+            relay: Arc::clone(&client_origin.relay),
         }
     }
 

@@ -421,11 +421,14 @@ impl Observer for Hub {
     }
 
     fn entry_done(&self, state: &State, _: LogIndex) {
-        for connection in self.apply.lock().to_wake.drain(..) {
-            connection.wake_writer();
-        }
         self.note_election(state);
         self.reached(state);
+    }
+
+    fn unlocked(&self) {
+        let to_wake = &mut self.apply.lock().to_wake;
+        Connection::wake_writers(to_wake);
+        to_wake.clear();
     }
 
     fn replaced(&self, state: &State) {
@@ -456,7 +459,7 @@ mod tests {
 
     /// Opens a connection from `host` that adds watches until they are refused. Returns it with their memory.
     fn fill_watches(hub: &Hub, host: u8) -> (Arc<Connection>, usize) {
-        let origin = ClientOrigin { peer: ([10, 0, 0, host], 1).into(), encrypted: false, subject: None };
+        let origin = ClientOrigin::plain(([10, 0, 0, host], 1).into(), Arc::default());
         let connection = hub.admit(&origin, false).expect("it serves");
         let (state, arrival) = (State::new(), Arrival { xid: 1, received: Instant::now(), bytes: 0 });
         // These paths are short enough to be answered on arrival.
@@ -490,7 +493,7 @@ mod tests {
         let hub = Hub::new(Arc::default());
         hub.serve_read_only();
         let peer = ([127, 0, 0, 1], 1).into();
-        let client_origin = ClientOrigin { peer, encrypted: false, subject: None };
+        let client_origin = ClientOrigin::plain(peer, Arc::default());
         let connection = hub.admit(&client_origin, true).expect("it is content with reads");
         hub.touch(&connection);
         assert!(hub.touched.lock().is_empty());

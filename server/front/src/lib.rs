@@ -35,6 +35,7 @@ mod read_ahead;
 mod read_buffer;
 pub mod reads;
 pub mod refusal_log;
+pub mod relay;
 pub mod replies;
 pub mod requests;
 pub mod sasl;

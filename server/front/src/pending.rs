@@ -34,11 +34,10 @@ impl Pending {
         reservation: Reservation,
     ) -> Result<u64, Busy> {
         let mut waiting = self.0.lock();
-        let sequence = match before {
-            Some(before) => member.propose_after(before, command)?,
-            None => member.propose(command)?,
-        };
+        let sequence = member.queue(before, command)?;
         waiting.push_back((sequence, Arc::clone(connection), reservation));
+        drop(waiting);
+        connection.relay.on_proposal();
         Ok(sequence)
     }
 

@@ -23,7 +23,7 @@ use zke_wire::{ConnectRequest, FirstBytes};
 use crate::daemon::Daemon;
 use crate::slots::ConnectionSlot;
 use crate::tls::PacedSocket;
-use crate::workers::WorkerToken;
+use crate::workers::Worker;
 use crate::{four_letter, tls};
 
 /// The protocol of a port.
@@ -79,7 +79,7 @@ pub fn serve(
 /// The resources that a connection holds until it is closed.
 pub struct ConnectionResources {
     pub slot: ConnectionSlot,
-    pub _worker_token: WorkerToken,
+    pub worker: Arc<Worker>,
 }
 
 /// The connection of a client that asks for a session.
@@ -124,15 +124,17 @@ async fn begin(
         () = daemon.clients.stop.cancelled() => return None,
     };
     let rejected = &daemon.clients.stats.connections_rejected;
+    let relay = Arc::clone(&resources.worker.relay);
     match accepted {
         Ok(Ok(Accepted::Plain(stream))) => {
-            let client_origin = ClientOrigin { peer, encrypted: false, subject: None };
+            let client_origin = ClientOrigin::plain(peer, relay);
             listen(daemon, stream, client_origin, until, resources)
                 .await
                 .map(|(client, first_message)| AcceptedClient::Plain(client, first_message))
         }
         Ok(Ok(Accepted::Tls(stream))) => {
-            let client_origin = ClientOrigin { peer, encrypted: true, subject: tls::client_subject(&stream) };
+            let client_origin =
+                ClientOrigin { peer, encrypted: true, subject: tls::client_subject(&stream), relay };
             listen(daemon, *stream, client_origin, until, resources)
                 .await
                 .map(|(client, first_message)| AcceptedClient::Tls(client, first_message))

@@ -189,10 +189,10 @@ fn admit(
             return tracing::debug!(%peer, %error, "closing a connection: cannot move it to a worker thread");
         }
     };
-    let (worker, place) = workers.place();
-    let resources = ConnectionResources { slot, _worker_token: place };
+    let worker = workers.place();
+    let resources = ConnectionResources { slot, worker: Arc::clone(&worker) };
     let connection = accept::serve(Arc::clone(daemon), stream, peer, protocol, resources);
-    connections.spawn_on(Fair::new(peer.ip(), connection), worker);
+    connections.spawn_on(Fair::new(peer.ip(), connection), &worker.runtime);
 }
 
 fn report(ended: Result<(), tokio::task::JoinError>) {

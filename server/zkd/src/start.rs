@@ -212,7 +212,9 @@ async fn serve(
     }
     let clients = &daemon.clients;
     let client_ports = client_ports(&daemon.config).await?;
-    let workers = Arc::new(Workers::start().context("cannot start the threads that serve clients")?);
+    let proposer = member.clone();
+    let workers = Workers::start(move || proposer.send_queued());
+    let workers = Arc::new(workers.context("cannot start the threads that serve clients")?);
     let http = tokio::spawn(http::run(Arc::clone(&daemon), stop.clone()));
     let mut accepting = JoinSet::new();
     for (socket, protocol) in client_ports {

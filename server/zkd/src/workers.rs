@@ -13,6 +13,7 @@ use std::thread::{self, Builder};
 
 use tokio::runtime::{self, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
+use zke_front::relay::Relay;
 
 /// The name of the threads that serve clients.
 pub const NAME: &str = "clients";
@@ -23,35 +24,33 @@ const THREADS_MAX: usize = 16;
 /// The running threads. On drop, they stop and close their remaining connections.
 pub struct Workers {
     /// The threads: at least one.
-    workers: Vec<Worker>,
+    workers: Vec<Arc<Worker>>,
     _stop: DropGuard,
 }
 
-struct Worker {
-    runtime: Handle,
-    /// The token that each connection clones. The number of clones is the number of connections.
-    place: WorkerToken,
+/// One thread. Each of its connections holds a reference, so the number of references gives the number of connections.
+pub struct Worker {
+    pub runtime: Handle,
+    pub relay: Arc<Relay>,
 }
 
-/// A token that counts a connection on a thread. The connection holds it for as long as it is served.
-pub type WorkerToken = Arc<()>;
-
 impl Workers {
-    /// Starts as many threads as the machine can run at the same time, up to a maximum.
+    /// Starts as many threads as the machine can run at the same time, up to a maximum. For `send_queued`, see
+    /// [`Relay::run`].
     ///
     /// # Errors
     /// A system error if the limit on threads or file descriptors is reached.
-    pub fn start() -> io::Result<Workers> {
+    pub fn start(send_queued: impl Fn() + Clone + Send + 'static) -> io::Result<Workers> {
         let stop = CancellationToken::new();
-        let workers = (0..count()).map(|_| Worker::start(stop.clone())).collect::<io::Result<_>>()?;
+        let start = |_| Worker::start(stop.clone(), send_queued.clone());
+        let workers = (0..count()).map(start).collect::<io::Result<_>>()?;
         Ok(Workers { workers, _stop: stop.drop_guard() })
     }
 
-    /// Returns the thread for the next connection, and the token that counts the connection there.
-    pub fn place(&self) -> (&Handle, WorkerToken) {
+    /// Returns the thread for the next connection. The connection counts there until it drops this reference.
+    pub fn place(&self) -> Arc<Worker> {
         let fewest = self.workers.iter().min_by_key(|worker| worker.connections());
-        let worker = fewest.unwrap_or(&self.workers[0]);
-        (&worker.runtime, worker.place.clone())
+        Arc::clone(fewest.unwrap_or(&self.workers[0]))
     }
 }
 
@@ -65,18 +64,21 @@ fn count_for(cores: usize) -> usize {
 }
 
 impl Worker {
-    fn start(stop: CancellationToken) -> io::Result<Worker> {
-        // Check for tasks woken by other threads at every second task. These are usually clients whose write was
-        // applied. With the default of every 31st task, writers had the longest waits while many clients were reading.
+    fn start(stop: CancellationToken, send_queued: impl Fn() + Send + 'static) -> io::Result<Arc<Worker>> {
+        // Check for tasks woken by other threads at every second task. These are usually the relay, or a client whose
+        // write was applied. With the default of every 31st task, writers had the longest waits while many clients were
+        // reading.
         let mut runtime = runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().global_queue_interval(2).build()?;
-        let handle = runtime.handle().clone();
+        let relay = Arc::<Relay>::default();
+        let worker = Worker { runtime: runtime.handle().clone(), relay: Arc::clone(&relay) };
+        runtime.spawn(async move { relay.run(send_queued).await });
         Builder::new().name(NAME.to_owned()).spawn(move || runtime.block_on(stop.cancelled()))?;
-        Ok(Worker { runtime: handle, place: WorkerToken::default() })
+        Ok(Arc::new(worker))
     }
 
-    fn connections(&self) -> usize {
-        Arc::strong_count(&self.place) - 1
+    fn connections(self: &Arc<Self>) -> usize {
+        Arc::strong_count(self) - 1
     }
 }
 
@@ -88,13 +90,13 @@ mod tests {
 
     #[test]
     fn connections_are_balanced_over_threads_and_released_on_drop() {
-        let workers = Workers::start().expect("threads can be started");
+        let workers = Workers::start(|| ()).expect("threads can be started");
         let counts = || workers.workers.iter().map(Worker::connections).collect::<Vec<_>>();
-        let mut places: Vec<_> = (0..counts().len() * 3).map(|_| workers.place().1).collect();
+        let mut places: Vec<_> = (0..counts().len() * 3).map(|_| workers.place()).collect();
         assert!(counts().iter().all(|count| *count == 3), "{:?}", counts());
-        // Dropping the first token leaves the first thread with the fewest connections.
+        // Dropping the first reference leaves the first thread with the fewest connections.
         places.remove(0);
-        places.push(workers.place().1);
+        places.push(workers.place());
         assert!(counts().iter().all(|count| *count == 3), "{:?}", counts());
         drop(places);
         assert!(counts().iter().all(|count| *count == 0), "{:?}", counts());
@@ -107,9 +109,12 @@ mod tests {
 
     #[test]
     fn a_task_spawned_on_a_worker_runs_on_a_client_thread() {
-        let workers = Workers::start().expect("threads can be started");
+        let workers = Workers::start(|| ()).expect("threads can be started");
         let (sender, receiver) = mpsc::channel();
-        workers.place().0.spawn(async move { sender.send(thread::current().name().map(str::to_owned)) });
+        workers
+            .place()
+            .runtime
+            .spawn(async move { sender.send(thread::current().name().map(str::to_owned)) });
         assert_eq!(receiver.recv().expect("it ran"), Some(NAME.to_owned()));
     }
 }

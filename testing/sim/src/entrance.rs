@@ -34,7 +34,7 @@ pub async fn serve(process: Process, stream: FrameStream) {
     let first = SimRuntime::timeout(clients.options.sessionless_timeout, first).await;
     let Ok(Some(FirstBytes::Frame(frame))) = first else { return };
     let Ok(request) = ConnectRequest::decode(frame) else { return };
-    let guest = ClientOrigin { peer: ([127, 0, 0, 1], 1).into(), encrypted: false, subject: None };
+    let guest = ClientOrigin::plain(([127, 0, 0, 1], 1).into(), clients.relay.clone());
     socket::serve(clients, guest, request, buffer, from, to).await;
 }
 

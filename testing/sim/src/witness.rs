@@ -46,6 +46,10 @@ impl Observer for Witness {
         });
     }
 
+    fn unlocked(&self) {
+        self.hub.unlocked();
+    }
+
     fn replaced(&self, state: &State) {
         self.chronicle.note(format!("member {} installed a snapshot", self.member));
         self.hub.replaced(state);

@@ -213,7 +213,7 @@ mod tests {
     #[test]
     fn in_read_only_mode_a_few_wrong_passwords_are_ignored_only_for_a_resumed_session() {
         for (session_id, ignored) in [(SessionId::NONE, 0), (SessionId(1), IGNORED_PASSWORDS_MAX)] {
-            let origin = ClientOrigin { peer: ([127, 0, 0, 1], 1).into(), encrypted: false, subject: None };
+            let origin = ClientOrigin::plain(([127, 0, 0, 1], 1).into(), Arc::default());
             let connection = Connection::new(
                 ConnectionId(1),
                 &origin,
@@ -240,7 +240,7 @@ mod tests {
 
     #[test]
     fn credentials_are_checked_without_the_lock_that_events_need() {
-        let origin = ClientOrigin { peer: ([127, 0, 0, 1], 1).into(), encrypted: false, subject: None };
+        let origin = ClientOrigin::plain(([127, 0, 0, 1], 1).into(), Arc::default());
         let connection =
             Connection::new(ConnectionId(1), &origin, Access::Full, WriteShare::default(), Arc::default());
         let added = connection.add_identity(1, |identities| {

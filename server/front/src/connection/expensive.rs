@@ -136,7 +136,7 @@ mod tests {
     fn connection_with_others(unwritten_bytes: u64) -> Connection {
         let stats = Arc::new(Stats::default());
         stats.unwritten_bytes.add(unwritten_bytes);
-        let origin = ClientOrigin { peer: ([127, 0, 0, 1], 1).into(), encrypted: false, subject: None };
+        let origin = ClientOrigin::plain(([127, 0, 0, 1], 1).into(), Arc::default());
         Connection::new(ConnectionId(1), &origin, Access::Full, WriteShare::default(), stats)
     }
 

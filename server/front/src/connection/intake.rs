@@ -17,6 +17,7 @@ use super::{
 use crate::identity;
 use crate::pending::Pending;
 use crate::reads::{self, ReplyLimits};
+use crate::relay;
 use crate::requests::Read;
 use crate::write_shares::{Reservation, counted_bytes, extra_bytes_of_close, extra_bytes_of_write};
 
@@ -208,12 +209,18 @@ impl Connection {
         Some(inner.fifo.push_sync(asked))
     }
 
-    /// Wakes the writer after something was queued or the connection has begun to end.
-    pub fn wake_writer(&self) {
-        self.signals.raise(Signal::Output);
+    /// Wakes the writers of connections for which something was queued, or that have begun to end.
+    pub fn wake_writers(connections: &[Arc<Connection>]) {
+        match connections {
+            // A relay would save nothing, and the connection would run after the others of its thread.
+            [only] => only.signals.raise(Signal::Output),
+            all => relay::wake_all(
+                all.iter().filter_map(|one| Some((&one.relay, one.signals.raise_later(Signal::Output)?))),
+            ),
+        }
     }
 
-    /// Like `wake_writer`, for a part of the connection's own task that runs before the writer. Waking a task that is
+    /// Like `wake_writers`, for a part of the connection's own task that runs before the writer. Waking a task that is
     /// already running would cause a needless extra poll.
     pub fn output_follows(&self) {
         self.signals.set(Signal::Output);
@@ -245,7 +252,7 @@ mod tests {
 
     #[test]
     fn acls_are_checked_without_the_lock_that_events_need() {
-        let origin = ClientOrigin { peer: ([127, 0, 0, 1], 1).into(), encrypted: false, subject: None };
+        let origin = ClientOrigin::plain(([127, 0, 0, 1], 1).into(), Arc::default());
         let connection =
             Connection::new(ConnectionId(1), &origin, Access::Full, WriteShare::default(), Arc::default());
         connection.with_identities(|identities| {

@@ -6,7 +6,7 @@
 use std::future::poll_fn;
 use std::sync::atomic::AtomicU8;
 use std::sync::atomic::Ordering::{AcqRel, Acquire};
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
 use futures::task::AtomicWaker;
 
@@ -34,9 +34,15 @@ pub(super) struct Signals {
 impl Signals {
     /// Raises a signal and wakes the task.
     pub fn raise(&self, signal: Signal) {
-        if self.set(signal) {
-            self.task.wake();
+        if let Some(task) = self.raise_later(signal) {
+            task.wake();
         }
+    }
+
+    /// Raises a signal, and returns the task if it waits. The caller must wake it, because no later signal does.
+    #[must_use]
+    pub fn raise_later(&self, signal: Signal) -> Option<Waker> {
+        if self.set(signal) { self.task.take() } else { None }
     }
 
     /// Raises a signal for a part that runs after the caller in the same poll of the task. Returns false if it was

@@ -63,7 +63,8 @@ impl Server {
             while !daemon.clients.hub.is_serving() {
                 tokio::task::yield_now().await;
             }
-            let workers = Arc::new(Workers::start().unwrap());
+            let member = daemon.clients.member.clone();
+            let workers = Arc::new(Workers::start(move || member.send_queued()).unwrap());
             let mut listeners = JoinSet::new();
             let mut listen = |protocol| {
                 let socket = listener::bind_address(([127, 0, 0, 1], 0).into()).unwrap();

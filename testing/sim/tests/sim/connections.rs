@@ -122,7 +122,7 @@ fn the_pending_writes_of_one_address_fill_the_batches_but_no_long_queue() {
         }
         let (_open, streams): (Vec<_>, Vec<_>) = (0..CONNECTIONS).map(|_| duplex(1)).unzip();
         let mut served = pin!(join_all(streams.into_iter().map(|from| {
-            let origin = ClientOrigin { peer: ([10, 0, 0, 1], 1).into(), encrypted: false, subject: None };
+            let origin = ClientOrigin::plain(([10, 0, 0, 1], 1).into(), clients.relay.clone());
             serve(&clients, origin, new_session(TIMEOUT_MS), buffer.clone(), from, sink())
         })));
         let mut most_bytes = 0;
@@ -208,7 +208,7 @@ fn a_connection_with_many_or_long_requests_lets_other_connections_run() {
             for _ in 0..count {
                 request.encode(xid::AUTH, &mut buffer);
             }
-            let origin = ClientOrigin { peer: ([127, 0, 0, 1], 1).into(), encrypted: false, subject: None };
+            let origin = ClientOrigin::plain(([127, 0, 0, 1], 1).into(), clients.relay.clone());
             let mut served = pin!(serve(&clients, origin, new_session(TIMEOUT_MS), buffer, empty(), sink()));
             let mut turns = Vec::new();
             poll_fn(|context| {
