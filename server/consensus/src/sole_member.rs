@@ -10,8 +10,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Maximum total size of entries that are handled on Raft's thread. Larger batches go to the log and apply threads,
-/// which work in parallel.
-const SMALL_BYTES: usize = 1 << 10;
+/// which work in parallel. The size is enough for one short write from each of 32 clients.
+const SMALL_BYTES: usize = 8 << 10;
 
 #[derive(Debug, Default)]
 pub(crate) struct SoleMember(AtomicBool);

@@ -9,7 +9,7 @@ use openraft::impls::EntryPayload;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{AsyncRuntime, OptionalSend};
 use zke_storage::StorageError;
-use zke_tree::Command;
+use zke_tree::{Command, WriteOp};
 
 use crate::log_room::LogRoom;
 use crate::replica::{Committed, Replica};
@@ -21,6 +21,10 @@ use crate::worker::Worker;
 /// Maximum number of entries that the apply thread applies at a time. It limits how long a request for a
 /// snapshot waits.
 const APPLY_ENTRIES_MAX: usize = 256;
+
+/// Maximum number of operations that are applied on the thread of Raft in one step. Their size is no bound on the work:
+/// an operation of 20 bytes can check the longest ACL.
+const SMALL_OPERATIONS_MAX: usize = 32;
 
 /// Interval between checks for room for a snapshot. Nothing is written before there is room.
 const FULL_INTERVAL: Duration = Duration::from_millis(500);
@@ -73,8 +77,8 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
             // another thread to wake up. This takes microseconds, but up to 50 ms for each session that is closed. A
             // read may hold the lock for longer. Neither may delay the messages to other members for long.
             let here = are_small
-                && (self.sole_member.is_alone()
-                    || entries.iter().map(closed_sessions).sum::<usize>() <= 1 && self.replica.is_free());
+                && commands(&entries).map(operations).sum::<usize>() <= SMALL_OPERATIONS_MAX
+                && (self.sole_member.is_alone() || closed_sessions(&entries) <= 1 && self.replica.is_free());
             let (replica, worker) = (self.replica.clone(), if here { &Worker::Inline } else { &self.apply });
             worker.run_steps(entries, move |entry| replica.apply(entry)).await?;
             responders.into_iter().flatten().for_each(|responder| responder.send(()));
@@ -119,10 +123,20 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
     }
 }
 
-fn closed_sessions(entry: &Committed) -> usize {
+fn commands(entries: &[Committed]) -> impl Iterator<Item = &Command> {
     // Apply reports an entry that cannot be decoded.
-    let Ok(Some(proposal)) = entry.proposal() else { return 0 };
-    proposal.commands.iter().filter(|command| matches!(command, Command::CloseSession { .. })).count()
+    entries.iter().filter_map(|entry| entry.proposal().ok()?).flat_map(|proposal| &proposal.commands)
+}
+
+fn closed_sessions(entries: &[Committed]) -> usize {
+    commands(entries).filter(|command| matches!(command, Command::CloseSession { .. })).count()
+}
+
+fn operations(command: &Command) -> usize {
+    match command.client_write() {
+        Some((_, WriteOp::Multi { ops })) => 1 + ops.len(),
+        _ => 1,
+    }
 }
 
 fn bytes_of(entry: &RaftEntry) -> usize {
@@ -246,27 +260,38 @@ mod tests {
         assert_eq!(replica.applied_index(), 1);
     }
 
+    fn is_applied_here(commands: Vec<Command>) -> bool {
+        let store = SnapshotStore::open(SimDisk::new(1), 1).unwrap();
+        let snapshots = Arc::new(Snapshots::new(store, Worker::Inline, Worker::Inline));
+        let (log, _) = Log::open(SimDisk::new(1), LogOptions::new(Default::default())).unwrap();
+        let log_room = Arc::new(LogRoom::new(log.reader(), log.reserve()));
+        let (replica, (jobs, _never_run)) = (blank_replica(), std::sync::mpsc::sync_channel(1));
+        let mut machine =
+            StateMachine::new(replica.clone(), snapshots, Worker::Thread(jobs), Arc::default(), log_room);
+        let (now, settings, origin) = Default::default();
+        let proposal = Proposal { now, settings, origin, first_sequence: 1, commands };
+        let entry =
+            RaftEntry { log_id: log_id(1, 1), payload: EntryPayload::Normal(Payload(proposal.encode())) };
+        let entries = futures::stream::iter([Ok((entry, None))]);
+        RaftStateMachine::<TypeConfig<TokioRuntime>>::apply(&mut machine, entries).now_or_never();
+        replica.applied_index() == 1
+    }
+
     #[test]
     fn several_sessions_are_not_closed_on_the_thread_of_raft() {
-        let is_applied_here = |sessions: i64| {
-            let store = SnapshotStore::open(SimDisk::new(1), 1).unwrap();
-            let snapshots = Arc::new(Snapshots::new(store, Worker::Inline, Worker::Inline));
-            let (log, _) = Log::open(SimDisk::new(1), LogOptions::new(Default::default())).unwrap();
-            let log_room = Arc::new(LogRoom::new(log.reader(), log.reserve()));
-            let (replica, (jobs, _never_run)) = (blank_replica(), std::sync::mpsc::sync_channel(1));
-            let mut machine =
-                StateMachine::new(replica.clone(), snapshots, Worker::Thread(jobs), Arc::default(), log_room);
-            let close = |id| Command::CloseSession { session: SessionId(id), attach_epoch: 0 };
-            let (now, settings, origin) = Default::default();
-            let commands = (1..=sessions).map(close).collect();
-            let proposal = Proposal { now, settings, origin, first_sequence: 1, commands };
-            let entry =
-                RaftEntry { log_id: log_id(1, 1), payload: EntryPayload::Normal(Payload(proposal.encode())) };
-            let entries = futures::stream::iter([Ok((entry, None))]);
-            RaftStateMachine::<TypeConfig<TokioRuntime>>::apply(&mut machine, entries).now_or_never();
-            replica.applied_index() == 1
-        };
-        assert!(is_applied_here(1) && !is_applied_here(2));
+        let close = |id| Command::CloseSession { session: SessionId(id), attach_epoch: 0 };
+        assert!(is_applied_here(vec![close(1)]) && !is_applied_here(vec![close(1), close(2)]));
+    }
+
+    #[test]
+    fn the_thread_of_raft_applies_only_a_few_short_operations() {
+        let write = |op| Command::Write { session: SessionId(1), attach_epoch: 0, op };
+        let set =
+            |bytes| WriteOp::SetData { path: "/a".into(), data: Some(vec![0; bytes].into()), version: -1 };
+        assert!(is_applied_here(vec![write(set(100)); 32]));
+        assert!(!is_applied_here(vec![write(set(0)); 33]));
+        assert!(!is_applied_here(vec![write(WriteOp::Multi { ops: vec![set(0); 33] })]));
+        assert!(!is_applied_here(vec![write(set(8 << 10))]));
     }
 
     #[tokio::test]

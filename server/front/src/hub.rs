@@ -412,7 +412,7 @@ impl Observer for Hub {
     }
 
     fn may_be_slow(&self) -> bool {
-        /// The approximate maximum number of commands in a small entry.
+        /// An upper bound on the number of commands in a small entry.
         const COMMANDS: usize = 64;
         /// The number of watches that can be triggered in about 25 ms.
         const TRIGGERED_MAX: usize = 50_000;
