@@ -41,6 +41,8 @@ mod warm_up;
 
 /// The package with the load generators.
 const GENERATORS: &str = "zke-bench";
+/// The program of that package for `--minimal`.
+const MINIMAL_SERVER: &str = "zke-minimal";
 /// Time limit for a cold build on two slow cores, with optimisation across crates.
 const BUILD_LIMIT: Duration = Duration::from_secs(3_600);
 /// Time limit for the load generator in addition to the measured time. It normally gives up
@@ -92,6 +94,9 @@ pub struct Options {
     /// Measure the zkd of `cargo xtask image --profile pgo`. It takes three times as long to build.
     #[arg(long, conflicts_with = "binaries")]
     pgo: bool,
+    /// Instead of zkd, measure a single server that makes little more than the necessary system calls.
+    #[arg(long, requires = "shapes", conflicts_with_all = ["pgo", "members", "parts"])]
+    minimal: bool,
 }
 
 pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Result<()> {
@@ -103,14 +108,15 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
     };
     let binaries = match &options.binaries {
         Some(folder) => folder.clone(),
-        None if options.pgo => build_packages(checkout, &[GENERATORS], progress)?,
+        None if options.pgo || options.minimal => build_packages(checkout, &[GENERATORS], progress)?,
         None => build(checkout, progress)?,
     };
     let folder_of_zkd = match options.pgo {
         true => image::compile(checkout, &[SERVER], Architecture::here()?, Profile::Pgo, progress)?,
         false => binaries.clone(),
     };
-    let programs = Programs { zkd: folder_of_zkd.join(SERVER), zookeeper };
+    let zkd = folder_of_zkd.join(if options.minimal { MINIMAL_SERVER } else { SERVER });
+    let programs = Programs { zkd, zookeeper };
     let base = checkout.cargo_target().join("bench");
     let folder = Folder::create(&base)?;
     let mut report = Report {

@@ -7,6 +7,7 @@
 mod arguments;
 mod load;
 mod nodes;
+mod open_files;
 mod outcome;
 mod processes;
 mod sessions;
@@ -16,13 +17,12 @@ mod workload;
 
 use anyhow::Context as _;
 use clap::Parser as _;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::arguments::{Arguments, Op};
 
 fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
-    raise_open_files()?;
+    open_files::raise()?;
     // Use one thread, because the measured servers run on the same machine.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("cannot start the runtime")?;
@@ -40,11 +40,4 @@ async fn run(arguments: &Arguments) -> anyhow::Result<String> {
         Op::Overwrite => match nodes::overwrite(arguments).await? {},
     };
     line.context("cannot print the outcome")
-}
-
-/// Raises the limit for open files, which is usually 1,024. Each connection needs one.
-fn raise_open_files() -> anyhow::Result<()> {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    let raised = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
-    raised.context("cannot raise the limit on open files")
 }

@@ -39,6 +39,7 @@ const MEMBERS_FOR_LEADER_KILL: u8 = 3;
 pub struct Plan {
     pub products: Vec<Product>,
     members: Vec<u8>,
+    is_minimal: bool,
     parts: Vec<Part>,
     rounds: u32,
     /// The number of rounds for the large tree. It is smaller, because filling the tree takes minutes.
@@ -78,6 +79,8 @@ pub struct Turn {
 /// A description for readers of the JSON.
 #[derive(Serialize)]
 pub struct Description {
+    /// Whether the minimal server ran instead of zkd.
+    pub is_minimal: bool,
     rounds: u32,
     measured_ms: u64,
     ramp_ms: u64,
@@ -97,7 +100,12 @@ pub fn of(options: &Options) -> Plan {
     let only = options.only.or((parts == [Part::LargeState]).then_some(Product::Zkd));
     Plan {
         products: only.map_or(vec![Product::ZooKeeper, Product::Zkd], |only| vec![only]),
-        members: if options.members.is_empty() { vec![1, 3] } else { options.members.clone() },
+        members: match &options.members[..] {
+            [] if options.minimal => vec![1],
+            [] => vec![1, 3],
+            members => members.to_vec(),
+        },
+        is_minimal: options.minimal,
         parts,
         rounds,
         large_tree_rounds: if quick { 1 } else { rounds },
@@ -148,6 +156,7 @@ impl Plan {
     pub fn describe(&self) -> Description {
         let ms = |duration: Duration| duration.as_millis() as u64;
         Description {
+            is_minimal: self.is_minimal,
             rounds: self.rounds,
             measured_ms: ms(self.measure),
             ramp_ms: ms(self.ramp),

@@ -158,6 +158,9 @@ impl Report {
                 zookeeper::VERSION,
             );
         }
+        if self.plan.is_minimal {
+            text.push_str("**The columns of zkd show the minimal server.**\n");
+        }
         for WarmUp { product, members, seconds, cpu_us_per_write, .. } in
             self.warm_ups.iter().filter(|warm_up| !warm_up.is_steady)
         {
