@@ -37,7 +37,7 @@ impl Pending {
         let sequence = member.queue(before, command)?;
         waiting.push_back((sequence, Arc::clone(connection), reservation));
         drop(waiting);
-        connection.relay.on_proposal();
+        connection.relay.on_proposal(|| member.send_queued());
         Ok(sequence)
     }
 

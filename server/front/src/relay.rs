@@ -6,20 +6,33 @@
 //! - Writes are sent after the connections that were ready have run. They become one log entry instead of several.
 //! - The replies and events of an entry wake the thread once, not once for each connection.
 //!
-//! Nothing waits for a timer or for further requests.
+//! Nothing waits for a timer or for further requests, but both wait for the connections that are ready. So wake-ups are
+//! combined only while the steps of these connections are short.
 
 use std::mem;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::task::Waker;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+
+/// The longest average step with which wake-ups are combined. A single request takes 10 to 30 µs. Beside longer steps, a
+/// system call costs little, and waiting for them made writes two to three times slower.
+const SHORT_STEP_US: u32 = 100;
+/// The approximate number of recent steps in the average.
+const RECENT_STEPS: u32 = 32;
+/// A step counts at most this long, because the thread may have been preempted during it.
+const STEP_MAX: Duration = Duration::from_millis(1);
 
 /// The pending wake-ups of one thread. The thread must [`run`](Self::run) it for as long as it has connections.
 #[derive(Debug, Default)]
 pub struct Relay {
     pending: Mutex<WakeUps>,
     due: Notify,
+    /// The total duration of the recent steps. Only the own thread changes it.
+    recent_steps_us: AtomicU32,
 }
 
 #[derive(Debug, Default)]
@@ -43,11 +56,24 @@ impl Relay {
         }
     }
 
-    /// Records that a connection of this thread has queued a proposal.
-    pub(crate) fn on_proposal(&self) {
-        if !mem::replace(&mut self.pending.lock().has_proposals, true) {
+    /// Records for how long a connection has occupied the thread.
+    pub fn on_step(&self, duration: Duration) {
+        let (before_us, step_us) =
+            (self.recent_steps_us.load(Relaxed), duration.min(STEP_MAX).subsec_micros());
+        self.recent_steps_us.store(before_us - before_us / RECENT_STEPS + step_us, Relaxed);
+    }
+
+    /// Sends a proposal that a connection of this thread has queued: by `send_now`, or later by [`run`](Self::run).
+    pub(crate) fn on_proposal(&self, send_now: impl FnOnce()) {
+        if self.has_long_steps() {
+            send_now();
+        } else if !mem::replace(&mut self.pending.lock().has_proposals, true) {
             self.due.notify_one();
         }
+    }
+
+    fn has_long_steps(&self) -> bool {
+        self.recent_steps_us.load(Relaxed) > RECENT_STEPS * SHORT_STEP_US
     }
 }
 
@@ -55,6 +81,11 @@ impl Relay {
 pub(crate) fn wake_all<'r>(tasks: impl Iterator<Item = (&'r Arc<Relay>, Waker)>) {
     let mut relays = Vec::new();
     for (relay, task) in tasks {
+        if relay.has_long_steps() {
+            // A task that another thread wakes runs before the connections that are ready.
+            task.wake();
+            continue;
+        }
         let mut pending = relay.pending.lock();
         if pending.tasks.is_empty() {
             relays.push(relay);
@@ -102,6 +133,21 @@ mod tests {
         }
     }
 
+    #[test]
+    fn writes_and_replies_do_not_wait_for_connections_with_long_steps() {
+        let relay = Arc::<Relay>::default();
+        let passed_at_once = |steps, step_us| {
+            (0..steps).for_each(|_| relay.on_step(Duration::from_micros(step_us)));
+            let passed = Arc::new(Mutex::new(String::new()));
+            relay.on_proposal(|| passed.lock().push('w'));
+            wake_all([(&relay, Arc::new(Named('r', Arc::clone(&passed))).into())].into_iter());
+            passed.lock().clone()
+        };
+        assert_eq!(passed_at_once(1, 5_000_000), "", "the thread was only preempted");
+        assert_eq!(passed_at_once(30, 300), "wr");
+        assert_eq!(passed_at_once(100, 20), "");
+    }
+
     #[tokio::test]
     async fn the_proposals_of_all_ready_connections_are_sent_together() {
         let shared = Arc::new((Relay::default(), Mutex::new(String::new())));
@@ -112,7 +158,7 @@ mod tests {
                 let own = Arc::clone(&shared);
                 tasks.spawn(async move {
                     own.1.lock().push(name);
-                    own.0.on_proposal();
+                    own.0.on_proposal(|| own.1.lock().push('?'));
                 });
             }
             yield_now().await;

@@ -9,11 +9,13 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use pin_project_lite::pin_project;
 use zke_admin::turn::end_turn;
+use zke_front::relay::Relay;
 
 /// A longer step pauses the address. A TLS handshake, or a full turn of ordinary requests, is shorter.
 const LONG_STEP: Duration = Duration::from_millis(3);
@@ -28,14 +30,15 @@ pin_project! {
     /// The task of a connection. It must run on a runtime with a single thread.
     pub(crate) struct Fair<F> {
         address: IpAddr,
+        relay: Arc<Relay>,
         #[pin]
         connection: F,
     }
 }
 
 impl<F> Fair<F> {
-    pub(crate) fn new(address: IpAddr, connection: F) -> Self {
-        Self { address, connection }
+    pub(crate) fn new(address: IpAddr, relay: Arc<Relay>, connection: F) -> Self {
+        Self { address, relay, connection }
     }
 }
 
@@ -50,7 +53,9 @@ impl<F: Future> Future for Fair<F> {
         }
         let start = Instant::now();
         let polled = this.connection.poll(context);
-        if start.elapsed() > LONG_STEP {
+        let duration = start.elapsed();
+        this.relay.on_step(duration);
+        if duration > LONG_STEP {
             PAUSED.with_borrow_mut(|paused| paused.insert(*this.address, Vec::new()));
             tokio::spawn(resume(*this.address));
         }
@@ -68,8 +73,6 @@ async fn resume(address: IpAddr) {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use parking_lot::Mutex;
     use tokio::task::JoinSet;
 
@@ -80,7 +83,7 @@ mod tests {
         let (steps, mut tasks) = (Arc::new(Mutex::new(String::new())), JoinSet::new());
         for (host, name) in [(1, 'a'), (1, 'b'), (1, 'c'), (1, 'd'), (2, '-')] {
             let steps = Arc::clone(&steps);
-            tasks.spawn(Fair::new([10, 0, 0, host].into(), async move {
+            tasks.spawn(Fair::new([10, 0, 0, host].into(), Arc::default(), async move {
                 for _ in 0..3 {
                     std::thread::sleep(LONG_STEP * 2);
                     steps.lock().push(name);

@@ -192,7 +192,7 @@ fn admit(
     let worker = workers.place();
     let resources = ConnectionResources { slot, worker: Arc::clone(&worker) };
     let connection = accept::serve(Arc::clone(daemon), stream, peer, protocol, resources);
-    connections.spawn_on(Fair::new(peer.ip(), connection), &worker.runtime);
+    connections.spawn_on(Fair::new(peer.ip(), Arc::clone(&worker.relay), connection), &worker.runtime);
 }
 
 fn report(ended: Result<(), tokio::task::JoinError>) {
