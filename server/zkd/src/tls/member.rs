@@ -25,7 +25,7 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 use zke_consensus::grpc::StoreTls;
 
-use super::trust_store::{TrustStore, check_validity};
+use super::trust_store::TrustStore;
 use super::usage::Usage;
 use super::{Contents, TlsError, callers, provider, subject};
 use crate::config::{HostNames, QuorumTls};
@@ -130,8 +130,6 @@ impl ServerCertVerifier for MemberVerifier {
     ) -> Result<ServerCertVerified, Error> {
         self.trusted.verify_chain(end_entity, intermediates, Usage::Server, now)?;
         let (_, own) = X509Certificate::from_der(end_entity).map_err(|_| CertificateError::BadEncoding)?;
-        // The trust store accepts its own certificates after they have expired.
-        check_validity(&own, now)?;
         let host = server_name.to_str();
         if self.names == HostNames::Any || is_named(&own, &host) {
             return Ok(ServerCertVerified::assertion());
@@ -277,6 +275,14 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn servers_connect_with_an_expired_certificate_only_if_it_is_in_the_trust_store() {
+        let (own, ca) = issued_with(|own| own.not_after = rcgen::date_time_ymd(2001, 1, 1));
+        assert_eq!(handshake(configs_of(&own, &own).unwrap(), "zk-1").await, Ok(()));
+        let error = handshake(configs_of(&own, &ca).unwrap(), "zk-1").await.unwrap_err();
+        assert!(error.contains("expired"), "{error}");
+    }
+
     #[test]
     fn a_server_does_not_start_with_sha1_or_a_short_key() {
         let (ca, sha1) = (include_str!("testdata/ca.pem"), include_str!("testdata/sha1.pem"));
@@ -289,8 +295,12 @@ mod tests {
         assert_eq!(refusal(sha1, sha1), "", "the signature of a trusted certificate is not verified");
     }
 
-    /// Returns a key store for the host `zk-1`, and a trust store with its CA.
     fn issued(usages: &[ExtendedKeyUsagePurpose], is_ca: IsCa) -> (String, String) {
+        issued_with(|own| (own.extended_key_usages, own.is_ca) = (usages.to_vec(), is_ca))
+    }
+
+    /// Returns a key store for the host `zk-1`, and a trust store with its CA.
+    fn issued_with(change: impl FnOnce(&mut CertificateParams)) -> (String, String) {
         let (mut ca, ca_key) = (CertificateParams::default(), KeyPair::generate().unwrap());
         ca.distinguished_name.push(DnType::CommonName, "issuer");
         ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -298,8 +308,7 @@ mod tests {
         let issuer = Issuer::new(ca, ca_key);
         let (mut own, key) =
             (CertificateParams::new(["zk-1".to_owned()]).unwrap(), KeyPair::generate().unwrap());
-        own.extended_key_usages = usages.to_vec();
-        own.is_ca = is_ca;
+        change(&mut own);
         (own.signed_by(&key, &issuer).unwrap().pem() + &key.serialize_pem(), trusted)
     }
 

@@ -251,10 +251,7 @@ fn may_sign(anchor: &X509Certificate<'_>) -> bool {
     anchor.is_ca() && usage.unwrap_or(false)
 }
 
-pub(super) fn check_validity(
-    certificate: &X509Certificate<'_>,
-    now: UnixTime,
-) -> Result<(), CertificateError> {
+fn check_validity(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
     let validity = certificate.validity();
     if now < validity.not_before.timestamp() {
