@@ -14,6 +14,7 @@
 mod ca_leaf;
 mod callers;
 mod der;
+mod host_name;
 pub(crate) mod jks;
 mod keystore;
 pub(crate) mod member;
@@ -99,7 +100,8 @@ pub enum TlsError {
     Signature { path: PathBuf },
     #[error(
         "the other servers would refuse the certificate in {}, because servers both accept and open connections, even \
-         with ssl.quorum.clientAuth=none: issue it again with the extended key usages serverAuth and clientAuth",
+         with ssl.quorum.clientAuth=none: issue it again with the extended key usages serverAuth and clientAuth, and \
+         the key usage digitalSignature. Intermediate certificates must also allow both extended key usages",
         path.display()
     )]
     Usage { path: PathBuf },

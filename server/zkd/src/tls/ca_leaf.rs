@@ -10,7 +10,7 @@ use rustls_pki_types::{
 };
 use webpki::EndEntityCert;
 use x509_parser::oid_registry::OID_X509_EXT_BASIC_CONSTRAINTS;
-use x509_parser::prelude::{FromDer as _, X509Certificate};
+use x509_parser::prelude::X509Certificate;
 
 use super::der::Der;
 use super::usage::Usage;
@@ -20,13 +20,11 @@ pub struct CaLeaf<'a> {
     original: &'a [u8],
     /// Differs from the original in one byte: the flag.
     copy: CertificateDer<'static>,
-    pub may_sign_handshakes: bool,
 }
 
 impl<'a> CaLeaf<'a> {
-    /// Returns `None` for a certificate without `CA:TRUE`, and for invalid bytes.
-    pub fn parse(original: &'a [u8]) -> Option<Self> {
-        let (_, parsed) = X509Certificate::from_der(original).ok()?;
+    /// Returns `None` for a certificate without `CA:TRUE`. `parsed` must be parsed from `original`.
+    pub fn of(original: &'a [u8], parsed: &X509Certificate<'a>) -> Option<Self> {
         let constraints = parsed.get_extension_unique(&OID_X509_EXT_BASIC_CONSTRAINTS).ok()??;
         let flag = Der(Der(constraints.value).take(0x30)?).take(0x01)?;
         if !matches!(flag, [0xff]) {
@@ -36,9 +34,7 @@ impl<'a> CaLeaf<'a> {
         let position = flag.as_ptr().addr().checked_sub(original.as_ptr().addr())?;
         let mut copy = original.to_vec();
         *copy.get_mut(position)? = 0;
-        let may_sign_handshakes =
-            parsed.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.digital_signature()));
-        Some(Self { original, copy: CertificateDer::from(copy), may_sign_handshakes })
+        Some(Self { original, copy: CertificateDer::from(copy) })
     }
 
     /// Verifies the chain to one of `signers`, for the extended key usage `usage`.

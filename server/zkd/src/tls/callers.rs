@@ -17,7 +17,7 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 use zke_admin::incoming::CallerCheck;
 use zke_consensus::grpc::KnownHosts;
 
-use super::member::is_named;
+use super::host_name::is_named;
 
 /// Maximum number of simultaneous lookups. Each blocks a thread and cannot be cancelled, so slow DNS could otherwise
 /// occupy all blocking threads of the runtime.

@@ -9,7 +9,6 @@
 //! restart.
 
 use std::io;
-use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -22,12 +21,13 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, OtherError, ServerConfig, SignatureScheme,
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
-use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
+use x509_parser::prelude::{FromDer as _, X509Certificate};
 use zke_consensus::grpc::StoreTls;
 
+use super::host_name::is_named;
 use super::trust_store::TrustStore;
 use super::usage::Usage;
-use super::{Contents, TlsError, callers, provider, subject};
+use super::{Contents, TlsError, callers, provider};
 use crate::config::{HostNames, QuorumTls};
 use crate::followed_files::FollowedFiles;
 
@@ -163,48 +163,12 @@ impl ServerCertVerifier for MemberVerifier {
     }
 }
 
-/// Returns whether a certificate is for this host. As in ZooKeeper, the common name counts if there are no alternative
-/// names, which keytool writes only on request.
-pub(super) fn is_named(certificate: &X509Certificate<'_>, host: &str) -> bool {
-    let Ok(alternatives) = certificate.subject_alternative_name() else { return false };
-    let names = alternatives.map(|names| names.value.general_names.as_slice()).unwrap_or_default();
-    let mut named = names
-        .iter()
-        .filter_map(|name| match name {
-            GeneralName::DNSName(name) => Some(is_host(name, host)),
-            GeneralName::IPAddress(bytes) => Some(ip(bytes).is_some_and(|ip| host.parse() == Ok(ip))),
-            _ => None,
-        })
-        .peekable();
-    if named.peek().is_some() {
-        return named.any(|matches| matches);
-    }
-    let common = subject::complete(certificate.subject()).and_then(|name| name.iter_common_name().next());
-    common.and_then(|name| name.as_str().ok()).is_some_and(|name| is_host(name, host))
-}
-
-/// Compares a name in a certificate with a host. As in ZooKeeper, one `*` matches a DNS label or a part of one.
-fn is_host(name: &str, host: &str) -> bool {
-    let (name, host) = (name.to_ascii_lowercase(), host.to_ascii_lowercase());
-    let Some((prefix, suffix)) = name.split_once('*') else { return name == host };
-    let matched = host.strip_prefix(prefix).and_then(|rest| rest.strip_suffix(suffix));
-    matched.is_some_and(|part| !part.contains('.')) && host.parse::<IpAddr>().is_err()
-}
-
-fn ip(bytes: &[u8]) -> Option<IpAddr> {
-    match bytes.len() {
-        4 => <[u8; 4]>::try_from(bytes).ok().map(IpAddr::from),
-        16 => <[u8; 16]>::try_from(bytes).ok().map(IpAddr::from),
-        _ => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use rcgen::ExtendedKeyUsagePurpose::{
         self, Any, ClientAuth as ForClients, CodeSigning, ServerAuth as ForServers,
     };
-    use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, SanType};
+    use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
     use rustls::sign::CertifiedKey;
     use rustls_pki_types::PrivateKeyDer;
     use rustls_pki_types::pem::PemObject as _;
@@ -325,6 +289,13 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_server_does_not_start_with_a_key_that_may_not_sign() {
+        let (own, trusted) = issued_with(|own| own.key_usages = vec![KeyUsagePurpose::KeyAgreement]);
+        let error = refusal(&own, &trusted);
+        assert!(error.contains("digitalSignature") && error.contains("Intermediate"), "{error}");
+    }
+
     #[tokio::test]
     async fn servers_with_certificates_for_both_sides_or_any_usage_connect_to_each_other() {
         for usages in [vec![ForServers, ForClients], vec![], vec![Any]] {
@@ -336,42 +307,6 @@ mod tests {
                     "{usages:?}"
                 );
             }
-        }
-    }
-
-    fn certificate(common_name: &str, names: &[&str]) -> Vec<u8> {
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, common_name);
-        params.subject_alt_names = names
-            .iter()
-            .map(|name| match name.parse() {
-                Ok(ip) => SanType::IpAddress(ip),
-                Err(_) => SanType::DnsName((*name).try_into().expect("a name")),
-            })
-            .collect();
-        let key = KeyPair::generate().expect("a key");
-        params.self_signed(&key).expect("a certificate").der().to_vec()
-    }
-
-    #[test]
-    fn a_certificate_names_its_hosts() {
-        for (common_name, names, host, matches) in [
-            ("zk-1", &[][..], "ZK-1", true),
-            ("zk-1", &[], "zk-2", false),
-            ("zk-1", &["zk-2"], "zk-1", false),
-            ("x", &["zk-2", "10.0.0.2"], "zk-2", true),
-            ("x", &["zk-2", "10.0.0.2"], "10.0.0.2", true),
-            ("x", &["zk-2", "fe80::1"], "10.0.0.2", false),
-            ("x", &["*.example"], "zk-1.example", true),
-            ("x", &["*.example"], "a.zk-1.example", false),
-            ("x", &["*.example"], "example", false),
-            ("x", &["zk-*.example"], "ZK-1.example", true),
-            ("x", &["zk-*.example"], "app.example", false),
-            ("x", &["*.0.0.2"], "10.0.0.2", false),
-        ] {
-            let der = certificate(common_name, names);
-            let (_, parsed) = X509Certificate::from_der(&der).expect("a certificate");
-            assert_eq!(is_named(&parsed, host), matches, "{common_name} {names:?} {host}");
         }
     }
 }

@@ -30,6 +30,7 @@ use zke_admin::tls::usable_intermediates_with;
 use super::TlsError;
 use super::ca_leaf::CaLeaf;
 use super::der::Der;
+use super::host_name::allows_common_host;
 use super::usage::Usage;
 
 /// The trusted certificates, and the checks that both sides of a connection share.
@@ -71,10 +72,12 @@ impl TrustStore {
         if let Some(version1) = Version1::parse(end_entity) {
             return version1.verify(&self.anchors, now, &self.algorithms);
         }
-        let intermediates = &only_signers(intermediates);
-        let verified = match CaLeaf::parse(end_entity) {
-            // Java also refuses a key that is only for signing certificates.
-            Some(leaf) if !leaf.may_sign_handshakes => return Err(CertificateError::InvalidPurpose),
+        let (_, parsed) = X509Certificate::from_der(end_entity).map_err(|_| CertificateError::BadEncoding)?;
+        if !matches!(usage, Usage::Ignored) && !may_sign_handshakes(&parsed) {
+            return Err(CertificateError::InvalidPurpose);
+        }
+        let intermediates = &issuers_of(&parsed, intermediates);
+        let verified = match CaLeaf::of(end_entity, &parsed) {
             Some(leaf) => leaf.verify(&self.signers, intermediates, usage, now, self.algorithms.all),
             None => EndEntityCert::try_from(end_entity).and_then(|leaf| {
                 let signers = &self.signers.roots;
@@ -235,10 +238,20 @@ fn is_signer(anchor: &[u8]) -> bool {
     X509Certificate::from_der(anchor).is_ok_and(|(_, anchor)| is_old_or_may_sign(&anchor))
 }
 
-/// Returns the usable certificates of a peer's chain that may sign others. webpki ignores their key usage; Java checks
-/// it.
-fn only_signers<'a>(intermediates: &[CertificateDer<'a>]) -> Vec<CertificateDer<'a>> {
-    usable_intermediates_with(intermediates, is_old_or_may_sign)
+/// Returns the usable certificates of a peer's chain that may have issued `leaf`. webpki ignores their key usage; Java
+/// checks it.
+fn issuers_of<'a>(
+    leaf: &X509Certificate<'_>,
+    intermediates: &[CertificateDer<'a>],
+) -> Vec<CertificateDer<'a>> {
+    usable_intermediates_with(intermediates, |issuer| {
+        is_old_or_may_sign(issuer) && allows_common_host(issuer, leaf)
+    })
+}
+
+/// Checks the key usage, which webpki ignores.
+fn may_sign_handshakes(leaf: &X509Certificate<'_>) -> bool {
+    leaf.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.digital_signature()))
 }
 
 /// Certificates before version 3 have no way to forbid signing.

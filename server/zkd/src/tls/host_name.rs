@@ -1,0 +1,177 @@
+//! The hosts for which a certificate is valid.
+//!
+//! As in ZooKeeper, the common name counts if there are no alternative names, which keytool writes only on request.
+
+use std::net::IpAddr;
+
+use x509_parser::prelude::{GeneralName, GeneralSubtree, X509Certificate};
+
+use super::subject;
+
+/// Returns whether a certificate is for this host.
+pub(super) fn is_named(certificate: &X509Certificate<'_>, host: &str) -> bool {
+    let is_this_host = |name: &GeneralName<'_>| match name {
+        GeneralName::DNSName(name) => is_host(name, host),
+        GeneralName::IPAddress(bytes) => ip(bytes).is_some_and(|ip| host.parse() == Ok(ip)),
+        _ => false,
+    };
+    alternative_names(certificate).is_some_and(|names| names.iter().any(is_this_host))
+        || common_host(certificate).is_some_and(|name| is_host(name, host))
+}
+
+/// Returns whether the name constraints of `issuer` allow the host in the common name of `leaf`. webpki checks only
+/// alternative names.
+pub(super) fn allows_common_host(issuer: &X509Certificate<'_>, leaf: &X509Certificate<'_>) -> bool {
+    let (Some(host), Ok(Some(constraints))) = (common_host(leaf), issuer.name_constraints()) else {
+        return true;
+    };
+    let verdicts = |subtrees: &Option<Vec<GeneralSubtree<'_>>>| -> Vec<bool> {
+        subtrees.iter().flatten().filter_map(|subtree| contains(&subtree.base, host)).collect()
+    };
+    let (permitted, excluded) =
+        (verdicts(&constraints.value.permitted_subtrees), verdicts(&constraints.value.excluded_subtrees));
+    // A wildcard can match an excluded host without being in its subtree.
+    let may_be_excluded = excluded.iter().any(|is_within| *is_within || host.contains('*'));
+    (permitted.is_empty() || permitted.contains(&true)) && !may_be_excluded
+}
+
+/// Returns whether a subtree contains the host (RFC 5280, section 4.2.1.10), or `None` if it is for other kinds of names.
+fn contains(subtree: &GeneralName<'_>, host: &str) -> Option<bool> {
+    match (subtree, host.parse()) {
+        (GeneralName::DNSName(domain), Err(_)) => {
+            let (domain, host) = (domain.to_ascii_lowercase(), host.to_ascii_lowercase());
+            let suffix = format!(".{}", domain.trim_start_matches('.'));
+            Some(domain.is_empty() || host == domain || host.ends_with(&suffix))
+        }
+        (GeneralName::IPAddress(bytes), Ok(host)) => {
+            let (network, mask) = bytes.split_at(bytes.len() / 2);
+            Some(match (host, ip(network)?, ip(mask)?) {
+                (IpAddr::V4(host), IpAddr::V4(network), IpAddr::V4(mask)) => host & mask == network & mask,
+                (IpAddr::V6(host), IpAddr::V6(network), IpAddr::V6(mask)) => host & mask == network & mask,
+                _ => false,
+            })
+        }
+        _ => None,
+    }
+}
+
+/// Returns the common name, if it counts as the name of a host.
+fn common_host<'c>(certificate: &'c X509Certificate<'_>) -> Option<&'c str> {
+    /// The longest name in DNS (RFC 1035, section 2.3.4). It bounds the work for each name constraint.
+    const HOST_BYTES_MAX: usize = 255;
+    let names_host =
+        |name: &GeneralName<'_>| matches!(name, GeneralName::DNSName(_) | GeneralName::IPAddress(_));
+    if alternative_names(certificate)?.iter().any(names_host) {
+        return None;
+    }
+    let name = subject::complete(certificate.subject())?.iter_common_name().next()?.as_str().ok()?;
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_*:".contains(&byte);
+    (name.len() <= HOST_BYTES_MAX && name.bytes().all(is_allowed)).then_some(name)
+}
+
+/// Returns `None` if the extension is invalid.
+fn alternative_names<'c>(certificate: &'c X509Certificate<'_>) -> Option<&'c [GeneralName<'c>]> {
+    let extension = certificate.subject_alternative_name().ok()?;
+    Some(extension.map(|names| names.value.general_names.as_slice()).unwrap_or_default())
+}
+
+/// Compares a name in a certificate with a host. As in ZooKeeper, one `*` matches a DNS label or a part of one.
+fn is_host(name: &str, host: &str) -> bool {
+    let (name, host) = (name.to_ascii_lowercase(), host.to_ascii_lowercase());
+    let Some((prefix, suffix)) = name.split_once('*') else { return name == host };
+    let matched = host.strip_prefix(prefix).and_then(|rest| rest.strip_suffix(suffix));
+    matched.is_some_and(|part| !part.contains('.')) && host.parse::<IpAddr>().is_err()
+}
+
+fn ip(bytes: &[u8]) -> Option<IpAddr> {
+    match bytes.len() {
+        4 => <[u8; 4]>::try_from(bytes).ok().map(IpAddr::from),
+        16 => <[u8; 16]>::try_from(bytes).ok().map(IpAddr::from),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::GeneralSubtree::{DnsName, IpAddress};
+    use rcgen::{
+        BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, NameConstraints, SanType,
+    };
+    use rustls_pki_types::UnixTime;
+    use x509_parser::prelude::FromDer as _;
+
+    use super::super::provider;
+    use super::super::trust_store::TrustStore;
+    use super::super::usage::Usage;
+    use super::*;
+
+    #[test]
+    fn name_constraints_apply_to_a_host_in_the_common_name() {
+        let named = |name: &str, is_ca| {
+            let mut params = CertificateParams::default();
+            params.distinguished_name.push(DnType::CommonName, name);
+            params.is_ca = is_ca;
+            (params, KeyPair::generate().unwrap())
+        };
+        let [(root, root_key), (mut team, team_key)] =
+            ["root", "team"].map(|name| named(name, IsCa::Ca(BasicConstraints::Unconstrained)));
+        team.name_constraints = Some(NameConstraints {
+            permitted_subtrees: vec![
+                DnsName("team.example".into()),
+                IpAddress("10.1.0.0/16".parse().unwrap()),
+            ],
+            excluded_subtrees: vec![DnsName("db.team.example".into())],
+        });
+        let anchors = vec![root.self_signed(&root_key).unwrap().into()];
+        let trusted = TrustStore::new(anchors, &provider(&[]).unwrap()).unwrap();
+        let chain = [team.signed_by(&team_key, &Issuer::new(root, root_key)).unwrap().into()];
+        let team = Issuer::new(team, team_key);
+        let is_accepted = |name| {
+            let (leaf, key) = named(name, IsCa::NoCa);
+            let leaf = leaf.signed_by(&key, &team).unwrap();
+            trusted.verify_chain(leaf.der(), &chain, Usage::Client, UnixTime::now()).is_ok()
+        };
+        for name in ["zk.Team.example", "team.example", "10.1.2.3", "Jane Doe"] {
+            assert!(is_accepted(name), "{name}");
+        }
+        for name in ["zk-1", "otherteam.example", "db.team.example", "*.team.example", "10.2.0.1", "::1"] {
+            assert!(!is_accepted(name), "{name}");
+        }
+    }
+
+    fn certificate(common_name: &str, names: &[&str]) -> Vec<u8> {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, common_name);
+        params.subject_alt_names = names
+            .iter()
+            .map(|name| match name.parse() {
+                Ok(ip) => SanType::IpAddress(ip),
+                Err(_) => SanType::DnsName((*name).try_into().expect("a name")),
+            })
+            .collect();
+        let key = KeyPair::generate().expect("a key");
+        params.self_signed(&key).expect("a certificate").der().to_vec()
+    }
+
+    #[test]
+    fn a_certificate_names_its_hosts() {
+        for (common_name, names, host, matches) in [
+            ("zk-1", &[][..], "ZK-1", true),
+            ("zk-1", &[], "zk-2", false),
+            ("zk-1", &["zk-2"], "zk-1", false),
+            ("x", &["zk-2", "10.0.0.2"], "zk-2", true),
+            ("x", &["zk-2", "10.0.0.2"], "10.0.0.2", true),
+            ("x", &["zk-2", "fe80::1"], "10.0.0.2", false),
+            ("x", &["*.example"], "zk-1.example", true),
+            ("x", &["*.example"], "a.zk-1.example", false),
+            ("x", &["*.example"], "example", false),
+            ("x", &["zk-*.example"], "ZK-1.example", true),
+            ("x", &["zk-*.example"], "app.example", false),
+            ("x", &["*.0.0.2"], "10.0.0.2", false),
+        ] {
+            let der = certificate(common_name, names);
+            let (_, parsed) = X509Certificate::from_der(&der).expect("a certificate");
+            assert_eq!(is_named(&parsed, host), matches, "{common_name} {names:?} {host}");
+        }
+    }
+}
