@@ -51,17 +51,3 @@ apart. Objects of earlier charts have only the label. Arguments: the root, the o
   {{- end }}
 {{- end }}
 {{- end }}
-
-{{/*
-The annotations of a Secret that `helm uninstall` must keep. A policy of the user has priority. Arguments: the root, the name.
-
-The capital K is intended: `helm uninstall` accepts it, and `helm upgrade` does not. So an upgrade that removes the Secret
-from the release still deletes it. With "keep", the rollback of that upgrade would fail (helm/helm#8228).
-*/}}
-{{- define "zke.keptAtUninstall" -}}
-{{- $root := first . }}
-{{- $key := "helm.sh/resource-policy" }}
-{{- $common := (include "zke.values" $root | fromJson).commonAnnotations | default dict }}
-{{- $live := lookup "v1" "Secret" (include "zke.namespace" $root) (last .) }}
-{{- dict $key (coalesce (get $common $key) (dig "metadata" "annotations" $key "" $live) "Keep") | toJson }}
-{{- end }}

@@ -6,7 +6,7 @@
 {{- $found := $live.data | default dict }}
 {{- $isKept := eq (dig "metadata" "annotations" "helm.sh/resource-policy" "" $live) "keep" }}
 {{- if and $auth.existingSecret (hasSuffix "-client-auth" $secret) (include "zke.isOwn" (list . $live)) (not $isKept) }}
-  {{- fail (print "cannot use Secret " $secret " as auth.client.existingSecret: the chart has created it, so Helm would delete it. Run `kubectl --namespace " (include "zke.namespace" .) " annotate --overwrite secret " $secret " helm.sh/resource-policy=keep`, and then this command again") }}
+  {{- fail (print "cannot use Secret " $secret " as auth.client.existingSecret: the chart has created it, so Helm would delete it. Run `kubectl --namespace " (include "zke.namespace" .) " annotate secret " $secret " helm.sh/resource-policy=keep`, and then this command again") }}
 {{- end }}
 {{- if and $auth.existingSecret (not $found) }}
   {{- fail (print "cannot read Secret " $secret ", which auth.client.existingSecret names: create it first. helm template and Argo CD read no Secrets: there, set ensemble.spec.auth.usersSecretRef.name") }}
@@ -46,16 +46,15 @@
 # Applications read their password from here.
 apiVersion: v1
 kind: Secret
-metadata: {{- include "zke.metadata" (list . $secret (include "zke.keptAtUninstall" (list . $secret) | fromJson)) | nindent 2 }}
+metadata: {{- include "zke.metadata" (list . $secret dict) | nindent 2 }}
 data:
   client-password: {{ b64enc $ofClient | quote }}
   server-password: {{ $auth.serverPasswords | default $ofServer | join "," | b64enc | quote }}
 {{- end }}
-{{- $annotations := empty $auth.existingSecret | ternary (include "zke.keptAtUninstall" (list . (print $name "-passwords")) | fromJson) dict }}
 ---
 apiVersion: v1
 kind: Secret
-metadata: {{- include "zke.metadata" (list . (print $name "-passwords") $annotations) | nindent 2 }}
+metadata: {{- include "zke.metadata" (list . (print $name "-passwords") dict) | nindent 2 }}
 data:
   {{- range $user, $password := $passwords }}
   {{ quote $user }}: {{ b64enc $password | quote }}

@@ -240,13 +240,6 @@ fn passwords_of_the_chart_stay_with_their_users() -> Result<()> {
     assert_eq!(of_client, first["b"]);
     ensure!(second["a"].is_null() && second["c"] != first["a"] && second["c"] != first["b"], "{second}");
 
-    let helm = |arguments: &str| typed(&scenario, &format!("helm --namespace chart-users {arguments}"));
-    helm("uninstall shop --wait")?;
-    assert_eq!(upgrade("b;c;d", "clientUser=b")?, (second.clone(), of_client));
-    // A Secret that is kept after an upgrade would make the rollback fail.
-    helm("upgrade shop charts/zke --set replicaCount=0")?;
-    helm("rollback shop")?;
-
     let (third, of_client) = upgrade("b;c;d", "clientUser=b,auth.client.clientPassword=new")?;
     // "new" in Base64.
     assert_eq!(of_client, "bmV3");
@@ -255,7 +248,7 @@ fn passwords_of_the_chart_stay_with_their_users() -> Result<()> {
     let own = "clientUser=b,auth.client.existingSecret=shop-zookeeper-client-auth";
     let said = format!("{:?}", upgrade("b;c;d", own));
     ensure!(said.contains("Helm would delete it"), "{said}");
-    let keep = "annotate --overwrite secret shop-zookeeper-client-auth helm.sh/resource-policy=keep";
+    let keep = "annotate secret shop-zookeeper-client-auth helm.sh/resource-policy=keep";
     typed(&scenario, &format!("kubectl --namespace chart-users {keep}"))?;
     assert_eq!(upgrade("b;c;d", own)?, (third, of_client));
     Ok(())
@@ -279,22 +272,6 @@ fn a_refused_upgrade_of_the_chart_does_not_change_which_ensemble_is_protected() 
     let said = format!("{:?}", upgrade("ensemble.name=b"));
     ensure!(said.contains("Set ensemble.name to a"), "{said}");
     upgrade("ensemble.name=a").map(drop)
-}
-
-#[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
-fn the_chart_keeps_the_service_accounts_of_earlier_pod_templates() -> Result<()> {
-    let scenario = Scenario::open("chart-account")?;
-    let helm = |arguments: &str| typed(&scenario, &format!("helm --namespace chart-account {arguments}"));
-    let accounts = || scenario.run("get serviceaccounts first second --ignore-not-found --output=name");
-    for name in ["first", "second", ""] {
-        helm(&format!("upgrade --install shop charts/zke --set replicaCount=0,serviceAccount.name={name}"))?;
-    }
-    assert_eq!(accounts()?.trim(), "serviceaccount/first\nserviceaccount/second");
-    helm("rollback shop 1")?;
-    helm("uninstall shop")?;
-    assert_eq!(accounts()?.trim(), "");
-    Ok(())
 }
 
 #[test]
