@@ -383,8 +383,12 @@ fn delayed_deletions(
     for rule in rules {
         let earlier = rules::applied(rule, schedule);
         let (Some(until), Ok(timetable)) = (&rule.until, timetable(&earlier.spec)) else { continue };
-        let also_expired = BTreeSet::from_iter(backups_to_delete(&earlier, &timetable, observation, now));
-        let kept = expired.iter().filter(|name| !also_expired.contains(*name));
+        // Backups that this rule would not have created must not replace any.
+        let is_covered =
+            |name: &str| slot_of(name).is_none_or(|slot| rules::covers(until.0, &timetable, slot));
+        let covered = observation.only(|backup| is_covered(&backup.name_any()));
+        let also_expired = BTreeSet::from_iter(backups_to_delete(&earlier, &timetable, &covered, now));
+        let kept = expired.iter().filter(|name| is_covered(name) && !also_expired.contains(*name));
         delayed.extend(kept.map(|name| (name.clone(), until.0)));
     }
     delayed

@@ -80,6 +80,12 @@ impl Observation {
         })
     }
 
+    /// Returns an observation with only the own backups that `selects` accepts.
+    pub fn only(&self, selects: impl Fn(&ZkBackup) -> bool) -> Self {
+        let backups = self.backups.iter().filter(|backup| selects(backup)).cloned().collect();
+        Self { backups, others: Vec::new(), referenced: self.referenced.clone(), hibernates: self.hibernates }
+    }
+
     /// Returns the input for the retention rules, for the backups that `selects` accepts.
     pub fn kept(&self, selects: impl Fn(&ZkBackup) -> bool) -> Vec<ScheduledBackup> {
         let kept = |backup: &ZkBackup| ScheduledBackup {

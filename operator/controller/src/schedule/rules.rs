@@ -4,6 +4,7 @@
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use zke_api::{RetentionRule, ZkBackupSchedule};
+use zke_plan::schedule::{Timetable, is_slot};
 
 /// The time for which replaced settings still keep backups. It is longer than a weekend.
 const GRACE_PERIOD: SignedDuration = SignedDuration::from_hours(72);
@@ -19,7 +20,8 @@ pub fn next(schedule: &ZkBackupSchedule, now: Timestamp) -> Vec<RetentionRule> {
         until: None,
     };
     let mut rules = schedule.status.as_ref().map(|status| status.retention_rules.clone()).unwrap_or_default();
-    rules.retain(|rule| RetentionRule { until: None, ..rule.clone() } != present);
+    // After a correction, the equal earlier rule stays: only it ignores the backups that the mistake has created.
+    rules.retain(|rule| *rule != present);
     rules.retain_mut(|rule| now < rule.until.get_or_insert(Time(now + GRACE_PERIOD)).0);
     // The oldest rule stays, because it keeps the backups from before all recent changes.
     rules.truncate(RetentionRule::COUNT_MAX - 1);
@@ -35,4 +37,9 @@ pub fn applied(rule: &RetentionRule, schedule: &ZkBackupSchedule) -> ZkBackupSch
     schedule.spec.retention.keep_last = rule.keep_last;
     schedule.spec.retention.keep_within = rule.keep_within;
     schedule
+}
+
+/// Returns whether the backup of `slot` would also exist if the rule that ends at `until` had not been replaced.
+pub fn covers(until: Timestamp, timetable: &Timetable, slot: Timestamp) -> bool {
+    until.duration_since(slot) >= GRACE_PERIOD || is_slot(timetable, slot)
 }

@@ -244,7 +244,9 @@ async fn a_mistyped_retention_is_reported_before_it_deletes_backups() {
             assert_eq!(events.into_iter().map(|event| event.reason).collect::<String>(), expected);
         }
         let mut later = json!(schedule);
-        later["status"]["retentionRules"][0]["until"] = json!(slots[0].to_string());
+        for earlier in 0..3 {
+            later["status"]["retentionRules"][earlier]["until"] = json!(slots[0].to_string());
+        }
         assert_eq!(deletions(&mut serde_json::from_value(later).unwrap(), &slots).await, 13, "{typed}");
     }
 }
@@ -257,6 +259,19 @@ async fn a_schedule_that_runs_too_often_does_not_replace_the_earlier_backups_at_
     let newest = slots[0];
     slots.extend((1..=4).map(|minute| newest + SignedDuration::from_mins(minute)));
     assert_eq!(deletions(&mut schedule, &slots).await, 1, "three backups of each schedule are kept");
+}
+
+#[tokio::test]
+async fn a_mistyped_schedule_and_its_correction_keep_the_backups_of_an_earlier_time() {
+    let (mut schedule, mut slots) = (settled("keepLast: 3"), past_slots(3));
+    schedule.spec.schedule = "0 2 * * *".to_owned();
+    assert_eq!(deletions(&mut schedule, &slots).await, 0);
+    let tomorrow = slots[0] + SignedDuration::from_hours(48);
+    slots.extend((1..=3).map(|minute| tomorrow + SignedDuration::from_mins(minute)));
+    for times in ["* * * * *", "0 2 * * *"] {
+        schedule.spec.schedule = times.to_owned();
+        assert_eq!(deletions(&mut schedule, &slots).await, 0, "{times}");
+    }
 }
 
 #[test]
