@@ -83,7 +83,14 @@ async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action
         .get_opt(&recovery.spec.ensemble_ref.name)
         .await
         .map_err(Error::kubernetes("reading the ZkEnsemble"))?;
-    let ready_pods = match &ensemble {
+    // The pods only confirm this condition, so a failure to list them must not block a recovery during an outage.
+    let is_available = |ensemble: &&ZkEnsemble| {
+        ensemble
+            .status
+            .as_ref()
+            .is_some_and(|status| condition::is_true(&status.conditions, condition::AVAILABLE))
+    };
+    let ready_pods = match ensemble.as_ref().filter(is_available) {
         Some(ensemble) => count_ready_pods(&context.client, &Ensemble::resolve(ensemble.clone())).await?,
         None => 0,
     };
@@ -125,6 +132,17 @@ mod tests {
 
     use super::*;
     use crate::fake_api;
+
+    #[tokio::test]
+    async fn a_recovery_gets_a_status_although_the_pods_cannot_be_listed() {
+        let metadata = json!({"name": "shop", "namespace": "retail", "uid": "u"});
+        let shop = json!({"metadata": metadata, "spec": {"storage": {"size": "1Gi"}}, "status": {"ensembleID": "0a"}});
+        let recovery = json!({"metadata": metadata, "spec": {"ensembleRef": {"name": "shop"}}});
+        let (client, writes) = fake_api::recording_client(json!({"shop": shop, "status": recovery}));
+        let context = Arc::new(fake_api::context(client).await);
+        let _ = reconcile(Arc::new(from_value(recovery).unwrap()), context).await.unwrap();
+        assert_eq!(writes.lock().unwrap()[0].1["status"]["phase"], "Pending");
+    }
 
     #[tokio::test]
     async fn a_recovery_is_rejected_only_if_the_pods_confirm_the_availability() {
