@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use x509_parser::prelude::{GeneralName, GeneralSubtree, X509Certificate};
 
 use super::subject;
+use super::usage::Usage;
 
 /// Returns whether a certificate is for this host.
 pub(super) fn is_named(certificate: &X509Certificate<'_>, host: &str) -> bool {
@@ -21,8 +22,13 @@ pub(super) fn is_named(certificate: &X509Certificate<'_>, host: &str) -> bool {
 
 /// Returns whether the name constraints of `issuer` allow the host in the common name of `leaf`. webpki checks only
 /// alternative names.
-pub(super) fn allows_common_host(issuer: &X509Certificate<'_>, leaf: &X509Certificate<'_>) -> bool {
-    let (Some(host), Ok(Some(constraints))) = (common_host(leaf), issuer.name_constraints()) else {
+pub(super) fn allows_common_host(
+    issuer: &X509Certificate<'_>,
+    leaf: &X509Certificate<'_>,
+    usage: Usage,
+) -> bool {
+    let host = common_host(leaf).filter(|name| matches!(usage, Usage::Server) || is_host_for_java(name));
+    let (Some(host), Ok(Some(constraints))) = (host, issuer.name_constraints()) else {
         return true;
     };
     let verdicts = |subtrees: &Option<Vec<GeneralSubtree<'_>>>| -> Vec<bool> {
@@ -33,6 +39,13 @@ pub(super) fn allows_common_host(issuer: &X509Certificate<'_>, leaf: &X509Certif
     // A wildcard can match an excluded host without being in its subtree.
     let may_be_excluded = excluded.iter().any(|is_within| *is_within || host.contains('*'));
     (permitted.is_empty() || permitted.contains(&true)) && !may_be_excluded
+}
+
+/// Returns whether Java applies name constraints to this common name. Clients also have names such as `kafka_client`.
+fn is_host_for_java(name: &str) -> bool {
+    let is_dns_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte))
+        && name.bytes().any(|byte| byte.is_ascii_alphabetic());
+    is_dns_name || name.parse::<IpAddr>().is_ok()
 }
 
 /// Returns whether a subtree contains the host (RFC 5280, section 4.2.1.10), or `None` if it is for other kinds of names.
@@ -55,7 +68,7 @@ fn contains(subtree: &GeneralName<'_>, host: &str) -> Option<bool> {
     }
 }
 
-/// Returns the common name, if it counts as the name of a host.
+/// Returns the most specific common name, if it counts as the name of a host.
 fn common_host<'c>(certificate: &'c X509Certificate<'_>) -> Option<&'c str> {
     /// The longest name in DNS (RFC 1035, section 2.3.4). It bounds the work for each name constraint.
     const HOST_BYTES_MAX: usize = 255;
@@ -64,9 +77,8 @@ fn common_host<'c>(certificate: &'c X509Certificate<'_>) -> Option<&'c str> {
     if alternative_names(certificate)?.iter().any(names_host) {
         return None;
     }
-    let name = subject::complete(certificate.subject())?.iter_common_name().next()?.as_str().ok()?;
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_*:".contains(&byte);
-    (name.len() <= HOST_BYTES_MAX && name.bytes().all(is_allowed)).then_some(name)
+    let name = subject::complete(certificate.subject())?.iter_common_name().last()?.as_str().ok()?;
+    (name.len() <= HOST_BYTES_MAX && !name.contains(' ')).then_some(name)
 }
 
 /// Returns `None` if the extension is invalid.
@@ -102,7 +114,6 @@ mod tests {
 
     use super::super::provider;
     use super::super::trust_store::TrustStore;
-    use super::super::usage::Usage;
     use super::*;
 
     #[test]
@@ -129,14 +140,29 @@ mod tests {
         let is_accepted = |name| {
             let (leaf, key) = named(name, IsCa::NoCa);
             let leaf = leaf.signed_by(&key, &team).unwrap();
-            trusted.verify_chain(leaf.der(), &chain, Usage::Client, UnixTime::now()).is_ok()
+            [Usage::Client, Usage::Server]
+                .map(|usage| trusted.verify_chain(leaf.der(), &chain, usage, UnixTime::now()).is_ok())
         };
         for name in ["zk.Team.example", "team.example", "10.1.2.3", "Jane Doe"] {
-            assert!(is_accepted(name), "{name}");
+            assert_eq!(is_accepted(name), [true, true], "{name}");
         }
-        for name in ["zk-1", "otherteam.example", "db.team.example", "*.team.example", "10.2.0.1", "::1"] {
-            assert!(!is_accepted(name), "{name}");
+        for name in ["zk-1", "otherteam.example", "db.team.example", "10.2.0.1", "::1"] {
+            assert_eq!(is_accepted(name), [false, false], "{name}");
         }
+        for name in ["kafka_client", "svc:kafka", "1001", "*.team.example"] {
+            assert_eq!(is_accepted(name), [true, false], "{name}");
+        }
+    }
+
+    #[test]
+    fn the_most_specific_common_name_is_the_host() {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, "Users");
+        // rcgen keeps one value for each type, so the second common name is given by its OID.
+        params.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 3]), "zk-1");
+        let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+        let (_, parsed) = X509Certificate::from_der(certificate.der()).unwrap();
+        assert!(is_named(&parsed, "zk-1") && !is_named(&parsed, "Users"));
     }
 
     fn certificate(common_name: &str, names: &[&str]) -> Vec<u8> {

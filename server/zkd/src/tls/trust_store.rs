@@ -76,7 +76,7 @@ impl TrustStore {
         if !matches!(usage, Usage::Ignored) && !may_sign_handshakes(&parsed) {
             return Err(CertificateError::InvalidPurpose);
         }
-        let intermediates = &issuers_of(&parsed, intermediates);
+        let intermediates = &issuers_of(&parsed, usage, intermediates);
         let verified = match CaLeaf::of(end_entity, &parsed) {
             Some(leaf) => leaf.verify(&self.signers, intermediates, usage, now, self.algorithms.all),
             None => EndEntityCert::try_from(end_entity).and_then(|leaf| {
@@ -242,10 +242,11 @@ fn is_signer(anchor: &[u8]) -> bool {
 /// checks it.
 fn issuers_of<'a>(
     leaf: &X509Certificate<'_>,
+    usage: Usage,
     intermediates: &[CertificateDer<'a>],
 ) -> Vec<CertificateDer<'a>> {
     usable_intermediates_with(intermediates, |issuer| {
-        is_old_or_may_sign(issuer) && allows_common_host(issuer, leaf)
+        is_old_or_may_sign(issuer) && allows_common_host(issuer, leaf, usage)
     })
 }
 
