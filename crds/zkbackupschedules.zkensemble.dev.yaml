@@ -87,7 +87,7 @@ spec:
                   Retention of the backups of this schedule. keepLast and keepWithin apply only to successful backups; when neither is
                   set, all successful backups are kept. The newest successful backup of each ensembleID is always kept, except by
                   whenDeleted: Delete. After a change of keepLast, keepWithin, schedule or timeZone, the earlier values also keep
-                  backups for 72 hours.
+                  backups, until 72 hours after they have first prevented a deletion.
                 properties:
                   failedHistoryLimit:
                     default: 3
@@ -330,7 +330,7 @@ spec:
                 type: integer
               retentionRules:
                 description: |-
-                  The present settings for the retention, and those that were replaced in the last 72 hours. A backup is deleted
+                  The present settings for the retention, and up to seven earlier ones. A backup is deleted
                   only if none of them keeps it. Remove this field to apply a change at once.
                 items:
                   description: The fields of a spec that decide which successful backups are kept.
@@ -349,6 +349,11 @@ spec:
                       x-kubernetes-validations:
                       - message: "must be a whole number and a unit, at most 31 years: for example 500ms, 2s, 5m or 1h"
                         rule: self.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$')
+                    replacedTime:
+                      description: Time at which these settings were replaced. Absent for the present settings.
+                      format: date-time
+                      nullable: true
+                      type: string
                     schedule:
                       description: The value of spec.schedule.
                       maxLength: 120
@@ -359,8 +364,8 @@ spec:
                       type: string
                     until:
                       description: >-
-                        Time at which these settings stop keeping backups. Absent for the present
-                        settings.
+                        Time at which replaced settings stop keeping backups. Absent until they prevent
+                        a deletion.
                       format: date-time
                       nullable: true
                       type: string

@@ -83,7 +83,7 @@ pub struct ZkBackupScheduleSpec {
 /// Retention of the backups of this schedule. keepLast and keepWithin apply only to successful backups; when neither is
 /// set, all successful backups are kept. The newest successful backup of each ensembleID is always kept, except by
 /// whenDeleted: Delete. After a change of keepLast, keepWithin, schedule or timeZone, the earlier values also keep
-/// backups for 72 hours.
+/// backups, until 72 hours after they have first prevented a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupRetention {
@@ -176,7 +176,7 @@ pub struct ZkBackupScheduleStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub active: Option<ActiveBackup>,
 
-    /// The present settings for the retention, and those that were replaced in the last 72 hours. A backup is deleted
+    /// The present settings for the retention, and up to seven earlier ones. A backup is deleted
     /// only if none of them keeps it. Remove this field to apply a change at once.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = RetentionRule::COUNT_MAX))]
@@ -215,7 +215,11 @@ pub struct RetentionRule {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep_within: Option<Duration>,
 
-    /// Time at which these settings stop keeping backups. Absent for the present settings.
+    /// Time at which these settings were replaced. Absent for the present settings.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaced_time: Option<Time>,
+
+    /// Time at which replaced settings stop keeping backups. Absent until they prevent a deletion.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
 }

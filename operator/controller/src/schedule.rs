@@ -27,8 +27,7 @@ use kube::runtime::events::EventType;
 use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Resource, ResourceExt};
 use zke_api::{
-    RetentionRule, SCHEDULE_LABEL, ZkBackup, ZkBackupSchedule, ZkBackupScheduleSpec, ZkBackupScheduleStatus,
-    ZkBackupSpec,
+    SCHEDULE_LABEL, ZkBackup, ZkBackupSchedule, ZkBackupScheduleSpec, ZkBackupScheduleStatus, ZkBackupSpec,
 };
 use zke_plan::retention::{Retention, expired_backups};
 use zke_plan::schedule::{
@@ -191,7 +190,7 @@ impl Run<'_> {
         let next = next_slot(&timetable, now);
         let mut status = status::next(schedule, &observation, turn, next, finalizer_error, now);
         let mut expired = backups_to_delete(schedule, &timetable, &observation, now);
-        let delayed = delayed_deletions(&expired, &status.retention_rules, schedule, &observation, now);
+        let delayed = rules::delay(&mut status.retention_rules, &expired, schedule, &observation, now);
         expired.retain(|name| !delayed.contains_key(name));
         status::report_delayed(&mut status, &delayed, now);
         self.write(&status).await?;
@@ -369,29 +368,6 @@ fn backups_to_delete(
     let regular: BTreeSet<_> = regular.into_iter().map(|backup| backup.name).collect();
     names.retain(|name| replaced.contains(name) || !regular.contains(name));
     names
-}
-
-/// Returns the `expired` backups that an earlier rule still keeps, each with the time at which the last such rule ends.
-fn delayed_deletions(
-    expired: &[String],
-    rules: &[RetentionRule],
-    schedule: &ZkBackupSchedule,
-    observation: &Observation,
-    now: Timestamp,
-) -> BTreeMap<String, Timestamp> {
-    let mut delayed = BTreeMap::new();
-    for rule in rules {
-        let earlier = rules::applied(rule, schedule);
-        let (Some(until), Ok(timetable)) = (&rule.until, timetable(&earlier.spec)) else { continue };
-        // Backups that this rule would not have created must not replace any.
-        let is_covered =
-            |name: &str| slot_of(name).is_none_or(|slot| rules::covers(until.0, &timetable, slot));
-        let covered = observation.only(|backup| is_covered(&backup.name_any()));
-        let also_expired = BTreeSet::from_iter(backups_to_delete(&earlier, &timetable, &covered, now));
-        let kept = expired.iter().filter(|name| is_covered(name) && !also_expired.contains(*name));
-        delayed.extend(kept.map(|name| (name.clone(), until.0)));
-    }
-    delayed
 }
 
 fn backup_of(schedule: &ZkBackupSchedule, slot: Timestamp) -> ZkBackup {

@@ -80,9 +80,10 @@ impl Observation {
         })
     }
 
-    /// Returns an observation with only the own backups that `selects` accepts.
-    pub fn only(&self, selects: impl Fn(&ZkBackup) -> bool) -> Self {
-        let backups = self.backups.iter().filter(|backup| selects(backup)).cloned().collect();
+    /// Returns an observation with only the successful own backups that `selects` accepts.
+    pub fn successes(&self, selects: impl Fn(&ZkBackup) -> bool) -> Self {
+        let good = self.backups.iter().filter(|backup| matches!(outcome(backup), Outcome::Succeeded { .. }));
+        let backups = good.filter(|backup| selects(backup)).cloned().collect();
         Self { backups, others: Vec::new(), referenced: self.referenced.clone(), hibernates: self.hibernates }
     }
 

@@ -74,8 +74,8 @@ pub fn report_delayed(
     let Some(first) = delayed.values().min() else { return condition::clear(&mut status.conditions, type_) };
     let message = format!(
         "the changed spec no longer keeps {} of the backups, and their deletion begins at {first:.0}. If this is a \
-         mistake, correct spec.retention or spec.schedule. To delete them now, remove status.retentionRules with \
-         kubectl patch --subresource=status",
+         mistake, correct spec.retention or spec.schedule, and delete the ZkBackups that a wrong schedule has \
+         created. To begin the deletion now, remove status.retentionRules with kubectl patch --subresource=status",
         delayed.len()
     );
     let pending = condition(type_, true, "RetentionChanged", message, status.observed_generation, Time(now));

@@ -1,7 +1,9 @@
 //! Tests what follows from the spec of a schedule: its backups, their times, and their deletion.
 
 use jiff::SignedDuration;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
+use zke_api::RetentionRule;
 
 use super::*;
 use crate::fake_api;
@@ -146,8 +148,7 @@ fn a_backup_that_is_being_deleted_gets_retain_but_does_not_count() {
     let mut backup = backup_of(&schedule, at("04:30:00"));
     backup.spec.deletion_policy = zke_api::DeletionPolicy::Delete;
     let mut deleted = backup.clone();
-    deleted.metadata.deletion_timestamp =
-        Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(at("05:00:00")));
+    deleted.metadata.deletion_timestamp = Some(Time(at("05:00:00")));
     let (backups, others) = observe::split([backup, deleted].into_iter(), &schedule);
     assert_eq!((backups.len(), others.len()), (1, 1));
     assert!(others[0].metadata.deletion_timestamp.is_some());
@@ -274,12 +275,42 @@ async fn a_mistyped_schedule_and_its_correction_keep_the_backups_of_an_earlier_t
     }
 }
 
+/// Returns how many rules would apply in four days, if the schedule were not reconciled until then.
+fn rules_after_four_days(schedule: &ZkBackupSchedule) -> usize {
+    rules::next(schedule, Timestamp::now() + SignedDuration::from_hours(96)).len()
+}
+
+#[tokio::test]
+async fn the_grace_period_begins_with_the_first_delayed_deletion() {
+    let (mut schedule, mut slots) = (settled("keepLast: 3"), past_slots(3));
+    assert_eq!(deletions(&mut schedule, &slots).await, 0);
+    schedule.spec.schedule = "* 4 * * *".to_owned();
+    assert_eq!((deletions(&mut schedule, &slots).await, rules_after_four_days(&schedule)), (0, 2));
+    slots.push(slots[0] + SignedDuration::from_mins(48 * 60 + 1));
+    assert_eq!((deletions(&mut schedule, &slots).await, rules_after_four_days(&schedule)), (0, 1));
+}
+
+#[tokio::test]
+async fn the_grace_period_does_not_end_while_a_suspension_hides_the_mistake() {
+    let (mut schedule, slots) = (settled("keepWithin: 720h"), past_slots(3));
+    assert_eq!(deletions(&mut schedule, &slots).await, 0);
+    schedule.spec = settled("keepWithin: 720m").spec;
+    for (suspend, rules) in [(true, 2), (false, 1), (true, 2)] {
+        schedule.spec.suspend = suspend;
+        assert_eq!((deletions(&mut schedule, &slots).await, rules_after_four_days(&schedule)), (0, rules));
+    }
+}
+
 #[test]
 fn further_changes_neither_shorten_nor_extend_the_time_of_the_first_rule() {
     let mut schedule = settled("");
     for hour in 0..=73_u32 {
         schedule.spec.retention.keep_last = Some(100 - hour);
-        let rules = rules::next(&schedule, at("00:00:00") + SignedDuration::from_hours(hour.into()));
+        let mut rules = rules::next(&schedule, at("00:00:00") + SignedDuration::from_hours(hour.into()));
+        if hour == 1 {
+            rules[0].until = Some(Time(at("01:00:00") + SignedDuration::from_hours(72)));
+        }
+        assert!(hour == 0 || rules[rules.len() - 2].keep_last == Some(101 - hour), "the previous rule stays");
         assert!(rules.len() <= RetentionRule::COUNT_MAX);
         assert_eq!(rules[0].keep_last == Some(100), hour < 73, "{hour}");
         schedule.status.as_mut().unwrap().retention_rules = rules;
