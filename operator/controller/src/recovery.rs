@@ -136,7 +136,7 @@ mod tests {
     #[tokio::test]
     async fn a_recovery_gets_a_status_although_the_pods_cannot_be_listed() {
         let metadata = json!({"name": "shop", "namespace": "retail", "uid": "u"});
-        let shop = json!({"metadata": metadata, "spec": {"storage": {"size": "1Gi"}}, "status": {"ensembleID": "0a"}});
+        let shop = json!({"metadata": metadata, "spec": {"replicas": 3, "storage": {"size": "1Gi"}}, "status": {"ensembleID": "0a"}});
         let recovery = json!({"metadata": metadata, "spec": {"ensembleRef": {"name": "shop"}}});
         let (client, writes) = fake_api::recording_client(json!({"shop": shop, "status": recovery}));
         let context = Arc::new(fake_api::context(client).await);
