@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::ResourceExt;
 use kube::runtime::events::{Event, EventType};
 use zke_api::condition::{self, condition};
@@ -107,13 +107,17 @@ pub fn observation_failed(
 
 /// Returns the events for changed conditions.
 pub fn events_for_change(before: &ZkBackupScheduleStatus, after: &ZkBackupScheduleStatus) -> Vec<Event> {
+    // A further mistake changes only the number of backups in the message.
+    let differs = |old: &Condition, new: &Condition| {
+        old.reason != new.reason || (new.type_ == condition::DELETION_PENDING && old.message != new.message)
+    };
     let mut news = Vec::new();
     for type_ in [condition::READY, condition::FAILING, condition::DELETION_PENDING] {
         let find = |status: &ZkBackupScheduleStatus| {
             status.conditions.iter().find(|condition| condition.type_ == type_).cloned()
         };
         match (find(before), find(after)) {
-            (old, Some(new)) if old.as_ref().is_none_or(|old| old.reason != new.reason) => {
+            (old, Some(new)) if old.as_ref().is_none_or(|old| differs(old, &new)) => {
                 let good = type_ == condition::READY && new.status == "True";
                 let type_of_event = if good { EventType::Normal } else { EventType::Warning };
                 news.push(event(type_of_event, &new.reason, new.message));

@@ -275,6 +275,18 @@ async fn a_mistyped_schedule_and_its_correction_keep_the_backups_of_an_earlier_t
     }
 }
 
+#[tokio::test]
+async fn each_change_that_puts_more_backups_at_risk_is_reported() {
+    let (mut schedule, slots) = (settled("keepLast: 14"), past_slots(14));
+    deletions(&mut schedule, &slots).await;
+    for keep_last in [12, 2] {
+        schedule.spec.retention.keep_last = Some(keep_last);
+        let before = schedule.status.clone().unwrap();
+        assert_eq!(deletions(&mut schedule, &slots).await, 0);
+        assert_eq!(status::events_for_change(&before, schedule.status.as_ref().unwrap()).len(), 1);
+    }
+}
+
 /// Returns how many rules would apply in four days, if the schedule were not reconciled until then.
 fn rules_after_four_days(schedule: &ZkBackupSchedule) -> usize {
     rules::next(schedule, Timestamp::now() + SignedDuration::from_hours(96)).len()
