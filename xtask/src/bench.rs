@@ -30,12 +30,15 @@ use plan::{Part, Plan, Turn};
 use report::{Figure, Measurement, Record, Report};
 use shape::{Op, Shape};
 
+mod goals;
 mod large_state;
 pub mod machine;
 mod plan;
 mod plot;
+mod profile;
 mod report;
 mod shape;
+mod table;
 pub mod training;
 mod warm_up;
 

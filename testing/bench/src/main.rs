@@ -11,6 +11,7 @@ mod open_files;
 mod outcome;
 mod processes;
 mod sessions;
+mod threads;
 mod watch;
 mod window;
 mod workload;

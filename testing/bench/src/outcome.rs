@@ -6,6 +6,7 @@ use hdrhistogram::Histogram;
 use serde::Serialize;
 
 use crate::processes::{Memory, Usage};
+use crate::threads::Thread;
 
 /// The highest recorded latency. Longer ones count as this value, but cannot occur because the run ends earlier.
 const LATENCY_MAX_US: u64 = 600_000_000;
@@ -65,6 +66,10 @@ pub struct Outcome {
     pub load_cpu_us_per_op: f64,
     /// Cores that were used by neither the servers nor the load generator.
     pub others_cores: f64,
+    /// Cores that the host did not give to this virtual machine.
+    pub stolen_cores: f64,
+    /// The cost per operation of each thread of the servers.
+    pub threads: Vec<Thread>,
     /// The memory of all servers at the end.
     #[serde(flatten)]
     pub memory: Memory,
@@ -80,10 +85,8 @@ impl Outcome {
         let ops = latencies.len();
         let seconds = measured.as_secs_f64();
         let ops_per_s = ops as f64 / seconds;
-        let us_per_op = |used: f64| match ops {
-            0 => 0.0,
-            _ => used / usage.seconds * 1_000_000.0 / ops_per_s,
-        };
+        let per_op = if ops == 0 { 0.0 } else { 1.0 / usage.seconds / ops_per_s };
+        let us_per_op = |used_s: f64| used_s * 1_000_000.0 * per_op;
         Outcome {
             ops,
             seconds,
@@ -99,6 +102,8 @@ impl Outcome {
             server_cpu_us_per_op: us_per_op(usage.cpu.servers),
             load_cpu_us_per_op: us_per_op(usage.cpu.own),
             others_cores: usage.cpu.others() / usage.seconds,
+            stolen_cores: usage.cpu.stolen / usage.seconds,
+            threads: usage.threads.iter().map(|thread| thread.scaled(per_op)).collect(),
             memory: usage.memory,
             server_rss_growth_mib: usage.memory.now_mib - usage.memory_before.now_mib,
         }
@@ -114,15 +119,17 @@ mod tests {
     fn rates_and_cpu_are_per_operation() {
         let mut tally = Tally::new();
         (1..=1_000).for_each(|us| tally.answered(Duration::from_micros(us)));
-        let cpu = CpuSeconds { servers: 0.02, own: 0.01, machine: 2.03 };
+        let cpu = CpuSeconds { servers: 0.02, own: 0.01, machine: 2.03, stolen: 0.5 };
         let memory = |now_mib| Memory { now_mib, peak_mib: 9.0 };
-        let usage = Usage { cpu, seconds: 2.0, memory_before: memory(1.5), memory: memory(4.0) };
+        let usage =
+            Usage { cpu, threads: Vec::new(), seconds: 2.0, memory_before: memory(1.5), memory: memory(4.0) };
         let outcome = Outcome::new(tally, Duration::from_secs(2), &usage);
         assert_eq!((outcome.ops, outcome.ops_per_s), (1_000, 500.0));
         assert!((outcome.p50_ms - 0.5).abs() < 0.002 && (outcome.p99_ms - 0.99).abs() < 0.002);
         assert!((outcome.server_cpu_us_per_op - 20.0).abs() < 0.01);
         assert!((outcome.load_cpu_us_per_op - 10.0).abs() < 0.01);
         assert!((outcome.others_cores - 1.0).abs() < 0.01);
+        assert_eq!(outcome.stolen_cores, 0.25);
         assert_eq!((outcome.memory.now_mib, outcome.server_rss_growth_mib), (4.0, 2.5));
     }
 }

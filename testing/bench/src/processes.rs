@@ -6,6 +6,8 @@ use std::time::Instant;
 use anyhow::{Context, Result};
 use serde::Serialize;
 
+use crate::threads::{Thread, Threads};
+
 /// Linux reports CPU time to user space in hundredths of a second, on all machines.
 const TICKS_PER_SECOND: f64 = 100.0;
 
@@ -17,12 +19,16 @@ pub struct CpuSeconds {
     pub own: f64,
     /// CPU time of all processes of this machine.
     pub machine: f64,
+    /// CPU time that this virtual machine needed, but did not get from its host.
+    pub stolen: f64,
 }
 
 impl CpuSeconds {
     pub fn now(servers: &[u32]) -> Result<CpuSeconds> {
         let of_each = servers.iter().map(|pid| of_process(&pid.to_string())).collect::<Result<Vec<_>>>()?;
-        Ok(CpuSeconds { servers: of_each.iter().sum(), own: of_process("self")?, machine: of_machine()? })
+        let (machine, stolen) =
+            busy_and_stolen(&read("/proc/stat")?).context("cannot understand /proc/stat")?;
+        Ok(CpuSeconds { servers: of_each.iter().sum(), own: of_process("self")?, machine, stolen })
     }
 
     pub fn since(self, before: CpuSeconds) -> CpuSeconds {
@@ -30,6 +36,7 @@ impl CpuSeconds {
             servers: self.servers - before.servers,
             own: self.own - before.own,
             machine: self.machine - before.machine,
+            stolen: self.stolen - before.stolen,
         }
     }
 
@@ -62,9 +69,10 @@ impl Memory {
 }
 
 /// The resources used in a period.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub struct Usage {
     pub cpu: CpuSeconds,
+    pub threads: Vec<Thread>,
     pub seconds: f64,
     /// Memory at the start of the period. `memory` is the value at its end.
     pub memory_before: Memory,
@@ -76,19 +84,21 @@ pub struct Meter {
     servers: Vec<u32>,
     begun: Instant,
     cpu: CpuSeconds,
+    threads: Threads,
     memory: Memory,
 }
 
 impl Meter {
     pub fn start(servers: Vec<u32>) -> Result<Meter> {
-        let memory = Memory::now(&servers)?;
-        Ok(Meter { begun: Instant::now(), cpu: CpuSeconds::now(&servers)?, memory, servers })
+        let (memory, threads) = (Memory::now(&servers)?, Threads::now(&servers));
+        Ok(Meter { begun: Instant::now(), cpu: CpuSeconds::now(&servers)?, threads, memory, servers })
     }
 
     pub fn stop(self) -> Result<Usage> {
         let seconds = self.begun.elapsed().as_secs_f64();
         let cpu = CpuSeconds::now(&self.servers)?.since(self.cpu);
-        Ok(Usage { cpu, seconds, memory_before: self.memory, memory: Memory::now(&self.servers)? })
+        let threads = Threads::now(&self.servers).since(&self.threads);
+        Ok(Usage { cpu, threads, seconds, memory_before: self.memory, memory: Memory::now(&self.servers)? })
     }
 }
 
@@ -106,17 +116,13 @@ fn ticks_of_process(stat: &str) -> Option<f64> {
     Some((user + system) / TICKS_PER_SECOND)
 }
 
-fn of_machine() -> Result<f64> {
-    busy_of_machine(&read("/proc/stat")?).context("cannot understand /proc/stat")
-}
-
 /// The first line has user, nice, system, idle, iowait, irq, softirq and steal. All count as busy
 /// except idle, iowait and steal, which is time that this machine did not get.
-fn busy_of_machine(stat: &str) -> Option<f64> {
+fn busy_and_stolen(stat: &str) -> Option<(f64, f64)> {
     let line = stat.lines().next()?.strip_prefix("cpu ")?;
     let fields: Vec<f64> = line.split_whitespace().map(|field| field.parse().unwrap_or_default()).collect();
-    let [user, nice, system, _, _, irq, softirq, ..] = fields.as_slice() else { return None };
-    Some((user + nice + system + irq + softirq) / TICKS_PER_SECOND)
+    let [user, nice, system, _, _, irq, softirq, steal, ..] = fields.as_slice() else { return None };
+    Some(((user + nice + system + irq + softirq) / TICKS_PER_SECOND, steal / TICKS_PER_SECOND))
 }
 
 fn field_kib(status: &str, name: &str) -> f64 {
@@ -141,8 +147,8 @@ mod tests {
 
     #[test]
     fn idle_time_is_not_busy() {
-        assert_eq!(busy_of_machine("cpu  100 0 50 9000 9000 25 25 7 0 0\ncpu0 1"), Some(2.0));
-        assert_eq!(busy_of_machine("cpu0 1"), None);
+        assert_eq!(busy_and_stolen("cpu  100 0 50 9000 9000 25 25 7 0 0\ncpu0 1"), Some((2.0, 0.07)));
+        assert_eq!(busy_and_stolen("cpu0 1"), None);
     }
 
     #[test]

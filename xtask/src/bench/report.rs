@@ -7,11 +7,14 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
+use super::goals;
 use super::large_state::Event;
 use super::machine::Machine;
 use super::plan::Description;
 use super::plot::{self, Panel};
+use super::profile::{self, Thread};
 use super::shape::Shape;
+use super::table::{aligned, median, number, shown, shown_ratio};
 use super::warm_up::WarmUp;
 use crate::servers::{HEAP, Product};
 use crate::zookeeper;
@@ -33,6 +36,8 @@ pub struct Measurement {
     pub server_cpu_us_per_op: f64,
     pub load_cpu_us_per_op: f64,
     pub others_cores: f64,
+    pub stolen_cores: f64,
+    pub threads: Vec<Thread>,
     pub server_rss_mib: f64,
     pub server_rss_peak_mib: f64,
     pub server_rss_growth_mib: f64,
@@ -79,33 +84,38 @@ pub struct Report {
 }
 
 /// A pair of columns of the table, for ZooKeeper and zkd.
-struct Column {
-    name: &'static str,
-    value: fn(&Measurement) -> f64,
+pub struct Column {
+    pub name: &'static str,
+    pub value: fn(&Measurement) -> f64,
+    /// Whether a higher value is better.
+    pub is_rate: bool,
     /// File and title of its plot. Columns with a plot also have a ratio in the table.
     plot: Option<(&'static str, &'static str)>,
 }
 
-const COLUMNS: [Column; 4] = [
-    Column {
-        name: "ops/s",
-        value: |measured| measured.ops_per_s,
-        plot: Some(("throughput.svg", "Operations per second (more is better)")),
-    },
-    Column { name: "p50 ms", value: |measured| measured.p50_ms, plot: None },
-    Column {
-        name: "p99 ms",
-        value: |measured| measured.p99_ms,
-        plot: Some(("latency.svg", "Latency, 99th percentile, ms (less is better)")),
-    },
-    Column {
-        name: "CPU µs/op",
-        value: |measured| measured.server_cpu_us_per_op,
-        plot: Some(("cpu.svg", "Server CPU time per operation, µs (less is better)")),
-    },
-];
+pub const OPS: Column = Column {
+    name: "ops/s",
+    value: |measured| measured.ops_per_s,
+    is_rate: true,
+    plot: Some(("throughput.svg", "Operations per second (more is better)")),
+};
+pub const P50: Column =
+    Column { name: "p50 ms", value: |measured| measured.p50_ms, is_rate: false, plot: None };
+pub const P99: Column = Column {
+    name: "p99 ms",
+    value: |measured| measured.p99_ms,
+    is_rate: false,
+    plot: Some(("latency.svg", "Latency, 99th percentile, ms (less is better)")),
+};
+pub const CPU: Column = Column {
+    name: "CPU µs/op",
+    value: |measured| measured.server_cpu_us_per_op,
+    is_rate: false,
+    plot: Some(("cpu.svg", "Server CPU time per operation, µs (less is better)")),
+};
+const COLUMNS: [Column; 4] = [OPS, P50, P99, CPU];
 
-const PRODUCTS: [Product; 2] = [Product::ZooKeeper, Product::Zkd];
+pub const PRODUCTS: [Product; 2] = [Product::ZooKeeper, Product::Zkd];
 
 impl Report {
     /// Writes `results.md`, `figures.json` and the plots.
@@ -123,33 +133,25 @@ impl Report {
 
     /// The tables, with the median of all rounds in each row.
     pub fn markdown(&self) -> String {
-        let mut text = self.heading();
-        if !self.records.is_empty() {
-            let _ = write!(text, "\n{}", self.workloads());
-        }
-        if !self.figures.is_empty() {
-            let _ = write!(text, "\n{}", self.single_figures());
-        }
-        if !self.large_state.is_empty() {
-            let _ = write!(text, "\n{}", self.events());
-        }
-        text
+        let parts = [
+            Some(self.heading()),
+            goals::table(self),
+            (!self.records.is_empty()).then(|| self.workloads()),
+            (!self.figures.is_empty()).then(|| self.single_figures()),
+            profile::table(self),
+            (!self.large_state.is_empty()).then(|| self.events()),
+        ];
+        parts.into_iter().flatten().collect::<Vec<_>>().join("\n")
     }
 
     fn heading(&self) -> String {
         let Machine { cores, processor, kernel, fdatasyncs_per_s } = &self.machine;
-        let others = || self.records.iter().map(|record| record.measured.others_cores);
         let mut text = format!(
             "{cores} cores ({processor}), Linux {kernel}, a disk with {} fdatasyncs of 4 KiB per second.\n",
             number(*fdatasyncs_per_s),
         );
-        if let Some(usual) = median(others()) {
-            let most = others().fold(0.0, f64::max);
-            let _ = writeln!(
-                text,
-                "Other programs used {usual:.2} cores in the median run, and {most:.2} at most."
-            );
-        }
+        text.extend(self.lost_cores("Other programs used", |measured| measured.others_cores));
+        text.extend(self.lost_cores("The steal time was", |measured| measured.stolen_cores));
         if !self.records.is_empty() || !self.figures.is_empty() {
             let _ = writeln!(
                 text,
@@ -175,6 +177,12 @@ impl Report {
         text
     }
 
+    fn lost_cores(&self, cause: &str, cores: fn(&Measurement) -> f64) -> Option<String> {
+        let runs = || self.records.iter().map(|record| cores(&record.measured));
+        let (usual, most) = (median(runs())?, runs().fold(0.0, f64::max));
+        Some(format!("{cause} {usual:.2} cores in the median run, and {most:.2} at most.\n"))
+    }
+
     fn workloads(&self) -> String {
         let mut table = vec![vec!["shape".to_owned(), "members".to_owned()]];
         for Column { name, plot, .. } in COLUMNS {
@@ -186,7 +194,7 @@ impl Report {
             for Column { value, plot, .. } in COLUMNS {
                 let pair = PRODUCTS.map(|product| self.median(product, members, shape, value));
                 row.extend(pair.map(shown));
-                row.extend(plot.map(|_| ratio(pair)));
+                row.extend(plot.map(|_| shown_ratio(pair)));
             }
             table.push(row);
         }
@@ -208,7 +216,7 @@ impl Report {
             });
             let mut row = vec![self.name(figure), members.to_string()];
             row.extend(pair.map(shown));
-            row.push(ratio(pair));
+            row.push(shown_ratio(pair));
             table.push(row);
         }
         aligned(&table)
@@ -264,7 +272,7 @@ impl Report {
     }
 
     /// The rows in the order in which they were first measured.
-    fn rows(&self) -> Vec<(u8, Shape)> {
+    pub fn rows(&self) -> Vec<(u8, Shape)> {
         let mut rows = Vec::new();
         for Record { members, shape, .. } in &self.records {
             if !rows.contains(&(*members, *shape)) {
@@ -274,12 +282,12 @@ impl Report {
         rows
     }
 
-    fn median(
+    pub fn median(
         &self,
         product: Product,
         members: u8,
         shape: Shape,
-        value: fn(&Measurement) -> f64,
+        value: impl Fn(&Measurement) -> f64,
     ) -> Option<f64> {
         let of_row = |record: &&Record| {
             record.product == product && record.members == members && record.shape == shape
@@ -302,66 +310,6 @@ impl Report {
         }
         Ok(())
     }
-}
-
-/// Formats a table with aligned columns, so that it is also readable in a terminal. The first column contains text.
-fn aligned(table: &[Vec<String>]) -> String {
-    let columns = table.first().map_or(0, Vec::len);
-    let width = |column: usize| table.iter().map(|row| row[column].chars().count()).max().unwrap_or(0).max(3);
-    let widths: Vec<_> = (0..columns).map(width).collect();
-    let mut text = String::new();
-    for (at, row) in table.iter().enumerate() {
-        for (column, (cell, width)) in row.iter().zip(&widths).enumerate() {
-            let _ = match column {
-                0 => write!(text, "| {cell:<width$} "),
-                _ => write!(text, "| {cell:>width$} "),
-            };
-        }
-        text.push_str("|\n");
-        if at == 0 {
-            for (column, width) in widths.iter().enumerate() {
-                let end = if column == 0 { "-" } else { ":" };
-                let _ = write!(text, "| {}{end} ", "-".repeat(width - 1));
-            }
-            text.push_str("|\n");
-        }
-    }
-    text
-}
-
-fn shown(value: Option<f64>) -> String {
-    value.map_or("-".to_owned(), number)
-}
-
-fn ratio([zookeeper, zkd]: [Option<f64>; 2]) -> String {
-    let ratio = zookeeper.filter(|value| *value > 0.0).zip(zkd).map(|(zookeeper, zkd)| zkd / zookeeper);
-    ratio.map_or("-".to_owned(), |ratio| format!("{ratio:.2}"))
-}
-
-/// Formats a number with at least three digits, and commas between thousands.
-fn number(value: f64) -> String {
-    let text = match value.abs() {
-        0.0..10.0 => return format!("{value:.2}"),
-        10.0..100.0 => return format!("{value:.1}"),
-        _ => format!("{value:.0}"),
-    };
-    let digits = text.len();
-    let comma =
-        |at: usize| (digits - at).is_multiple_of(3) && text[..at].ends_with(|c: char| c.is_ascii_digit());
-    text.chars()
-        .enumerate()
-        .flat_map(|(at, digit)| comma(at).then_some(',').into_iter().chain([digit]))
-        .collect()
-}
-
-/// The median. For an even number of values, this is the mean of the two in the middle, because the
-/// lower one would be too good for latencies and too bad for rates.
-fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
-    let mut values: Vec<f64> = values.collect();
-    values.sort_by(f64::total_cmp);
-    let upper = *values.get(values.len() / 2)?;
-    let lower = values[(values.len() - 1) / 2];
-    Some(f64::midpoint(lower, upper))
 }
 
 #[cfg(test)]
@@ -412,10 +360,29 @@ mod tests {
         assert_eq!(row[..5], ["set-100-16x16", "3", "1,200", "2,000", "1.67"]);
     }
 
+    fn single_write(product: Product, ops_per_s: f64) -> Record {
+        Record { shape: "set-100-1x1".parse().unwrap(), ..record(product, ops_per_s) }
+    }
+
     #[test]
-    fn the_median_of_two_rounds_is_their_mean() {
-        assert_eq!(median([300.0, 100.0].into_iter()), Some(200.0));
-        assert_eq!(median([].into_iter()), None);
+    fn a_rate_must_reach_its_goal_and_a_cost_must_not_exceed_it() {
+        let report = report(vec![single_write(Product::ZooKeeper, 100.0), single_write(Product::Zkd, 130.0)]);
+        let table = goals::table(&report).unwrap().replace(' ', "");
+        let expected = [
+            "|set-100-1x1,ops/s|3|0.96|1.30|≥1.25|yes|",
+            "|set-100-1x1,CPUµs/op|3|-|1.00|≤0.5|**no**|",
+            "|set-100-1x1,p99ms|3|-|1.00|≤1|yes|",
+        ];
+        assert_eq!(table.lines().skip(2).collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn the_profile_adds_the_threads_of_all_followers() {
+        let mut record = single_write(Product::Zkd, 100.0);
+        let log =
+            |server| Thread { server, name: "log".to_owned(), cpu_us: 20.0, delay_us: 4.0, switches: 1.5 };
+        record.measured.threads = (0..3).map(log).collect();
+        assert_eq!(last_row(&report(vec![record]))[2..], ["followers", "log", "40.0", "3.00", "8.00"]);
     }
 
     #[test]
@@ -436,12 +403,6 @@ mod tests {
         let report = Report { figures, ..report(Vec::new()) };
         assert!(report.markdown().contains("memory with 1,000,000 nodes, MiB"), "{}", report.markdown());
         assert_eq!(last_row(&report)[1..], ["1", "2.00", "0.50", "0.25"]);
-    }
-
-    #[test]
-    fn numbers_have_three_digits_or_commas() {
-        let numbers = [-123.0, 1.234, 56.78, 999.4, 1_000.0, 1_234_567.0].map(number);
-        assert_eq!(numbers, ["-123", "1.23", "56.8", "999", "1,000", "1,234,567"]);
     }
 
     #[test]
