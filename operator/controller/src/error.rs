@@ -5,6 +5,7 @@ use std::panic::AssertUnwindSafe;
 
 use futures::FutureExt;
 use kube::core::Status;
+use zke_admin::causes::chain;
 use zke_admin::tls::TlsError;
 
 /// A claim may hold the only copy of the data, so its deletion is not advised.
@@ -201,7 +202,7 @@ impl Error {
     pub fn cause(&self) -> String {
         match self {
             Self::Refused { source, .. } => source.message().to_owned(),
-            other => std::error::Error::source(other).map_or_else(|| other.to_string(), with_causes),
+            other => std::error::Error::source(other).map_or_else(|| other.to_string(), chain),
         }
     }
 
@@ -211,8 +212,8 @@ impl Error {
             Self::Kubernetes { what, source } => {
                 let said = match source.as_ref() {
                     kube::Error::Api(status) => describe_status(status),
-                    kube::Error::Service(source) => with_causes(source.as_ref()),
-                    other => with_causes(other),
+                    kube::Error::Service(source) => chain(source.as_ref()),
+                    other => chain(other),
                 };
                 match kind_of(source) {
                     Kind::Refused => format!(
@@ -222,7 +223,7 @@ impl Error {
                 }
             }
             Self::Refused { source, .. } => format!("{self}: {}", source.message()),
-            other => with_causes(other),
+            other => chain(other),
         }
     }
 }
@@ -270,20 +271,6 @@ fn kind_of(error: &kube::Error) -> Kind {
 fn describe_status(status: &Status) -> String {
     let words = if status.message.is_empty() { &status.reason } else { &status.message };
     words.trim_end_matches('.').to_owned()
-}
-
-/// Returns the message and its causes, without repetitions.
-fn with_causes(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(next) = cause {
-        let more = next.to_string();
-        if !text.contains(&more) {
-            text = format!("{text}: {more}");
-        }
-        cause = next.source();
-    }
-    text
 }
 
 #[cfg(test)]

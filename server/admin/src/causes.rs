@@ -3,10 +3,13 @@
 use std::error::Error;
 use std::iter::successors;
 
-/// Returns the messages of an error and of all its causes, separated by colons.
+/// Returns the messages of an error and of all its causes, separated by colons. Omits a cause that an earlier message
+/// contains.
 pub fn chain(error: &dyn Error) -> String {
     let causes = successors(error.source(), |cause| (*cause).source());
-    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
+    causes.map(ToString::to_string).fold(error.to_string(), |text, cause| {
+        if text.contains(&cause) { text } else { format!("{text}: {cause}") }
+    })
 }
 
 #[cfg(test)]

@@ -1,12 +1,12 @@
 //! The machines, and the processes that start and end on them.
 
-use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use futures::future::BoxFuture;
 use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
+use zke_admin::causes::chain;
 use zke_consensus::clock::RuntimeClock;
 use zke_consensus::{AsyncRuntime, Drivers, InitialServer, Options, Setup, StartError};
 use zke_front::clients::Clients;
@@ -25,17 +25,6 @@ use crate::witness::Witness;
 
 /// Maximum number of power losses during the starts of one machine. No scenario exceeds it.
 const BOOTS_MAX: usize = 4;
-
-/// The error with all its causes, as an operator sees it.
-fn with_causes(error: &StartError) -> String {
-    let mut said = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        said = format!("{said}: {error}");
-        cause = error.source();
-    }
-    said
-}
 
 impl World {
     /// Starts a new ensemble on blank disks.
@@ -129,7 +118,7 @@ impl World {
     /// does not need that bit. Otherwise the error must name the file.
     pub async fn starts_or_names(&self, member: usize, file: &str) -> bool {
         let Err(error) = self.try_boot(member).await else { return true };
-        let said = with_causes(&error);
+        let said = chain(&error);
         assert!(
             said.contains(&format!("{file} is corrupt at byte"))
                 || said.contains(&format!("{file} has format")),
