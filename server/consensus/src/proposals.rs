@@ -49,15 +49,12 @@ impl Proposals {
 
     /// See [`MemberHandle::queue`](crate::MemberHandle::queue).
     pub fn queue(&self, before: Option<Command>, command: Command) -> Result<u64, Busy> {
-        let mut proposer = self.proposer.lock();
-        let Some(before) = before else { return proposer.propose(command) };
-        proposer.propose(before)?;
-        Ok(proposer.accept(command))
+        self.proposer.lock().queue(before, command)
     }
 
     /// Wakes the link if it can send queued commands.
     pub fn send_queued(&self) {
-        self.change(|_| ());
+        self.change(Proposer::send_queued);
     }
 
     /// See [`Proposer::accept`].
@@ -168,6 +165,24 @@ mod tests {
         }
         assert_eq!(proposals.outstanding().end, last + 1);
         assert_eq!(proposals.accept(Command::KeepTime {}), last + 1, "a withdrawal needs no room");
+    }
+
+    #[test]
+    fn an_applied_batch_does_not_send_the_writes_that_are_still_being_collected() {
+        let proposals = Proposals::new(Origin { member: MemberId(7), incarnation: 3 });
+        let queue = || proposals.queue(None, Command::KeepTime {}).unwrap();
+        let sent = || proposals.next_batch(None).map(|batch| batch.first_sequence..=batch.last_sequence);
+        proposals.resume(1);
+        queue();
+        proposals.send_queued();
+        queue();
+        assert_eq!(sent(), Some(1..=2));
+        queue();
+        proposals.applied(2);
+        assert_eq!(sent(), None);
+        queue();
+        proposals.send_queued();
+        assert_eq!(sent(), Some(3..=4));
     }
 
     #[test]

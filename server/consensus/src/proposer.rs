@@ -74,6 +74,8 @@ pub struct Proposer {
     /// waiting.len() .. next_sequence`.
     waiting: VecDeque<Command>,
     waiting_bytes: usize,
+    /// Commands from this sequence number on are only queued. They can join a batch, but do not start one.
+    first_queued: u64,
     /// Batches that are not applied yet, in order. The commands in `waiting` follow them without a gap.
     batches: VecDeque<Batch>,
     /// The number of `batches` that were sent on the current link, counted from the front. `None` without a
@@ -90,6 +92,7 @@ impl Proposer {
             next_sequence: 1,
             waiting: VecDeque::new(),
             waiting_bytes: 0,
+            first_queued: 1,
             batches: VecDeque::new(),
             sent: None,
             validities: BTreeMap::new(),
@@ -127,6 +130,29 @@ impl Proposer {
     /// Like [`propose`](Self::propose), but also if the backlog is full. The caller must bound the number of such
     /// commands.
     pub fn accept(&mut self, command: Command) -> u64 {
+        let sequence = self.push(command);
+        self.send_queued();
+        sequence
+    }
+
+    /// Accepts both commands or none, and returns the sequence number of `command`. They start no batch before
+    /// [`send_queued`](Self::send_queued). Otherwise the end of each flush would start the next one for a few writes.
+    pub fn queue(&mut self, before: Option<Command>, command: Command) -> Result<u64, Busy> {
+        if !self.has_room() {
+            return Err(Busy);
+        }
+        if let Some(before) = before {
+            self.push(before);
+        }
+        Ok(self.push(command))
+    }
+
+    /// Lets the commands that are queued so far start a batch.
+    pub fn send_queued(&mut self) {
+        self.first_queued = self.next_sequence;
+    }
+
+    fn push(&mut self, command: Command) -> u64 {
         self.waiting_bytes += command.size_hint();
         self.waiting.push_back(command);
         self.next_sequence += 1;
@@ -159,18 +185,16 @@ impl Proposer {
     /// Whether [`Proposer::next_batch`] would return a batch.
     pub fn has_more(&self) -> bool {
         self.sent.is_some_and(|sent| {
-            sent < self.batches.len() || sent < BATCHES_IN_FLIGHT_MAX && !self.waiting.is_empty()
+            sent < self.batches.len()
+                || sent < BATCHES_IN_FLIGHT_MAX && self.first_waiting() < self.first_queued
         })
     }
 
     /// Returns the next batch to send, if there is one, and marks it as sent. `own_term` is the term in which this
     /// member leads, or `None` if the batch is for another member.
     pub fn next_batch(&mut self, own_term: Option<u64>) -> Option<Batch> {
-        let sent = self.sent?;
+        let sent = self.sent.filter(|_| self.has_more())?;
         if sent == self.batches.len() {
-            if sent >= BATCHES_IN_FLIGHT_MAX || self.waiting.is_empty() {
-                return None;
-            }
             let batch = self.cut_batch();
             self.batches.push_back(batch);
         }

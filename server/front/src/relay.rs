@@ -3,20 +3,21 @@
 //! Waking a task of another thread takes a system call, and the woken thread starts with whatever is queued at that
 //! moment. So each thread of clients has one task that is woken instead:
 //!
-//! - Writes are sent after the connections that were ready have run. They become one log entry instead of several.
-//! - The replies and events of an entry wake the thread once, not once for each connection.
+//! - Writes are sent after a turn that brought no further write. They become one log entry instead of several.
+//! - The replies and events of an entry wake a sleeping thread once, not once for each connection.
 //!
-//! Nothing waits for a timer or for further requests, but both wait for the connections that are ready. So wake-ups are
-//! combined only while the steps of these connections are short.
+//! In a turn, each connection that is ready takes one step. Nothing waits for a timer or while the thread is idle, but
+//! writes and replies wait for the end of a turn. So wake-ups are combined only while the steps are short.
 
 use std::mem;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::task::Waker;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use zke_admin::turn::end_turn;
 
 /// The longest average step with which wake-ups are combined. A single request takes 10 to 30 µs. Beside longer steps, a
 /// system call costs little, and waiting for them made writes two to three times slower.
@@ -25,35 +26,63 @@ const SHORT_STEP_US: u32 = 100;
 const RECENT_STEPS: u32 = 32;
 /// A step counts at most this long, because the thread may have been preempted during it.
 const STEP_MAX: Duration = Duration::from_millis(1);
+/// The number of writes that are sent without waiting for the end of the turn, so that the log works in parallel.
+const WRITES_MAX: u32 = 128;
+/// Writes wait for a further turn only until steps of this total duration have run: about the CPU time of a log entry on
+/// three busy members. With a third of it, 256 mixed clients were 7 % slower.
+const COLLECTING_US_MAX: u32 = 1_000;
+/// The number of replies and events of an entry that overtake the ready connections. Each costs a system call.
+const OVERTAKING_MAX: usize = 32;
 
 /// The pending wake-ups of one thread. The thread must [`run`](Self::run) it for as long as it has connections.
 #[derive(Debug, Default)]
 pub struct Relay {
-    pending: Mutex<WakeUps>,
-    due: Notify,
-    /// The total duration of the recent steps. Only the own thread changes it.
-    recent_steps_us: AtomicU32,
-}
-
-#[derive(Debug, Default)]
-struct WakeUps {
-    has_proposals: bool,
+    /// The number of writes that are queued and not sent.
+    writes: AtomicU32,
+    first_write: Notify,
+    /// The total duration of the steps since the first of these writes.
+    collecting_us: AtomicU32,
     /// The tasks of connections with new output. A connection is added again only after its task has run, so the list
     /// is bounded.
-    tasks: Vec<Waker>,
+    tasks: Mutex<Vec<Waker>>,
+    first_task: Notify,
+    /// The total duration of the recent steps. Only the own thread changes it.
+    recent_steps_us: AtomicU32,
+    is_awake: AtomicBool,
 }
 
 impl Relay {
     /// Passes the wake-ups on, as long as it is polled. `send_queued` must send the queued proposals to the leader.
     pub async fn run(&self, send_queued: impl Fn()) {
+        futures::join!(self.send_writes(send_queued), self.wake_tasks());
+    }
+
+    async fn send_writes(&self, send_queued: impl Fn()) {
         loop {
-            self.due.notified().await;
-            let WakeUps { has_proposals, tasks } = mem::take(&mut *self.pending.lock());
-            if has_proposals {
-                send_queued();
+            self.first_write.notified().await;
+            // A single write is sent at once. After several, more are probably arriving.
+            let mut seen = 1;
+            while self.writes.load(Relaxed) > seen && self.collecting_us.load(Relaxed) < COLLECTING_US_MAX {
+                seen = self.writes.load(Relaxed);
+                end_turn().await;
             }
+            // In this order, a write from another thread is either sent now, or is the first of the next batch.
+            self.writes.store(0, Relaxed);
+            send_queued();
+        }
+    }
+
+    async fn wake_tasks(&self) {
+        loop {
+            self.first_task.notified().await;
+            let tasks = mem::take(&mut *self.tasks.lock());
             tasks.into_iter().for_each(Waker::wake);
         }
+    }
+
+    /// Records whether the thread runs its tasks, or waits for its sockets.
+    pub fn set_awake(&self, is_awake: bool) {
+        self.is_awake.store(is_awake, Relaxed);
     }
 
     /// Records for how long a connection has occupied the thread.
@@ -61,14 +90,17 @@ impl Relay {
         let (before_us, step_us) =
             (self.recent_steps_us.load(Relaxed), duration.min(STEP_MAX).subsec_micros());
         self.recent_steps_us.store(before_us - before_us / RECENT_STEPS + step_us, Relaxed);
+        self.collecting_us.fetch_add(step_us, Relaxed);
     }
 
     /// Sends a proposal that a connection of this thread has queued: by `send_now`, or later by [`run`](Self::run).
     pub(crate) fn on_proposal(&self, send_now: impl FnOnce()) {
-        if self.has_long_steps() {
+        if self.has_long_steps() || self.writes.load(Relaxed) + 1 >= WRITES_MAX {
+            self.writes.store(0, Relaxed);
             send_now();
-        } else if !mem::replace(&mut self.pending.lock().has_proposals, true) {
-            self.due.notify_one();
+        } else if self.writes.fetch_add(1, Relaxed) == 0 {
+            self.collecting_us.store(0, Relaxed);
+            self.first_write.notify_one();
         }
     }
 
@@ -77,30 +109,31 @@ impl Relay {
     }
 }
 
-/// Wakes each task through the relay of its thread.
+/// Wakes each task: through the relay of its thread, or directly if it would wait for other connections there.
 pub(crate) fn wake_all<'r>(tasks: impl Iterator<Item = (&'r Arc<Relay>, Waker)>) {
     let mut relays = Vec::new();
-    for (relay, task) in tasks {
-        if relay.has_long_steps() {
+    for (position, (relay, task)) in tasks.enumerate() {
+        if relay.has_long_steps() || position < OVERTAKING_MAX && relay.is_awake.load(Relaxed) {
             // A task that another thread wakes runs before the connections that are ready.
             task.wake();
             continue;
         }
-        let mut pending = relay.pending.lock();
-        if pending.tasks.is_empty() {
+        let mut pending = relay.tasks.lock();
+        if pending.is_empty() {
             relays.push(relay);
         }
-        pending.tasks.push(task);
+        pending.push(task);
     }
-    relays.into_iter().for_each(|relay| relay.due.notify_one());
+    relays.into_iter().for_each(|relay| relay.first_task.notify_one());
 }
 
 #[cfg(test)]
 mod tests {
+    use std::cell::{Cell, RefCell};
     use std::pin::pin;
     use std::task::{Context, Wake};
 
-    use tokio::task::{JoinSet, yield_now};
+    use futures::FutureExt as _;
 
     use super::*;
 
@@ -148,21 +181,43 @@ mod tests {
         assert_eq!(passed_at_once(100, 20), "");
     }
 
-    #[tokio::test]
-    async fn the_proposals_of_all_ready_connections_are_sent_together() {
-        let shared = Arc::new((Relay::default(), Mutex::new(String::new())));
-        let (mut tasks, own) = (JoinSet::new(), Arc::clone(&shared));
-        tasks.spawn(async move { own.0.run(|| own.1.lock().push('!')).await });
-        for names in ["abc", "d"] {
-            for name in names.chars() {
-                let own = Arc::clone(&shared);
-                tasks.spawn(async move {
-                    own.1.lock().push(name);
-                    own.0.on_proposal(|| own.1.lock().push('?'));
-                });
+    #[test]
+    fn the_first_replies_overtake_the_connections_of_a_thread_that_is_awake() {
+        let (relay, woken) = (Arc::<Relay>::default(), Arc::<Mutex<String>>::default());
+        relay.set_awake(true);
+        wake_all((0..100).map(|_| (&relay, Arc::new(Named('r', Arc::clone(&woken))).into())));
+        assert_eq!((woken.lock().len(), relay.tasks.lock().len()), (OVERTAKING_MAX, 100 - OVERTAKING_MAX));
+    }
+
+    /// Runs turns with these numbers of writes and of reads, and returns the size of each batch. A step takes 10 µs.
+    fn batches(turns: &[(u32, u32)]) -> Vec<u32> {
+        let (relay, queued, batches) = (Relay::default(), Cell::new(0), RefCell::new(Vec::new()));
+        let send = || batches.borrow_mut().push(queued.take());
+        let mut run = pin!(relay.run(send));
+        for &(writes, reads) in turns {
+            for _ in 0..writes {
+                queued.set(queued.get() + 1);
+                relay.on_proposal(send);
             }
-            yield_now().await;
+            (0..writes + reads).for_each(|_| relay.on_step(Duration::from_micros(10)));
+            assert!(run.as_mut().now_or_never().is_none());
         }
-        assert_eq!(*shared.1.lock(), "abc!d!");
+        batches.take().into_iter().filter(|writes| *writes > 0).collect()
+    }
+
+    #[test]
+    fn a_single_write_is_sent_at_the_end_of_its_turn() {
+        assert_eq!(batches(&[(1, 0), (1, 5)]), [1, 1]);
+    }
+
+    #[test]
+    fn writes_are_collected_until_a_turn_brings_none() {
+        assert_eq!(batches(&[(3, 0), (1, 5), (2, 0), (0, 5), (2, 0), (0, 0)]), [6, 2]);
+    }
+
+    #[test]
+    fn a_steady_stream_of_writes_does_not_delay_the_first_one_for_long() {
+        assert_eq!(batches(&[(2, 38); 6]), [6, 6]);
+        assert_eq!(batches(&[(300, 0)]), [128, 128, 44]);
     }
 }
