@@ -1,17 +1,23 @@
 //! The table that compares a run with the goals for speed, and with the run from which these goals were derived.
 
-use super::report::{CPU, Column, OPS, P50, P99, PRODUCTS, Report};
-use super::table::{aligned, ratio};
+use super::report::{CPU, Column, Figure, OPS, P50, P99, PRODUCTS, Report};
+use super::table::{aligned, number, ratio};
+use crate::servers::Product;
 
 /// The sizes of the ensembles that have goals.
 const MEMBERS: [u8; 2] = [1, 3];
+
+/// The tree that has goals: its number of nodes, and the bytes of each.
+const LARGE_TREE: (u32, u32) = (1_000_000, 100);
+const LEGEND: &str =
+    "The goals of workloads are ratios zkd / ZooKeeper. The run of 2026-12-17 used another load generator.";
 
 /// A limit for the ratio zkd / ZooKeeper, for each of [`MEMBERS`].
 struct Goal {
     shape: &'static str,
     column: Column,
     limits: [f64; 2],
-    /// The ratios of 2026-12-17, measured with another load generator.
+    /// The ratios of 2026-12-17, the best of each range.
     before: Option<[f64; 2]>,
 }
 
@@ -36,12 +42,36 @@ const fn no_slower(shape: &'static str, before: [f64; 2]) -> Goal {
     Goal { shape, column: OPS, limits: before, before: Some(before) }
 }
 
-/// Returns the table, or `None` if no workload with a goal ran on both servers.
+/// Returns the table, or `None` if nothing with a goal was measured.
 pub fn table(report: &Report) -> Option<String> {
-    let head = ["zkd / ZooKeeper", "members", "2026-12-17", "now", "goal", "met"];
+    let head = ["figure", "members", "2026-12-17", "now", "goal", "met"];
     let mut table = vec![head.map(str::to_owned).to_vec()];
     table.extend(GOALS.iter().flat_map(|goal| (0..MEMBERS.len()).filter_map(|size| goal.row(report, size))));
-    (table.len() > 1).then(|| aligned(&table))
+    table.extend(MEMBERS.into_iter().flat_map(|members| size_rows(report, members)));
+    (table.len() > 1).then(|| format!("{LEGEND}\n\n{}", aligned(&table)))
+}
+
+/// Returns the rows for memory and restart, whose goals are absolute.
+fn size_rows(report: &Report, members: u8) -> impl Iterator<Item = Vec<String>> {
+    let mut limits = vec![(Figure::KibPerSession, 3.0)];
+    if (report.plan.large_tree_nodes, report.plan.large_tree_node_bytes) == LARGE_TREE {
+        limits.extend([(Figure::LargeTreeMib, 250.0 * f64::from(members)), (Figure::RestartS, 1.0)]);
+    }
+    limits.into_iter().filter_map(move |(figure, limit)| {
+        let now = report.figure(Product::Zkd, members, figure)?;
+        Some(vec![
+            report.name(figure),
+            members.to_string(),
+            "-".to_owned(),
+            number(now),
+            format!("≤ {limit}"),
+            verdict(now <= limit),
+        ])
+    })
+}
+
+fn verdict(is_met: bool) -> String {
+    if is_met { "yes" } else { "**no**" }.to_owned()
 }
 
 impl Goal {
@@ -54,9 +84,9 @@ impl Goal {
             format!("{shape}, {}", self.column.name),
             members.to_string(),
             self.before.map_or("-".to_owned(), |before| before[size].to_string()),
-            format!("{now:.2}"),
+            format!("{now:.3}"),
             format!("{sign} {limit}"),
-            if is_met { "yes" } else { "**no**" }.to_owned(),
+            verdict(is_met),
         ])
     }
 }

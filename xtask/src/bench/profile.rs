@@ -11,6 +11,8 @@ use crate::servers::Product;
 const NAMES: [&str; 4] = ["clients", "raft", "log", "apply"];
 /// A thread with less CPU time per request only does periodic work, such as heartbeats.
 const CPU_US_MIN: f64 = 1.0;
+const LEGEND: &str =
+    "A switch gives a core to the thread, and the delay is its wait for that core. Followers are added up.";
 
 /// The cost of one operation on one thread. `threads.rs` of the load generator explains the fields.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -51,5 +53,5 @@ pub fn table(report: &Report) -> Option<String> {
             }
         }
     }
-    (table.len() > 1).then(|| aligned(&table))
+    (table.len() > 1).then(|| format!("{LEGEND}\n\n{}", aligned(&table)))
 }

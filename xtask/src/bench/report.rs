@@ -208,12 +208,7 @@ impl Report {
         rows.sort_by_key(|(figure, members)| (*figure as u8, *members));
         rows.dedup();
         for (figure, members) in rows {
-            let pair = PRODUCTS.map(|product| {
-                let is_it = |record: &&FigureRecord| {
-                    (record.figure, record.members, record.product) == (figure, members, product)
-                };
-                median(self.figures.iter().filter(is_it).map(|record| record.value))
-            });
+            let pair = PRODUCTS.map(|product| self.figure(product, members, figure));
             let mut row = vec![self.name(figure), members.to_string()];
             row.extend(pair.map(shown));
             row.push(shown_ratio(pair));
@@ -239,7 +234,15 @@ impl Report {
         aligned(&table)
     }
 
-    fn name(&self, figure: Figure) -> String {
+    /// The median of a figure.
+    pub fn figure(&self, product: Product, members: u8, figure: Figure) -> Option<f64> {
+        let is_it = |record: &&FigureRecord| {
+            (record.figure, record.members, record.product) == (figure, members, product)
+        };
+        median(self.figures.iter().filter(is_it).map(|record| record.value))
+    }
+
+    pub fn name(&self, figure: Figure) -> String {
         let nodes = number(self.plan.large_tree_nodes.into());
         match figure {
             Figure::MemoryMib => "memory with 10,000 nodes, MiB".to_owned(),
@@ -324,7 +327,7 @@ mod tests {
             kernel: "6.1".to_owned(),
             fdatasyncs_per_s: 9_000.0,
         };
-        let plan = plan::of(&Options { nodes: 1_000_000, ..Options::default() }).describe();
+        let plan = plan::of(&Options { nodes: 1_000_000, node_bytes: 100, ..Options::default() }).describe();
         Report { machine, plan, warm_ups: Vec::new(), records, figures: Vec::new(), large_state: Vec::new() }
     }
 
@@ -369,11 +372,11 @@ mod tests {
         let report = report(vec![single_write(Product::ZooKeeper, 100.0), single_write(Product::Zkd, 130.0)]);
         let table = goals::table(&report).unwrap().replace(' ', "");
         let expected = [
-            "|set-100-1x1,ops/s|3|0.96|1.30|≥1.25|yes|",
-            "|set-100-1x1,CPUµs/op|3|-|1.00|≤0.5|**no**|",
-            "|set-100-1x1,p99ms|3|-|1.00|≤1|yes|",
+            "|set-100-1x1,ops/s|3|0.96|1.300|≥1.25|yes|",
+            "|set-100-1x1,CPUµs/op|3|-|1.000|≤0.5|**no**|",
+            "|set-100-1x1,p99ms|3|-|1.000|≤1|yes|",
         ];
-        assert_eq!(table.lines().skip(2).collect::<Vec<_>>(), expected);
+        assert_eq!(table.lines().skip(4).collect::<Vec<_>>(), expected);
     }
 
     #[test]
@@ -403,6 +406,7 @@ mod tests {
         let report = Report { figures, ..report(Vec::new()) };
         assert!(report.markdown().contains("memory with 1,000,000 nodes, MiB"), "{}", report.markdown());
         assert_eq!(last_row(&report)[1..], ["1", "2.00", "0.50", "0.25"]);
+        assert!(goals::table(&report).unwrap().replace(' ', "").contains("MiB|3|-|500|≤750|yes|"));
     }
 
     #[test]
