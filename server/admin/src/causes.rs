@@ -24,4 +24,12 @@ mod tests {
         let error = TlsError::Accept(io::Error::other("no key"));
         assert_eq!(chain(&error), format!("{error}: no key"));
     }
+
+    #[test]
+    fn a_cause_that_the_message_contains_is_not_repeated() {
+        #[derive(Debug, thiserror::Error)]
+        #[error("cannot connect ({0})")]
+        struct Connect(#[source] io::Error);
+        assert_eq!(chain(&Connect(io::Error::other("refused"))), "cannot connect (refused)");
+    }
 }

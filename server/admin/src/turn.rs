@@ -7,7 +7,7 @@ use tokio::task::yield_now;
 /// Waits until the thread has checked all its sockets for new data.
 ///
 /// [`yield_now`] alone ends at the next poll, also if another part of the same task has caused it. tokio then checks the
-/// sockets only after dozens of polls, each of which may take many milliseconds.
+/// sockets only after 61 polls, each of which may take many milliseconds.
 pub async fn end_turn() {
     // The set polls its future again only after the waker of this future was called.
     FuturesUnordered::from_iter([yield_now()]).next().await;

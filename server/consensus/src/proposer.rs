@@ -136,7 +136,8 @@ impl Proposer {
     }
 
     /// Accepts both commands or none, and returns the sequence number of `command`. They start no batch before
-    /// [`send_queued`](Self::send_queued). Otherwise the end of each flush would start the next one for a few writes.
+    /// the next proposal or [`send_queued`](Self::send_queued). Otherwise the end of each flush would start the next one
+    /// for a few writes.
     pub fn queue(&mut self, before: Option<Command>, command: Command) -> Result<u64, Busy> {
         if !self.has_room() {
             return Err(Busy);

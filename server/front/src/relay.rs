@@ -3,11 +3,11 @@
 //! Waking a task of another thread takes a system call, and the woken thread starts with whatever is queued at that
 //! moment. So each thread of clients has one task that is woken instead:
 //!
-//! - Writes are sent after a turn that brought no further write. They become one log entry instead of several.
+//! - Writes are collected for one turn, or for several short ones. They become one log entry instead of several.
 //! - The replies and events of an entry wake a sleeping thread once, not once for each connection.
 //!
 //! In a turn, each connection that is ready takes one step. Nothing waits for a timer or while the thread is idle, but
-//! writes and replies wait for the end of a turn. So wake-ups are combined only while the steps are short.
+//! a combined wake-up waits for the end of a turn. So wake-ups are combined only while the steps are short.
 
 use std::mem;
 use std::sync::Arc;
@@ -26,12 +26,12 @@ const SHORT_STEP_US: u32 = 100;
 const RECENT_STEPS: u32 = 32;
 /// A step counts at most this long, because the thread may have been preempted during it.
 const STEP_MAX: Duration = Duration::from_millis(1);
-/// The number of writes that are sent without waiting for the end of the turn, so that the log works in parallel.
+/// When this many writes are queued, they are sent at once, so that the log works during a long turn.
 const WRITES_MAX: u32 = 128;
-/// Writes wait for a further turn only until steps of this total duration have run: about the CPU time of a log entry on
-/// three busy members. With a third of it, 256 mixed clients were 7 % slower.
+/// Writes wait for no further turn after steps of this total duration: about the CPU time of a flush on three busy members.
 const COLLECTING_US_MAX: u32 = 1_000;
-/// The number of replies and events of an entry that overtake the ready connections. Each costs a system call.
+/// The number of connections per entry, on all threads together, whose output may overtake other connections. Each
+/// costs a system call.
 const OVERTAKING_MAX: usize = 32;
 
 /// The pending wake-ups of one thread. The thread must [`run`](Self::run) it for as long as it has connections.
@@ -60,7 +60,7 @@ impl Relay {
     async fn send_writes(&self, send_queued: impl Fn()) {
         loop {
             self.first_write.notified().await;
-            // A single write is sent at once. After several, more are probably arriving.
+            // A single write waits for no second turn. After several, more are probably arriving.
             let mut seen = 1;
             while self.writes.load(Relaxed) > seen && self.collecting_us.load(Relaxed) < COLLECTING_US_MAX {
                 seen = self.writes.load(Relaxed);

@@ -20,9 +20,6 @@ pub const NAME: &str = "clients";
 /// The maximum number of threads. A pod without a CPU limit sees all cores of its node, and each thread keeps memory and
 /// four file descriptors: the same 192 clients needed 33 MiB with 2 threads, 44 MiB with 16, and 101 MiB with 96.
 const THREADS_MAX: usize = 16;
-/// The number of steps after which a thread checks its sockets although connections are still ready. With tokio's default
-/// of 61, the queue of a busy thread is always long, and writes wait for all of it before they are sent.
-const TURN_STEPS_MAX: u32 = 256;
 
 /// The running threads. On drop, they stop and close their remaining connections.
 pub struct Workers {
@@ -76,7 +73,7 @@ impl Worker {
         // write was applied. With the default of every 31st task, writers had the longest waits while many clients were
         // reading.
         let mut runtime = runtime::Builder::new_current_thread();
-        runtime.enable_all().global_queue_interval(2).event_interval(TURN_STEPS_MAX);
+        runtime.enable_all().global_queue_interval(2);
         let relay = Arc::<Relay>::default();
         let set_awake = |is_awake| {
             let relay = Arc::clone(&relay);
