@@ -77,7 +77,8 @@ impl<'a, R: AsyncRuntime> PartialRequest<'a, R> {
         .await;
     }
 
-    fn release(&mut self) {
+    /// Ends the reservation, if there is one.
+    pub fn release(&mut self) {
         let bytes = std::mem::take(&mut self.bytes);
         if std::mem::take(&mut self.is_reserved) {
             self.stats.half_sent_bytes.sub(bytes as u64);

@@ -2,6 +2,7 @@
 //! answers expensive reads, and a writer sends the queued bytes with as few writes as possible. All are in one task, so
 //! that a pipelined batch of reads is answered by a single write without another thread.
 
+mod dispatch;
 mod reader;
 mod writer;
 
@@ -21,7 +22,7 @@ use crate::connection::{Connection, NoRoom};
 use crate::endings::Cause;
 use crate::handshake;
 use crate::refusal_log::Reason;
-use reader::read;
+use reader::{Input, Reader};
 use writer::write;
 
 /// Time limit for passing the last bytes of a connection to the kernel, and then again for the peer to disconnect.
@@ -38,17 +39,19 @@ pub fn serve<R: AsyncRuntime>(
     clients: &Clients<R>,
     client_origin: ClientOrigin,
     request: ConnectRequest,
-    mut buffer: BytesMut,
-    mut from: impl AsyncRead + Unpin + Send,
+    buffer: BytesMut,
+    from: impl AsyncRead + Unpin + Send,
     to: impl AsyncWrite + Unpin + Send,
 ) -> impl Future<Output = bool> {
     let begun = Box::pin(begin(clients, client_origin, request));
+    let mut input = Input::new(from, buffer);
     async move {
         let Some((connection, is_attached)) = begun.await else { return false };
         let flushed = {
+            let mut reader = Reader::new(clients, &connection, &mut input);
             // Pin the futures first, because `select!` needs twice the size of the futures that are moved into it.
             let cut = pin!(connection.cut());
-            let read = pin!(read(clients, &connection, &mut from, &mut buffer, is_attached));
+            let read = pin!(reader.run(is_attached));
             let answer_expensive = pin!(answer_expensive(clients, &connection));
             let write = pin!(write(clients, &connection, to));
             tokio::select! {

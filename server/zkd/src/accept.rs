@@ -244,7 +244,8 @@ async fn serve_session<S: Transport>(mut client: Box<Client<S>>, first_message: 
     let Client { daemon, stream, .. } = &mut *client;
     let (from, to) = stream.halves();
     let served = {
-        let FirstMessage { client_origin, request, buffer } = *first_message;
+        // The braces free the box now. Otherwise it would be freed when the connection ends.
+        let FirstMessage { client_origin, request, buffer } = *{ first_message };
         socket::serve(&daemon.clients, client_origin, request, buffer, from, to)
     };
     if served.await {
@@ -280,6 +281,7 @@ async fn close_gracefully(stream: &mut impl Transport) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fair::Fair;
 
     fn size_of_future<F: Future>(_: impl FnOnce() -> F) -> usize {
         size_of::<F>()
@@ -293,7 +295,11 @@ mod tests {
     /// memory for the runtime, the socket and the replicated session.
     #[test]
     fn a_silent_client_needs_less_than_a_kibibyte_for_its_task() {
-        let size = size_of_future(|| serve(any(), any(), any(), PortProtocol::Plain, any()));
-        assert!(size < 1 << 10, "{size}");
+        /// The fields that tokio adds to a future. A task above 1 KiB would get the allocator's next size, 1,280 bytes.
+        const TASK_OVERHEAD_BYTES: usize = 112;
+        let size = size_of_future(|| {
+            Fair::new(any(), any(), serve(any(), any(), any(), PortProtocol::Plain, any()))
+        });
+        assert!(size + TASK_OVERHEAD_BYTES <= 1 << 10, "{size}");
     }
 }
