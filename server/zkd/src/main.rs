@@ -11,8 +11,8 @@ use anyhow::Context as _;
 use clap::Parser as _;
 use zkd::commands;
 use zkd::config::{Arguments, CommandLine, Config, Ensemble};
-use zkd::logging;
 use zkd::start::{self, StopReason};
+use zkd::{logging, open_files};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -25,6 +25,7 @@ fn main() -> anyhow::Result<ExitCode> {
     if let Some(command) = command {
         return Ok(commands::run(command));
     }
+    open_files::enlarge_table();
     logging::init().context("cannot start the thread that writes the log")?;
     let Err(error) = run(&serve) else { return Ok(ExitCode::SUCCESS) };
     if let Ok(mut file) = File::options().append(true).open(TERMINATION_LOG) {

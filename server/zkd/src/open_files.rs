@@ -1,6 +1,9 @@
 //! Raises the limit on open files, which also limits connections, to the system's maximum at the start.
 //! Divides it between clients and other uses, because Raft stops if it cannot open a file.
 
+use std::io::stderr;
+
+use rustix::io::fcntl_dupfd_cloexec;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use zke_admin::http::CONNECTIONS_MAX;
 use zke_admin::incoming::HANDSHAKES_MAX;
@@ -15,6 +18,8 @@ const FILES: usize = 128 + 32;
 const PER_RUNTIME: usize = 4;
 /// Connections with eight other members: at most six in each direction.
 const PEER_CONNECTIONS: usize = 8 * 12;
+/// The initial size of the kernel's table of open files. It takes 256 KiB.
+const TABLE_FILES: usize = 1 << 15;
 
 /// Returns how many of `limit` file descriptors clients must not use. Clients get at least a quarter, so that a low
 /// limit on a machine with many cores does not refuse them all.
@@ -52,4 +57,13 @@ pub fn raise() -> usize {
         }
     };
     raised.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))
+}
+
+/// Enlarges the kernel's table of open files. Call this before any thread is started.
+///
+/// Linux doubles the table when it is full. In a process with threads, each doubling blocks `accept` for 8 to 25 ms,
+/// typically while the clients of a failed member reconnect.
+pub fn enlarge_table() {
+    // The table never shrinks. After an error, it grows on demand.
+    let _ = fcntl_dupfd_cloexec(stderr(), raise().min(TABLE_FILES) as i32 - 1);
 }

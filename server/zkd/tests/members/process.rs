@@ -40,6 +40,15 @@ fn files_can_still_be_opened_when_all_ports_are_full() {
     assert!(open() >= 256, "{} files are open, with {} connections", open(), silent.len());
 }
 
+#[test]
+fn the_table_of_open_files_is_enlarged_before_clients_connect() {
+    let dir = TempDir::new().unwrap();
+    let mut server = server_in_shell(&dir, r#"ulimit -Sn 1024 && ulimit -Hn 4096 && exec "$@""#, "");
+    server.start().unwrap();
+    let status = fs::read_to_string(format!("/proc/{}/status", server.pid().unwrap())).unwrap();
+    assert!(status.contains("FDSize:\t4096\n"), "{status}");
+}
+
 /// The connections are queued while the server is suspended, so that it accepts them as fast as it can.
 #[test]
 fn a_burst_of_connections_to_any_port_leaves_files_for_the_log() {
