@@ -59,19 +59,20 @@ fn size_rows(report: &Report, members: u8) -> impl Iterator<Item = Vec<String>> 
     }
     limits.into_iter().filter_map(move |(figure, limit)| {
         let now = report.figure(Product::Zkd, members, figure)?;
-        Some(vec![
-            report.name(figure),
-            members.to_string(),
-            "-".to_owned(),
-            number(now),
-            format!("≤ {limit}"),
-            verdict(now <= limit),
-        ])
+        Some(row(report.name(figure), members, None, number(now), format!("≤ {limit}"), now <= limit))
     })
 }
 
-fn verdict(is_met: bool) -> String {
-    if is_met { "yes" } else { "**no**" }.to_owned()
+fn row(
+    name: String,
+    members: u8,
+    before: Option<f64>,
+    now: String,
+    goal: String,
+    is_met: bool,
+) -> Vec<String> {
+    let before = before.map_or("-".to_owned(), |before| before.to_string());
+    vec![name, members.to_string(), before, now, goal, if is_met { "yes" } else { "**no**" }.to_owned()]
 }
 
 impl Goal {
@@ -80,14 +81,9 @@ impl Goal {
         let (shape, members, limit) = (self.shape.parse().ok()?, MEMBERS[size], self.limits[size]);
         let now = ratio(PRODUCTS.map(|product| report.median(product, members, shape, self.column.value)))?;
         let (sign, is_met) = if self.column.is_rate { ('≥', now >= limit) } else { ('≤', now <= limit) };
-        Some(vec![
-            format!("{shape}, {}", self.column.name),
-            members.to_string(),
-            self.before.map_or("-".to_owned(), |before| before[size].to_string()),
-            format!("{now:.3}"),
-            format!("{sign} {limit}"),
-            verdict(is_met),
-        ])
+        let (name, before) =
+            (format!("{shape}, {}", self.column.name), self.before.map(|before| before[size]));
+        Some(row(name, members, before, format!("{now:.3}"), format!("{sign} {limit}"), is_met))
     }
 }
 
