@@ -63,6 +63,7 @@ impl<'a, R: AsyncRuntime, S: AsyncRead + Unpin + Send> Reader<'a, R, S> {
     pub async fn run(&mut self, is_attached: bool) {
         let Err(stop) = if is_attached { self.requests().await } else { Err(Stop::NoMore) };
         self.partial_request.release();
+        self.input.ahead = ReadAhead::default();
         match stop {
             Stop::HungUp => return,
             Stop::NoMore => {}
