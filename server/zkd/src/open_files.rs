@@ -59,11 +59,26 @@ pub fn raise() -> usize {
     raised.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))
 }
 
-/// Enlarges the kernel's table of open files. Call this before any thread is started.
+/// Raises the limit, and enlarges the kernel's table of open files. Call this before any thread is started.
 ///
 /// Linux doubles the table when it is full. In a process with threads, each doubling blocks `accept` for 8 to 25 ms,
 /// typically while the clients of a failed member reconnect.
 pub fn enlarge_table() {
     // The table never shrinks. After an error, it grows on demand.
-    let _ = fcntl_dupfd_cloexec(stderr(), raise().min(TABLE_FILES) as i32 - 1);
+    let _ = fcntl_dupfd_cloexec(stderr(), last_descriptor(raise()));
+}
+
+fn last_descriptor(limit: usize) -> i32 {
+    limit.min(TABLE_FILES) as i32 - 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Some container runtimes allow 2^30 files, whose table would take 8 GiB.
+    #[test]
+    fn the_table_stays_small_with_a_high_limit() {
+        assert_eq!([1_024, 1 << 30, usize::MAX].map(last_descriptor), [1_023, 32_767, 32_767]);
+    }
 }
