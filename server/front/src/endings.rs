@@ -11,7 +11,7 @@
 mod health;
 mod verdict;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 use std::net::SocketAddr;
 use std::time::SystemTime;
@@ -75,8 +75,8 @@ struct LastAttachment {
 
 #[derive(Debug, Default)]
 pub struct Endings {
-    /// The last attachment of each session of the ensemble.
-    homes: Mutex<HashMap<SessionId, LastAttachment>>,
+    /// The last attachment of each session of the ensemble. A hash table would not shrink after many sessions have ended.
+    homes: Mutex<BTreeMap<SessionId, LastAttachment>>,
     waiting: Mutex<Vec<(SystemTime, Kind, SessionId, Evidence)>>,
     health: Mutex<Health>,
     recent: Mutex<[VecDeque<Verdict>; 3]>,

@@ -72,8 +72,9 @@ impl Session {
 pub(crate) type IdentifiedSessions = (Arc<[Id]>, Vec<SessionId>);
 
 pub(crate) struct Sessions {
-    /// The sessions, sorted by id because snapshots and the leader iterate over them.
-    by_id: BTreeMap<SessionId, Session>,
+    /// The sessions, sorted by id because snapshots and the leader iterate over them. They are boxed, because
+    /// increasing ids leave the nodes of the map half empty.
+    by_id: BTreeMap<SessionId, Box<Session>>,
     /// All lists of identities, each stored once, with the number of their sessions. A list is no longer than the
     /// command that contained it, and is removed with its last session. The memory of all lists is therefore bounded by
     /// the bytes that connected clients have sent.
@@ -101,17 +102,17 @@ impl Sessions {
     }
 
     pub fn get(&self, id: SessionId) -> Option<&Session> {
-        self.by_id.get(&id)
+        self.by_id.get(&id).map(Box::as_ref)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Session> {
-        self.by_id.values()
+        self.by_id.values().map(Box::as_ref)
     }
 
     /// Adds a session, which must not exist yet.
     pub fn insert(&mut self, session: Session) {
         self.digest = self.digest.wrapping_add(session.digest());
-        self.by_id.insert(session.id, session);
+        self.by_id.insert(session.id, Box::new(session));
     }
 
     /// # Errors
@@ -136,7 +137,7 @@ impl Sessions {
     }
 
     pub fn remove(&mut self, id: SessionId) -> Option<Session> {
-        let mut session = self.by_id.remove(&id)?;
+        let mut session = *self.by_id.remove(&id)?;
         self.digest = self.digest.wrapping_sub(session.digest());
         self.list_bytes -= release(&mut self.lists, session.identities.take());
         Some(session)
