@@ -69,6 +69,10 @@ const RUN_GAP_BYTES: u32 = 4096;
 /// The maximum size of one read, unless one entry is larger.
 const RUN_BYTES: u32 = 4 << 20;
 
+/// The maximum number of written entries in the tail: several times the number of batches that nine members can have
+/// in progress. The size limit is not enough, because a small entry keeps the whole buffer in which it was received.
+const TAIL_ENTRIES_MAX: usize = 256;
+
 /// The approximate memory of an entry, in addition to its payload.
 const ENTRY_BYTES: usize = 64;
 
@@ -231,9 +235,9 @@ impl<F: DiskFile> Inner<F> {
         self.index.next_index() - self.tail.len() as u64
     }
 
-    /// Evicts the oldest written entries from the tail until it fits into `tail_cache_bytes`.
+    /// Evicts the oldest written entries from the tail until it is within its limits.
     fn evict(&mut self, tail_cache_bytes: usize) {
-        while self.tail_bytes > tail_cache_bytes
+        while (self.tail_bytes > tail_cache_bytes || self.tail.len() > TAIL_ENTRIES_MAX)
             && matches!(self.index.slot(self.tail_first()), Some(Slot::At(_)))
             && let Some(entry) = self.tail.pop_front()
         {
@@ -366,6 +370,19 @@ mod tests {
         let position = Position { segment: 0, offset: 100, bytes: 1000 };
         view.publish(&[(old[0].ticket, 0, position)], [].iter());
         assert_eq!(view.entries(0..1, 0).unwrap(), [entry(0, b'b')]);
+    }
+
+    #[test]
+    fn old_small_entries_release_the_buffer_in_which_they_were_received() {
+        let options = LogOptions { segment_bytes: 1 << 20, ..LogOptions::new(Default::default()) };
+        let (mut log, _) = Log::open(SimDisk::new(1), options).unwrap();
+        let buffer = Bytes::from(vec![b'a'; 64 << 10]);
+        log.append(&[Entry { payload: Payload::Proposal(buffer.slice(..900)), ..entry(0, b'a') }]);
+        log.append(&(1..=TAIL_ENTRIES_MAX as u64).map(|index| entry(index, b'b')).collect::<Vec<_>>());
+        assert!(log.view.is_in_memory(0), "the entry is not written yet");
+        log.flush().unwrap();
+        assert!(buffer.is_unique() && log.view.is_in_memory(1));
+        assert_eq!(log.view.entries(0..1, 0).unwrap(), [entry(0, b'a')]);
     }
 
     #[test]
