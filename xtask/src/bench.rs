@@ -85,6 +85,9 @@ pub struct Options {
     /// Run only this server, without a comparison.
     #[arg(long, value_enum)]
     only: Option<Product>,
+    /// Compare with this other build of zkd instead of ZooKeeper.
+    #[arg(long, value_name = "FILE", conflicts_with = "only", value_parser = |file: &str| std::fs::canonicalize(file))]
+    baseline: Option<PathBuf>,
     /// Number of rounds. Each server runs once per round.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: Option<u32>,
@@ -120,6 +123,7 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
     };
     let zkd = folder_of_zkd.join(if options.minimal { MINIMAL_SERVER } else { SERVER });
     let programs = Programs { zkd, zookeeper };
+    let baseline = options.baseline.clone().map(|zkd| Programs { zkd, zookeeper: None });
     let base = checkout.cargo_target().join("bench");
     let folder = Folder::create(&base)?;
     let mut report = Report {
@@ -133,16 +137,18 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
     let turns = plan.turns();
     for (at, turn) in turns.iter().enumerate() {
         progress.step(&format!("{}/{} {turn}", at + 1, turns.len()), |step| {
+            let programs =
+                baseline.as_ref().filter(|_| turn.product == Product::Baseline).unwrap_or(&programs);
             let mut servers = if turn.part == Part::LargeState {
-                let command = servers::command(turn.product, &programs, &SETTINGS)?;
+                let command = servers::command(turn.product, programs, &SETTINGS)?;
                 large_state::start(&command, turn.members.into(), folder.path())?
             } else {
-                servers::start(turn.product, turn.members, &programs, &SETTINGS, folder.path())?
+                servers::start(turn.product, turn.members, programs, &SETTINGS, folder.path())?
             };
             let measured = match turn.part {
                 Part::Workloads => workloads(&binaries, &servers, &plan, turn, step, &mut report),
                 Part::LargeTree => large_tree(&binaries, &mut servers, &plan, turn, &mut report),
-                Part::LargeState => large_state::run(&binaries, &mut servers, &plan, step)
+                Part::LargeState => large_state::run(&binaries, &mut servers, turn.product, &plan, step)
                     .map(|events| report.large_state.extend(events)),
                 Part::LeaderKill => gaps::leader_kill(&mut servers, turn.product, &binaries)
                     .map(|longest_ms| report.figures.push(turn.figure(Figure::LeaderKillMs, longest_ms))),

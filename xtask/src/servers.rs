@@ -16,6 +16,9 @@ pub enum Product {
     #[value(name = "zkd")]
     #[serde(rename = "zkd")]
     Zkd,
+    /// Another build of zkd, with which a benchmark compares.
+    #[value(skip)]
+    Baseline,
 }
 
 impl Product {
@@ -23,6 +26,7 @@ impl Product {
         match self {
             Self::ZooKeeper => "ZooKeeper",
             Self::Zkd => "zkd",
+            Self::Baseline => "baseline",
         }
     }
 }
@@ -63,7 +67,7 @@ pub fn command(product: Product, programs: &Programs, settings: &Settings) -> Re
     let owned = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
     let properties = owned(settings.properties);
     Ok(match product {
-        Product::Zkd => {
+        Product::Zkd | Product::Baseline => {
             let zkd = programs.zkd.display().to_string();
             [owned(&["env", "RUST_LOG=warn", &zkd]), properties, owned(&["--config"])].concat()
         }

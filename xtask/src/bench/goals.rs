@@ -1,9 +1,10 @@
 //! The table that compares a run with the goals for speed, and with the run from which these goals were derived.
 
-use super::report::{CPU, Column, Figure, OPS, P50, P99, PRODUCTS, Report};
+use super::report::{CPU, Column, Figure, OPS, P50, P99, Report};
 use super::table::{aligned, number, ratio};
 use crate::servers::Product;
 
+const PRODUCTS: [Product; 2] = [Product::ZooKeeper, Product::Zkd];
 /// The sizes of the ensembles that have goals.
 const MEMBERS: [u8; 2] = [1, 3];
 

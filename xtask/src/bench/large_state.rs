@@ -1,6 +1,6 @@
 //! Measures the slow operations on a very large tree: a snapshot, a restart, and adding a member.
 //!
-//! Only zkd is measured. The new member is an observer, so a single voter is enough, and the machine needs memory for
+//! ZooKeeper is not measured. The new member is an observer, so a single voter is enough, and the machine needs memory for
 //! only two copies of the tree.
 
 use std::fs;
@@ -17,6 +17,7 @@ use zke_kit::server::Server;
 
 use super::plan::Plan;
 use crate::gaps::writers::Writers;
+use crate::servers::Product;
 
 /// A fifth of the usual `snapCount`, so that snapshots of a large tree follow each other without a pause. This is the
 /// worst case for a new member, because the log is purged after each of them.
@@ -28,6 +29,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The measurements of one event.
 #[derive(Debug, Serialize)]
 pub struct Event {
+    pub product: Product,
     pub name: &'static str,
     /// The number of members, excluding the new member.
     pub members: usize,
@@ -56,11 +58,17 @@ pub fn start(command: &[String], voters: usize, folder: &Path) -> Result<Ensembl
 }
 
 /// Creates the tree on the servers of [`start`], and measures all events.
-pub fn run(binaries: &Path, servers: &mut [Server], plan: &Plan, step: &Step) -> Result<Vec<Event>> {
+pub fn run(
+    binaries: &Path,
+    servers: &mut [Server],
+    product: Product,
+    plan: &Plan,
+    step: &Step,
+) -> Result<Vec<Event>> {
     let voters = servers.len() - 1;
     step.detail("create the tree");
     super::fill(binaries, &servers[..voters], plan)?;
-    let mut scene = Scene { binaries, servers, voters, plan, step };
+    let mut scene = Scene { binaries, servers, product, voters, plan, step };
     let snapshot = scene.under_load(|scene| scene.measure("snapshot", 0, next_snapshot))?;
     let restart = scene.measure("restart after a kill", voters - 1, |server| {
         server.kill()?;
@@ -73,6 +81,7 @@ pub fn run(binaries: &Path, servers: &mut [Server], plan: &Plan, step: &Step) ->
 struct Scene<'a> {
     binaries: &'a Path,
     servers: &'a mut [Server],
+    product: Product,
     voters: usize,
     plan: &'a Plan,
     step: &'a Step,
@@ -114,6 +123,7 @@ impl Scene<'_> {
             "{name}: {seconds:.1} s, {peak_memory_mib:.0} MiB at most, longest pause {longest_gap_ms:.0} ms\n"
         ));
         Ok(Event {
+            product: self.product,
             name,
             members: self.voters,
             seconds,

@@ -38,6 +38,7 @@ const MEMBERS_FOR_LEADER_KILL: u8 = 3;
 
 pub struct Plan {
     pub products: Vec<Product>,
+    reference: Product,
     members: Vec<u8>,
     is_minimal: bool,
     parts: Vec<Part>,
@@ -64,7 +65,7 @@ pub enum Part {
     /// The longest pause of writers after the leader was killed.
     LeaderKill,
     /// A snapshot, a restart and a new member with many nodes, while clients write. Runs only if it is selected, once,
-    /// and only with zkd.
+    /// and not with ZooKeeper.
     LargeState,
 }
 
@@ -81,6 +82,8 @@ pub struct Turn {
 pub struct Description {
     /// Whether the minimal server ran instead of zkd.
     pub is_minimal: bool,
+    /// The server with which zkd is compared.
+    pub reference: Product,
     rounds: u32,
     measured_ms: u64,
     ramp_ms: u64,
@@ -97,9 +100,12 @@ pub fn of(options: &Options) -> Plan {
         ([], _) => vec![Part::Workloads],
         (parts, _) => parts.to_vec(),
     };
-    let only = options.only.or((parts == [Part::LargeState]).then_some(Product::Zkd));
+    let reference = if options.baseline.is_some() { Product::Baseline } else { Product::ZooKeeper };
+    let is_alone = parts == [Part::LargeState] && reference == Product::ZooKeeper;
+    let only = options.only.or(is_alone.then_some(Product::Zkd));
     Plan {
-        products: only.map_or(vec![Product::ZooKeeper, Product::Zkd], |only| vec![only]),
+        products: only.map_or(vec![reference, Product::Zkd], |only| vec![only]),
+        reference,
         members: match &options.members[..] {
             [] if options.minimal => vec![1],
             [] => vec![1, 3],
@@ -143,7 +149,7 @@ impl Plan {
                 }
             }
         }
-        turns.retain(|turn| turn.part != Part::LargeState || turn.product == Product::Zkd);
+        turns.retain(|turn| turn.part != Part::LargeState || turn.product != Product::ZooKeeper);
         turns
     }
 
@@ -157,6 +163,7 @@ impl Plan {
         let ms = |duration: Duration| duration.as_millis() as u64;
         Description {
             is_minimal: self.is_minimal,
+            reference: self.reference,
             rounds: self.rounds,
             measured_ms: ms(self.measure),
             ramp_ms: ms(self.ramp),
@@ -217,6 +224,18 @@ mod tests {
             of(&options).turns(),
             [Turn { product: Product::Zkd, members: 1, part: Part::LargeState }]
         );
+    }
+
+    #[test]
+    fn a_baseline_replaces_zookeeper_and_also_gets_the_large_state() {
+        let options = Options {
+            members: vec![1],
+            parts: vec![Part::LargeState],
+            baseline: Some("old".into()),
+            ..quick()
+        };
+        let products: Vec<_> = of(&options).turns().iter().map(|turn| turn.product).collect();
+        assert_eq!(products, [Product::Baseline, Product::Zkd]);
     }
 
     #[test]

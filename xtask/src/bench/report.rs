@@ -83,7 +83,7 @@ pub struct Report {
     pub large_state: Vec<Event>,
 }
 
-/// A pair of columns of the table, for ZooKeeper and zkd.
+/// A pair of columns of the table, for the two compared servers.
 pub struct Column {
     pub name: &'static str,
     pub value: fn(&Measurement) -> f64,
@@ -113,9 +113,8 @@ pub const CPU: Column = Column {
     is_rate: false,
     plot: Some(("cpu.svg", "Server CPU time per operation, µs (less is better)")),
 };
-const COLUMNS: [Column; 4] = [OPS, P50, P99, CPU];
-
-pub const PRODUCTS: [Product; 2] = [Product::ZooKeeper, Product::Zkd];
+const MAX: Column = Column { name: "max ms", value: |measured| measured.max_ms, is_rate: false, plot: None };
+const COLUMNS: [Column; 5] = [OPS, P50, P99, MAX, CPU];
 
 impl Report {
     /// Writes `results.md`, `figures.json` and the plots.
@@ -144,6 +143,10 @@ impl Report {
         parts.into_iter().flatten().collect::<Vec<_>>().join("\n")
     }
 
+    fn products(&self) -> [Product; 2] {
+        [self.plan.reference, Product::Zkd]
+    }
+
     fn heading(&self) -> String {
         let Machine { cores, processor, kernel, fdatasyncs_per_s } = &self.machine;
         let mut text = format!(
@@ -153,11 +156,15 @@ impl Report {
         text.extend(self.lost_cores("Other programs used", |measured| measured.others_cores));
         text.extend(self.lost_cores("The steal time was", |measured| measured.stolen_cores));
         if !self.records.is_empty() || !self.figures.is_empty() {
+            let reference = match self.plan.reference {
+                Product::ZooKeeper => format!("Apache ZooKeeper {} ({HEAP})", zookeeper::VERSION),
+                Product::Zkd | Product::Baseline => "the baseline".to_owned(),
+            };
             let _ = writeln!(
                 text,
-                "Medians of alternating rounds. Of each pair, the first value is that of Apache ZooKeeper {} ({HEAP}), and \
-                 the ratio is zkd / ZooKeeper.",
-                zookeeper::VERSION,
+                "Medians of alternating rounds. Of each pair, the first value is that of {reference}, and the ratio is \
+                 zkd / {}.",
+                self.plan.reference.name()
             );
         }
         if self.plan.is_minimal {
@@ -192,7 +199,7 @@ impl Report {
         for (members, shape) in self.rows() {
             let mut row = vec![shape.to_string(), members.to_string()];
             for Column { value, plot, .. } in COLUMNS {
-                let pair = PRODUCTS.map(|product| self.median(product, members, shape, value));
+                let pair = self.products().map(|product| self.median(product, members, shape, value));
                 row.extend(pair.map(shown));
                 row.extend(plot.map(|_| shown_ratio(pair)));
             }
@@ -202,13 +209,13 @@ impl Report {
     }
 
     fn single_figures(&self) -> String {
-        let head = ["figure", "members", "ZooKeeper", "zkd", "ratio"].map(str::to_owned);
+        let head = ["figure", "members", self.plan.reference.name(), "zkd", "ratio"].map(str::to_owned);
         let mut table = vec![head.to_vec()];
         let mut rows: Vec<_> = self.figures.iter().map(|record| (record.figure, record.members)).collect();
         rows.sort_by_key(|(figure, members)| (*figure as u8, *members));
         rows.dedup();
         for (figure, members) in rows {
-            let pair = PRODUCTS.map(|product| self.figure(product, members, figure));
+            let pair = self.products().map(|product| self.figure(product, members, figure));
             let mut row = vec![self.name(figure), members.to_string()];
             row.extend(pair.map(shown));
             row.push(shown_ratio(pair));
@@ -220,11 +227,20 @@ impl Report {
     fn events(&self) -> String {
         let nodes = number(self.plan.large_tree_nodes.into());
         let tree = format!("{nodes} nodes of {} bytes", self.plan.large_tree_node_bytes);
-        let head =
-            [&tree, "members", "seconds", "memory, MiB", "at most", "longest pause, ms", "sessions lost"];
+        let head = [
+            &tree,
+            "server",
+            "members",
+            "seconds",
+            "memory, MiB",
+            "at most",
+            "longest pause, ms",
+            "sessions lost",
+        ];
         let mut table = vec![head.map(str::to_owned).to_vec()];
         for event in &self.large_state {
-            let mut row = vec![event.name.to_owned(), event.members.to_string()];
+            let mut row =
+                vec![event.name.to_owned(), event.product.name().to_owned(), event.members.to_string()];
             row.extend(
                 [event.seconds, event.memory_mib, event.peak_memory_mib, event.longest_gap_ms].map(number),
             );
@@ -260,7 +276,7 @@ impl Report {
         let panel = |members, value: fn(&Measurement) -> f64| {
             let rows = self.rows().into_iter().filter(|(of, _)| *of == members).map(|(_, shape)| {
                 let of = |product| self.median(product, members, shape, value);
-                let values = PRODUCTS.map(|product| of(product).map(|value| (value, number(value))));
+                let values = self.products().map(|product| of(product).map(|value| (value, number(value))));
                 plot::Row { label: shape.to_string(), values }
             });
             let heading = if members == 1 { "one member".to_owned() } else { format!("{members} members") };
@@ -269,7 +285,7 @@ impl Report {
         let drawn = COLUMNS.iter().filter_map(|Column { value, plot, .. }| {
             let (file, title) = (*plot)?;
             let panels: Vec<_> = sizes.iter().map(|members| panel(*members, *value)).collect();
-            Some((file, plot::chart(title, PRODUCTS.map(Product::name), &panels)))
+            Some((file, plot::chart(title, self.products().map(Product::name), &panels)))
         });
         drawn.collect()
     }
@@ -377,6 +393,14 @@ mod tests {
             "|set-100-1x1,p99ms|3|-|1.000|≤1|yes|",
         ];
         assert_eq!(table.lines().skip(4).collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn a_ratio_to_a_baseline_is_not_compared_with_the_goals() {
+        let mut report = report(vec![record(Product::Baseline, 100.0), record(Product::Zkd, 130.0)]);
+        report.plan.reference = Product::Baseline;
+        assert_eq!(last_row(&report)[2..5], ["100", "130", "1.30"]);
+        assert!(!report.markdown().contains("ZooKeeper"), "{}", report.markdown());
     }
 
     #[test]
