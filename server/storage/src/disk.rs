@@ -123,6 +123,18 @@ pub fn used_bytes(disk: &impl Disk) -> io::Result<u64> {
     Ok(used)
 }
 
+/// The number of bytes after which a new snapshot or segment is synced. A flush of the log can have to wait for that
+/// sync. With less, a network volume would spend more time on the syncs than on the data.
+pub(crate) const SYNC_EVERY_BYTES: u64 = 4 << 20;
+
+/// Removes a file. It is not an error if the file does not exist.
+pub(crate) fn remove_if_exists(disk: &impl Disk, name: &str) -> Result<(), StorageError> {
+    match disk.remove(name) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(|e| StorageError::io("remove", name, e)),
+    }
+}
+
 /// The extension of incomplete files. They are never read, and are removed when found.
 pub(crate) const UNFINISHED: &str = ".tmp";
 

@@ -24,6 +24,8 @@ pub(crate) mod hostile;
 mod index;
 mod inline;
 mod inspection;
+mod job;
+mod purged;
 mod record;
 mod recovery;
 pub mod reserve;
@@ -74,8 +76,7 @@ impl LogOptions {
             must_exist: false,
             // The size that ZooKeeper preallocates. At full load, a segment fills in a few seconds.
             segment_bytes: 64 << 20,
-            // This cache is enough for a follower that is half a second behind at full load. Older entries come from
-            // the page cache.
+            // Enough for the batches of all members that are in progress. Older entries come from the page cache.
             tail_cache_bytes: 16 << 20,
         }
     }

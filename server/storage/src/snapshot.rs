@@ -29,7 +29,7 @@ pub use reader::{SnapshotReader, SnapshotSource};
 pub use receiver::{SnapshotReceiver, VerifiedSnapshot};
 pub use writer::SnapshotWriter;
 
-use crate::disk::{UNFINISHED, used_bytes};
+use crate::disk::{UNFINISHED, remove_if_exists, used_bytes};
 use crate::log::LogId;
 use crate::{Disk, StorageError};
 
@@ -66,7 +66,7 @@ impl<D: Disk> SnapshotStore<D> {
     pub fn open(disk: D, keep: usize) -> Result<SnapshotStore<D>, StorageError> {
         for name in list(&disk)?.iter().filter(|name| name.starts_with(PREFIX) && name.ends_with(UNFINISHED))
         {
-            remove(&disk, name)?;
+            remove_if_exists(&disk, name)?;
         }
         let store = SnapshotStore { keep: keep.max(1), ..SnapshotStore::open_read_only(disk) };
         let newest = store.list()?.first().copied();
@@ -93,7 +93,7 @@ impl<D: Disk> SnapshotStore<D> {
     /// Removes all snapshots except the newest one, to free space.
     pub fn keep_newest_only(&self) -> Result<(), StorageError> {
         for old in self.list()?.into_iter().skip(1) {
-            remove(&self.disk, &name(PREFIX, old))?;
+            remove_if_exists(&self.disk, &name(PREFIX, old))?;
         }
         Ok(())
     }
@@ -177,7 +177,7 @@ impl<D: Disk> SnapshotStore<D> {
     /// Removes a staged snapshot that will not be used.
     pub fn discard_staged(&self) -> Result<(), StorageError> {
         for name in list(&self.disk)?.iter().filter(|name| parse_name(name, STAGED).is_some()) {
-            remove(&self.disk, name)?;
+            remove_if_exists(&self.disk, name)?;
         }
         Ok(())
     }
@@ -189,7 +189,7 @@ impl<D: Disk> SnapshotStore<D> {
 
     fn remove_partials(&self, stays: impl Fn(&SnapshotFingerprint) -> bool) -> Result<(), StorageError> {
         for partial in self.partials()?.into_iter().filter(|partial| !stays(partial)) {
-            remove(&self.disk, &partial.partial_name())?;
+            remove_if_exists(&self.disk, &partial.partial_name())?;
         }
         Ok(())
     }
@@ -220,7 +220,7 @@ impl<D: Disk> SnapshotStore<D> {
         self.disk.rename(unfinished, &name).map_err(|e| StorageError::io("name", &name, e))?;
         self.disk.sync_dir().map_err(|e| StorageError::io("sync the directory of", &name, e))?;
         for old in self.list()?.into_iter().skip(self.keep) {
-            remove(&self.disk, &self::name(PREFIX, old))?;
+            remove_if_exists(&self.disk, &self::name(PREFIX, old))?;
         }
         self.remove_partials(|partial| partial.last > last)
     }
@@ -256,14 +256,6 @@ fn list(disk: &impl Disk) -> Result<Vec<String>, StorageError> {
     disk.list().map_err(|e| StorageError::io("list", "the data directory", e))
 }
 
-/// Removes a file if it exists. The thread that writes snapshots and the one that receives them both remove old files.
-fn remove(disk: &impl Disk, name: &str) -> Result<(), StorageError> {
-    match disk.remove(name) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(|e| StorageError::io("remove", name, e)),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -274,7 +266,7 @@ mod tests {
         let disk = SimDisk::new(1);
         let old = name(PREFIX, LogId { term: 1, index: 1 });
         disk.create(&old).unwrap();
-        remove(&disk, &old).unwrap();
-        remove(&disk, &old).unwrap();
+        remove_if_exists(&disk, &old).unwrap();
+        remove_if_exists(&disk, &old).unwrap();
     }
 }

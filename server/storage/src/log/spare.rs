@@ -5,19 +5,15 @@
 //! for records, and a client can write data that looks like them. There is at most one spare segment.
 
 use std::io;
-use std::thread::JoinHandle;
 
+use super::job::Job;
 use super::reserve::Reserve;
-use crate::disk::UNFINISHED;
+use crate::disk::{SYNC_EVERY_BYTES, UNFINISHED, remove_if_exists};
 use crate::{Disk, DiskFile, StorageError};
 
 /// The name of the spare segment. A file with this name has its full length, and its content is
 /// ignored.
 pub(super) const SPARE: &str = "log.spare";
-
-/// A spare segment is synced each time this many zeros were written to it. The value is small, because an fdatasync of the
-/// current segment may have to wait for that sync.
-const SYNC_EVERY_BYTES: u64 = 4 << 20;
 
 /// The size of one write of zeros over old content: the same as for a new file.
 const ZEROS_BYTES: usize = 64 << 10;
@@ -40,18 +36,16 @@ enum State {
     Erasing(Job),
 }
 
-type Job = JoinHandle<Result<(), StorageError>>;
-
 impl<D: Disk> Spare<D> {
     /// Finds the spare segment of an earlier process. `bytes` is the length of a segment. When there is no space for a
     /// new segment, a file from `reserve` is used.
     pub fn find(disk: D, bytes: u64, reserve: Reserve<D>) -> Result<Spare<D>, StorageError> {
-        remove_if_there(&disk, &unfinished())?;
+        remove_if_exists(&disk, &unfinished())?;
         let state = match disk.open(SPARE) {
             Ok(file) if len(&file)? == bytes => State::Used,
             // The file is incomplete because of a crash, or the segment length was reconfigured.
             Ok(_) => {
-                remove_if_there(&disk, SPARE)?;
+                remove_if_exists(&disk, SPARE)?;
                 State::Missing
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => State::Missing,
@@ -89,7 +83,7 @@ impl<D: Disk> Spare<D> {
 
     fn spawn(&self, work: fn(&D, u64) -> Result<(), StorageError>) -> io::Result<Job> {
         let (disk, bytes) = (self.disk.clone(), self.bytes);
-        std::thread::Builder::new().name("log-spare".to_owned()).spawn(move || work(&disk, bytes))
+        Job::spawn("log-spare", move || work(&disk, bytes))
     }
 
     /// Ensures that [`Spare::take`] finds a segment of length `bytes`. Changes nothing if this fails.
@@ -99,13 +93,13 @@ impl<D: Disk> Spare<D> {
             State::Used if bytes == self.bytes => erase(&self.disk, bytes),
             // An entry that does not fit into a normal segment gets a longer one.
             State::Waiting(_) | State::Used => self.replace(bytes),
-            State::Erasing(erasing) => match join(erasing) {
+            State::Erasing(erasing) => match erasing.join() {
                 Ok(()) if bytes != self.bytes => self.replace(bytes),
                 erased => erased,
             },
-            State::Making(making) => match join(making) {
+            State::Making(making) => match making.join() {
                 Ok(()) if bytes == self.bytes => self.name_made(),
-                Ok(()) => remove_if_there(&self.disk, &unfinished()).and_then(|()| self.make(bytes)),
+                Ok(()) => remove_if_exists(&self.disk, &unfinished()).and_then(|()| self.make(bytes)),
                 failed => failed,
             },
             State::Missing => self.make(bytes),
@@ -131,7 +125,7 @@ impl<D: Disk> Spare<D> {
     }
 
     fn replace(&self, bytes: u64) -> Result<(), StorageError> {
-        remove_if_there(&self.disk, SPARE)?;
+        remove_if_exists(&self.disk, SPARE)?;
         self.make(bytes)
     }
 
@@ -143,31 +137,19 @@ impl<D: Disk> Spare<D> {
         if self.reserve.give_back(bytes)? { self.make(bytes) } else { Err(full) }
     }
 
-    /// Reuses the segment `name` as the spare segment or a reserve file, or else removes it. There must be no open
-    /// handles to it. The caller syncs the directory.
-    pub fn recycle(&mut self, name: &str, bytes: u64) -> Result<(), StorageError> {
+    /// Reuses the segment `name` as the spare segment or a reserve file. Returns `false` if neither is needed. There
+    /// must be no open handles to it. The caller syncs the directory.
+    pub fn recycle(&mut self, name: &str, bytes: u64) -> Result<bool, StorageError> {
         if bytes == self.bytes && matches!(self.state, State::Missing) {
             self.disk.rename(name, SPARE).map_err(|e| StorageError::io("recycle", name, e))?;
             self.state = State::Used;
-            return Ok(());
+            return Ok(true);
         }
-        if self.reserve.put(name, bytes)? {
-            return Ok(());
-        }
-        self.disk.remove(name).map_err(|e| StorageError::io("remove", name, e))
+        self.reserve.put(name, bytes)
     }
 
     fn name_made(&self) -> Result<(), StorageError> {
         self.disk.rename(&unfinished(), SPARE).map_err(|e| StorageError::io("name", SPARE, e))
-    }
-}
-
-impl<D: Disk> Drop for Spare<D> {
-    fn drop(&mut self) {
-        // Wait for the thread, because after the log is closed nothing may write to the disk.
-        if let State::Making(job) | State::Erasing(job) = std::mem::replace(&mut self.state, State::Missing) {
-            let _ = job.join();
-        }
     }
 }
 
@@ -211,16 +193,4 @@ fn erase(disk: &impl Disk, bytes: u64) -> Result<(), StorageError> {
 
 fn len(file: &impl DiskFile) -> Result<u64, StorageError> {
     file.len().map_err(|e| StorageError::io("read the length of", SPARE, e))
-}
-
-fn remove_if_there(disk: &impl Disk, name: &str) -> Result<(), StorageError> {
-    match disk.remove(name) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(StorageError::io("remove", name, error)),
-        _ => Ok(()),
-    }
-}
-
-fn join(job: Job) -> Result<(), StorageError> {
-    let died = || StorageError::io("prepare", SPARE, io::Error::other("the thread log-spare panicked"));
-    job.join().unwrap_or_else(|_| Err(died()))
 }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::LogOptions;
 use super::entry::LogId;
 use super::index::Position;
+use super::purged::PurgedSegments;
 use super::record::{self, Head, Record};
 use super::recovery::RecoveredLog;
 use super::reserve::Reserve;
@@ -31,6 +32,7 @@ pub(super) struct Writer<D: Disk> {
     /// The state after all written records, for the first record of the next segment.
     head: Head,
     spare: Spare<D>,
+    purged: PurgedSegments<D>,
     buffer: Vec<u8>,
     /// The space that must stay free at the end of the last segment.
     kept_bytes: u64,
@@ -65,6 +67,7 @@ impl<D: Disk> Writer<D> {
             durable_seq: found.next_seq,
             head,
             spare: Spare::find(disk.clone(), options.segment_bytes, reserve)?,
+            purged: PurgedSegments::open(disk.clone())?,
             buffer: Vec::new(),
             kept_bytes: CLOSED_BYTES + PURGES_BYTES,
             failed: false,
@@ -85,6 +88,7 @@ impl<D: Disk> Writer<D> {
             durable_seq: 1,
             head: Head::default(),
             spare: Spare::find(disk.clone(), options.segment_bytes, reserve)?,
+            purged: PurgedSegments::open(disk.clone())?,
             buffer: Vec::new(),
             kept_bytes: CLOSED_BYTES + PURGES_BYTES,
             failed: false,
@@ -171,12 +175,14 @@ impl<D: Disk> Writer<D> {
         let kept_bytes = std::mem::replace(&mut self.kept_bytes, CLOSED_BYTES);
         let purged = self.write(&[NumberedRecord { ticket: 0, record: purge }], view);
         self.kept_bytes = kept_bytes;
-        purged.map(|()| true)
+        purged?;
+        self.purged.wait().map(|()| true)
     }
 
-    /// Makes the writer prepare each next segment in a background thread.
+    /// Makes the writer prepare and remove segments in background threads.
     pub fn use_background(&mut self) {
         self.spare.use_background();
+        self.purged.use_background();
     }
 
     fn expect_running(&self) -> Result<(), StorageError> {
@@ -322,17 +328,17 @@ impl<D: Disk> Writer<D> {
         }
         // Sync before a renamed file is written to. Otherwise a crash could restore its old name
         // with new content.
-        self.sync_names()
+        self.sync_names()?;
+        self.purged.remove()
     }
 
     fn retire(&mut self, segment: Segment<D::File>) -> Result<(), StorageError> {
-        let name = segment::name(segment.first_seq);
-        match Arc::into_inner(segment.file) {
-            Some(_) => self.spare.recycle(&name, segment.bytes),
-            // A reader may still have the file open and must find the old records in it, so it
-            // cannot be reused.
-            None => self.disk.remove(&name).map_err(|e| StorageError::io("remove", &name, e)),
+        // A reader that still has the file open must find the old records in it.
+        let is_unused = Arc::into_inner(segment.file).is_some();
+        if is_unused && self.spare.recycle(&segment::name(segment.first_seq), segment.bytes)? {
+            return Ok(());
         }
+        self.purged.add(segment.first_seq)
     }
 
     fn sync_names(&self) -> Result<(), StorageError> {

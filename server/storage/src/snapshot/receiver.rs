@@ -11,9 +11,9 @@ use std::io;
 use std::sync::Arc;
 
 use super::reader::{FromStart, SnapshotReader, SnapshotSource};
-use super::{FORMAT, SnapshotFingerprint, SnapshotMeta, SnapshotStore, remove};
+use super::{FORMAT, SnapshotFingerprint, SnapshotMeta, SnapshotStore};
 use crate::blocks::{BlockError, BlockErrorKind, BlockReader};
-use crate::disk::read_exact_at;
+use crate::disk::{read_exact_at, remove_if_exists};
 use crate::{Disk, DiskFile, StorageError};
 
 /// The number of bytes between two syncs, which is the most that a power loss can lose. It is small compared to a large
@@ -207,7 +207,7 @@ impl<D: Disk> SnapshotReceiver<D> {
     /// checks the blocks and does not trust the end.
     fn remove_received(&mut self) {
         if let Destination::Partial(_) = std::mem::replace(&mut self.place, Destination::Lost) {
-            let _ = remove(&self.store.disk, &self.of.partial_name());
+            let _ = remove_if_exists(&self.store.disk, &self.of.partial_name());
         }
     }
 

@@ -5,12 +5,9 @@ use std::io;
 use super::format::encode_header;
 use super::{SnapshotMeta, SnapshotReader, SnapshotStore};
 use crate::blocks::BlockWriter;
+use crate::disk::SYNC_EVERY_BYTES;
 use crate::log::LogId;
 use crate::{Disk, DiskFile, StorageError};
-
-/// The number of bytes between two syncs. If a snapshot left gigabytes unsynced, the next fdatasync
-/// of the log would have to wait for all of them.
-pub(super) const SYNC_EVERY_BYTES: u64 = 16 << 20;
 
 /// Writes the content of a snapshot, through [`io::Write`]. If it is dropped before it is finished,
 /// the file is removed.

@@ -6,3 +6,4 @@ mod crash;
 mod damage;
 mod drivers;
 mod model;
+mod purge;
