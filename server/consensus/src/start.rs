@@ -223,6 +223,7 @@ fn open_disk<D: Disk>(
 /// Frees space for the files that a start writes. They are small, but do not fit on a full volume.
 fn make_room<D: Disk>(store: &SnapshotStore<D>, log_disk: D, segment_bytes: u64) -> Result<(), StorageError> {
     tracing::warn!("the volume is full: starting with the reserved space");
+    zke_storage::log::remove_purged(&log_disk)?;
     store.keep_newest_only()?;
     Reserve::open(log_disk, segment_bytes)?.give_back(segment_bytes)?;
     Ok(())
@@ -381,6 +382,18 @@ mod tests {
             parts.core.raft.shutdown().await.unwrap();
             assert_eq!(open_log(&disk.kill()).reader().vote(), expected, "{stored:?}");
         }
+    }
+
+    #[test]
+    fn a_start_on_a_full_volume_uses_the_space_of_purged_segments() {
+        use zke_storage::DiskFile as _;
+        let disk = SimDisk::new(1);
+        let mut identity = Identity::load_or_create(&disk, || 1).unwrap();
+        disk.create("log.purged-0000000000000001").unwrap().fill_zeros(SEGMENT_BYTES).unwrap();
+        disk.set_capacity_bytes(disk.used_bytes());
+        assert!(identity.begin_incarnation(&disk, 1).unwrap_err().is_full());
+        make_room(&SnapshotStore::open(disk.clone(), 1).unwrap(), disk.clone(), SEGMENT_BYTES).unwrap();
+        identity.begin_incarnation(&disk, 1).unwrap();
     }
 
     /// Raft uses the same thread, and stops if its job is refused.

@@ -42,6 +42,7 @@ pub use driver::{Done, LogDriver};
 pub use entry::{Entry, LogId, Payload, Vote};
 pub use inline::{Flush, LogInline, Pace};
 pub use inspection::{LogInspection, SegmentFacts};
+pub use purged::remove_purged;
 pub use recovery::TornTail;
 pub use reserve::Reserve;
 pub use thread::LogThread;

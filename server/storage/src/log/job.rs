@@ -19,6 +19,10 @@ impl Job {
         Ok(Job { name, thread: Some(Builder::new().name(name.to_owned()).spawn(work)?) })
     }
 
+    pub fn has_ended(&self) -> bool {
+        self.thread.as_ref().is_none_or(JoinHandle::is_finished)
+    }
+
     /// Waits for the result of the work.
     pub fn join(mut self) -> Result<(), StorageError> {
         let panicked =

@@ -3,7 +3,10 @@
 //! A file system can need 30 ms to free a segment, and one purge frees dozens. Writes must not wait for that. The
 //! segments are renamed first, so that the remaining segments never have a gap between them.
 
+use std::sync::mpsc::{SyncSender, sync_channel};
+
 use super::job::Job;
+use super::segment;
 use crate::disk::remove_if_exists;
 use crate::{Disk, StorageError};
 
@@ -13,24 +16,25 @@ const PREFIX: &str = "log.purged-";
 pub(super) struct PurgedSegments<D> {
     disk: D,
     background: bool,
-    removal: Option<Job>,
+    /// The thread and the channel that wakes it. The sender is dropped first, which ends the thread.
+    removal: Option<(SyncSender<()>, Job)>,
 }
 
 impl<D: Disk> PurgedSegments<D> {
     /// Removes the files that an earlier process has left.
     pub fn open(disk: D) -> Result<Self, StorageError> {
-        remove_all(&disk)?;
+        remove_purged(&disk)?;
         Ok(Self { disk, background: false, removal: None })
     }
 
-    /// Allows [`Self::remove`] to use a thread.
+    /// Allows [`Self::start_removal`] to use a thread.
     pub fn use_background(&mut self) {
         self.background = true;
     }
 
     /// Renames a segment, so that it is no longer part of the log. The caller syncs the directory.
     pub fn add(&self, first_seq: u64) -> Result<(), StorageError> {
-        let name = super::segment::name(first_seq);
+        let name = segment::name(first_seq);
         let renamed = self.disk.rename(&name, &format!("{PREFIX}{first_seq:016x}"));
         match renamed.map_err(|e| StorageError::io("rename the purged segment", &name, e)) {
             // A new name can need space, and a purge must also work on a full volume.
@@ -39,23 +43,34 @@ impl<D: Disk> PurgedSegments<D> {
         }
     }
 
-    /// Starts to remove the added segments. Waits for the previous removal first, so that files cannot accumulate.
-    pub fn remove(&mut self) -> Result<(), StorageError> {
-        self.wait()?;
-        if self.background {
-            let disk = self.disk.clone();
-            self.removal = Job::spawn("log-purge", move || remove_all(&disk)).ok();
+    /// Starts to remove the added segments. Without a thread, removes them before it returns.
+    pub fn start_removal(&mut self) -> Result<(), StorageError> {
+        if self.background && self.removal.is_none() {
+            let (disk, (wake, woken)) = (self.disk.clone(), sync_channel(1));
+            let work = move || woken.iter().try_for_each(|()| remove_purged(&disk));
+            self.removal = Job::spawn("log-purge", work).ok().map(|job| (wake, job));
         }
-        if self.removal.is_some() { Ok(()) } else { remove_all(&self.disk) }
+        let Some((wake, _)) = &self.removal else { return remove_purged(&self.disk) };
+        // If the channel is full, the thread lists the files again anyway. If it is closed, `check` returns the reason.
+        let _ = wake.try_send(());
+        Ok(())
     }
 
-    /// Waits until the last removal has ended, and returns its error.
+    /// Returns the error of a failed removal, without waiting.
+    pub fn check(&mut self) -> Result<(), StorageError> {
+        if self.removal.as_ref().is_some_and(|(_, job)| job.has_ended()) { self.wait() } else { Ok(()) }
+    }
+
+    /// Waits until all started removals have ended.
     pub fn wait(&mut self) -> Result<(), StorageError> {
-        self.removal.take().map_or(Ok(()), Job::join)
+        let Some((wake, job)) = self.removal.take() else { return Ok(()) };
+        drop(wake);
+        job.join()
     }
 }
 
-fn remove_all(disk: &impl Disk) -> Result<(), StorageError> {
+/// Removes the purged segments that were renamed, but not removed yet.
+pub fn remove_purged(disk: &impl Disk) -> Result<(), StorageError> {
     let names = disk.list().map_err(|e| StorageError::io("list", "the data directory", e))?;
     names.iter().filter(|name| name.starts_with(PREFIX)).try_for_each(|name| remove_if_exists(disk, name))
 }

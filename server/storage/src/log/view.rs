@@ -71,7 +71,7 @@ const RUN_BYTES: u32 = 4 << 20;
 
 /// The maximum number of written entries in the tail: several times the number of batches that nine members can have
 /// in progress. The size limit is not enough, because a small entry keeps the whole buffer in which it was received.
-const TAIL_ENTRIES_MAX: usize = 256;
+const TAIL_ENTRIES_MAX: u64 = 256;
 
 /// The approximate memory of an entry, in addition to its payload.
 const ENTRY_BYTES: usize = 64;
@@ -235,10 +235,15 @@ impl<F: DiskFile> Inner<F> {
         self.index.next_index() - self.tail.len() as u64
     }
 
+    fn is_written(&self, index: u64) -> bool {
+        matches!(self.index.slot(index), Some(Slot::At(_)))
+    }
+
     /// Evicts the oldest written entries from the tail until it is within its limits.
     fn evict(&mut self, tail_cache_bytes: usize) {
-        while (self.tail_bytes > tail_cache_bytes || self.tail.len() > TAIL_ENTRIES_MAX)
-            && matches!(self.index.slot(self.tail_first()), Some(Slot::At(_)))
+        while (self.tail_bytes > tail_cache_bytes
+            || self.is_written(self.tail_first().saturating_add(TAIL_ENTRIES_MAX)))
+            && self.is_written(self.tail_first())
             && let Some(entry) = self.tail.pop_front()
         {
             self.tail_bytes -= cost(&entry);
@@ -378,7 +383,7 @@ mod tests {
         let (mut log, _) = Log::open(SimDisk::new(1), options).unwrap();
         let buffer = Bytes::from(vec![b'a'; 64 << 10]);
         log.append(&[Entry { payload: Payload::Proposal(buffer.slice(..900)), ..entry(0, b'a') }]);
-        log.append(&(1..=TAIL_ENTRIES_MAX as u64).map(|index| entry(index, b'b')).collect::<Vec<_>>());
+        log.append(&(1..=TAIL_ENTRIES_MAX).map(|index| entry(index, b'b')).collect::<Vec<_>>());
         assert!(log.view.is_in_memory(0), "the entry is not written yet");
         log.flush().unwrap();
         assert!(buffer.is_unique() && log.view.is_in_memory(1));

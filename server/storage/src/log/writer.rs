@@ -112,6 +112,7 @@ impl<D: Disk> Writer<D> {
         self.expect_running()?;
         // Clear `failed` only at the end, because every early return below leaves the files in an unknown state.
         self.failed = true;
+        self.purged.check()?;
         let mut placed = Vec::with_capacity(records.len());
         for NumberedRecord { ticket, record } in records {
             // A later purge has overtaken this one: see `purge_ahead`.
@@ -329,7 +330,7 @@ impl<D: Disk> Writer<D> {
         // Sync before a renamed file is written to. Otherwise a crash could restore its old name
         // with new content.
         self.sync_names()?;
-        self.purged.remove()
+        self.purged.start_removal()
     }
 
     fn retire(&mut self, segment: Segment<D::File>) -> Result<(), StorageError> {

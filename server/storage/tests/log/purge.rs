@@ -2,7 +2,7 @@
 
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, mpsc};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use zke_storage::disk::SimFile;
@@ -11,6 +11,7 @@ use zke_storage::{Disk, Done, Entry, Log, LogDriver, LogId, LogThread, Payload, 
 use crate::model::small;
 
 const PURGED: &str = "log.purged-";
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// The last entry of the log, which has about 25 segments.
 const LAST: u64 = 99;
 
@@ -77,7 +78,7 @@ fn entry(index: u64) -> Entry {
 fn result_of(operation: impl FnOnce(Done)) -> Result<(), StorageError> {
     let (sender, result) = mpsc::channel();
     operation(Box::new(move |result| drop(sender.send(result))));
-    result.recv_timeout(Duration::from_secs(20)).expect("the log answers")
+    result.recv_timeout(TIMEOUT).expect("the log answers")
 }
 
 fn count(disk: &impl Disk, prefix: &str) -> usize {
@@ -89,7 +90,9 @@ fn writes_do_not_wait_for_the_removal_of_purged_segments() {
     let disk = TestDisk::new();
     let log = disk.filled_log();
     let delay = disk.removal.lock();
-    result_of(|done| log.purge(entry(LAST).id, done)).unwrap();
+    for upto in [40, 60, 80, LAST] {
+        result_of(|done| log.purge(entry(upto).id, done)).unwrap();
+    }
     result_of(|done| log.append(vec![entry(LAST + 1)], done)).unwrap();
     assert!(count(&disk, PURGED) > 10);
 
@@ -103,12 +106,19 @@ fn writes_do_not_wait_for_the_removal_of_purged_segments() {
 }
 
 #[test]
-fn a_failed_removal_is_reported_by_the_next_purge() {
+fn a_failed_removal_stops_the_log() {
     let disk = TestDisk::new();
     let log = disk.filled_log();
     *disk.removal.lock() = Some(ErrorKind::PermissionDenied);
     result_of(|done| log.purge(entry(LAST / 2).id, done)).unwrap();
-    let error = result_of(|done| log.purge(entry(LAST).id, done)).unwrap_err().to_string();
+    let begun = Instant::now();
+    let error = loop {
+        match result_of(|done| log.append(Vec::new(), done)) {
+            Ok(()) => assert!(begun.elapsed() < TIMEOUT),
+            Err(error) => break error.to_string(),
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    };
     assert!(error.contains(PURGED), "{error}");
 }
 
