@@ -49,7 +49,8 @@ pub fn table(report: &Report) -> Option<String> {
     let mut table = vec![head.map(str::to_owned).to_vec()];
     table.extend(GOALS.iter().flat_map(|goal| (0..MEMBERS.len()).filter_map(|size| goal.row(report, size))));
     table.extend(MEMBERS.into_iter().flat_map(|members| size_rows(report, members)));
-    (table.len() > 1).then(|| format!("{LEGEND}\n\n{}", aligned(&table)))
+    (table.len() > 1 && report.plan.reference == Product::ZooKeeper)
+        .then(|| format!("{LEGEND}\n\n{}", aligned(&table)))
 }
 
 /// Returns the rows for memory and restart, whose goals are absolute.

@@ -400,6 +400,12 @@ mod tests {
         let mut report = report(vec![record(Product::Baseline, 100.0), record(Product::Zkd, 130.0)]);
         report.plan.reference = Product::Baseline;
         assert_eq!(last_row(&report)[2..5], ["100", "130", "1.30"]);
+        report.figures.push(FigureRecord {
+            product: Product::Zkd,
+            members: 3,
+            figure: Figure::RestartS,
+            value: 0.5,
+        });
         assert!(!report.markdown().contains("ZooKeeper"), "{}", report.markdown());
     }
 
