@@ -296,13 +296,12 @@ impl Replica {
         }
     }
 
-    /// Replaces the state by that of a snapshot.
-    pub fn replace(&self, installed: State, applied: (Option<RaftLogId>, RaftStoredMembership)) {
+    /// Replaces the state by that of a snapshot. Returns the old state, because freeing millions of nodes takes seconds.
+    pub fn replace(&self, installed: State, applied: (Option<RaftLogId>, RaftStoredMembership)) -> State {
         let mut state = self.state.write();
         let index = installed.applied().0;
         assert!(index >= state.applied().0, "Raft installs only snapshots that are ahead of what is applied");
-        // Dropped after the lock is released, because freeing millions of nodes takes seconds.
-        let _old = std::mem::replace(&mut *state, installed);
+        let old = std::mem::replace(&mut *state, installed);
         self.age.set(state.now().age);
         *self.summary.lock() = StateSummary::of(&state);
         *self.applied.lock() = applied;
@@ -317,6 +316,7 @@ impl Replica {
         drop(state);
         self.applied_more.notify_waiters();
         self.installed.notify_one();
+        old
     }
 }
 

@@ -4,10 +4,12 @@
 //! The storage crate defines the file format and makes files durable, and the tree crate defines the content.
 //! This module connects both to openraft.
 
+mod pending;
+
 use std::io::{self, Read, Write};
+use std::mem;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
-use std::{iter, mem};
 
 use bytes::Bytes;
 use openraft::Snapshot;
@@ -17,18 +19,19 @@ use zke_storage::{
     Disk, DiskFile, LogId, SnapshotFingerprint, SnapshotMeta, SnapshotReader, SnapshotReceiver,
     SnapshotSource, SnapshotStore, SnapshotWriter, StorageError, delete_set_aside,
 };
-use zke_tree::{SnapshotCheck, State};
+use zke_tree::State;
 use zke_wire::Zxid;
 
 use crate::codec;
 use crate::loading;
-use crate::replica::{DAMAGED, Replica};
+use crate::replica::Replica;
 use crate::shares;
 use crate::transfer_frame::Header;
 use crate::types::{
     CommittedLeaderId, PeerNode, RaftLogId, RaftMembership, RaftSnapshotMeta, RaftStoredMembership, log_id,
 };
 use crate::worker::Worker;
+use pending::PendingSnapshot;
 
 /// The number of snapshots on disk: the newest, and two more for readers and for the analysis of problems.
 pub const KEEP: usize = 3;
@@ -90,7 +93,7 @@ impl Snapshots {
             let mut begun = PendingSnapshot::now(&replica)?;
             let meta = begun.meta.clone();
             let last = from_raft(&meta)?;
-            files.write(&last, &mut |out| begun.next(&replica, out))?;
+            files.write(&last, &mut |out| begun.next(out))?;
             Ok::<_, io::Error>((meta, last.last))
         };
         let (meta, last) = self.worker.run(build).await??;
@@ -125,8 +128,7 @@ impl Snapshots {
         self.files.make_room(replica.summary().snapshot_bytes)?;
         let mut begun = PendingSnapshot::now(replica)?;
         let (meta, zxid) = (from_raft(&begun.meta)?, begun.zxid);
-        let (content, content_bytes) =
-            self.files.write_temporary(&meta, &mut |out| begun.next(replica, out))?;
+        let (content, content_bytes) = self.files.write_temporary(&meta, &mut |out| begun.next(out))?;
         Ok(TemporarySnapshot { last: meta.last, zxid, content, content_bytes })
     }
 
@@ -171,42 +173,6 @@ impl Snapshots {
     }
 }
 
-/// A snapshot that is being written. Its bytes are checked while the state is not locked, so that a file that cannot
-/// be loaded neither replaces a good snapshot nor becomes a backup.
-struct PendingSnapshot {
-    snapshot: zke_tree::Snapshot,
-    check: SnapshotCheck,
-    meta: RaftSnapshotMeta,
-    zxid: Zxid,
-}
-
-impl PendingSnapshot {
-    fn now(replica: &Replica) -> io::Result<PendingSnapshot> {
-        let mut state = replica.state().write();
-        let (Some(last), last_membership) = replica.applied() else {
-            return Err(io::Error::other("nothing is applied yet: there is nothing to take a snapshot of"));
-        };
-        let meta = RaftSnapshotMeta { last_log_id: Some(last), last_membership };
-        let (mut snapshot, zxid) = (state.snapshot_begin(), state.last_zxid());
-        drop(state);
-        let parents = iter::from_fn(|| replica.state().read().snapshot_parents(&mut snapshot, STEP_BYTES));
-        let check = SnapshotCheck::new(parents.flatten());
-        Ok(PendingSnapshot { snapshot, check, meta, zxid })
-    }
-
-    fn next(&mut self, replica: &Replica, out: &mut Vec<u8>) -> io::Result<bool> {
-        let start = out.len();
-        let done = replica.state().write().snapshot_next(&mut self.snapshot, out, STEP_BYTES);
-        let checked =
-            self.check.feed(&out[start..]).and_then(|()| if done { self.check.finish() } else { Ok(()) });
-        checked.map(|()| done).map_err(|corrupt| {
-            tracing::error!(invalid = corrupt.what, "discarding a new snapshot that could not be loaded");
-            replica.on_damage();
-            io::Error::other(DAMAGED)
-        })
-    }
-}
-
 /// A snapshot that exists only while it is read.
 pub(crate) struct TemporarySnapshot {
     pub last: LogId,
@@ -239,7 +205,7 @@ impl SnapshotHandle {
         };
         let (fingerprint, file) = self.transfers.run(open).await??;
         Ok(Outgoing {
-            file,
+            file: Some(file),
             fingerprint,
             transfers: self.transfers.clone(),
             is_suspect: AtomicBool::new(false),
@@ -249,7 +215,8 @@ impl SnapshotHandle {
 
 /// A snapshot that is being sent. It can be read to its end even after newer ones have replaced it.
 pub(crate) struct Outgoing {
-    file: Arc<dyn DynSnapshotSource>,
+    /// `None` only during the drop.
+    file: Option<Arc<dyn DynSnapshotSource>>,
     fingerprint: SnapshotFingerprint,
     transfers: Worker,
     is_suspect: AtomicBool,
@@ -262,7 +229,7 @@ impl Outgoing {
 
     /// The next bytes of the file for one frame. Empty at the end of the file.
     pub(crate) async fn piece(&self, offset: u64) -> io::Result<Bytes> {
-        let file = self.file.clone();
+        let file = self.file.clone().ok_or(io::ErrorKind::NotFound)?;
         let piece = self.transfers.run(move || file.chunk(offset, CHUNK_BYTES)).await?;
         let is_last = offset + CHUNK_BYTES as u64 >= self.fingerprint.file_bytes;
         self.is_suspect.store(is_last || piece.is_err(), Relaxed);
@@ -273,6 +240,13 @@ impl Outgoing {
     /// receiver checks the file after that piece, and only closes the stream if it is damaged.
     pub(crate) fn is_suspect(&self) -> bool {
         self.is_suspect.load(Relaxed)
+    }
+}
+
+impl Drop for Outgoing {
+    /// Closes the file on another thread than Raft's. If the file was deleted, this frees it, which can take seconds.
+    fn drop(&mut self) {
+        self.transfers.discard(self.file.take());
     }
 }
 

@@ -107,7 +107,9 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
         let state = self.apply.run(move || snapshot.load()).await??;
         replica.expect_level(state.apply_level())?;
         // A snapshot or an archive that is being written needs the old state until it is complete.
-        let replace = move || replica.replace(state, (meta.last_log_id, meta.last_membership));
+        let worker = self.snapshots.worker().clone();
+        let replace =
+            move || worker.discard(replica.replace(state, (meta.last_log_id, meta.last_membership)));
         self.snapshots.worker().run(replace).await
     }
 

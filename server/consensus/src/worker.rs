@@ -54,6 +54,13 @@ impl Worker {
         }
     }
 
+    /// Drops `value` after the earlier jobs, and does not wait for that. If too many jobs wait, drops it at once.
+    pub fn discard(&self, value: impl Send + 'static) {
+        if let Worker::Thread(sender) = self {
+            let _ = sender.try_send(Box::new(move || drop(value)));
+        }
+    }
+
     /// Like [`run`](Self::run), for steps that each hold a lock that other threads need. Stops at the first error.
     ///
     /// After a long step, a thread pauses for a quarter of its duration. Without the pause, each of the other threads
@@ -86,6 +93,19 @@ fn died() -> io::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_discarded_value_is_dropped_on_the_thread_of_the_worker() {
+        struct Value(mpsc::SyncSender<thread::Thread>);
+        impl Drop for Value {
+            fn drop(&mut self) {
+                self.0.send(thread::current()).unwrap();
+            }
+        }
+        let (report, dropped) = mpsc::sync_channel(1);
+        Worker::thread("worker").unwrap().discard(Value(report));
+        assert_eq!(dropped.recv().unwrap().name(), Some("worker"));
+    }
 
     #[tokio::test]
     async fn other_threads_get_time_for_the_lock_after_a_long_step() {

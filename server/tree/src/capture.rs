@@ -1,8 +1,7 @@
 //! Keeps the original values of an arena's slots for a running snapshot.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
-
-use hashbrown::HashMap;
 
 use crate::arena::Slot;
 
@@ -21,8 +20,8 @@ struct Running<T> {
     /// Slots before `next` are written. Slots from `end` on were empty at the start.
     next: u32,
     end: u32,
-    // This map is never iterated, so its order cannot affect results.
-    before: HashMap<u32, OriginalSlot<T>, foldhash::fast::RandomState>,
+    /// A hash table would be copied when it grows, and all clients would wait for that.
+    before: BTreeMap<u32, OriginalSlot<T>>,
 }
 
 /// The content of a slot at the start of the snapshot.
@@ -43,7 +42,7 @@ impl<T> Capture<T> {
     pub fn begin(&mut self, end: u32, handle: &Arc<()>) {
         assert!(self.live().is_none(), "one snapshot at a time: drop the previous snapshot first");
         self.running =
-            Some(Running { handle: Arc::downgrade(handle), next: 0, end, before: HashMap::default() });
+            Some(Running { handle: Arc::downgrade(handle), next: 0, end, before: BTreeMap::new() });
     }
 
     pub fn belongs_to(&self, handle: &Arc<()>) -> bool {
@@ -55,7 +54,8 @@ impl<T> Capture<T> {
         let running = self.running.as_mut().filter(|running| running.next < running.end)?;
         let index = running.next;
         running.next += 1;
-        Some((index, running.before.remove(&index)))
+        let changed = running.before.first_entry().filter(|first| *first.key() == index);
+        Some((index, changed.map(|changed| changed.remove())))
     }
 
     /// The original value of a slot that has changed and is not written yet.
@@ -63,8 +63,9 @@ impl<T> Capture<T> {
         self.running.as_ref()?.before.get(&index)
     }
 
-    pub fn end(&mut self) {
-        self.running = None;
+    /// Stops to track changes. Returns the values that are still kept.
+    pub fn end(&mut self) -> Self {
+        Self { running: self.running.take() }
     }
 
     /// Whether the value of this slot must be kept before it changes.
@@ -75,7 +76,7 @@ impl<T> Capture<T> {
         })
     }
 
-    /// Keeps the original value of a slot.
+    /// Keeps the original value of a slot for which [`Self::must_keep`] is true.
     pub fn keep(&mut self, slot: Slot, value: T) {
         if let Some(running) = &mut self.running {
             running.before.insert(slot.index(), OriginalSlot::Occupied(value));
@@ -96,5 +97,25 @@ impl<T> Capture<T> {
             self.running = None;
         }
         self.running.as_ref()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::arena::Arena;
+
+    #[test]
+    fn the_caller_that_ends_a_capture_frees_its_values() {
+        let (handle, value) = (Arc::new(()), Arc::new(7));
+        let mut arena = Arena::new();
+        let slot = arena.insert(0);
+        let mut capture = Capture::new();
+        capture.begin(arena.end(), &handle);
+        capture.keep(slot, Arc::clone(&value));
+        let kept = capture.end();
+        assert!(capture.step().is_none() && Arc::strong_count(&value) == 2);
+        drop(kept);
+        assert_eq!(Arc::strong_count(&value), 1);
     }
 }

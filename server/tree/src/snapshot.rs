@@ -60,7 +60,7 @@ pub(crate) const SESSION_BYTES: u64 = 40;
 const FIXED_BYTES: u64 = 256;
 
 /// A snapshot in progress. Dropping it cancels the snapshot. The state then releases the kept values at its next
-/// change.
+/// change, unless [`State::snapshot_cancel`] has taken them.
 pub struct Snapshot {
     handle: Arc<()>,
     /// The unwritten part of the frames before `IDENTITIES`. They are small, so they are encoded at the start.
@@ -194,6 +194,13 @@ impl State {
         self.tree.acls.capture.end();
         snapshot.done = true;
         true
+    }
+
+    /// Ends the running snapshot, if there is one, and returns the values that were kept for it. Drop them after the
+    /// state's lock is released, because there can be millions.
+    #[must_use]
+    pub fn snapshot_cancel(&mut self) -> impl Sized + use<> {
+        (self.tree.capture.end(), self.tree.acls.capture.end())
     }
 
     fn expect_own(&self, snapshot: &Snapshot) {
