@@ -4,7 +4,6 @@ use super::report::{CPU, Column, Figure, OPS, P50, P99, Report};
 use super::table::{aligned, number, ratio};
 use crate::servers::Product;
 
-const PRODUCTS: [Product; 2] = [Product::ZooKeeper, Product::Zkd];
 /// The sizes of the ensembles that have goals.
 const MEMBERS: [u8; 2] = [1, 3];
 
@@ -81,7 +80,9 @@ impl Goal {
     /// `size` is a position in [`MEMBERS`].
     fn row(&self, report: &Report, size: usize) -> Option<Vec<String>> {
         let (shape, members, limit) = (self.shape.parse().ok()?, MEMBERS[size], self.limits[size]);
-        let now = ratio(PRODUCTS.map(|product| report.median(product, members, shape, self.column.value)))?;
+        let now = ratio(
+            report.products().map(|product| report.median(product, members, shape, self.column.value)),
+        )?;
         let (sign, is_met) = if self.column.is_rate { ('≥', now >= limit) } else { ('≤', now <= limit) };
         let (name, before) =
             (format!("{shape}, {}", self.column.name), self.before.map(|before| before[size]));

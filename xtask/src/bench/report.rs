@@ -143,7 +143,7 @@ impl Report {
         parts.into_iter().flatten().collect::<Vec<_>>().join("\n")
     }
 
-    fn products(&self) -> [Product; 2] {
+    pub fn products(&self) -> [Product; 2] {
         [self.plan.reference, Product::Zkd]
     }
 
