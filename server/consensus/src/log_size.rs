@@ -33,6 +33,9 @@ const SHORT_INTERVAL: Duration = Duration::from_millis(20);
 /// The number of checks for which a purge may wait for a member while the log is short of room: 100 ms. A healthy member
 /// catches up in this time, and needs no snapshot.
 const POSTPONED_CHECKS_MAX: u32 = 5;
+/// The index for a purge of all entries in the snapshot. Raft retries a postponed purge only while this member
+/// replicates, and ignores a repeated request unless its index is after the snapshot.
+const UP_TO_THE_SNAPSHOT: u64 = u64::MAX;
 
 /// The minimum number of entries that are purged because of their number. Segments are only deleted as a whole, so
 /// smaller purges would only cause extra writes.
@@ -100,10 +103,10 @@ pub(crate) async fn run<R: AsyncRuntime>(
         }
         let short = log_room.is_short();
         postponed_checks = if short && !purges_nothing { postponed_checks.saturating_add(1) } else { 0 };
-        if let Some(snapshot) = snapshot.filter(|_| postponed_checks > POSTPONED_CHECKS_MAX) {
-            // An earlier purge can reach further than the one below, but not beyond the snapshot.
+        let overdue = snapshot.filter(|_| postponed_checks > POSTPONED_CHECKS_MAX).map(|snapshot| {
             log_room.reclaim(snapshot);
-        }
+            UP_TO_THE_SNAPSHOT
+        });
         let limits = Limits::of(shares, short);
         let raft = core.raft.trigger();
         let mut outcome = Ok(());
@@ -114,7 +117,7 @@ pub(crate) async fn run<R: AsyncRuntime>(
         let by_number = snapshot.filter(|_| tree_bytes < limits.kept).and_then(|snapshot| {
             last_surplus_entry(snapshot, log_room.purged_index(), core.options.keep_entries)
         });
-        if let Some(upto) = by_bytes.max(by_number) {
+        if let Some(upto) = overdue.or(by_bytes.max(by_number)) {
             outcome = raft.purge_log(upto).await;
         }
         // Raft does not start a snapshot while another one is being written.

@@ -120,6 +120,29 @@ fn a_slow_disk_of_a_follower_delays_no_write_on_a_small_volume() {
     }
 }
 
+/// Raft postpones the purge because of the slow follower, and does not repeat it by itself after the hand-over.
+#[test]
+fn a_leader_that_hands_over_with_a_full_log_purges_it() {
+    for seed in seeds() {
+        world::run(seed, move |world| async move {
+            start(&world, 3).await;
+            let leader = world.leader().expect("writes were taken");
+            let (slow, member) = ((leader + 1) % 3, world.member(leader));
+            world.set_flush_time_ms(slow, Some(850..900));
+            let is_applied = || member.status().outstanding_proposals == 0;
+            for number in 0.. {
+                assert!(number < 100, "seed {seed}: no write waits for room in the log");
+                world.propose(leader, overwrite(100 << 10));
+                if !world.holds_within(Duration::from_millis(50), is_applied).await {
+                    break;
+                }
+            }
+            member.hand_over().await.expect("the other follower has all entries");
+            world.wait_until("the former leader applies the write", DEADLINE, is_applied).await;
+        });
+    }
+}
+
 #[test]
 fn a_tree_grows_up_to_its_limit_and_can_shrink() {
     grow_and_shrink(|path| create_with(path, vec![b'x'; NODE_BYTES]));
