@@ -211,7 +211,10 @@ impl<R: AsyncRuntime> NetVote<TypeConfig<R>> for PeerClient<R> {
         _option: RPCOption,
     ) -> Rpc<R, VoteResponse<TypeConfig<R>>> {
         let answer = self.call(StreamKind::PreVote, codec::encode_vote_request(&rpc)).await?;
-        codec::decode_vote_response(answer).map_err(garbled::<R>)
+        let mut response = codec::decode_vote_response::<R>(answer).map_err(garbled::<R>)?;
+        // openraft would take the committed form of this member's own vote as a later one, and ignore all other answers.
+        response.vote.committed = false;
+        Ok(response)
     }
 }
 

@@ -75,6 +75,37 @@ fn syncs_at_a_leader_without_a_quorum_do_not_prevent_an_election() {
     }
 }
 
+/// A new leader crashes after it has reached only one member. That member has no quorum. It is near the only member with
+/// a quorum, and its refusal always arrives first.
+#[test]
+fn one_refused_pre_vote_does_not_prevent_an_election() {
+    world::run(0, |world| async move {
+        let first = world.start_with_session(5).await;
+        world.wait_equal(DEADLINE).await;
+        world.network().set_weather(Weather { latency_us: 15_000..15_001, ..Weather::default() });
+        let member = world.member(first);
+        world.spawn(async move { _ = member.hand_over().await });
+        let successor = || world.leader().filter(|leader| *leader != first);
+        world.wait_until("another member leads", DEADLINE, || successor().is_some()).await;
+        let leader = successor().expect("it leads");
+        let [reached, candidate, far, farther] = [1, 2, 3, 4].map(|next| (leader + next) % 5);
+        let cut = |one, other| world.network().cut([(one, other), (other, one)]);
+        [candidate, far, farther].into_iter().for_each(|other| cut(leader, other));
+        [(reached, far), (reached, farther), (far, farther)]
+            .into_iter()
+            .for_each(|(one, other)| cut(one, other));
+        [far, farther]
+            .into_iter()
+            .for_each(|member| world.network().set_distance(member, Duration::from_millis(5)));
+        let last_index = |member| world.member(member).status().last_log_index;
+        world
+            .wait_until("one member is ahead", DEADLINE, || last_index(reached) > last_index(candidate))
+            .await;
+        world.end(leader, End::PowerLoss).await;
+        wait_written(&world, candidate, "/after").await;
+    });
+}
+
 /// After a hand-over, openraft's leader sends no heartbeats until another member leads. A follower with an older
 /// disk cannot.
 #[test]
