@@ -35,9 +35,13 @@ fn start(dir: &TempDir, lines: &str) -> Server {
 }
 
 fn resident_bytes(server: &Server) -> usize {
-    let text = fs::read_to_string(format!("/proc/{}/statm", server.pid().unwrap())).unwrap();
-    let pages: usize = text.split(' ').nth(1).unwrap().parse().unwrap();
-    pages * 4_096
+    memory_bytes(server, "VmRSS:")
+}
+
+fn memory_bytes(server: &Server, field: &str) -> usize {
+    let status = fs::read_to_string(format!("/proc/{}/status", server.pid().unwrap())).unwrap();
+    let kib = status.split_whitespace().skip_while(|word| *word != field).nth(1).unwrap();
+    kib.parse::<usize>().unwrap() << 10
 }
 
 /// Sends `bytes` to a new connection for as long as a flood lasts, and reads nothing.
@@ -224,4 +228,23 @@ fn half_sent_frames_cost_no_more_than_what_was_sent() {
     println!("{grown_mib} MiB for {} connections", held.len());
     assert!(grown_mib < 64, "{grown_mib} MiB");
     assert!(server.mode().is_some());
+}
+
+/// Otherwise a member with a memory limit could be killed at each start.
+#[test]
+fn a_start_does_not_load_the_whole_log_into_memory() {
+    const LOG_MIB: usize = 300;
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let dir = TempDir::new().unwrap();
+    let mut server = start(&dir, "forceSync=no\n");
+    let (mut client, _) = Raw::connect(server.address);
+    client.call(raw::create("/a", "", 0)).unwrap();
+    let data = "x".repeat(512 << 10);
+    for _ in 0..2 * LOG_MIB {
+        client.call(raw::set("/a", &data)).unwrap();
+    }
+    server.kill().unwrap();
+    server.start().unwrap();
+    let peak_mib = memory_bytes(&server, "VmHWM:") >> 20;
+    assert!(peak_mib < LOG_MIB * 2 / 3, "the start needed {peak_mib} MiB");
 }
