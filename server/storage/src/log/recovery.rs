@@ -99,13 +99,13 @@ pub(super) fn read_back<D: Disk>(
         // Do not return `None`, because the caller would create a new log over these files.
         return Err(StorageError::corrupt(&segment::name(next_seq), 0, "no record could be read"));
     };
+    // Look for damage first: it can hide a purge, which then looks like a gap.
+    let leftovers = leftovers(last(&segments), end.offset, next_seq, salt)?;
     let gap = index.gap();
     if !gap.is_empty() {
         let what = format!("entries {} to {} are missing from the log", gap.start, gap.end - 1);
         return Err(StorageError::corrupt(&segment::name(segments[0].first_seq), 0, what));
     }
-
-    let leftovers = leftovers(last(&segments), end.offset, next_seq, salt)?;
     Ok(Some(ReadBack { index, segments, next_seq, tail: end, leftovers }))
 }
 

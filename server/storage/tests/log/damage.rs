@@ -224,3 +224,21 @@ fn client_data_in_a_segment_that_the_thread_reuses_is_not_read_as_records() {
         assert_eq!(open(disk.fork().kill()).unwrap().last, Some(id));
     }
 }
+
+/// Without the purge after the damaged record, the entries of the removed segments seem to be missing.
+#[test]
+fn damage_before_a_purge_is_reported_for_the_damaged_segment() {
+    let disk = SimDisk::new(1);
+    let (mut log, _) = Log::open(disk.clone(), small()).unwrap();
+    let id = |index| LogId { term: 1, index };
+    for index in 0..3 {
+        log.append(&[Entry { id: id(index), payload: Payload::Proposal(vec![7; 3_000].into()) }]);
+    }
+    log.purge(id(0));
+    log.flush().unwrap();
+    let disk = disk.kill();
+    let last = segments(&disk).pop().unwrap();
+    assert!(disk.flip(&last, 1_000, 1));
+    let error = open(disk).unwrap_err();
+    assert!(matches!(&error, StorageError::Corrupt { file, .. } if *file == last), "{error}");
+}
