@@ -162,7 +162,7 @@ impl Operator {
     async fn replace_voter(&self, machine: usize, old: MemberId, name: &str) {
         for _ in 0..ATTEMPTS_MAX {
             if let Some(control) = self.take_control().await
-                && (!control.voters().contains(&old)
+                && (!control.status.voter_sets.iter().any(|voters| voters.contains(&old))
                     || self.put_in_place(&control, machine, old).await.is_some())
             {
                 return self.fault(name, Phase::End);
