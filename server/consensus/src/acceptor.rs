@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::AppendEntriesRequest;
 use openraft::{AsyncRuntime, Snapshot};
 #[cfg(feature = "fault")]
 use zke_tree::fault::is_on;
@@ -24,7 +25,7 @@ use crate::snapshots::Snapshots;
 use crate::space::Space;
 use crate::transfer;
 use crate::transfer_frame::{Answer, Header};
-use crate::types::{RaftEntry, RaftVote};
+use crate::types::{RaftEntry, RaftVote, TypeConfig};
 
 /// Time limit for the caller to end its side of a stream after its only request.
 const END_DEADLINE: Duration = Duration::from_secs(1);
@@ -33,6 +34,9 @@ const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of checks for room in the log: one second. The wait is limited because the leader cannot purge
 /// entries while it sends them.
 const ROOM_CHECKS_MAX: u32 = 50;
+/// Maximum size of the earlier requests of a stream that Raft may have queued. The check for room in the log does not count
+/// them, and Raft alone would queue 64 MiB. This is a quarter of the smallest segment.
+const QUEUED_BYTES_MAX: usize = 512 << 10;
 
 /// Serves the streams from other members.
 pub(crate) struct Acceptor<R: AsyncRuntime> {
@@ -92,24 +96,19 @@ impl<R: AsyncRuntime> Acceptor<R> {
 
     async fn serve_append(self: Arc<Self>, from: MemberId, stream: FrameStream) -> io::Result<()> {
         let FrameStream { outgoing, incoming } = stream;
-        let requests = stream::unfold((self.clone(), incoming), move |(inner, mut incoming)| async move {
-            let frame = incoming.recv().await?;
-            let bytes = frame.len() as u64;
-            let request = codec::decode_append::<R>(frame).map_err(io::Error::other);
-            match request.and_then(|request| expect_own(&request.vote, from).map(|()| request)) {
-                Ok(request) if inner.wait_log_room(&request.entries, bytes).await => {
-                    Some((request, (inner, incoming)))
+        let requests = stream::unfold(
+            (self.clone(), incoming, 0),
+            move |(inner, mut incoming, mut queued_bytes)| async move {
+                let frame = incoming.recv().await?;
+                if queued_bytes > QUEUED_BYTES_MAX {
+                    // Raft answers after it has given all earlier entries to the log.
+                    inner.core.raft.with_raft_state(|_| ()).await.ok()?;
+                    queued_bytes = 0;
                 }
-                Ok(_) => {
-                    tracing::debug!("closing a replication stream: the log has no room for the entries");
-                    None
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "closing a replication stream: a request is invalid");
-                    None
-                }
-            }
-        });
+                queued_bytes += frame.len();
+                Some((inner.admit_append(from, frame).await?, (inner, incoming, queued_bytes)))
+            },
+        );
         let mut results = std::pin::pin!(self.core.raft.stream_append(requests));
         while let Some(result) = results.next().await {
             let result = result.map_err(io::Error::other)?;
@@ -121,6 +120,22 @@ impl<R: AsyncRuntime> Acceptor<R> {
             }
         }
         Ok(())
+    }
+
+    /// Decodes a request, and waits until the log has room for it. Returns `None` if its stream must be closed.
+    async fn admit_append(
+        &self,
+        from: MemberId,
+        frame: Bytes,
+    ) -> Option<AppendEntriesRequest<TypeConfig<R>>> {
+        let bytes = frame.len() as u64;
+        let request = codec::decode_append::<R>(frame).map_err(io::Error::other);
+        match request.and_then(|request| expect_own(&request.vote, from).map(|()| request)) {
+            Ok(request) if self.wait_log_room(&request.entries, bytes).await => return Some(request),
+            Ok(_) => tracing::debug!("closing a replication stream: the log has no room for the entries"),
+            Err(error) => tracing::warn!(%error, "closing a replication stream: a request is invalid"),
+        }
+        None
     }
 
     /// Waits for room in the log for `entries`, which have `bytes`. Returns `false` if there is none in time.
