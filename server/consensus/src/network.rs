@@ -212,7 +212,7 @@ impl<R: AsyncRuntime> NetVote<TypeConfig<R>> for PeerClient<R> {
     ) -> Rpc<R, VoteResponse<TypeConfig<R>>> {
         let answer = self.call(StreamKind::PreVote, codec::encode_vote_request(&rpc)).await?;
         let mut response = codec::decode_vote_response::<R>(answer).map_err(garbled::<R>)?;
-        // openraft would take the committed form of this member's own vote as a later one, and ignore all other answers.
+        // If a refusal has this member's vote marked as committed, openraft treats it as higher and cancels the pre-vote.
         response.vote.committed = false;
         Ok(response)
     }

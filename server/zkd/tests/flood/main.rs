@@ -230,7 +230,7 @@ fn half_sent_frames_cost_no_more_than_what_was_sent() {
     assert!(server.mode().is_some());
 }
 
-/// Otherwise a member with a memory limit could be killed at each start.
+/// A member that loaded its whole log could exceed its memory limit at each start.
 #[test]
 fn a_start_does_not_load_the_whole_log_into_memory() {
     const LOG_MIB: usize = 300;

@@ -75,8 +75,8 @@ fn syncs_at_a_leader_without_a_quorum_do_not_prevent_an_election() {
     }
 }
 
-/// A new leader crashes after it has reached only one member. That member has no quorum. It is near the only member with
-/// a quorum, and its refusal always arrives first.
+/// A new leader crashes after it has reached only one member. That member cannot reach a quorum. Only one candidate
+/// can, and it always gets the refusal of that member first.
 #[test]
 fn one_refused_pre_vote_does_not_prevent_an_election() {
     world::run(0, |world| async move {
