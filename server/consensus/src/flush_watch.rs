@@ -52,7 +52,7 @@ impl Flushes {
     /// Called before the log gets an operation.
     pub(crate) fn begin(&self) {
         self.begun.fetch_add(1, Ordering::Relaxed);
-        if self.under_way.load(Ordering::Acquire) == 0 {
+        if self.is_idle() {
             self.progress_ms.store(self.clock.boot_ms(), Ordering::Relaxed);
         }
         self.under_way.fetch_add(1, Ordering::Release);
@@ -69,11 +69,16 @@ impl Flushes {
         self.begun.load(Ordering::Relaxed)
     }
 
+    /// Whether the log has completed all its operations.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.under_way.load(Ordering::Acquire) == 0
+    }
+
     /// Returns how long the pending operations have made no progress, in milliseconds, or 0 if there are none.
     pub(crate) fn without_progress_ms(&self) -> u64 {
         // Read the counter before the time. Otherwise an operation that begins in between would seem to hang since the
         // last one ended.
-        if self.under_way.load(Ordering::Acquire) == 0 {
+        if self.is_idle() {
             return 0;
         }
         self.clock.boot_ms().saturating_sub(self.progress_ms.load(Ordering::Relaxed))

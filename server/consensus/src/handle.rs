@@ -115,10 +115,10 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         let linking = link.clone();
         detach::<R>(async move { linking.run().await });
         // Purging has its own task, because it waits for a lock that is held while files are deleted and renamed.
-        let (purging, room) = (parts.clone(), log_room.clone());
+        let (purging, room, flushes) = (parts.clone(), log_room.clone(), volume_watch.flushes.clone());
         detach::<R>(async move {
             let Parts { core, leadership, space, .. } = &*purging;
-            log_size::run(core, leadership, space, &room).await;
+            log_size::run(core, leadership, space, &room, &flushes).await;
         });
         let looking = parts.clone();
         detach::<R>(async move {

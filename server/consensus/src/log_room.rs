@@ -156,17 +156,20 @@ impl LogRoom {
         self.files.filling().takes(bytes, Shares { log_bytes_max, ..shares })
     }
 
-    /// Lets the log exceed its share by the waiting entry if `is_minimal`, that is, if no snapshot could free
-    /// space now.
+    /// Lets the log exceed its share by the waiting entry if `is_minimal`, that is, if no flush, snapshot or
+    /// purge could free space now.
     ///
     /// The remaining entries are not applied yet, and may need the next ones to be committed. This is always
-    /// so for entries of an earlier term. The excess is limited, because members have only a few proposals in
-    /// flight.
+    /// so for entries of an earlier term. Truncated entries remain until their replacements are purged. The excess
+    /// is limited, because members have only a few proposals in flight.
     pub(crate) fn stretch(&self, is_minimal: bool) {
         let wanted_bytes = self.wanted_bytes.load(Relaxed);
-        let stretches = is_minimal && wanted_bytes > 0;
-        let bytes = if stretches { self.files.filling().bytes.saturating_add(wanted_bytes) } else { 0 };
-        self.stretched_bytes.store(bytes, Relaxed);
+        // While no entry waits, keep the raised limit: the refused entry may not have been sent again yet.
+        if !is_minimal {
+            self.stretched_bytes.store(0, Relaxed);
+        } else if wanted_bytes > 0 {
+            self.stretched_bytes.store(self.files.filling().bytes.saturating_add(wanted_bytes), Relaxed);
+        }
     }
 
     /// Completes the current or the next call of [`LogRoom::review_due`].

@@ -13,6 +13,7 @@ use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::core::Core;
+use crate::flush_watch::Flushes;
 use crate::leadership::Leadership;
 use crate::log_room::LogRoom;
 use crate::shares::Shares;
@@ -33,9 +34,9 @@ const SHORT_INTERVAL: Duration = Duration::from_millis(20);
 /// The number of checks for which a purge may wait for a member while the log is short of room: 100 ms. A healthy member
 /// catches up in this time, and needs no snapshot.
 const POSTPONED_CHECKS_MAX: u32 = 5;
-/// The index for a purge of all entries in the snapshot. Raft retries a postponed purge only while this member
-/// replicates, and ignores a repeated request unless its index is after the snapshot.
-const UP_TO_THE_SNAPSHOT: u64 = u64::MAX;
+/// The number of such checks after which the purge is requested again, for all entries in the snapshot: 300 ms. Raft
+/// retries a postponed purge only on a leader with followers.
+const STALLED_CHECKS_MAX: u32 = 15;
 
 /// The minimum number of entries that are purged because of their number. Segments are only deleted as a whole, so
 /// smaller purges would only cause extra writes.
@@ -83,6 +84,7 @@ pub(crate) async fn run<R: AsyncRuntime>(
     leadership: &Leadership<R>,
     space: &Space,
     log_room: &LogRoom,
+    flushes: &Flushes,
 ) {
     let (mut applied_before, mut taken_before) = (0, 0);
     let mut postponed_checks: u32 = 0;
@@ -96,17 +98,21 @@ pub(crate) async fn run<R: AsyncRuntime>(
         }
         // If nothing is applied yet, as after a restart, `applied` is lower than any index, and no snapshot is taken.
         let applied = core.replica.applied().0.map(|log_id| log_id.index);
+        // A pending operation can free space, or make entries purgeable.
+        let is_flushed = flushes.is_idle();
         let purges_nothing = snapshot.is_none_or(|snapshot| log_room.last_before(snapshot, 0).is_none());
-        log_room.stretch(applied <= snapshot && purges_nothing);
+        let log_bytes = log_room.bytes_after(snapshot.unwrap_or(0));
+        let snapshot_frees_nothing = applied <= snapshot || log_bytes == 0;
+        log_room.stretch(is_flushed && purges_nothing && snapshot_frees_nothing);
         if log_room.is_found(shares) {
             leadership.resume_proposals();
         }
         let short = log_room.is_short();
         postponed_checks = if short && !purges_nothing { postponed_checks.saturating_add(1) } else { 0 };
-        let overdue = snapshot.filter(|_| postponed_checks > POSTPONED_CHECKS_MAX).map(|snapshot| {
+        if let Some(snapshot) = snapshot.filter(|_| postponed_checks > POSTPONED_CHECKS_MAX) {
+            // An earlier purge can reach further than the one below, but not beyond the snapshot.
             log_room.reclaim(snapshot);
-            UP_TO_THE_SNAPSHOT
-        });
+        }
         let limits = Limits::of(shares, short);
         let raft = core.raft.trigger();
         let mut outcome = Ok(());
@@ -117,11 +123,12 @@ pub(crate) async fn run<R: AsyncRuntime>(
         let by_number = snapshot.filter(|_| tree_bytes < limits.kept).and_then(|snapshot| {
             last_surplus_entry(snapshot, log_room.purged_index(), core.options.keep_entries)
         });
-        if let Some(upto) = overdue.or(by_bytes.max(by_number)) {
+        // Raft ignores an index that is already scheduled. It replaces this one by the index of its snapshot.
+        let again = (postponed_checks > STALLED_CHECKS_MAX).then_some(u64::MAX);
+        if let Some(upto) = by_bytes.max(by_number).max(again) {
             outcome = raft.purge_log(upto).await;
         }
         // Raft does not start a snapshot while another one is being written.
-        let log_bytes = log_room.bytes_after(snapshot.unwrap_or(0));
         let applied_index = applied.unwrap_or(0);
         let taken_bytes = log_room.taken_bytes();
         let is_quiet = is_quiet(applied_index - applied_before, taken_bytes - taken_before);

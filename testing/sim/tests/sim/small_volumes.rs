@@ -35,7 +35,7 @@ fn ensembles() -> impl Iterator<Item = (u64, usize)> {
     seeds().flat_map(|seed| [(seed, 1), (seed, 3)])
 }
 
-async fn start(world: &World, members: usize) {
+pub async fn start(world: &World, members: usize) {
     world.set_segment_bytes(SEGMENT_BYTES);
     world.start_with_session(members).await;
     for member in 0..members {
@@ -45,7 +45,7 @@ async fn start(world: &World, members: usize) {
     world.propose_and_wait(0, create(NODE)).await;
 }
 
-fn overwrite(bytes: usize) -> Command {
+pub fn overwrite(bytes: usize) -> Command {
     let data = Some(Bytes::from(vec![b'x'; bytes]));
     write(WriteOp::SetData { path: NODE.to_owned(), data, version: -1 })
 }
@@ -116,29 +116,6 @@ fn a_slow_disk_of_a_follower_delays_no_write_on_a_small_volume() {
             world.set_flush_time_ms(slow, None);
             world.wait_equal(DEADLINE).await;
             assert_eq!(world.leader(), Some(leader), "seed {seed}");
-        });
-    }
-}
-
-/// Raft postpones the purge because of the slow follower, and does not repeat it by itself after the hand-over.
-#[test]
-fn a_leader_that_hands_over_with_a_full_log_purges_it() {
-    for seed in seeds() {
-        world::run(seed, move |world| async move {
-            start(&world, 3).await;
-            let leader = world.leader().expect("writes were taken");
-            let (slow, member) = ((leader + 1) % 3, world.member(leader));
-            world.set_flush_time_ms(slow, Some(850..900));
-            let is_applied = || member.status().outstanding_proposals == 0;
-            for number in 0.. {
-                assert!(number < 100, "seed {seed}: no write waits for room in the log");
-                world.propose(leader, overwrite(100 << 10));
-                if !world.holds_within(Duration::from_millis(50), is_applied).await {
-                    break;
-                }
-            }
-            member.hand_over().await.expect("the other follower has all entries");
-            world.wait_until("the former leader applies the write", DEADLINE, is_applied).await;
         });
     }
 }
