@@ -1,5 +1,5 @@
 # Shows the members from which an ensemble without a majority could be recovered. It changes nothing until you add your
-# consent: see docs/repair.md.
+# consent: see docs/tasks/recover.md.
 apiVersion: zkensemble.dev/v1alpha1
 kind: ZkRecovery
 metadata:

@@ -1,4 +1,4 @@
-# An ensemble with TLS, a super user, one application user and network policies. See docs/security.md.
+# An ensemble with TLS, a super user, one application user and network policies. See docs/tasks/tls.md.
 apiVersion: zkensemble.dev/v1alpha1
 kind: ZkEnsemble
 metadata:

@@ -111,7 +111,7 @@ mod tests {
         CommandLine::command().debug_assert();
         for command in CommandLine::command().get_subcommands() {
             let name = command.get_name();
-            assert!(include_str!("../../docs/cli.md").contains(&format!("zke {name}")), "{name}");
+            assert!(include_str!("../../docs/reference/cli.md").contains(&format!("zke {name}")), "{name}");
         }
     }
 }

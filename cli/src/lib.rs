@@ -1,4 +1,4 @@
-//! `zke`: the command line for people who run and use ensembles. See `docs/cli.md`.
+//! `zke`: the command line for people who run and use ensembles. See `docs/reference/cli.md`.
 //!
 //! `reach` finds the members and connects to them. The commands are in `observe`, which changes nothing, in `znodes`,
 //! which is an ordinary client, and in `operate`. In Kubernetes, members are changed only through custom resources, with

@@ -1,4 +1,4 @@
-"""Records the requests and replies of kazoo clients as a history for zke-check (docs/checking.md).
+"""Records the requests and replies of kazoo clients as a history for zke-check (docs/internals/checking.md).
 
     recorder = Recorder("history.jsonl")
     client = KazooClient(hosts=..., timeout=10)

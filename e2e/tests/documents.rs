@@ -12,7 +12,7 @@ fn every_command_of_the_operations_page_works() -> Result<()> {
     let server = |tag: &str| format!("ghcr.io/zkensemble/zkd:{tag}");
     // The page upgrades to a next version, which here is the same image with another tag.
     scenario.cluster.tag(&server(env!("CARGO_PKG_VERSION")), &server("0.2.0"))?;
-    document::run(&scenario, "docs/operations.md")
+    document::run(&scenario, "docs/reference/conditions.md")
 }
 
 #[test]
@@ -22,5 +22,5 @@ fn every_command_of_the_backup_page_works() -> Result<()> {
     scenario
         .run(&format!("apply --filename {}", scenario.checkout.path("examples/quickstart.yaml").display()))?;
     Ensemble::existing(&scenario, "quickstart").wait_until_ready()?;
-    document::run(&scenario, "docs/backup.md")
+    document::run(&scenario, "docs/tasks/back-up.md")
 }

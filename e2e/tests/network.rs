@@ -1,5 +1,5 @@
-//! Tests NetworkPolicies with a firewall that enforces them, and with the manifests of docs/security.md. The tests of
-//! imports and recoveries also run with this firewall.
+//! Tests NetworkPolicies with a firewall that enforces them, and with the manifests of docs/tasks/network-policies.md.
+//! The tests of imports and recoveries also run with this firewall.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
@@ -69,7 +69,7 @@ impl<'a> Visitor<'a> {
 #[ignore = "needs the local cluster: cargo xtask test"]
 fn each_port_is_open_only_to_those_who_need_it() -> Result<()> {
     let scenario = Scenario::open("network")?;
-    let page = document::read(&scenario, "docs/security.md")?;
+    let page = document::read(&scenario, "docs/tasks/network-policies.md")?;
     let manifests = blocks(section(&page, "## Network policies").context("find the section")?, "yaml");
     let [sources, clients, egress] = &manifests[..] else { anyhow::bail!("the section has other manifests") };
     let kubectl = || scenario.kubectl.call(["--namespace", &scenario.namespace]);

@@ -15,7 +15,7 @@ fn main() -> Result<()> {
             write(&format!("{folder}/{name}"), &content)?;
         }
     }
-    write("docs/reference.md", &zke_api::reference())
+    write("docs/reference/resources.md", &zke_api::reference())
 }
 
 fn write(file: &str, content: &str) -> Result<()> {

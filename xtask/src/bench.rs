@@ -1,4 +1,4 @@
-//! Compares the speed of zkd and Apache ZooKeeper on this machine. `docs/benchmarks.md` explains
+//! Compares the speed of zkd and Apache ZooKeeper on this machine. `docs/reference/benchmarks.md` explains
 //! the method.
 //!
 //! The servers run in turns, each alone and in new folders on the same disk, so that other load on

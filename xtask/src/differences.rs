@@ -1,4 +1,4 @@
-//! Compares the replies of Apache ZooKeeper and zkd to random requests. `docs/differences.md`
+//! Compares the replies of Apache ZooKeeper and zkd to random requests. `docs/reference/differences.md`
 //! explains the method.
 
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! Measures the longest time without an acknowledged write, for zkd and Apache ZooKeeper.
-//! `docs/benchmarks.md` explains the method.
+//! `docs/reference/benchmarks.md` explains the method.
 //!
 //! Each round causes the faults of all scenarios, one after the other, in an ensemble of three
 //! members. Writers at every member measure how long they had no acknowledged write. The servers

@@ -52,28 +52,30 @@ enum Command {
         #[arg(long)]
         push_dir: Option<PathBuf>,
     },
-    /// Make all files of a release: images for amd64 and arm64, charts, the command line; see docs/release.md.
+    /// Make all files of a release: images for amd64 and arm64, charts, the command line; see
+    /// docs/internals/release.md.
     Release(release::Options),
-    /// Compare the speed of zkd and Apache ZooKeeper; see docs/benchmarks.md.
+    /// Compare the speed of zkd and Apache ZooKeeper; see docs/reference/benchmarks.md.
     Bench(bench::Options),
     /// Measure how long writes stop when a member fails, for zkd and Apache ZooKeeper; see
-    /// docs/benchmarks.md.
+    /// docs/reference/benchmarks.md.
     Gaps(gaps::Options),
-    /// Test or measure the web console, or take screenshots of it; see docs/console.md.
+    /// Test or measure the web console, or take screenshots of it; see docs/tasks/console.md.
     #[command(subcommand)]
     Console(console::Task),
     /// Run kazoo's own test suite, unchanged, against zkd.
     Kazoo(kazoo::Options),
-    /// Run Apache ZooKeeper's own tests of clients against zkd; see docs/differences.md.
+    /// Run Apache ZooKeeper's own tests of clients against zkd; see docs/reference/differences.md.
     ZookeeperTests(zookeeper_tests::Options),
-    /// Compare the replies of Apache ZooKeeper and zkd to random requests; see docs/differences.md.
+    /// Compare the replies of Apache ZooKeeper and zkd to random requests; see docs/reference/differences.md.
     Differences(differences::Options),
-    /// Import the data of an Apache ZooKeeper that is killed under load, and export it again; see docs/migrate.md.
+    /// Import the data of an Apache ZooKeeper that is killed under load, and export it again; see
+    /// docs/tasks/migrate.md.
     Migration(migration::Options),
     /// Inject faults into real processes, disks and networks under load, and check what clients
-    /// saw; see docs/torture.md. Needs root.
+    /// saw; see docs/internals/torture.md. Needs root.
     Torture(torture::Options),
-    /// Write crds/*.yaml and docs/reference.md from the types in operator/api.
+    /// Write crds/*.yaml and docs/reference/resources.md from the types in operator/api.
     Crds,
     /// Start or stop the local Kubernetes without operator and ensemble.
     #[command(subcommand)]

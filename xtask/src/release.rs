@@ -68,7 +68,7 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
     #[allow(clippy::disallowed_methods, reason = "after a crash, the command is run again")]
     fs::rename(folder, &release).with_context(|| format!("create {}", release.display()))?;
     progress.say(&format!(
-        "{sums}\nThe files are in {}. To publish them, see docs/release.md.",
+        "{sums}\nThe files are in {}. To publish them, see docs/internals/release.md.",
         release.display()
     ));
     Ok(())

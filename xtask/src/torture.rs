@@ -1,4 +1,4 @@
-//! Runs the fault tests with real processes that `docs/torture.md` describes.
+//! Runs the fault tests with real processes that `docs/internals/torture.md` describes.
 
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ pub struct Options {
     /// Seed for the first run of each row; later runs use the following seeds.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Enable this mutant of docs/simulation.md on all members; each row must find it within its runs.
+    /// Enable this mutant of docs/internals/simulation.md on all members; each row must find it within its runs.
     #[arg(long)]
     mutant: Option<String>,
 }

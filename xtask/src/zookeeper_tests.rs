@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     const LIST: &str = include_str!("../../testing/zookeeper-tests/tests.txt");
-    const DIFFERENCES: &str = include_str!("../../docs/differences.md");
+    const DIFFERENCES: &str = include_str!("../../docs/reference/differences.md");
 
     #[test]
     fn the_list_names_classes_and_their_excluded_tests() {
@@ -247,7 +247,7 @@ mod tests {
             };
             let (test, reason) = test.split_once(": ").expect("a test has a reason");
             let name = format!("`{class}.{test}`");
-            assert_eq!(reason == "see docs/differences.md", DIFFERENCES.contains(&name), "{name}");
+            assert_eq!(reason == "see docs/reference/differences.md", DIFFERENCES.contains(&name), "{name}");
         }
     }
 

@@ -1,4 +1,5 @@
-//! Packs a release, pushes it to a registry on this machine with the commands of docs/release.md, and pulls it again.
+//! Packs a release, pushes it to a registry on this machine with the commands of docs/internals/release.md, and pulls
+//! it again.
 //!
 //! The programs are only ELF headers, because compiling them for two architectures would double the time of all tests.
 
@@ -53,7 +54,7 @@ fn a_release_can_be_pushed_and_pulled_for_both_architectures() -> Result<()> {
             .output()
     };
     shell("sha256sum --check SHA256SUMS; grep 'Upgrade notes' NOTES.md")?;
-    let page = fs::read_to_string(checkout.path("docs/release.md"))?;
+    let page = fs::read_to_string(checkout.path("docs/internals/release.md"))?;
     shell(&commands(section(&page, "### Images and charts").context("the section is missing")?).concat())?;
 
     for chart in ["zke", "zke-operator"] {

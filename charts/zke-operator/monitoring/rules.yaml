@@ -1,5 +1,5 @@
 # The alerts for all ensembles. The chart puts them into a PrometheusRule; Prometheus can also read this file directly.
-# Members need the labels job="zkd", namespace, ensemble and pod: see docs/monitoring.md.
+# Members need the labels job="zkd", namespace, ensemble and pod: see docs/tasks/monitor.md.
 groups:
 - name: zkensemble
   rules:

@@ -1,4 +1,4 @@
-//! An ensemble of the operator, used by a person who has only the rights that `docs/cli.md` names.
+//! An ensemble of the operator, used by a person who has only the rights that `docs/reference/cli.md` names.
 
 use std::net::SocketAddr;
 

@@ -61,7 +61,7 @@ fn update_in_turn(scenario: &Scenario, first: &Ensemble<'_>, second: &Ensemble<'
     Ok(())
 }
 
-/// Follows "Special cases" in docs/repair.md.
+/// Follows "Special cases" in docs/tasks/replace-disk.md.
 fn replace_without_rights_on_volumes(scenario: &Scenario, ensemble: &Ensemble<'_>) -> Result<()> {
     let ([before, _], _) = expect_replacement(scenario, "with watchNamespaces", &[1], |members| {
         scenario.run(&format!("annotate pvc data-{NAME}-1 zkensemble.dev/replace=true"))?;

@@ -1,4 +1,4 @@
-//! Compares the alerts that fire with the table in docs/monitoring.md, and runs their commands from the runbook.
+//! Compares the alerts that fire with the table in docs/tasks/monitor.md, and runs their commands from the runbook.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -30,7 +30,7 @@ pub struct Alerts<'a> {
 
 impl<'a> Alerts<'a> {
     pub fn new(scenario: &'a Scenario, prometheus: &'a Prometheus) -> Result<Self> {
-        let page = document::read(scenario, "docs/monitoring.md")?;
+        let page = document::read(scenario, "docs/tasks/monitor.md")?;
         let table = section(&page, "### Faults and their alerts").context("the table is missing")?;
         let rows = table.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(" |")).skip(2);
         let names = |cell: &str| cell.split('`').skip(1).step_by(2).map(str::to_owned).collect();

@@ -1,4 +1,4 @@
-//! The faults of the table in docs/monitoring.md. Each affects only this ensemble, and ends with its namespace.
+//! The faults of the table in docs/tasks/monitor.md. Each affects only this ensemble, and ends with its namespace.
 
 use anyhow::Result;
 use serde_json::{Value, json};

@@ -1,6 +1,6 @@
 //! A real Prometheus scrapes a real ensemble, and evaluates the alerts and the dashboard of the operator's chart.
 //!
-//! The settings, the expected alerts and the commands come from docs/monitoring.md and docs/runbook.md.
+//! The settings, the expected alerts and the commands come from docs/tasks/monitor.md and docs/runbook.md.
 
 mod alerts;
 mod dashboard;

@@ -42,10 +42,10 @@ pub struct Chart {
 }
 
 impl Chart {
-    /// Uses the values of docs/monitoring.md. The release itself is not changed, because other tests need it.
+    /// Uses the values of docs/tasks/monitor.md. The release itself is not changed, because other tests need it.
     pub fn render(scenario: &Scenario) -> Result<Self> {
         let helm = upstream::helm(&scenario.checkout, &Progress::default())?;
-        let values = blocks(&document::read(scenario, "docs/monitoring.md")?, "yaml").remove(0);
+        let values = blocks(&document::read(scenario, "docs/tasks/monitor.md")?, "yaml").remove(0);
         let object = |template: &str, set: &str| -> Result<Value> {
             let manifest = Program::new(&helm)
                 .directory(scenario.checkout.root())

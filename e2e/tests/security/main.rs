@@ -1,4 +1,4 @@
-//! Tests TLS for clients, users and tokens as docs/security.md describes them, with kazoo, Java and cert-manager.
+//! Tests TLS for clients, users and tokens as docs/tasks/tls.md describes them, with kazoo, Java and cert-manager.
 
 mod client;
 
@@ -14,7 +14,7 @@ use zke_kit::program::Program;
 
 use client::{Kazoo, Mounted, handshake, java};
 
-const PAGE: &str = "docs/security.md";
+const PAGE: &str = "docs/tasks/tls.md";
 const FIRST_SECTION: &str = "## A secure ensemble in five minutes";
 const NAME: &str = "secure";
 

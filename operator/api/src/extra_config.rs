@@ -45,7 +45,8 @@ pub(crate) fn schema(_: &mut SchemaGenerator) -> Schema {
     let reserved = RESERVED.iter().flat_map(|(keys, _)| keys.iter().copied());
     let others = zke_keys::KEYS.iter().map(|(key, _)| *key).filter(|key| !is_reserved_key(key));
     let unknown = format!("!{}", is_one_of(reserved.chain(others)));
-    let mut rules = vec![refusal(&unknown, "is not a key of zoo.cfg: docs/zoo-cfg-keys.md lists them")];
+    let mut rules =
+        vec![refusal(&unknown, "is not a key of zoo.cfg: docs/reference/zoo-cfg-keys.md lists them")];
     rules.extend(RESERVED.map(|(keys, advice)| {
         refusal(&is_one_of(keys.iter().copied()), &format!("is set by the operator: {advice}"))
     }));

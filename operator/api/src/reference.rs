@@ -1,4 +1,4 @@
-//! Writes `docs/reference.md` from the schemas of the CustomResourceDefinitions: one row for every field.
+//! Writes `docs/reference/resources.md` from the schemas of the CustomResourceDefinitions: one row for every field.
 
 use serde_json::{Value, json};
 
@@ -119,8 +119,11 @@ mod tests {
 
     #[test]
     fn the_reference_page_matches_the_types() {
-        let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference.md"));
-        assert!(page.unwrap() == reference(), "docs/reference.md is stale: run cargo xtask crds");
+        let page = std::fs::read_to_string(concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../docs/reference/resources.md"
+        ));
+        assert!(page.unwrap() == reference(), "docs/reference/resources.md is stale: run cargo xtask crds");
     }
 
     #[test]

@@ -214,7 +214,7 @@ impl fmt::Display for Reason {
             }
             Self::FormerMajority { ordinals, found } => write!(
                 formatter,
-                "the volumes of {} have the data of ensemble {found} from before a recovery. That ensemble has a majority again and may accept writes, so nothing is changed: choose which data to keep, as \"If the old majority returns\" in docs/repair.md describes",
+                "the volumes of {} have the data of ensemble {found} from before a recovery. That ensemble has a majority again and may accept writes, so nothing is changed: choose which data to keep, as \"If the old majority returns\" in docs/tasks/recover.md describes",
                 Pods(ordinals)
             ),
             Self::SeedLost => formatter.write_str(

@@ -4,7 +4,7 @@
 //! An identity is `zkensemble://<namespace>/<ensemble>/<name>`. The name is that of a pod,
 //! `<ensemble>-<n>`, or `operator`, `backup` or `restore`. Other names have no role. Each role has
 //! only the permissions that it needs, so a stolen backup certificate cannot write.
-//! `docs/security.md` shows the table.
+//! `docs/reference/security.md` shows the table.
 
 use crate::v1::admin_server::SERVICE_NAME;
 
@@ -216,8 +216,12 @@ mod tests {
 
     #[test]
     fn the_security_page_contains_the_role_table() {
-        let document = include_str!("../../../docs/security.md");
-        assert!(document.contains(&table()), "docs/security.md shall have this table:\n{}", table());
+        let document = include_str!("../../../docs/reference/security.md");
+        assert!(
+            document.contains(&table()),
+            "docs/reference/security.md shall have this table:\n{}",
+            table()
+        );
     }
 
     #[test]

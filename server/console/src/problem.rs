@@ -84,7 +84,7 @@ impl Problem {
             Self::SuperUserNeeded => (
                 "Only for the super user",
                 "Sessions and watches show the addresses and paths of all clients, whatever the ACLs say. Log in as \
-                 the super user. docs/security.md explains how to set one.",
+                 the super user. docs/tasks/users.md explains how to set one.",
             ),
             Self::NoPasswords => (
                 "A password is not enough here",

@@ -1,8 +1,8 @@
 //! Every key of ZooKeeper 3.9.5's configuration, and its effect here.
 //!
 //! This table is the source of the warnings at startup, the output of `zkd check`, the names of environment variables,
-//! docs/zoo-cfg-keys.md, and the keys that a ZkEnsemble accepts. For a key that zkd does not read, the table contains
-//! the reason.
+//! docs/reference/zoo-cfg-keys.md, and the keys that a ZkEnsemble accepts. For a key that zkd does not read, the table
+//! contains the reason.
 
 /// The effect of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -341,7 +341,7 @@ mod tests {
     /// Checks the table in the docs. `UPDATE_DOCS=1 cargo test -p zke-keys docs_have_the_table` rewrites it.
     #[test]
     fn docs_have_the_table() {
-        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/zoo-cfg-keys.md");
+        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/zoo-cfg-keys.md");
         let mut text = include_str!("keys.md").to_owned();
         for (key, effect) in KEYS.iter().filter(|(key, _)| *key != "zke.") {
             let (here, why) = match effect {
@@ -356,7 +356,10 @@ mod tests {
         if std::env::var_os("UPDATE_DOCS").is_some() {
             fs::write(file, &text).unwrap();
         }
-        assert!(fs::read_to_string(file).unwrap() == text, "docs/zoo-cfg-keys.md differs from this table");
+        assert!(
+            fs::read_to_string(file).unwrap() == text,
+            "docs/reference/zoo-cfg-keys.md differs from this table"
+        );
     }
 
     #[test]

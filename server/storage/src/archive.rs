@@ -2,7 +2,7 @@
 //!
 //! The content is the same as that of a snapshot, in the same blocks, and this crate does not
 //! interpret it. The reader checks every byte before it returns it, and reports the end only after
-//! the trailer. `docs/disk-format.md` describes the format.
+//! the trailer. `docs/internals/disk-format.md` describes the format.
 //!
 //! Archives are not on members' disks and can come from any source, so this module works with any
 //! stream.

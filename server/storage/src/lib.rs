@@ -13,7 +13,7 @@
 //! - After a failed write or fsync, the same process never writes to the same files again.
 //!
 //! This crate makes no decisions about consensus, and uses no clock, random numbers or network.
-//! `docs/disk-format.md` describes the formats.
+//! `docs/internals/disk-format.md` describes the formats.
 
 pub mod archive;
 mod blocks;

@@ -1,5 +1,5 @@
 //! Deliberate bugs (mutants), which show that the tests find such bugs. `ZKE_MUTANT=name` in the
-//! environment of a process enables one. `docs/simulation.md` lists which test finds each.
+//! environment of a process enables one. `docs/internals/simulation.md` lists which test finds each.
 //!
 //! This module is compiled only with the feature `fault`, which released programs do not have. One build contains all
 //! mutants, so that only one compilation is needed.

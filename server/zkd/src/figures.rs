@@ -2,7 +2,7 @@
 //! ZooKeeper's names.
 //!
 //! Every figure is really counted or measured. ZooKeeper's figures for components that zkd does not have are omitted:
-//! docs/monitoring.md lists them with the reasons.
+//! docs/reference/monitoring.md lists them with the reasons.
 
 use std::time::Instant;
 

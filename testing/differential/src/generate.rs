@@ -2,7 +2,7 @@
 //!
 //! The programs use few node names, so that clients affect each other, and many invalid requests,
 //! because servers differ most in their errors. Requests whose results differ for a reason in
-//! `docs/differences.md` are not generated; a comment marks each place.
+//! `docs/reference/differences.md` are not generated; a comment marks each place.
 
 use bytes::Bytes;
 use rand::rngs::StdRng;

@@ -118,7 +118,7 @@ impl Pair {
 type Sides = (Option<Observation>, Option<Observation>);
 
 fn first_difference(zookeeper: &[Observation], zkd: &[Observation]) -> Option<Sides> {
-    // ZooKeeper has a race that sometimes leaves a connection open, see docs/differences.md. zkd
+    // ZooKeeper has a race that sometimes leaves a connection open, see docs/reference/differences.md. zkd
     // must not do this.
     let is_race = |seen: &&Observation| seen.text == LEFT_OPEN && !zkd.contains(seen);
     let zookeeper: Vec<_> = zookeeper.iter().filter(|seen| !is_race(seen)).collect();

@@ -24,7 +24,7 @@ pub struct Names {
     /// The highest zxid so far.
     last: i64,
     /// Zxids of requests that could not be decoded. ZooKeeper assigns a zxid to some of these requests, see
-    /// docs/differences.md.
+    /// docs/reference/differences.md.
     of_nothing: Vec<i64>,
 }
 

@@ -148,7 +148,7 @@ fn next_snapshot(server: &mut Server) -> Result<Duration> {
     })
 }
 
-/// Finds the newest snapshot. The file names are described in `docs/disk-format.md`.
+/// Finds the newest snapshot. The file names are described in `docs/internals/disk-format.md`.
 fn newest_snapshot(folder: &Path) -> Result<Option<PathBuf>> {
     let mut newest = None;
     for file in fs::read_dir(folder)? {

@@ -95,7 +95,7 @@ impl Architecture {
                 .step(&format!("install Rust's standard library for {target}"), |_| add.run())
                 .with_context(|| {
                     format!(
-                        "Rust cannot compile for {target}; docs/release.md shows what to do without rustup"
+                        "Rust cannot compile for {target}; docs/internals/release.md shows what to do without rustup"
                     )
                 })?;
         }

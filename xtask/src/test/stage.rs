@@ -81,7 +81,7 @@ pub enum Stage {
     Unit,
     /// Run kazoo's own test suite against zkd.
     Kazoo,
-    /// Inject faults into real processes, disks and networks: each row of docs/torture.md once.
+    /// Inject faults into real processes, disks and networks: each row of docs/internals/torture.md once.
     Torture,
     /// Test clients in Rust, Python and Java.
     Clients,

@@ -1,4 +1,4 @@
-//! Compares the example outputs in `docs/cli.md` with the real output in the same situations.
+//! Compares the example outputs in `docs/reference/cli.md` with the real output in the same situations.
 
 use serde_json::{Value, from_value, json};
 use zke_kit::document::{blocks, section};
@@ -44,7 +44,7 @@ fn expect(heading: &str, answers: &Answers, status: Value) {
     let reported = KubernetesStatus { status: &from_value(status).unwrap(), is_current: true };
     let now = "2026-01-01T03:00:00Z".parse().unwrap();
     let text = compose(Some("kafka/zk".to_owned()), answers, Some(reported), now).text();
-    let shown = blocks(section(include_str!("../../../../docs/cli.md"), heading).unwrap(), "text");
+    let shown = blocks(section(include_str!("../../../../docs/reference/cli.md"), heading).unwrap(), "text");
     assert!(shown[0] == text.trim_end(), "{heading} must show:\n{text}");
 }
 

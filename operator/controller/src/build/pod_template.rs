@@ -27,8 +27,8 @@ const CONFIG_PATH: &str = "/etc/zkd";
 pub const CONFIG_HASH_ANNOTATION: &str = "zkensemble.dev/config-hash";
 /// The grace period of a member's pod. Draining ends after 2 s; the rest of the time is for a slow last flush.
 pub const TERMINATION_GRACE_PERIOD_S: i64 = 30;
-/// The default resource requests. The servers of docs/benchmarks.md use 110 MiB with a small tree. A higher request
-/// would exceed the maximum of a small LimitRange.
+/// The default resource requests. The servers of docs/reference/benchmarks.md use 110 MiB with a small tree. A higher
+/// request would exceed the maximum of a small LimitRange.
 const DEFAULT_REQUESTS: [(&str, &str); 2] = [("cpu", "50m"), ("memory", "128Mi")];
 
 pub fn template(ensemble: &Ensemble, config: &ZooCfg) -> PodTemplateSpec {

@@ -1,6 +1,6 @@
 //! The JSON of each admin command, with ZooKeeper's keys.
 //!
-//! A key is left out if this server does not have its figure: docs/monitoring.md lists these keys.
+//! A key is left out if this server does not have its figure: docs/reference/monitoring.md lists these keys.
 
 use std::collections::BTreeMap;
 use std::path::Path;

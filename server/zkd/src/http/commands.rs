@@ -55,8 +55,7 @@ const COMMANDS: [(&str, &[&str]); 27] = [
 const ZABSTATE: &str = "zabstate";
 
 const TOO_MANY: &str = "too many requests for long lists are in progress: try again";
-const REFUSED: &str =
-    "not served over HTTP, because it needs an admin identity: use zkd's admin API (see docs/backup.md)";
+const REFUSED: &str = "not served over HTTP, because it needs an admin identity: use zkd's admin API (see docs/tasks/back-up.md)";
 
 /// Returns the index and the commands below `url`, which is ZooKeeper's `admin.commandURL`.
 pub fn routes(url: &str) -> Router<Arc<Daemon>> {

@@ -276,7 +276,8 @@ fn the_commands_in_the_migration_guide_work() {
     let config = temp.path().join("etc/zookeeper/zoo.cfg");
     fs::create_dir_all(config.parent().unwrap()).unwrap();
     fs::write(&config, "dataDir=/var/lib/zookeeper\nclientPort=2181\ntickTime=2000\n").unwrap();
-    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/migrate.md")).unwrap();
+    let page =
+        fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/tasks/migrate.md")).unwrap();
     // e2e/tests/import.rs runs the commands for Kubernetes.
     let on_kubernetes = document::section(&page, "## On Kubernetes").unwrap();
     let commands = document::commands(&page.replace(on_kubernetes, ""));

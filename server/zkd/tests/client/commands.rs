@@ -169,7 +169,7 @@ fn a_caller_that_reads_late_gets_the_whole_list() {
     assert!(caller.rest().contains(&path));
 }
 
-/// The keys of a live 3.9.5 that zkd does not have; docs/monitoring.md gives the reasons.
+/// The keys of a live 3.9.5 that zkd does not have; docs/reference/monitoring.md gives the reasons.
 const LEFT_OUT: [&str; 3] =
     ["fsync_threshold_exceed_count", "non_mtlsremote_conn_count", "non_mtlslocal_conn_count"];
 

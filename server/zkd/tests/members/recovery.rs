@@ -1,4 +1,5 @@
-//! `zkd recover`, as docs/repair.md describes it for servers with a zoo.cfg, and a start from an older copy of a disk.
+//! `zkd recover`, as docs/tasks/recover.md describes it for servers with a zoo.cfg, and a start from an older copy of a
+//! disk.
 
 use std::fs;
 use std::process::Command;

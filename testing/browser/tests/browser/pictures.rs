@@ -1,4 +1,4 @@
-//! Takes the pictures of `docs/console.md`. They are written only to the folder that the caller names.
+//! Takes the pictures of `docs/tasks/console.md`. They are written only to the folder that the caller names.
 
 use std::env;
 use std::path::PathBuf;

@@ -21,7 +21,7 @@ const HAVE_LISTS: [OpCode; 6] = [
     OpCode::Multi,
 ];
 
-/// Operations that affect the membership, or whose results docs/differences.md explains.
+/// Operations that affect the membership, or whose results docs/reference/differences.md explains.
 const NOT_HERE: [OpCode; 4] = [OpCode::Reconfig, OpCode::Sasl, OpCode::Auth, OpCode::CloseSession];
 
 impl Generator<'_> {
@@ -32,7 +32,7 @@ impl Generator<'_> {
             return (op, self.noise());
         }
         // An ensemble of ZooKeeper never answers a write that it cannot decode, see
-        // docs/differences.md.
+        // docs/reference/differences.md.
         let is_write =
             |op: &OpCode| HAVE_LISTS.contains(op) || matches!(op, OpCode::Delete | OpCode::SetData);
         let is_compared = |op: &OpCode| !NOT_HERE.contains(op) && (self.members == 1 || !is_write(op));
@@ -48,7 +48,7 @@ impl Generator<'_> {
             ),
             7 => {
                 let noise = self.noise();
-                // For the empty path, ZooKeeper returns one child more. docs/differences.md
+                // For the empty path, ZooKeeper returns one child more. docs/reference/differences.md
                 // explains this.
                 let explained = op == OpCode::GetAllChildrenNumber && noise.starts_with(&[0; 4]);
                 return (op.number(), if explained { Bytes::new() } else { noise });
@@ -77,7 +77,7 @@ impl Generator<'_> {
     fn change_one_byte(&mut self, body: &mut BytesMut) {
         if !body.is_empty() {
             let at = self.random.random_range(0..body.len());
-            // Invalid UTF-8 is also explained in docs/differences.md, so use only ASCII.
+            // Invalid UTF-8 is also explained in docs/reference/differences.md, so use only ASCII.
             body[at] = self.random.random_range(0..0x80);
         }
     }

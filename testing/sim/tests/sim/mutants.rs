@@ -1,4 +1,5 @@
-//! Tests that each mutant is found as `docs/simulation.md` lists: by that check, and with that seed or script.
+//! Tests that each mutant is found as `docs/internals/simulation.md` lists: by that check, and with that seed or
+//! script.
 //!
 //! A mutant is enabled by an environment variable, so this test starts itself again in a separate
 //! process for each mutant.
@@ -141,7 +142,7 @@ fn each_mutant_appears_in_the_sources_and_in_the_documentation() {
     assert_eq!(found, all, "each is to be found, in the order of zke_tree::fault");
     let asked = sources::mutants_asked_for().expect("the sources can be read");
     assert_eq!(asked, all.iter().cloned().collect::<BTreeSet<_>>(), "each is in the sources");
-    let document = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/simulation.md");
+    let document = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/internals/simulation.md");
     let document = fs::read_to_string(document).expect("the document can be read");
     let rows: Vec<_> = document.lines().filter_map(row).collect();
     let expected: Vec<_> = FINDS
@@ -156,7 +157,7 @@ fn each_mutant_appears_in_the_sources_and_in_the_documentation() {
             ]
         })
         .collect();
-    assert_eq!(rows, expected, "the table of docs/simulation.md");
+    assert_eq!(rows, expected, "the table of docs/internals/simulation.md");
 }
 
 /// Parses a table row that starts with the name of a mutant. Returns the mutant, the check, the

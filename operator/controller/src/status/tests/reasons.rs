@@ -1,15 +1,16 @@
-//! Checks that docs/operations.md explains every reason that the operator writes to a ZkEnsemble, and no other.
+//! Checks that docs/reference/conditions.md explains every reason that the operator writes to a ZkEnsemble, and no
+//! other.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const PAGE: &str = "docs/operations.md";
-const SECTION: &str = "## When something is wrong";
+const PAGE: &str = "docs/reference/conditions.md";
+const SECTION: &str = "## Reasons";
 /// These files have functions that return reasons. All other reasons are in the code that creates a condition.
 const NAMED_ELSEWHERE: [&str; 2] = ["operator/plan/src/reason.rs", "operator/controller/src/error.rs"];
-/// The reasons of ZkBackups and schedules are explained in docs/backup.md, those of ZkRecoveries in docs/repair.md,
-/// those of ZkUsers in docs/security.md.
+/// The reasons of ZkBackups and schedules are explained in docs/reference/backups.md, those of ZkRecoveries in
+/// docs/tasks/recover.md, those of ZkUsers in docs/tasks/users.md.
 const OTHER_KINDS: [&str; 4] = ["backup", "schedule", "recovery", "user"];
 /// Words in the same files that are not reasons: phases, and words of Kubernetes.
 const OTHER_WORDS: [&str; 8] = [
