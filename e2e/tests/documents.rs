@@ -11,7 +11,7 @@ fn every_command_of_the_operations_page_works() -> Result<()> {
     let scenario = Scenario::open("operations-page")?;
     let server = |tag: &str| format!("ghcr.io/zkensemble/zkd:{tag}");
     // The page upgrades to a next version, which here is the same image with another tag.
-    scenario.cluster.tag(&server(env!("CARGO_PKG_VERSION")), &server("0.2.0"))?;
+    scenario.cluster.tag(&server(env!("CARGO_PKG_VERSION")), &server("0.3.0"))?;
     document::run(&scenario, "docs/reference/conditions.md")
 }
 
