@@ -81,7 +81,7 @@ fn a_ca_is_replaced_under_load_without_a_lost_session_or_a_restart() -> Result<(
 /// Creates the documentation's Certificate that has `isCA: true`.
 fn request_ca(scenario: &Scenario) -> Result<()> {
     let page = document::read(scenario, "docs/tasks/certificates.md")?;
-    let manifests = blocks(section(&page, "### Use your own CA").context("find the section")?, "yaml");
+    let manifests = blocks(section(&page, "## Use your own CA").context("find the section")?, "yaml");
     let certificate = manifests.into_iter().next().context("find the Certificate")?;
     scenario
         .kubectl

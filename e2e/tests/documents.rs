@@ -5,22 +5,45 @@ use zke_e2e::document;
 use zke_e2e::ensemble::Ensemble;
 use zke_e2e::scenario::Scenario;
 
+/// These pages share one ensemble, so their order matters.
+const OPERATIONS: [&str; 10] = [
+    "docs/tasks/operator.md",
+    "docs/getting-started/first-ensemble.md",
+    "docs/tasks/troubleshoot.md",
+    "docs/tasks/scale.md",
+    "docs/tasks/update.md",
+    "docs/tasks/restarts.md",
+    "docs/tasks/revert.md",
+    "docs/tasks/hibernate.md",
+    "docs/tasks/certificates.md",
+    "docs/tasks/delete.md",
+];
+
+/// These pages share one backup.
+const BACKUPS: [&str; 5] = [
+    "docs/tasks/back-up.md",
+    "docs/tasks/schedule-backups.md",
+    "docs/tasks/check-backups.md",
+    "docs/tasks/restore.md",
+    "docs/reference/backups.md",
+];
+
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
-fn every_command_of_the_operations_page_works() -> Result<()> {
+fn every_command_of_the_operations_pages_works() -> Result<()> {
     let scenario = Scenario::open("operations-page")?;
     let server = |tag: &str| format!("ghcr.io/zkensemble/zkd:{tag}");
-    // The page upgrades to a next version, which here is the same image with another tag.
+    // The pages upgrade to a next version, which here is the same image with another tag.
     scenario.cluster.tag(&server(env!("CARGO_PKG_VERSION")), &server("0.3.0"))?;
-    document::run(&scenario, "docs/reference/conditions.md")
+    OPERATIONS.iter().try_for_each(|page| document::run(&scenario, page))
 }
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
-fn every_command_of_the_backup_page_works() -> Result<()> {
+fn every_command_of_the_backup_pages_works() -> Result<()> {
     let scenario = Scenario::open("backup-page")?;
     scenario
         .run(&format!("apply --filename {}", scenario.checkout.path("examples/quickstart.yaml").display()))?;
     Ensemble::existing(&scenario, "quickstart").wait_until_ready()?;
-    document::run(&scenario, "docs/tasks/back-up.md")
+    BACKUPS.iter().try_for_each(|page| document::run(&scenario, page))
 }

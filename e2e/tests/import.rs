@@ -1,5 +1,5 @@
 //! Tests a ZkEnsemble that starts with the claims of Apache ZooKeeper, as Bitnami's chart leaves them. Uses the
-//! manifest and the commands of docs/tasks/migrate.md.
+//! manifest and the commands of docs/tasks/migrate-kubernetes.md.
 
 use std::fs;
 
@@ -173,7 +173,7 @@ fn started_nothing(ensemble: &Ensemble<'_>) -> Result<()> {
 
 /// Runs the commands of a section of the page, in which the manifest has the name `shop.yaml`.
 fn follow(scenario: &Scenario, heading: &str, manifest: &str) -> Result<()> {
-    let page = document::read(scenario, "docs/tasks/migrate.md")?;
+    let page = document::read(scenario, "docs/tasks/migrate-kubernetes.md")?;
     let section = section(&page, heading).with_context(|| format!("find {heading}"))?;
     let file = scenario.file("shop.yaml");
     fs::write(&file, manifest).with_context(|| format!("write {}", file.display()))?;
@@ -217,7 +217,7 @@ fn apache_zookeeper_claims_are_imported_into_an_ensemble() -> Result<()> {
     }
 
     // A wrong name is refused and can be corrected. The import waits until the old servers have stopped.
-    let page = document::read(&scenario, "docs/tasks/migrate.md")?;
+    let page = document::read(&scenario, "docs/tasks/migrate-kubernetes.md")?;
     let manifest = blocks(&page, "yaml").into_iter().next().context("the page has a manifest")?;
     let ensemble = Ensemble::existing(&scenario, "shop");
     let apply = |manifest: &str| {
@@ -236,7 +236,7 @@ fn apache_zookeeper_claims_are_imported_into_an_ensemble() -> Result<()> {
     started_nothing(&ensemble)?;
 
     let firewall = Firewall::start(&scenario)?;
-    follow(&scenario, "### Move", &manifest)?;
+    follow(&scenario, "## Move", &manifest)?;
     ensemble.wait_until_ready()?;
     drop(firewall);
     take_up_session(&scenario, &ensemble.service_address()?, &["--expect", "/early", "--expect", "/late"])?;
@@ -250,7 +250,7 @@ fn apache_zookeeper_claims_are_imported_into_an_ensemble() -> Result<()> {
     apply(&manifest)?;
     ensemble.wait_until_ready()?;
     ensure!(ensemble.object()?["status"]["ensembleID"] == identity, "the data was imported twice");
-    follow(&scenario, "### Go back", &manifest)?;
+    follow(&scenario, "## Go back", &manifest)?;
 
     refused(&Ensemble::existing(&scenario, "empty"), &["claim empty", "NotFound", "version-2"])?;
     refused(&Ensemble::existing(&scenario, "damaged"), &["claim damaged", "Corrupt", "snapshot."])?;

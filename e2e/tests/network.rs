@@ -10,7 +10,7 @@ use zke_e2e::firewall::Firewall;
 use zke_e2e::kubectl::wait_for;
 use zke_e2e::network::NODES;
 use zke_e2e::scenario::{Scenario, python_pod_spec};
-use zke_kit::document::{blocks, section};
+use zke_kit::document::blocks;
 
 const CLIENT: &[u16] = &[2181, 2281];
 const METRICS: &[u16] = &[7000, 8080];
@@ -70,8 +70,8 @@ impl<'a> Visitor<'a> {
 fn each_port_is_open_only_to_those_who_need_it() -> Result<()> {
     let scenario = Scenario::open("network")?;
     let page = document::read(&scenario, "docs/tasks/network-policies.md")?;
-    let manifests = blocks(section(&page, "## Network policies").context("find the section")?, "yaml");
-    let [sources, clients, egress] = &manifests[..] else { anyhow::bail!("the section has other manifests") };
+    let manifests = blocks(&page, "yaml");
+    let [sources, clients, egress] = &manifests[..] else { anyhow::bail!("the page has other manifests") };
     let kubectl = || scenario.kubectl.call(["--namespace", &scenario.namespace]);
     let apply = |manifest: &str| kubectl().args(["apply", "--filename", "-"]).input(manifest).run();
     let firewall = Firewall::start(&scenario)?;

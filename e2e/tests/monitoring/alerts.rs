@@ -31,7 +31,7 @@ pub struct Alerts<'a> {
 impl<'a> Alerts<'a> {
     pub fn new(scenario: &'a Scenario, prometheus: &'a Prometheus) -> Result<Self> {
         let page = document::read(scenario, "docs/tasks/monitor.md")?;
-        let table = section(&page, "### Faults and their alerts").context("the table is missing")?;
+        let table = section(&page, "## Faults and their alerts").context("the table is missing")?;
         let rows = table.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(" |")).skip(2);
         let names = |cell: &str| cell.split('`').skip(1).step_by(2).map(str::to_owned).collect();
         let table = rows.map(|(fault, alerts)| (fault.to_owned(), names(alerts))).collect();
