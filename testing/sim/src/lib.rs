@@ -19,6 +19,7 @@ pub mod entrance;
 pub mod limits;
 pub mod nemesis;
 pub mod network;
+mod panics;
 mod process_time;
 pub mod random;
 pub mod slow_disk;

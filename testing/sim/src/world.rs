@@ -21,6 +21,7 @@ use zke_wire::SessionId;
 use crate::chronicle::{Chronicle, Line};
 use crate::entrance;
 use crate::network::SimNetwork;
+use crate::panics;
 use crate::process_time::{ProcessRuntime, ProcessTime};
 use crate::slow_disk::Flushes;
 use crate::witness::Witness;
@@ -99,7 +100,7 @@ pub struct Outage {
     pub fault: Fault,
 }
 
-/// Runs `scenario` in a world made from `seed`, and returns the record.
+/// Runs `scenario` in a world made from `seed`, and returns the record. Panics if any task has panicked.
 pub fn run<F: Future<Output = ()> + Send + 'static>(
     seed: u64,
     scenario: impl FnOnce(World) -> F + Send + 'static,
@@ -113,6 +114,7 @@ pub fn run_with<F: Future<Output = ()> + Send + 'static>(
     options: Options,
     scenario: impl FnOnce(World) -> F + Send + 'static,
 ) -> Vec<Line> {
+    panics::watch();
     let mut runtime = SimRuntime::with_seed(seed);
     let lines = Arc::new(Mutex::new(Vec::new()));
     let written = lines.clone();
@@ -138,6 +140,7 @@ pub fn run_with<F: Future<Output = ()> + Send + 'static>(
         };
         let ended = SimRuntime::timeout(STORY_MAX, story).await;
         assert!(ended.is_ok(), "LIVE: the scenario still waits after {STORY_MAX:?}");
+        panics::expect_none();
         *written.lock() = chronicle.take();
     });
     drop(runtime);

@@ -3,8 +3,9 @@
 #![allow(clippy::print_stdout, reason = "a failed seed tells what happened")]
 
 use std::ops::Range;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use zke_consensus::Options;
 use zke_sim::random;
 
 fn number(variable: &str, default: u64) -> u64 {
@@ -45,4 +46,13 @@ fn the_same_seed_gives_the_same_run() {
     }
     assert_eq!(first.lines.len(), again.lines.len());
     assert!(first.lines != random::run(3).lines);
+}
+
+#[test]
+fn a_panic_in_a_task_that_nobody_awaits_fails_the_run() {
+    let outcome = random::judged(1, Options::default(), |world| async move {
+        world.spawn(async { panic!("on purpose") });
+        world.sleep(Duration::from_secs(1)).await;
+    });
+    assert!(outcome.findings.iter().any(|finding| finding.contains("on purpose")), "{outcome}");
 }
