@@ -6,9 +6,10 @@
 //! without issue numbers has the issue 0.
 
 use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
 use sha2::{Digest, Sha256};
 use x509_parser::extensions::GeneralName;
+
+use crate::pem::first_certificate;
 
 /// The URI scheme of all identities.
 const IDENTITY: &str = "zkensemble://";
@@ -26,7 +27,7 @@ pub fn issue_name(issue: u64) -> String {
 
 /// The issue number of the first certificate in a PEM file. `None` if there is no readable certificate.
 pub fn issue_of_pem(pem: &[u8]) -> Option<u64> {
-    let certificate = CertificateDer::from_pem_slice(pem).ok()?;
+    let certificate = first_certificate(pem).ok()?;
     x509_parser::parse_x509_certificate(&certificate).ok()?;
     Some(issue(&certificate))
 }

@@ -24,7 +24,6 @@ use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme,
 };
-use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server::TlsStream};
@@ -32,6 +31,7 @@ use tonic::transport::Channel;
 
 use crate::certificate;
 use crate::dial::{endpoint, host_and_port, tcp, within_deadline};
+use crate::pem::{self, PemError};
 use crate::resolver::Resolver;
 use chain::{BoundedVerifier, usable_intermediates};
 
@@ -43,14 +43,12 @@ pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    #[error("cannot read {what} as PEM: check that the file is complete and not empty")]
+    #[error("cannot read {what}")]
     Pem {
         what: &'static str,
         #[source]
-        source: rustls_pki_types::pem::Error,
+        source: PemError,
     },
-    #[error("found no certificate in {what}: check that the file is complete and not empty")]
-    NoCertificate { what: &'static str },
     #[error("cannot set up TLS: check that the certificate matches the key and is signed by the CA")]
     Setup(#[source] Box<dyn std::error::Error + Send + Sync>),
     #[error("cannot reach {expected_uri} at {address}")]
@@ -383,17 +381,11 @@ fn roots(ca_pem: &[u8]) -> Result<RootCertStore, TlsError> {
 }
 
 fn certificates(pem: &[u8], what: &'static str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let found: Vec<_> = CertificateDer::pem_slice_iter(pem)
-        .collect::<Result<_, _>>()
-        .map_err(|source| TlsError::Pem { what, source })?;
-    if found.is_empty() {
-        return Err(TlsError::NoCertificate { what });
-    }
-    Ok(found)
+    pem::certificates(pem).map_err(|source| TlsError::Pem { what, source })
 }
 
 fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, TlsError> {
-    PrivateKeyDer::from_pem_slice(pem).map_err(|source| TlsError::Pem { what: "the private key", source })
+    pem::private_key(pem).map_err(|source| TlsError::Pem { what: "the private key", source })
 }
 
 fn setup(source: impl std::error::Error + Send + Sync + 'static) -> TlsError {

@@ -1,16 +1,16 @@
 //! The file in which the operator passes the users of an ensemble to its members (`zke.usersFile`), as JSON.
 //!
 //! Each source has its own field, so that the operator can keep the last content of a source that it cannot read.
-//! The types have no `Debug`, because they contain passwords.
+//! The types that contain passwords have no `Debug`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::certificate::is_signed_by;
+use crate::pem::first_certificate;
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -45,7 +45,7 @@ pub enum SuperUser {
 }
 
 /// The valid certificates of ZkUsers. Every other certificate of their CA is revoked.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct UserCertificates {
     /// The certificate of the CA, in PEM.
     pub ca: String,
@@ -81,8 +81,7 @@ impl UserCertificates {
     /// Whether this CA has signed the certificate, and no ZkUser has its subject and key.
     pub fn is_revoked(&self, certificate: &CertificateDer<'_>) -> bool {
         !holder(certificate).is_some_and(|holder| self.holders.contains(&holder))
-            && CertificateDer::from_pem_slice(self.ca.as_bytes())
-                .is_ok_and(|ca| is_signed_by(certificate, &ca))
+            && first_certificate(self.ca.as_bytes()).is_ok_and(|ca| is_signed_by(certificate, &ca))
     }
 }
 

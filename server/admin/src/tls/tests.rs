@@ -260,6 +260,6 @@ fn a_key_of_another_certificate_is_refused_at_load() {
     assert!(server_config(&ca.pem(), one.cert.as_bytes(), other.key.as_bytes()).is_err());
     assert!(matches!(
         ClientIdentity::load(b"", one.cert.as_bytes(), one.key.as_bytes()),
-        Err(TlsError::NoCertificate { what: "the CA" })
+        Err(TlsError::Pem { what: "the CA", source: PemError::NoCertificate })
     ));
 }
