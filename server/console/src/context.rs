@@ -80,10 +80,7 @@ impl FromRequestParts<Arc<Console>> for RequestContext {
         let port = gate::host(&parts.headers).and_then(|host| host.port_u16()).unwrap_or(80);
         let cookie_name = format!("zke-console-{port}");
         let token = token(&parts.headers, &cookie_name);
-        let login = token.and_then(|token| console.logins.lock().find(token, Instant::now()));
-        let proved =
-            login.and_then(|login| Some((login.identities(peer.ip(), &console.clients).ok()?, login)));
-        let (identities, login) = proved.unzip();
+        let (identities, login) = token.and_then(|token| prove(console, token, peer)).unzip();
         let identities = Arc::new(identities.unwrap_or_else(|| Identities::of(peer.ip())));
         let (console, uri) = (Arc::clone(console), parts.uri.clone());
         Ok(Self { console, peer, uri, cookie_name, token, login, identities, _permit: None })
@@ -185,6 +182,15 @@ impl RequestContext {
         let context = self.clone();
         self.console.render_queue.run(move || work(&context)).await.map_err(|_| Problem::Busy)?
     }
+}
+
+/// Checks the credentials of a login against the current users.
+fn prove(console: &Console, token: u128, peer: SocketAddr) -> Option<(Identities, Login)> {
+    let login = console.logins.lock().find(token, Instant::now())?;
+    let identities = login.identities(peer.ip(), &console.clients).ok()?;
+    // The scheme `digest` accepts unknown users, so the login of a revoked user does not always fail.
+    let is_revoked = !identities.is_verified() && console.logins.lock().was_verified(token);
+    (!is_revoked).then_some((identities, login))
 }
 
 /// Decodes a query or a form.

@@ -50,6 +50,11 @@ impl Logins {
         self.0.iter().find(|entry| entry.has(token)).map(|entry| entry.login.clone())
     }
 
+    /// Whether the server verified the password when this login began.
+    pub fn was_verified(&self, token: u128) -> bool {
+        self.0.iter().any(|entry| entry.has(token) && entry.account.is_some())
+    }
+
     pub fn remove(&mut self, token: u128) {
         self.0.retain(|entry| !entry.has(token));
     }

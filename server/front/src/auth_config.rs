@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use parking_lot::RwLock;
+use zke_admin::users::UserCertificates;
 
 use crate::digest_algorithm::DigestAlgorithm;
 use crate::secret::Secret;
@@ -25,6 +26,11 @@ pub struct AuthConfig {
     pub skips_acl: bool,
     /// The users of SASL. `None` if SASL is disabled.
     pub sasl_users: Option<Users>,
+    /// The users in the last JAAS file that had a section for servers. A file without it revokes nobody, because each
+    /// file is empty while it is overwritten.
+    pub last_jaas_users: HashSet<String>,
+    /// The valid certificates of ZkUsers.
+    pub certificates: Option<UserCertificates>,
     /// The accounts from `zke.usersFile`. `None` if that key is not set.
     pub accounts: Option<Accounts>,
     /// The accepted service account tokens. `None` if the scheme `k8s` is disabled.
@@ -46,6 +52,10 @@ impl AuthConfig {
     /// Whether this ACL scheme is optional and is not enabled.
     pub fn lacks_scheme(&self, scheme: &str) -> bool {
         scheme == "key" && !self.has_key_scheme || scheme == "k8s" && self.tokens.is_none()
+    }
+
+    pub(crate) fn has_sasl_user(&self, user: &str) -> bool {
+        self.sasl_users.as_ref().is_some_and(|users| users.contains_key(user))
     }
 
     pub(crate) fn is_super_account(&self, user: &str) -> bool {

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::relay::Relay;
+use crate::revocation::ClientCertificate;
 
 pub struct ClientOrigin {
     pub peer: SocketAddr,
@@ -11,6 +12,7 @@ pub struct ClientOrigin {
     pub encrypted: bool,
     /// The subject of the client's certificate.
     pub subject: Option<String>,
+    pub certificate: Option<Arc<ClientCertificate>>,
     /// The relay of the thread that serves the client.
     pub relay: Arc<Relay>,
 }
@@ -18,6 +20,6 @@ pub struct ClientOrigin {
 impl ClientOrigin {
     /// Describes a client without TLS.
     pub fn plain(peer: SocketAddr, relay: Arc<Relay>) -> Self {
-        Self { peer, encrypted: false, subject: None, relay }
+        Self { peer, encrypted: false, subject: None, certificate: None, relay }
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
+use zke_admin::turn::end_turn;
 use zke_consensus::clock::Instant;
 use zke_consensus::{AsyncRuntime, MemberHandle, NotServing, Serving, TokioRuntime};
 use zke_wire::FrameDecoder;
@@ -107,7 +108,8 @@ impl<R: AsyncRuntime> Clients<R> {
     }
 
     /// Runs the tasks that all connections share, as long as it is polled: admits clients while the ensemble allows it,
-    /// requests read barriers, determines why sessions ended, and closes connections whose clients do not read.
+    /// requests read barriers, determines why sessions ended, and closes connections whose clients do not read or
+    /// are revoked.
     pub async fn run(&self) {
         tokio::select! {
             biased;
@@ -122,6 +124,7 @@ impl<R: AsyncRuntime> Clients<R> {
     async fn run_periodic_checks(&self) {
         let mut interval = CHECK_INTERVAL;
         let mut before = self.uptime();
+        let mut enforced = self.auth_config();
         loop {
             R::sleep(interval).await;
             let now = self.uptime();
@@ -135,7 +138,41 @@ impl<R: AsyncRuntime> Clients<R> {
             } else {
                 self.shares.lock().clear();
             }
+            if let Some(changed) = self.auth_config_after(&enforced) {
+                enforced = changed;
+                self.close_revoked().await;
+                before = self.uptime();
+            }
         }
+    }
+
+    async fn close_revoked(&self) {
+        /// The check of a certificate can take 0.1 ms, and other tasks need this thread.
+        const CHECKS_PER_TURN: usize = 32;
+        let mut closed = 0;
+        for connections in self.hub.connections().chunks(CHECKS_PER_TURN) {
+            closed += connections.iter().filter(|one| one.close_if_revoked(&self.auth_config())).count();
+            end_turn().await;
+        }
+        if closed > 0 {
+            tracing::info!(connections = closed, "closed the connections of revoked users");
+        }
+    }
+
+    /// Runs a login with the current users. If they change meanwhile, the periodic check may miss the new identity, so
+    /// the connection is checked here.
+    pub(crate) fn log_in<T>(&self, connection: &Connection, login: impl FnOnce(&AuthConfig) -> T) -> T {
+        let used = self.auth_config();
+        let outcome = login(&used);
+        if let Some(changed) = self.auth_config_after(&used) {
+            connection.close_if_revoked(&changed);
+        }
+        outcome
+    }
+
+    /// Returns the current credentials if they have replaced `earlier`.
+    fn auth_config_after(&self, earlier: &Arc<AuthConfig>) -> Option<Arc<AuthConfig>> {
+        Some(self.auth_config()).filter(|now| !Arc::ptr_eq(now, earlier))
     }
 
     fn record_verdicts(&self, at: Duration, late: Duration) {

@@ -39,6 +39,7 @@ use crate::fifo::Fifo;
 use crate::identity::Identities;
 use crate::relay::Relay;
 use crate::requests::Read;
+use crate::revocation::ClientCertificate;
 use crate::sasl::Exchange;
 use crate::stats::{Counter, Stats};
 use crate::write_shares::WriteShare;
@@ -82,6 +83,7 @@ pub struct Connection {
     id: ConnectionId,
     peer: SocketAddr,
     encrypted: bool,
+    certificate: Option<Arc<ClientCertificate>>,
     access: Access,
     write_share: WriteShare,
     stats: Arc<Stats>,
@@ -214,6 +216,7 @@ impl Connection {
             id,
             peer: client_origin.peer,
             encrypted: client_origin.encrypted,
+            certificate: client_origin.certificate.clone(),
             access,
             write_share,
             stats,

@@ -6,6 +6,7 @@
 //! with secrets take constant time.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -17,6 +18,7 @@ use zke_wire::Id;
 
 use crate::auth_config::{AuthConfig, Switch};
 use crate::digest_algorithm::DigestAlgorithm;
+use crate::revocation::{Grant, owner};
 use crate::token::{TokenError, Tokens};
 
 /// Maximum number of identities of one connection. Every member stores the identities of each session that writes. Real
@@ -29,7 +31,11 @@ const MAX_IDENTITY_BYTES: usize = 32 << 10;
 
 /// The identities of one connection. Clones share them, because each write needs one.
 #[derive(Debug, Clone)]
-pub struct Identities(IndexedIdentities);
+pub struct Identities {
+    ids: IndexedIdentities,
+    /// At most two for each identity.
+    grants: Option<Arc<Vec<Grant>>>,
+}
 
 /// Why credentials are refused. The answer is AuthFailed, or none for `OtherEnsemble` and `SchemeTooNew`. Then the
 /// connection is closed.
@@ -65,21 +71,31 @@ pub enum AuthError {
 impl Identities {
     /// Returns the identities of a connection from `address` that has not authenticated yet.
     pub fn of(address: IpAddr) -> Self {
-        Self(IndexedIdentities::new([Id::new("ip", address.to_string())]))
+        Self { ids: IndexedIdentities::new([Id::new("ip", address.to_string())]), grants: None }
     }
 
     pub fn as_slice(&self) -> &[Id] {
-        self.0.as_slice()
+        self.ids.as_slice()
     }
 
     /// Whether the connection receives the events of a node with this list.
     pub fn may_read(&self, acl: &AccessList) -> bool {
-        self.0.may_read(acl)
+        self.ids.may_read(acl)
     }
 
     /// Whether any identity has one of these schemes.
     pub fn has_any(&self, schemes: &[String]) -> bool {
         self.as_slice().iter().any(|id| schemes.contains(&id.scheme))
+    }
+
+    /// Whether a list of users has confirmed one of the logins. Anybody can invent a login for the scheme `digest`.
+    pub fn is_verified(&self) -> bool {
+        self.grants.is_some()
+    }
+
+    /// Whether the user of one of the logins was removed, or is no longer a super user.
+    pub(crate) fn is_revoked(&self, now: &AuthConfig) -> bool {
+        self.grants.as_ref().is_some_and(|grants| grants.iter().any(|grant| grant.is_revoked(now)))
     }
 
     /// Adds the identity that an `auth` request proves by `scheme`.
@@ -111,8 +127,12 @@ impl Identities {
                 if let Some(user) = account(auth, superuser.into(), auth_config)? {
                     self.add_sasl(user, &[], auth_config)?;
                 }
-                self.insert(Id::new("digest", id))?;
-                if superuser.into() { self.add_super() } else { Ok(()) }
+                self.insert(Id::new("digest", id.clone()))?;
+                if superuser.into() {
+                    self.depend_on(Grant::SuperUser(owner(&id).to_owned()));
+                    self.add_super()?;
+                }
+                Ok(())
             }
             _ => Err(AuthError::UnknownScheme),
         }
@@ -140,7 +160,10 @@ impl Identities {
     /// [`AuthError`]; the identities are as before.
     pub fn add_by_token(&mut self, token: &[u8], tokens: &Tokens) -> Result<(), AuthError> {
         let account = tokens.identity(token, |account| self.as_slice().contains(&Id::new("k8s", account)));
-        self.insert(Id::new("k8s", account.map_err(AuthError::Token)?))
+        let account = account.map_err(AuthError::Token)?;
+        self.insert(Id::new("k8s", account.clone()))?;
+        self.depend_on(Grant::Namespace(owner(&account).to_owned()));
+        Ok(())
     }
 
     /// Adds the subject of the client's certificate, which is trusted.
@@ -165,12 +188,24 @@ impl Identities {
         auth_config: &AuthConfig,
     ) -> Result<(), AuthError> {
         let superuser = super_users.contains(&user) || auth_config.is_super_account(&user);
-        self.insert(Id::new("sasl", user))?;
+        self.insert(Id::new("sasl", user.clone()))?;
+        if auth_config.is_super_account(&user) {
+            self.depend_on(Grant::SuperUser(user));
+        } else if auth_config.has_sasl_user(&user) {
+            self.depend_on(Grant::User(user));
+        }
         if superuser { self.add_super() } else { Ok(()) }
     }
 
     pub(crate) fn add_super(&mut self) -> Result<(), AuthError> {
         self.insert(Id::new("super", ""))
+    }
+
+    fn depend_on(&mut self, grant: Grant) {
+        let grants = self.grants.get_or_insert_default();
+        if !grants.contains(&grant) {
+            Arc::make_mut(grants).push(grant);
+        }
     }
 
     fn insert(&mut self, id: Id) -> Result<(), AuthError> {
@@ -182,7 +217,7 @@ impl Identities {
         if self.as_slice().len() == MAX_IDENTITIES || together > MAX_IDENTITY_BYTES {
             return Err(AuthError::TooMany);
         }
-        self.0 = IndexedIdentities::new(self.as_slice().iter().cloned().chain([id]));
+        self.ids = IndexedIdentities::new(self.as_slice().iter().cloned().chain([id]));
         Ok(())
     }
 }

@@ -38,6 +38,7 @@ pub mod refusal_log;
 pub mod relay;
 pub mod replies;
 pub mod requests;
+pub mod revocation;
 pub mod sasl;
 pub mod secret;
 pub mod shares;

@@ -103,6 +103,8 @@ async fn begin<R: AsyncRuntime>(
         clients.hub.forget(&connection);
         return None;
     }
+    // The certificate may have been revoked since the TLS handshake.
+    connection.close_if_revoked(&clients.auth_config());
     count_received(clients, &connection, 1);
     connection.record_received(clients.uptime());
     let is_attached = tokio::select! {

@@ -87,13 +87,19 @@ impl Tokens {
     /// [`TokenError`].
     pub fn identity(&self, token: &[u8], is_proven: impl Fn(&str) -> bool) -> Result<String, TokenError> {
         let token = Some(token).filter(|token| token.len() <= TOKEN_MAX_BYTES);
-        let token = token.and_then(|token| str::from_utf8(token).ok()).ok_or(TokenError::Malformed)?.trim();
+        let token = token.and_then(|token| str::from_utf8(token).ok()).ok_or(TokenError::Malformed)?;
+        let token = token.trim_start_matches('\u{feff}').trim();
         let (claims, message, signature) = split(token).ok_or(TokenError::Malformed)?;
         let identity = self.subject(&claims)?;
         if is_proven(identity) || self.keys.iter().any(|key| key.verify(message, &signature).is_some()) {
             return Ok(identity.to_owned());
         }
         Err(TokenError::Signature)
+    }
+
+    /// Whether the service accounts of this namespace may log in.
+    pub(crate) fn admits(&self, namespace: &str) -> bool {
+        self.namespaces.iter().any(|allowed| allowed == namespace || allowed == "*")
     }
 
     fn subject<'a>(&self, claims: &'a Claims) -> Result<&'a str, TokenError> {
@@ -106,7 +112,7 @@ impl Tokens {
             Err(TokenError::Expired)
         } else if now_s < claims.nbf.saturating_sub(EARLY_LEEWAY_S) {
             Err(TokenError::Early)
-        } else if self.namespaces.iter().any(|allowed| allowed == namespace || allowed == "*") {
+        } else if self.admits(namespace) {
             Ok(identity)
         } else {
             Err(TokenError::Namespace)
@@ -151,6 +157,8 @@ mod tests {
     use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 
     use super::*;
+    use crate::auth_config::AuthConfig;
+    use crate::identity::Identities;
 
     /// An API server whose clock shows second 10,000.
     struct Signer(EcdsaKeyPair);
@@ -220,5 +228,19 @@ mod tests {
             let found = tokens.identity(token, |_| false);
             assert_eq!(found, Err(TokenError::Signature));
         }
+    }
+
+    #[test]
+    fn a_login_is_revoked_with_its_namespace_but_not_by_time_or_new_keys() {
+        let (signer, mut identities) = (Signer::new(), Identities::of([127, 0, 0, 1].into()));
+        let saved = ["\u{feff}".as_bytes(), &signer.token("iss", json!("")), b"\r\n"].concat();
+        identities.add_by_token(&saved, &signer.accepted_in("shop")).unwrap();
+        let later = Tokens {
+            clock: || UNIX_EPOCH + Duration::from_secs(20_000),
+            ..Signer::new().accepted_in("shop")
+        };
+        let revoked = [Some(later), Some(signer.accepted_in("*")), Some(signer.accepted_in("bank")), None]
+            .map(|tokens| identities.is_revoked(&AuthConfig { tokens, ..AuthConfig::default() }));
+        assert_eq!(revoked, [false, false, true, true]);
     }
 }

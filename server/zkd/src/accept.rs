@@ -140,8 +140,8 @@ async fn begin(
                 .map(|(client, first_message)| AcceptedClient::Plain(client, first_message))
         }
         Ok(Ok(Accepted::Tls(stream))) => {
-            let client_origin =
-                ClientOrigin { peer, encrypted: true, subject: tls::client_subject(&stream), relay };
+            let (subject, certificate) = tls::client_identity(&stream, &daemon.clients.auth_config());
+            let client_origin = ClientOrigin { peer, encrypted: true, subject, certificate, relay };
             listen(daemon, *stream, client_origin, until, resources)
                 .await
                 .map(|(client, first_message)| AcceptedClient::Tls(client, first_message))

@@ -1,16 +1,20 @@
 //! The data that identifies clients: TLS certificates, SASL users, super digests. It is read from files that may
 //! change.
 //!
-//! The files are read again at regular intervals. Connections keep their identities; later authentications use the new
-//! files. An unusable file keeps its previous content, and does not block changes of the other files with users.
+//! The files are read again at regular intervals. Later authentications use the new files, and the connections of
+//! [revoked](zke_front::revocation) users are closed. An unusable file keeps its previous content, and does not block
+//! changes of the other files with users.
 
+use std::collections::HashSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
+use serde_json::error::Category;
 use tokio::time::sleep;
+use zke_admin::file_name::shown;
 use zke_admin::users::{SuperUser, UserCertificates, UsersFile};
 use zke_front::auth_config::{Accounts, AuthConfig, SharedCredentials, Users};
 use zke_front::secret::Secret;
@@ -19,6 +23,7 @@ use zke_front::token::Tokens;
 use crate::config::{Sasl, Security, is_digest};
 use crate::followed_files::FollowedFiles;
 use crate::jaas::{self, JaasError};
+use crate::text_file::{self, BYTE_ORDER_MARK, NotUtf8};
 use crate::tls::{ClientTls, TlsError};
 
 /// Interval between reads of the files. Kubernetes itself needs up to a minute to show a changed Secret.
@@ -34,7 +39,7 @@ pub struct Access {
 /// An error in the files with certificates or users. The server then does not start, or keeps its previous users.
 #[derive(Debug, thiserror::Error)]
 pub enum AccessError {
-    #[error("cannot read {}", path.display())]
+    #[error("cannot read {}", shown(path))]
     Read { path: PathBuf, source: io::Error },
     #[error("cannot read users from {}", path.display())]
     Jaas { path: PathBuf, source: JaasError },
@@ -44,8 +49,8 @@ pub enum AccessError {
     #[error("no client can authenticate: {} has no section {section} with users", path.display())]
     NoUsers { path: PathBuf, section: String },
     /// The file with the users is malformed. The parser's message is omitted, because it may quote a password.
-    #[error("cannot read users from {}: line {line} has an invalid format", path.display())]
-    UsersFile { path: PathBuf, line: usize },
+    #[error("cannot read users from {}: line {line} {problem}", path.display())]
+    UsersFile { path: PathBuf, line: usize, problem: &'static str },
     #[error(transparent)]
     Tls(#[from] TlsError),
 }
@@ -61,7 +66,7 @@ impl Access {
         Ok(Self {
             security: security.clone(),
             tls: tls.transpose()?,
-            known: Arc::new(SharedCredentials::new(Arc::new(sources.known(security)))),
+            known: Arc::new(SharedCredentials::new(Arc::new(sources.known(security, &HashSet::new())))),
             sources: Mutex::new(sources),
         })
     }
@@ -88,7 +93,7 @@ impl Access {
             tls.reload(sources.user_certificates());
         }
         if is_changed {
-            let known = sources.known(&self.security);
+            let known = sources.known(&self.security, &self.known.read().last_jaas_users);
             *self.known.write() = Arc::new(known);
         }
     }
@@ -103,20 +108,23 @@ struct Sources {
 
 impl Sources {
     fn load(security: &Security) -> Result<Self, AccessError> {
-        let users = security.users_file.as_deref().map(|path| Source::load("users", path, parse_users));
+        let users =
+            security.users_file.as_deref().map(|path| Source::load("users", path, read_utf8, parse_users));
         let jaas = security.sasl.clone().map(|Sasl { jaas: path, section }| {
             let is_required = security.required_schemes == ["sasl"];
-            Source::load("SASL users", &path, move |path, text| match jaas::users(text, &section) {
-                Ok(None) if is_required => {
-                    Err(AccessError::NoUsers { path: path.to_owned(), section: section.clone() })
+            Source::load("SASL users", &path, read_jaas, move |path, text| {
+                match jaas::users(text, &section) {
+                    Ok(None) if is_required => {
+                        Err(AccessError::NoUsers { path: path.to_owned(), section: section.clone() })
+                    }
+                    users => users.map_err(|source| AccessError::Jaas { path: path.to_owned(), source }),
                 }
-                users => users.map_err(|source| AccessError::Jaas { path: path.to_owned(), source }),
             })
         });
         let super_digest = security
             .super_digest_file
             .as_deref()
-            .map(|path| Source::load("super digests", path, parse_digest));
+            .map(|path| Source::load("super digests", path, read_utf8, parse_digest));
         Ok(Self {
             users: users.transpose()?,
             jaas: jaas.transpose()?,
@@ -134,7 +142,8 @@ impl Sources {
         changed.contains(&true)
     }
 
-    fn known(&self, security: &Security) -> AuthConfig {
+    fn known(&self, security: &Security, last_jaas_users: &HashSet<String>) -> AuthConfig {
+        let jaas_users = self.jaas.as_ref().and_then(|source| source.content.as_ref());
         let from_file = self.super_digest.as_ref().map(|source| &source.content);
         let known = AuthConfig {
             digest: security.digest,
@@ -143,7 +152,10 @@ impl Sources {
             has_key_scheme: security.has_key_scheme,
             super_digests: security.super_digest.iter().chain(from_file).cloned().collect(),
             x509_super_user: security.x509_super_user.clone(),
-            sasl_users: self.jaas.as_ref().and_then(|source| source.content.clone()),
+            sasl_users: jaas_users.cloned(),
+            last_jaas_users: jaas_users
+                .map_or_else(|| last_jaas_users.clone(), |users| users.keys().cloned().collect()),
+            certificates: self.user_certificates(),
             skips_acl: security.skips_acl,
             accounts: None,
             tokens: None,
@@ -156,11 +168,13 @@ impl Sources {
     }
 }
 
+type Read = fn(&Path) -> Result<String, AccessError>;
 type Parse<T> = Box<dyn Fn(&Path, &str) -> Result<T, AccessError> + Send>;
 
 /// A file, and its last usable content.
 struct Source<T> {
     path: PathBuf,
+    read: Read,
     parse: Parse<T>,
     file: FollowedFiles<String>,
     content: T,
@@ -170,12 +184,14 @@ impl<T> Source<T> {
     fn load(
         name: &'static str,
         path: &Path,
+        read: Read,
         parse: impl Fn(&Path, &str) -> Result<T, AccessError> + Send + 'static,
     ) -> Result<Self, AccessError> {
         let text = read(path)?;
         let content = parse(path, &text)?;
         Ok(Self {
             path: path.to_owned(),
+            read,
             parse: Box::new(parse),
             file: FollowedFiles::new(name, text),
             content,
@@ -185,7 +201,7 @@ impl<T> Source<T> {
     /// Reads the file again. Returns whether it has new, usable content.
     fn reload(&mut self) -> bool {
         let mut is_changed = false;
-        let read_text = || read(&self.path);
+        let read_text = || (self.read)(&self.path);
         self.file.reload(read_text, |text| {
             self.content = (self.parse)(&self.path, text)?;
             is_changed = true;
@@ -214,8 +230,22 @@ fn with_accounts(mut known: AuthConfig, file: &UsersFile) -> AuthConfig {
 }
 
 fn parse_users(path: &Path, text: &str) -> Result<UsersFile, AccessError> {
-    serde_json::from_str(text)
-        .map_err(|error| AccessError::UsersFile { path: path.to_owned(), line: error.line() })
+    // JSON allows no line break in a string, so this changes no password. The parser counts only line feeds.
+    let text = text_file::lines(text).collect::<Vec<_>>().join("\n");
+    serde_json::from_str(&text).map_err(|error| {
+        let problem = match error.classify() {
+            Category::Eof => {
+                "is the last, and the JSON is not complete: write the whole file, or {} for no users"
+            }
+            Category::Data => {
+                "has a field that is incomplete, repeated or of the wrong type: passwords need double quotes"
+            }
+            Category::Syntax | Category::Io => {
+                "is not valid JSON: check quotes, commas and backslashes, and remove comments"
+            }
+        };
+        AccessError::UsersFile { path: path.to_owned(), line: error.line(), problem }
+    })
 }
 
 fn parse_digest(path: &Path, text: &str) -> Result<Secret, AccessError> {
@@ -226,8 +256,21 @@ fn parse_digest(path: &Path, text: &str) -> Result<Secret, AccessError> {
     Ok(Secret::new(digest))
 }
 
-fn read(path: &Path) -> Result<String, AccessError> {
-    std::fs::read_to_string(path).map_err(|source| AccessError::Read { path: path.to_owned(), source })
+fn read_jaas(path: &Path) -> Result<String, AccessError> {
+    text_file::read(path, NotUtf8::Replace)
+        .map_err(|source| AccessError::Read { path: path.to_owned(), source })
+}
+
+/// Refuses every other encoding, because a guess could change a name or a password.
+fn read_utf8(path: &Path) -> Result<String, AccessError> {
+    let failed = |source| AccessError::Read { path: path.to_owned(), source };
+    let bytes = std::fs::read(path).map_err(failed)?;
+    let encoding = match str::from_utf8(&bytes) {
+        _ if bytes.contains(&0) => "UTF-16 or UTF-32",
+        Ok(text) => return Ok(text.trim_start_matches(BYTE_ORDER_MARK).to_owned()),
+        Err(_) => "Latin-1 or a similar one",
+    };
+    Err(failed(io::Error::other(format!("its encoding is {encoding}: save it as UTF-8"))))
 }
 
 #[cfg(test)]
@@ -299,5 +342,26 @@ mod tests {
         assert!(Access::load(&security).unwrap().known.read().sasl_users.is_none());
         security.required_schemes = vec!["sasl".to_owned()];
         assert!(matches!(Access::load(&security), Err(AccessError::NoUsers { .. })));
+    }
+
+    #[test]
+    fn the_fault_of_a_list_of_users_is_named_without_its_passwords() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let message = |path: &Path| {
+            let security = Security { users_file: Some(path.to_owned()), ..Security::default() };
+            zke_admin::causes::chain(&Access::load(&security).err().unwrap())
+        };
+        for (content, cause) in [
+            (&b"{\r\"listed\": \"sesame\"}"[..], "line 2 has a field"),
+            (b"{\"listed\": {\"al\": sesame}}", "not valid JSON"),
+            (b"{\"listed\": {\"al\": \"sesame", "not complete"),
+            (b"{\"listed\": {\"al\": \"sesame\xe9\"}}", "Latin-1"),
+            (b"\xff\xfe{\0}\0", "UTF-16"),
+        ] {
+            fs::write(&file, content).unwrap();
+            let message = message(file.path());
+            assert!(message.contains(cause) && !message.contains("sesame"), "{message}");
+        }
+        assert!(!message(Path::new(r#"{"listed": {"al": "sesame"}}"#)).contains("sesame"));
     }
 }

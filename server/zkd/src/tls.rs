@@ -19,6 +19,7 @@ pub(crate) mod jks;
 mod keystore;
 pub(crate) mod member;
 mod paced;
+mod password;
 mod pkcs12;
 mod records;
 mod subject;
@@ -39,7 +40,6 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ServerConfig, SupportedProtocolVersion};
 use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject as _;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -47,12 +47,16 @@ use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 use zke_admin::accepted::AcceptedSocket;
+use zke_admin::file_name::shown;
+use zke_admin::pem;
 use zke_admin::users::UserCertificates;
-use zke_front::secret::Secret;
+use zke_front::auth_config::AuthConfig;
+use zke_front::revocation::ClientCertificate;
 
-use crate::config::{ClientAuth, HostNames, Password, Store, Tls, Versions};
+use crate::config::{ClientAuth, HostNames, Store, StoreKind, Tls, Versions};
 use crate::followed_files::FollowedFiles;
 use keystore::{KeyPair, StoreError};
+use password::StorePassword;
 use verifier::ClientVerifier;
 
 pub use paced::PacedSocket;
@@ -89,8 +93,11 @@ struct Trust {
 
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    #[error("cannot read {}", path.display())]
+    #[error("cannot read {}", shown(path))]
     Read { path: PathBuf, source: io::Error },
+    /// The value is not shown, because it may be the password.
+    #[error("cannot read the password of {}: passwordPath must be the path of a file", store.display())]
+    PasswordPath { store: PathBuf, source: io::Error },
     #[error("cannot use {}", path.display())]
     Store { path: PathBuf, source: StoreError },
     #[error("cannot use the key of {}: use RSA with 2,048 to 8,192 bits, ECDSA or Ed25519", path.display())]
@@ -194,7 +201,7 @@ impl Trust {
         }
         let users = self.users.as_ref()?;
         // The users file revokes only certificates of its own CA, so it has no effect on a trust store without that CA.
-        if !CertificateDer::from_pem_slice(users.ca.as_bytes()).is_ok_and(|ca| self.anchors.contains(&ca)) {
+        if !pem::first_certificate(users.ca.as_bytes()).is_ok_and(|ca| self.anchors.contains(&ca)) {
             return Some(
                 "cannot check whether its certificate is revoked: the trust store in use lacks the CA of zke.usersFile",
             );
@@ -214,20 +221,28 @@ pub async fn starts_with_tls(stream: &TcpStream) -> io::Result<bool> {
     Ok(stream.peek(&mut first).await? == 1 && first == [HANDSHAKE])
 }
 
-/// Returns the subject of the client's verified certificate, in ZooKeeper's format.
-pub fn client_subject(stream: &TlsStream<PacedSocket>) -> Option<String> {
-    let (_, connection) = stream.get_ref();
-    subject::of(connection.peer_certificates()?.first()?)
+/// Returns the subject of the client's verified certificate, in ZooKeeper's format, and the certificate if a file with
+/// users can revoke it.
+pub fn client_identity(
+    stream: &TlsStream<PacedSocket>,
+    auth_config: &AuthConfig,
+) -> (Option<String>, Option<Arc<ClientCertificate>>) {
+    let leaf = stream.get_ref().1.peer_certificates().unwrap_or_default().first();
+    let revocable = leaf.filter(|_| auth_config.accounts.is_some());
+    (
+        leaf.and_then(|leaf| subject::of(leaf)),
+        revocable.map(|leaf| Arc::new(ClientCertificate::new(leaf, auth_config))),
+    )
 }
 
 /// The contents of all files.
 #[derive(PartialEq, Eq)]
 struct Contents {
     key_store: Vec<u8>,
-    key_password: Option<Secret>,
+    key_password: StorePassword,
     key_file: Option<Vec<u8>>,
     trust_store: Option<Vec<u8>>,
-    trust_password: Option<Secret>,
+    trust_password: StorePassword,
 }
 
 impl Contents {
@@ -235,10 +250,10 @@ impl Contents {
         let trust_store = settings.trust_store.as_ref();
         Ok(Self {
             key_store: read(&settings.key_store.path)?,
-            key_password: password(&settings.key_store)?,
+            key_password: StorePassword::read(&settings.key_store)?,
             key_file: settings.key_file.as_deref().map(read).transpose()?,
             trust_store: trust_store.map(|store| read(&store.path)).transpose()?,
-            trust_password: trust_store.map(password).transpose()?.flatten(),
+            trust_password: trust_store.map_or(Ok(StorePassword::Setting(None)), StorePassword::read)?,
         })
     }
 
@@ -276,7 +291,8 @@ impl Contents {
         let Some((store, bytes)) = settings.trust_store.as_ref().zip(self.trust_store.as_ref()) else {
             return Ok(Vec::new());
         };
-        keystore::trusted(store.kind, bytes, self.trust_password.as_ref())
+        self.trust_password
+            .unlock(|password| keystore::trusted(store.kind, bytes, password))
             .map_err(|source| TlsError::Store { path: store.path.clone(), source })
     }
 
@@ -284,14 +300,14 @@ impl Contents {
     /// accept.
     fn certified_key(&self, settings: &Tls, provider: &CryptoProvider) -> Result<CertifiedKey, TlsError> {
         let Store { path, kind, .. } = &settings.key_store;
-        let pair = keystore::key_pair(
-            *kind,
-            &self.key_store,
-            self.key_password.as_ref(),
-            self.key_file.as_deref(),
-            provider,
-        );
-        let KeyPair { chain, key } = pair.map_err(|source| TlsError::Store { path: path.clone(), source })?;
+        let pair = self.key_password.unlock(|password| {
+            keystore::key_pair(*kind, &self.key_store, password, self.key_file.as_deref(), provider)
+        });
+        let KeyPair { chain, key } = pair.map_err(|source| {
+            let is_of_key = *kind == StoreKind::Pem && pem::certificates(&self.key_store).is_ok();
+            let path = settings.key_file.as_ref().filter(|_| is_of_key).unwrap_or(path);
+            TlsError::Store { path: path.clone(), source }
+        })?;
         let key = provider.key_provider.load_private_key(key);
         let key = key.map_err(|source| TlsError::Key { path: path.clone(), source })?;
         let leaf = chain.first().map(|leaf| X509Certificate::from_der(leaf));
@@ -308,18 +324,6 @@ impl Contents {
 
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     std::fs::read(path).map_err(|source| TlsError::Read { path: path.to_owned(), source })
-}
-
-fn password(store: &Store) -> Result<Option<Secret>, TlsError> {
-    match &store.password {
-        None => Ok(None),
-        Some(Password::Text(text)) => Ok(Some(text.clone())),
-        // As in ZooKeeper, only the first line is used, because editors end a file with a newline.
-        Some(Password::File(path)) => {
-            let text = String::from_utf8_lossy(&read(path)?).into_owned();
-            Ok(Some(Secret::new(text.lines().next().unwrap_or_default())))
-        }
-    }
 }
 
 /// Returns the provider with these cipher suites, or with all if none is named.
@@ -358,7 +362,6 @@ mod tests {
     use tokio_rustls::TlsConnector;
 
     use super::*;
-    use crate::config::StoreKind;
 
     /// Returns both sides of TLS for the host `a`.
     fn sides(folder: &Path) -> (ClientTls, TlsConnector) {

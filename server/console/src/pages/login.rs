@@ -65,9 +65,7 @@ fn check(context: &RequestContext, fields: &Fields) -> Result<(Login, Option<Str
     let clients = &context.console.clients;
     let (reason, logged) = match login.identities(context.peer.ip(), clients) {
         Ok(identities) if context.admits(&identities) => {
-            let is_verified =
-                identities.as_slice().iter().any(|id| id.scheme == "sasl" || id.scheme == "super");
-            return Ok((login, is_verified.then(|| fields.user.clone())));
+            return Ok((login, identities.is_verified().then(|| fields.user.clone())));
         }
         Ok(_) => {
             let schemes = clients.options.required_schemes.join(" or ");

@@ -18,7 +18,7 @@ use crate::token::{TokenError, Tokens};
 /// connection. Without a limit, a client could guess passwords as fast as it can send them.
 const IGNORED_PASSWORDS_MAX: u8 = 64;
 
-/// Methods for the reader task.
+/// Only the reader task adds identities.
 impl Connection {
     /// Adds an identity and answers at once, before pending requests. Wrong credentials end the connection after the
     /// answer, except for a few wrong passwords after a reconnect.
@@ -166,6 +166,18 @@ impl Connection {
             identities.add_super()?;
         }
         subject.map_or(Ok(()), |subject| identities.add_certificate(subject, auth_config))
+    }
+
+    /// Cuts the connection if one of its logins is revoked, and returns whether it did. The session continues.
+    pub(crate) fn close_if_revoked(&self, now: &AuthConfig) -> bool {
+        let identities = self.inner.lock().identities.clone();
+        let is_revoked =
+            identities.is_revoked(now) || self.certificate.as_ref().is_some_and(|own| own.is_revoked(now));
+        if is_revoked {
+            self.record_cause(Cause::Member(CloseReason::Revoked));
+            self.end(CloseStage::Cut);
+        }
+        is_revoked
     }
 
     /// Removes the identities of a disconnected client from the replicated state, where they would stay until its

@@ -71,6 +71,8 @@ pub enum CloseReason {
     Watches,
     #[error("the credentials were missing or wrong")]
     Credentials,
+    #[error("its user was revoked")]
+    Revoked,
     #[error("zke balance asked for it")]
     Balance,
     #[error("the member was shutting down")]

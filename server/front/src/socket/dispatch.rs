@@ -248,17 +248,18 @@ fn authenticate<R: AsyncRuntime>(
     scheme: &str,
     auth: &Bytes,
 ) -> Option<Stop> {
-    let auth_config = clients.auth_config();
-    let error = if scheme == "key" && auth_config.has_key_scheme {
+    let error = if scheme == "key" && clients.auth_config().has_key_scheme {
         let state = clients.member.state().read();
         if !clients.may_read(connection) {
             return Some(Stop::HungUp);
         }
         connection.authenticate_by_key(xid, auth, &state).err()?
-    } else if let ("k8s", Some(tokens)) = (scheme, &auth_config.tokens) {
-        connection.authenticate_by_token(xid, auth, tokens, &clients.member).err()?
     } else {
-        connection.authenticate(xid, scheme, auth, &auth_config).err()?
+        let added = clients.log_in(connection, |auth_config| match (scheme, &auth_config.tokens) {
+            ("k8s", Some(tokens)) => connection.authenticate_by_token(xid, auth, tokens, &clients.member),
+            _ => connection.authenticate(xid, scheme, auth, auth_config),
+        });
+        added.err()?
     };
     if error == AuthError::OtherEnsemble {
         clients.stats.ensemble_auth_failures.add(1);
@@ -282,9 +283,11 @@ fn sasl<R: AsyncRuntime>(
     } else {
         ErrorCode::AuthFailed
     };
-    let auth_config = clients.auth_config();
     let sasl = options.sasl.as_ref();
-    let error = connection.sasl(xid, token, sasl, &auth_config, refusal, &clients.random).err()?;
+    let step = clients.log_in(connection, |auth_config| {
+        connection.sasl(xid, token, sasl, auth_config, refusal, &clients.random)
+    });
+    let error = step.err()?;
     let may_stay = connection.is_open();
     let reason = if may_stay { Reason::NonFatalSasl(error) } else { Reason::Sasl(error) };
     clients.refusal_log.log(Some(connection.peer().ip()), &reason);

@@ -5,6 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
+use zke_admin::file_name::shown;
 use zke_front::auth_config::Switch;
 use zke_front::digest_algorithm::DigestAlgorithm;
 use zke_front::options::SaslOptions;
@@ -329,6 +330,7 @@ impl Store {
         let password_path = settings.take_as(&format!("{prefix}.passwordPath"), Setting::path)?;
         let Some(location) = location else { return Ok(None) };
         let path = location.path()?;
+        let location = Setting { value: shown(&path), ..location };
         let kind = match kind.filter(|kind| !kind.value.is_empty()) {
             Some(kind) => StoreKind::named(&kind.value)
                 .ok_or_else(|| kind.refused("the supported types are PEM, PKCS12 and JKS"))?,
@@ -381,6 +383,10 @@ impl Sasl {
 
 /// Reads a path or a `file:` URL. For Java, a second `=` means that no other JAAS file is read.
 fn read_jaas_path(setting: &Setting) -> Result<PathBuf, ConfigError> {
+    if !setting.value.is_empty() {
+        // This refuses a value that contains a secret.
+        setting.path()?;
+    }
     let name = setting.value.strip_prefix('=').unwrap_or(&setting.value);
     match name.strip_prefix("file://").or_else(|| name.strip_prefix("file:")).unwrap_or(name) {
         "" => Err(setting.refused("name a file")),

@@ -1,9 +1,9 @@
 //! Certificates and keys from the files that ZooKeeper's `ssl.keyStore` and `ssl.trustStore` name.
 
 use rustls::crypto::CryptoProvider;
-use rustls_pki_types::pem::{self, PemObject};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
+use zke_admin::pem::{self, PemError};
 use zke_front::secret::Secret;
 
 use super::jks::{self, JksError, KeyEntry, KeyStore};
@@ -20,16 +20,25 @@ pub struct KeyPair {
 /// A problem with a file, and its remedy. The caller names the file.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    #[error("it cannot be read as PEM")]
-    Pem(#[source] pem::Error),
+    #[error(transparent)]
+    Pem(#[from] PemError),
+    #[error("it is a PEM file: set the type of the store to PEM")]
+    IsPem,
     #[error("there is no private key in it")]
     NoKey,
     #[error("there is no certificate in it")]
     NoCertificate,
+    #[error("the password of the key store does not decrypt its private key: correct the password")]
+    KeyPassword,
     #[error(
-        "its private key is encrypted: write it without a password (openssl pkcs8 -in FILE -out FILE.pem), and append the certificates"
+        "its private key is encrypted by an unsupported algorithm, such as triple DES: encrypt it again \
+         (openssl pkcs8 -topk8 -v2 aes-256-cbc -in FILE -out NEW), and append the certificates of FILE"
     )]
-    EncryptedKey,
+    OldKeyEncryption,
+    #[error(
+        "the password is wrong, and the file of passwordPath {0}: save only the password, as UTF-8 without a byte order mark"
+    )]
+    PasswordFile(&'static str),
     #[error("{}", ADVICE_PKCS12)]
     OldPkcs12,
     #[error("it cannot be read as PKCS12")]
@@ -40,6 +49,15 @@ pub enum StoreError {
     NoPassword,
     #[error("it cannot be read as JKS")]
     Jks(#[source] JksError),
+}
+
+impl StoreError {
+    pub fn is_wrong_password(&self) -> bool {
+        matches!(
+            self,
+            Self::KeyPassword | Self::Pkcs12(Pkcs12Error::Password) | Self::Jks(JksError::Password)
+        )
+    }
 }
 
 const ADVICE_PKCS12: &str = "it is encrypted by an old algorithm: write it again with keytool of Java 17 \
@@ -66,8 +84,8 @@ pub fn key_pair(
         let chain = chain.into_iter().map(CertificateDer::from).collect();
         return Ok(KeyPair { chain, key: key.into() });
     }
-    let chain = pem_certificates(bytes)?;
-    Ok(KeyPair { chain, key: pem_key(key_file.unwrap_or(bytes))? })
+    let chain = pem::certificates(bytes)?;
+    Ok(KeyPair { chain, key: pem_key(key_file.unwrap_or(bytes), password)? })
 }
 
 /// Like Java, prefers a usable key whose certificate is for servers and valid now. Among equal entries,
@@ -92,7 +110,7 @@ pub fn trusted(
     password: Option<&Secret>,
 ) -> Result<Vec<CertificateDer<'static>>, StoreError> {
     if kind == StoreKind::Pem {
-        return pem_certificates(bytes);
+        return Ok(pem::certificates(bytes)?);
     }
     let KeyStore { keys, mut trusted } = java_store(kind, bytes, password)?;
     // Java also trusts the certificate of each key entry.
@@ -108,6 +126,9 @@ fn java_store(kind: StoreKind, bytes: &[u8], password: Option<&Secret>) -> Resul
     let password = password.map(Secret::reveal);
     // PKCS#12 begins with the tag of a DER sequence.
     let is_der = bytes.first() == Some(&0x30);
+    if !is_der && !jks::is_jks(bytes) && pem::first_certificate(bytes).is_ok() {
+        return Err(StoreError::IsPem);
+    }
     if is_der || (kind == StoreKind::Pkcs12 && !jks::is_jks(bytes)) {
         return pkcs12::read(bytes, password.unwrap_or_default()).map_err(|error| match error {
             Pkcs12Error::Password if password.is_none() => StoreError::NoPassword,
@@ -118,23 +139,15 @@ fn java_store(kind: StoreKind, bytes: &[u8], password: Option<&Secret>) -> Resul
     jks::read(bytes, password).map_err(StoreError::Jks)
 }
 
-fn pem_certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, StoreError> {
-    let certificates =
-        CertificateDer::pem_slice_iter(bytes).collect::<Result<Vec<_>, _>>().map_err(StoreError::Pem)?;
-    if certificates.is_empty() { Err(StoreError::NoCertificate) } else { Ok(certificates) }
-}
-
-fn pem_key(bytes: &[u8]) -> Result<PrivateKeyDer<'static>, StoreError> {
-    match PrivateKeyDer::from_pem_slice(bytes) {
-        Ok(key) => Ok(key),
-        Err(pem::Error::NoItemsFound) if is_encrypted(bytes) => Err(StoreError::EncryptedKey),
-        Err(pem::Error::NoItemsFound) => Err(StoreError::NoKey),
-        Err(error) => Err(StoreError::Pem(error)),
-    }
-}
-
-fn is_encrypted(bytes: &[u8]) -> bool {
-    bytes.windows(9).any(|window| window == b"ENCRYPTED")
+fn pem_key(bytes: &[u8], password: Option<&Secret>) -> Result<PrivateKeyDer<'static>, StoreError> {
+    pem::private_key(bytes).or_else(|error| {
+        let (info, password) = pem::encrypted_key(bytes).zip(password).ok_or(error)?;
+        match pkcs12::decrypt_key(&info, password.reveal()) {
+            Ok(key) => Ok(PrivateKeyDer::Pkcs8(key.into())),
+            Err(Pkcs12Error::Password) => Err(StoreError::KeyPassword),
+            Err(_) => Err(StoreError::OldKeyEncryption),
+        }
+    })
 }
 
 #[cfg(test)]
@@ -198,8 +211,9 @@ mod tests {
         assert!(StoreError::OldPkcs12.to_string().contains("keytool -importkeystore"));
         assert_eq!(message(StoreKind::Jks, b""), "it cannot be read as JKS");
         assert_eq!(message(StoreKind::Pem, b""), "there is no certificate in it");
-        let encrypted = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";
-        assert!(pem_key(encrypted.as_bytes()).unwrap_err().to_string().contains("openssl pkcs8"));
-        assert!(matches!(pem_key(b"").unwrap_err(), StoreError::NoKey));
+        let encrypted: &[u8] = include_bytes!("testdata/encrypted.pem");
+        assert!(message(StoreKind::Pem, encrypted).contains("openssl pkey"));
+        assert!(message(StoreKind::Jks, encrypted).contains("it is a PEM file"));
+        assert!(message(StoreKind::Pem, protected).contains("it is a binary file"));
     }
 }

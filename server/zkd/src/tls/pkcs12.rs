@@ -77,6 +77,17 @@ pub fn read(bytes: &[u8], password: &str) -> Result<KeyStore, Pkcs12Error> {
     Ok(bags.into_store())
 }
 
+/// Decrypts an EncryptedPrivateKeyInfo of PKCS#8.
+///
+/// # Errors
+/// [`Pkcs12Error`].
+pub fn decrypt_key(info: &[u8], password: &str) -> Result<Vec<u8>, Pkcs12Error> {
+    let mut info = Der(Der(info).take(0x30).ok_or(Malformed)?);
+    let (algorithm, hidden) = info.take(0x30).zip(info.take(0x04)).ok_or(Malformed)?;
+    // One of 256 wrong passwords gives a valid padding.
+    Some(decrypt(algorithm, hidden, password)?).filter(|key| Der(key).take(0x30).is_some()).ok_or(Password)
+}
+
 /// Returns the list of safes in a file.
 fn safes(bytes: &[u8]) -> Option<&[u8]> {
     let mut file = Der(Der(bytes).take(0x30)?);
@@ -124,15 +135,11 @@ impl BagContents {
                 self.certificates.push(Certificate { der, key: id, is_trusted });
             }
             KEY => self.keys.push((content.to_vec(), id)),
-            ENCRYPTED_KEY => {
-                let mut info = Der(Der(content).take(0x30).ok_or(Malformed)?);
-                let (algorithm, hidden) = info.take(0x30).zip(info.take(0x04)).ok_or(Malformed)?;
-                match decrypt(algorithm, hidden, password) {
-                    Ok(key) => self.keys.push((key, id)),
-                    Err(error) if self.keys.is_empty() => return Err(error),
-                    Err(_) => {}
-                }
-            }
+            ENCRYPTED_KEY => match decrypt_key(content, password) {
+                Ok(key) => self.keys.push((key, id)),
+                Err(error) if self.keys.is_empty() => return Err(error),
+                Err(_) => {}
+            },
             // Ignore contents that servers do not need.
             _ => {}
         }

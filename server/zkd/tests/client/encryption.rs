@@ -512,6 +512,48 @@ fn a_revoked_certificate_stays_refused_while_its_ca_is_replaced() {
 }
 
 #[test]
+fn a_revoked_certificate_is_disconnected_also_after_its_ca_was_replaced() {
+    let users = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&users, "{}").unwrap();
+    let secure = Secure::start(&[
+        ("zookeeper.zke.usersFile", users.path().to_str().unwrap()),
+        ("zookeeper.minSessionTimeout", "600000"),
+        ("zookeeper.maxSessionTimeout", "600000"),
+    ]);
+    let (other, own) = (Authority::new(), &secure.authority);
+    let reload = |ca: &Authority, valid: &[String]| {
+        let holder =
+            |pem: &String| zke_admin::users::holder(&CertificateDer::from_pem_slice(pem.as_bytes()).unwrap());
+        let holders: Vec<_> = valid.iter().map(holder).collect();
+        let file = serde_json::json!({"certificates": {"ca": ca.pem(), "holders": holders}});
+        fs::write(&users, file.to_string()).unwrap();
+        // Two files from Windows, joined by `cat`.
+        secure.write("ca.pem", &format!("\u{feff}{}\u{feff}{}", other.pem().trim_end(), ca.pem()));
+        secure.server.daemon.access.reload();
+    };
+    let wait_for_connections = |count| {
+        let begun = Instant::now();
+        while secure.server.clients.hub.connection_count() > count {
+            assert!(begun.elapsed() < Duration::from_secs(60), "the revoked user is still connected");
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    };
+    let leaves = [other.leaf("ann"), own.leaf("ann"), own.leaf("bob"), own.leaf("eve")];
+    reload(own, &leaves[1..]);
+    let [mut foreign, mut ann, mut bob, _eve] =
+        leaves.each_ref().map(|leaf| session(secure.secure(), Some(leaf), &version::TLS13).unwrap());
+    let without_session = dial_with(secure.secure(), Some(&leaves[3]), &version::TLS12).unwrap();
+    reload(own, &leaves[1..3]);
+    wait_for_connections(3);
+    assert!(session_over(without_session).is_none());
+    assert!(bob.call(raw::get("/")).is_ok());
+
+    reload(&Authority::new(), &leaves[1..2]);
+    wait_for_connections(2);
+    assert!(ann.call(raw::get("/")).is_ok() && foreign.call(raw::get("/")).is_ok());
+}
+
+#[test]
 fn only_the_configured_tls_versions_are_accepted() {
     for (protocols, taken) in
         [("TLSv1.2", [true, false]), ("TLSv1.3", [false, true]), ("TLSv1.2,TLSv1.3", [true; 2])]

@@ -17,6 +17,8 @@ mod order;
 mod permissions;
 mod protocol;
 mod quotas;
+mod released;
+mod revocation;
 mod sasl;
 mod server;
 mod sessions;

@@ -55,7 +55,7 @@ fn token(client: &mut Raw, token: Bytes) -> Result<Option<Bytes>, ErrorCode> {
     }
 }
 
-fn log_in(client: &mut Raw, user: &str, password: &str) -> Result<Option<Bytes>, ErrorCode> {
+pub fn log_in(client: &mut Raw, user: &str, password: &str) -> Result<Option<Bytes>, ErrorCode> {
     let challenge = token(client, Bytes::new())?.unwrap();
     token(client, respond(&challenge, user, password))
 }

@@ -105,6 +105,18 @@ fn the_console_enforces_the_required_scheme_and_a_password_change_ends_the_login
 }
 
 #[test]
+fn the_login_of_a_revoked_user_ends() {
+    let users = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&users, r#"{"listed": {"al": "pass"}}"#).unwrap();
+    let scene = Scene::start(1, &format!("zke.usersFile={}", users.path().display()));
+    scene.client(0, "al:pass").call(protected("/a", "hidden data", "auth", "")).unwrap();
+    let al = scene.web(0).logged_in("digest", "al", "pass");
+    al.get("/console/tree?path=/a").has("hidden data");
+    std::fs::write(&users, "{}").unwrap();
+    wait("the end of the login", || al.get("/console/tree?path=/a").body.contains("No permission"));
+}
+
+#[test]
 fn large_forms_are_read_only_after_the_login_and_two_at_a_time() {
     let scene = Scene::start(1, "zke.console=write\nenforce.auth.enabled=true\nenforce.auth.schemes=sasl");
     let (web, page) = (scene.web(0), "/console/tree/edit");
