@@ -76,7 +76,7 @@ pub async fn run(target: &Target<'_>, asked: &Report, format: Format) -> Result<
 impl Bundle {
     fn add(&mut self, name: &str, content: Result<String>) {
         match content {
-            Ok(content) => self.files.push((name.to_owned(), content)),
+            Ok(content) => self.files.push((name.to_owned(), redact::keys(&content))),
             Err(error) => self.missing.push(format!("{name}: {}", sentence(&error))),
         }
     }

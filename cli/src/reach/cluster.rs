@@ -15,6 +15,8 @@ use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
 use kube::{Api, Client, Config, Resource};
 use serde_json::{Value, from_value, json, to_value};
 use tokio::io::DuplexStream;
+use zke_admin::file_name::shown;
+use zke_api::client_error::without_secrets;
 use zke_api::{NAME_LABEL, ZkEnsemble, ZkEnsembleStatus};
 
 use super::{ConnectOptions, proxy, within};
@@ -45,11 +47,11 @@ pub struct Managed {
 
 impl Cluster {
     pub async fn connect(place: &ConnectOptions) -> Result<Self> {
-        let config = read_config(place).await.map_err(|error| Exit::Usage.wrap(error));
+        let config = read_config(place).await.map_err(|error| Exit::Usage.wrap(redacted(error)));
         let config = config
             .context("cannot find a Kubernetes cluster (for servers outside Kubernetes, use --hosts)")?;
         let namespace = place.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
-        let client = Client::try_from(config).context("cannot use the kubeconfig")?;
+        let client = Client::try_from(config).map_err(redacted).context("cannot use the kubeconfig")?;
         Ok(Self { client, namespace, request_timeout: place.request_timeout })
     }
 
@@ -222,6 +224,11 @@ fn has_no_kubeconfig(variable: &OsStr, error: &KubeconfigError) -> bool {
     }
 }
 
+fn redacted(error: impl Into<Error>) -> Error {
+    let error: Error = error.into();
+    without_secrets(error.as_ref(), shown).map_or(error, Error::msg)
+}
+
 fn refusal(error: kube::Error) -> Error {
     match error {
         kube::Error::Api(status) => {
@@ -234,7 +241,7 @@ fn refusal(error: kube::Error) -> Error {
             };
             exit.because(status.message.trim())
         }
-        error => Exit::Unavailable.wrap(error),
+        error => Exit::Unavailable.wrap(redacted(error)),
     }
 }
 

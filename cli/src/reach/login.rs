@@ -9,11 +9,12 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
 use tokio_rustls::TlsConnector;
+use zke_admin::file_name::shown;
+use zke_admin::pem::{self, PemError};
 use zke_api::{USER_LABEL, ZkUser};
 
 use super::cluster::Managed;
@@ -41,14 +42,15 @@ pub struct Login {
     /// Use TLS. This is automatic with --ca, --cert, --key or --server-name, and if the ZkEnsemble requires it
     #[arg(long, global = true)]
     tls: bool,
+    // The three files allow hyphens, because the parser would print PEM text in place of a path as an unknown option.
     /// The CAs to trust, as PEM [default: those of the ZkEnsemble, or of the system]
-    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(long, global = true, value_name = "FILE", allow_hyphen_values = true)]
     ca: Option<PathBuf>,
     /// Your certificate, as PEM
-    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(long, global = true, value_name = "FILE", allow_hyphen_values = true)]
     cert: Option<PathBuf>,
     /// The private key of your certificate, as PEM [default: in the file of --cert]
-    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(long, global = true, value_name = "FILE", allow_hyphen_values = true)]
     key: Option<PathBuf>,
     /// The name in the server's certificate [default: the host, or the client Service]
     #[arg(long, global = true, value_name = "NAME")]
@@ -83,9 +85,12 @@ impl Login {
     /// Returns the TLS settings, or `None` for plain text.
     pub async fn tls(&self, managed: Option<&Managed>) -> Result<Option<Tls>> {
         let mut secret = self.secret(managed).await?;
+        let mut of_secret = |key: &str| {
+            Some(PemFile { name: format!("{key} of the Secret"), bytes: secret.remove(key)?.into() })
+        };
         let identity = match &self.cert {
             Some(cert) => Some((read(cert)?, read(self.key.as_ref().unwrap_or(cert))?)),
-            None => secret.remove("tls.crt").zip(secret.remove("tls.key")),
+            None => of_secret("tls.crt").zip(of_secret("tls.key")),
         };
         let is_required =
             managed.is_some_and(|one| one.object["spec"]["tls"]["client"]["mode"] == "Required");
@@ -96,10 +101,14 @@ impl Login {
         let builder = ClientConfig::builder().with_root_certificates(self.roots(managed).await?);
         let config = match &identity {
             Some((chain, key)) => {
-                let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
-                    .context("cannot find your key: use --key")?;
+                let key = match key.parse(pem::private_key) {
+                    Err(error) if self.key.is_none() && error.downcast_ref() == Some(&PemError::NoKey) => {
+                        return Err(error.context("cannot find your key (use --key)"));
+                    }
+                    key => key?,
+                };
                 builder
-                    .with_client_auth_cert(certificates(chain)?, key)
+                    .with_client_auth_cert(chain.parse(pem::certificates)?, key)
                     .context("cannot use your certificate")?
             }
             None => builder.with_no_client_auth(),
@@ -115,13 +124,17 @@ impl Login {
             (None, Some(managed)) => {
                 let trust = managed.cluster.get::<ConfigMap>(&format!("{}-trust", managed.name)).await;
                 let trust = trust.context("cannot find the CA (set spec.tls.client, or use --ca)")?;
-                trust["data"]["ca.crt"].as_str().filter(|pem| !pem.is_empty()).map(str::to_owned)
+                let pem = trust["data"]["ca.crt"].as_str().filter(|pem| !pem.is_empty());
+                pem.map(|pem| PemFile {
+                    name: format!("ConfigMap {}-trust", managed.name),
+                    bytes: pem.into(),
+                })
             }
             (None, None) => None,
         };
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(match pem {
-            Some(pem) => certificates(&pem)?,
+            Some(file) => file.parse(pem::certificates)?,
             None => rustls_native_certs::load_native_certs().certs,
         });
         Ok(roots)
@@ -181,14 +194,20 @@ async fn secret_of_user(managed: &Managed, name: &str) -> Result<Value> {
     Ok(secret)
 }
 
-fn read(file: &Path) -> Result<String> {
-    fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
+struct PemFile {
+    name: String,
+    bytes: Vec<u8>,
 }
 
-fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>> {
-    CertificateDer::pem_slice_iter(pem.as_bytes())
-        .collect::<Result<_, _>>()
-        .context("cannot read a certificate")
+impl PemFile {
+    fn parse<T>(&self, parse: fn(&[u8]) -> Result<T, PemError>) -> Result<T> {
+        parse(&self.bytes).with_context(|| format!("cannot use {}", self.name))
+    }
+}
+
+fn read(file: &Path) -> Result<PemFile> {
+    let bytes = fs::read(file).with_context(|| format!("cannot read {}", shown(file)))?;
+    Ok(PemFile { name: file.display().to_string(), bytes })
 }
 
 #[cfg(test)]

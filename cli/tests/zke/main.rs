@@ -2,6 +2,9 @@
 
 mod clients;
 mod cluster;
+mod jobs;
 mod proxy;
+mod released;
+mod secrets;
 mod servers;
 mod shell;

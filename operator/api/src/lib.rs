@@ -8,6 +8,7 @@
 mod auth;
 mod backup;
 mod bootstrap;
+pub mod client_error;
 mod client_tls;
 pub mod condition;
 mod crd;

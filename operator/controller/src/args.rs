@@ -90,8 +90,12 @@ impl Args {
         let builder = builder.log_internal_errors(false);
         // These warnings contain the whole answer that cannot be parsed: megabytes, with the objects of other users.
         // The caller gets the error and logs it. The only other warnings there report the end of a watch.
-        let without_answers =
-            filter_fn(|line| line.target() != "kube_client::client" || *line.level() != Level::WARN);
+        // The details about the configuration can quote a kubeconfig.
+        let without_answers = filter_fn(|line| match line.target() {
+            "kube_client::client" => *line.level() != Level::WARN,
+            "kube_client::config" => *line.level() != Level::TRACE,
+            _ => true,
+        });
         match self.log_format {
             LogFormat::Json => Dispatch::new(builder.json().finish().with(without_answers)),
             LogFormat::Text => Dispatch::new(builder.finish().with(without_answers)),

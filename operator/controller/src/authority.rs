@@ -7,29 +7,35 @@
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client, ResourceExt};
+use zke_admin::pem::{self, PemError};
 use zke_api::CA_ROTATED_AT_ANNOTATION;
 use zke_plan::Certificates;
 
 use crate::apply::apply;
 use crate::apply::post_params;
-use crate::certificates::{Pair, Renew, authorities, is_due, new_ca};
+use crate::certificates::{Pair, Renew, is_due, new_ca};
 use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::names::Names;
-use crate::secrets::{bytes, secret, text};
+use crate::secrets::{bytes, secret};
 
 /// The reason why no certificate can be signed: this key of the Secret is missing or unusable.
 #[derive(Clone, Debug)]
 pub struct NoCa {
     secret: String,
     key: &'static str,
+    fault: Option<PemError>,
     is_ours: bool,
 }
 
 impl NoCa {
     pub fn error(&self) -> Error {
         let (secret, key) = (self.secret.clone(), self.key);
-        if self.is_ours { Error::Secret { secret, key } } else { Error::CaSecret { secret, key } }
+        if self.is_ours {
+            Error::Secret { secret, key }
+        } else {
+            Error::CaSecret { secret, key, fault: self.fault }
+        }
     }
 }
 
@@ -53,7 +59,7 @@ pub async fn choose(
         if is_ours {
             return create(client, ensemble, now).await.map(Ok);
         }
-        return Ok(Err(NoCa { secret: secret_name(ensemble), key: "tls.crt", is_ours }));
+        return Ok(Err(NoCa { secret: secret_name(ensemble), key: "tls.crt", fault: None, is_ours }));
     };
     let keys = if is_ours {
         ensemble.must_own("Secret", &found.metadata, None)?;
@@ -66,7 +72,7 @@ pub async fn choose(
             replace(client, ensemble, &found, now).await.map(Ok)
         }
         Ok(ca) => Ok(Ok(ca)),
-        Err(key) => Ok(Err(NoCa { secret: found.name_any(), key, is_ours })),
+        Err((key, fault)) => Ok(Err(NoCa { secret: found.name_any(), key, fault, is_ours })),
     }
 }
 
@@ -76,15 +82,16 @@ fn read(
     [certificate, key]: [&'static str; 2],
     names: &Names,
     now: Timestamp,
-) -> Result<Pair, &'static str> {
+) -> Result<Pair, (&'static str, Option<PemError>)> {
     let data = secret.data.as_ref();
-    let pem = |key| data.and_then(|data| text(data, key)).ok_or(key);
+    let file = |key: &'static str| data.and_then(|data| data.get(key)).ok_or((key, None));
     // Only the first certificate is used: the other CAs of a chain may also sign certificates for unrelated parties.
-    let ca = authorities(&pem(certificate)?).into_iter().next().ok_or(certificate)?;
-    let ca = Pair { certificate: ca.0, key: pem(key)? };
+    let ca = pem::first_certificate(&file(certificate)?.0).map_err(|fault| (certificate, Some(fault)))?;
+    let private = pem::private_key(&file(key)?.0).map_err(|fault| (key, Some(fault)))?;
+    let ca = Pair { certificate: pem::write_certificate(&ca), key: pem::write_key(&private) };
     // The key is checked each time, because a user may replace only the key. Members would refuse certificates signed
     // with a wrong key, and could not report that.
-    if ca.is_usable_ca(names, now) { Ok(ca) } else { Err(key) }
+    if ca.is_usable_ca(names, now) { Ok(ca) } else { Err((key, None)) }
 }
 
 /// Whether the operator's own CA is replaced now: it is old, or a user asked for another one.
@@ -188,9 +195,16 @@ mod tests {
         };
         let chain = format!("{}{}", own.certificate, root.certificate);
         assert_eq!(read(&chain, &own.key).unwrap().authority(), own.authority());
-        assert_eq!(read(&chain, &root.key).unwrap_err(), "tls.key");
-        assert_eq!(read("", &own.key).unwrap_err(), "tls.crt");
-        let error = NoCa { secret: "theirs".to_owned(), key: "tls.key", is_ours: false }.error();
+        assert_eq!(read(&chain, &root.key).unwrap_err(), ("tls.key", None));
+        assert_eq!(read("", &own.key).unwrap_err(), ("tls.crt", Some(PemError::NoCertificate)));
+        let error = NoCa {
+            secret: "theirs".to_owned(),
+            key: "tls.key",
+            fault: Some(PemError::WideText),
+            is_ours: false,
+        }
+        .error();
+        assert!(error.chain().contains("UTF-16"));
         assert_eq!(error.reason(), "CASecretUnusable");
         assert!(error.to_string().contains("ECDSA P-384"), "the accepted types of keys are named");
     }

@@ -1,6 +1,7 @@
 //! Creates the internal CA of an ensemble and the certificates that it signs. Pure, apart from the randomness of the
 //! keys.
 
+use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use jiff::Timestamp;
@@ -10,17 +11,17 @@ use rcgen::{
     KeyUsagePurpose, SanType, date_time_ymd,
 };
 use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
 use zke_admin::certificate::{is_signed_by, issue_name};
+use zke_admin::pem;
 use zke_admin::tls::is_accepted;
 use zke_plan::Authority;
 
 use crate::names::Names;
 
 /// A certificate and its key, both in PEM.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Pair {
     pub certificate: String,
     pub key: String,
@@ -39,8 +40,6 @@ const CA_YEARS: i64 = 10;
 const LEAF_DAYS: i64 = 365;
 /// The longest message of a handshake that rustls accepts. A longer certificate is useless, and slow to parse.
 const CERTIFICATE_MAX_BYTES: usize = 64 << 10;
-const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
-const END: &str = "-----END CERTIFICATE-----";
 
 impl Pair {
     /// Returns this pair's certificate as a CA.
@@ -50,21 +49,24 @@ impl Pair {
 
     /// Whether TLS can use the key, and the key belongs to the first certificate.
     pub fn is_matching(&self) -> bool {
-        let chain = CertificateDer::pem_slice_iter(self.certificate.as_bytes()).collect();
-        let (Ok(chain), Ok(key)) = (chain, PrivateKeyDer::from_pem_slice(self.key.as_bytes())) else {
+        let chain = pem::certificates(self.certificate.as_bytes());
+        let (Ok(chain), Ok(key)) = (chain, pem::private_key(self.key.as_bytes())) else {
             return false;
         };
         CertifiedKey::from_der(chain, key, &default_provider()).is_ok()
     }
 
+    pub fn key_pair(&self) -> Result<KeyPair, rcgen::Error> {
+        let key = pem::private_key(self.key.as_bytes()).map_err(|_| rcgen::Error::CouldNotParseKeyPair)?;
+        KeyPair::try_from(key.secret_der())
+    }
+
     /// Signs a certificate with this CA.
     pub fn sign(&self, params: &CertificateParams, key: &KeyPair) -> Result<Pair, rcgen::Error> {
-        // `KeyPair::from_pem` reads only the first block, and `openssl ecparam -genkey` writes parameters there.
-        let own = PrivateKeyDer::from_pem_slice(self.key.as_bytes())
-            .map_err(|_| rcgen::Error::CouldNotParseKeyPair)?;
-        let own = KeyPair::try_from(own.secret_der())?;
+        let own = self.key_pair()?;
+        let ca = der(self.certificate.as_bytes()).ok_or(rcgen::Error::CouldNotParseCertificate)?;
         // rcgen panics for some subjects of a CA: an empty part, `?` in a PrintableString, an OID such as 2.999.1.
-        let sign = || params.signed_by(key, &Issuer::from_ca_cert_pem(&self.certificate, own)?);
+        let sign = || params.signed_by(key, &Issuer::from_ca_cert_der(&ca, own)?);
         let signed =
             catch_unwind(AssertUnwindSafe(sign)).map_err(|_| rcgen::Error::CouldNotParseCertificate)?;
         Ok(Pair { certificate: signed?.pem(), key: key.serialize_pem() })
@@ -91,10 +93,18 @@ impl Pair {
     }
 }
 
-/// Splits a PEM file with any number of certificates.
-pub fn authorities(pem: &str) -> Vec<Authority> {
-    let parts = pem.split_inclusive(END).filter(|part| part.ends_with(END));
-    parts.filter_map(|part| Some(Authority(format!("{}\n", &part[part.find(BEGIN)?..])))).collect()
+impl fmt::Debug for Pair {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pair").field("certificate", &self.certificate).finish_non_exhaustive()
+    }
+}
+
+/// Returns the readable CAs of a file that the operator has written. A damaged file is written again from them.
+pub fn authorities(file: &str) -> Vec<Authority> {
+    pem::each_certificate(file.as_bytes())
+        .flatten()
+        .map(|ca| Authority(pem::write_certificate(&ca)))
+        .collect()
 }
 
 /// Joins two PEM texts. The second begins on a new line, also if the first has no final line break.
@@ -175,7 +185,7 @@ fn validity(certificate_pem: &[u8]) -> Option<(i64, i64)> {
 }
 
 pub fn der(certificate_pem: &[u8]) -> Option<CertificateDer<'static>> {
-    CertificateDer::from_pem_slice(certificate_pem).ok().filter(|der| der.len() <= CERTIFICATE_MAX_BYTES)
+    pem::first_certificate(certificate_pem).ok().filter(|der| der.len() <= CERTIFICATE_MAX_BYTES)
 }
 
 fn params(common_name: &str, now: Timestamp, days: i64) -> CertificateParams {
@@ -206,6 +216,7 @@ mod tests {
 
     use super::*;
 
+    const END: &str = "-----END CERTIFICATE-----";
     const DAY: i64 = 86_400;
 
     fn names() -> Names {

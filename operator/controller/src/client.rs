@@ -10,7 +10,10 @@ use axum::http::Response;
 use http_body_util::BodyExt;
 use kube::client::{ClientBuilder, DynBody};
 use kube::{Client, Config};
-use tower::util::MapResponseLayer;
+use tower::BoxError;
+use tower::util::{MapErrLayer, MapResponseLayer};
+use zke_admin::file_name::shown;
+use zke_api::client_error::without_secrets;
 
 use crate::oversized::Filter;
 
@@ -50,7 +53,15 @@ fn client(mut config: Config, answer_timeout: Duration) -> kube::Result<Client> 
         let mut filter = Filter::default();
         answer.map(|body| body.map_frame(move |frame| frame.map_data(|part| Bytes::from(filter.pass(&part)))))
     });
-    Ok(ClientBuilder::try_from(config)?.with_layer(&without_oversized).build())
+    // A credential plugin runs again during a call if its token has expired.
+    let redacting =
+        MapErrLayer::new(|error: BoxError| without_secrets(&*error, shown).map_or(error, BoxError::from));
+    Ok(ClientBuilder::try_from(config)?.with_layer(&without_oversized).with_layer(&redacting).build())
+}
+
+/// Removes the credentials from an error about the client's configuration.
+pub fn redacted(error: impl std::error::Error + Send + Sync + 'static) -> anyhow::Error {
+    without_secrets(&error, shown).map_or_else(|| error.into(), anyhow::Error::msg)
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use std::panic::AssertUnwindSafe;
 use futures::FutureExt;
 use kube::core::Status;
 use zke_admin::causes::chain;
+use zke_admin::pem::PemError;
 use zke_admin::tls::TlsError;
 
 /// A claim may hold the only copy of the data, so its deletion is not advised.
@@ -49,9 +50,10 @@ pub enum Error {
     #[error("Secret {secret} has no usable {key}: delete the Secret, and the operator creates a new one")]
     Secret { secret: String, key: &'static str },
     #[error(
-        "Secret {secret}, which spec.tls.internal.caSecretRef names, is missing or has no usable {key}: it needs a CA in tls.crt and its key in tls.key, of the type RSA, ECDSA P-256, ECDSA P-384 or Ed25519. Members keep the certificates that they have"
+        "Secret {secret}, which spec.tls.internal.caSecretRef names, is missing or has no usable {key}{cause}: it needs a CA in tls.crt and its key in tls.key, of the type RSA, ECDSA P-256, ECDSA P-384 or Ed25519. Members keep the certificates that they have",
+        cause = .fault.map(|fault| format!(" ({fault})")).unwrap_or_default()
     )]
-    CaSecret { secret: String, key: &'static str },
+    CaSecret { secret: String, key: &'static str, fault: Option<PemError> },
     #[error("cannot use Secret {secret} of spec.{field}: {problem}")]
     Source { secret: String, field: &'static str, problem: String },
     #[error("members need a certificate before they can serve TLS: {0}")]

@@ -25,7 +25,7 @@ use zke_api::{NAME_LABEL, ZkEnsemble};
 use crate::args::Args;
 use crate::build::network_policy::OperatorPods;
 use crate::certificate_expiry::CertificateExpiry;
-use crate::client::Clients;
+use crate::client::{Clients, redacted};
 use crate::error::catch_panic;
 use crate::http::{Readiness, bind, router};
 use crate::leadership::Leadership;
@@ -57,8 +57,9 @@ pub async fn run(args: Args, lease_runtime: &Handle) -> anyhow::Result<()> {
         router(metrics.clone(), readiness.clone()),
         std::future::pending(),
     ));
-    let config = kube::Config::infer().await.context("reading the Kubernetes client config")?;
-    let connect = || Clients::new(config.clone()).context("creating the Kubernetes client");
+    let config =
+        kube::Config::infer().await.map_err(redacted).context("reading the Kubernetes client config")?;
+    let connect = || Clients::new(config.clone()).map_err(redacted).context("creating the Kubernetes client");
     let clients = connect()?;
     let candidate = {
         // The tasks of a client run on the runtime that creates and calls it, so the lease needs its own client.

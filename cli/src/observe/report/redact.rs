@@ -67,6 +67,31 @@ pub fn log(text: &str) -> String {
     text.lines().filter_map(redact).collect()
 }
 
+/// Removes private keys, as PEM or as a list of decimal bytes. Servers of version 0.1.0 quote them in errors, and a
+/// condition or an event can repeat such an error.
+pub fn keys(text: &str) -> String {
+    /// More than any list of members, and fewer than the bytes of any key.
+    const NUMBERS_MIN: usize = 40;
+    const LABEL: &str = "PRIVATE KEY-----";
+    let is_in_list = |one: char| one.is_ascii_digit() || one == ',' || one.is_whitespace();
+    let is_in_pem = |one: char| one.is_ascii_alphanumeric() || "+/=\\".contains(one) || one.is_whitespace();
+    let (mut without_lists, mut kept, mut is_key) = (String::new(), String::new(), false);
+    for part in text.split_inclusive(|one| !is_in_list(one)) {
+        let is_bytes = part.matches(',').count() >= NUMBERS_MIN;
+        without_lists.extend(if is_bytes {
+            [REMOVED, part.trim_start_matches(is_in_list)]
+        } else {
+            ["", part]
+        });
+    }
+    for part in without_lists.split_inclusive(LABEL) {
+        kept.extend(if is_key { [REMOVED, part.trim_start_matches(is_in_pem)] } else { ["", part] });
+        is_key =
+            part.trim_end_matches('-').rsplit('-').next().is_some_and(|label| label.starts_with("BEGIN"));
+    }
+    kept
+}
+
 /// Converts a log line from JSON to text.
 fn as_text(line: &str) -> Option<String> {
     let line: Value = serde_json::from_str(line).ok()?;
@@ -143,5 +168,14 @@ Error: cannot start
         object(&mut pod);
         let text = log(lines) + &pod.to_string();
         assert_eq!((text.matches("PRIVATE").count(), text.matches("KEPT").count()), (0, 5), "{text}");
+    }
+
+    #[test]
+    fn a_key_that_an_error_quotes_is_removed() {
+        let key = "-----BEGIN EC PRIVATE KEY----- c2Vz\nYW1l\\nc2U= -----END EC PRIVATE KEY-----";
+        assert_eq!(
+            keys(&format!("members [1, 2, 3]: {key} or {:?} again", key.as_bytes())),
+            "members [1, 2, 3]: -----BEGIN EC PRIVATE KEY-----[removed]-----END EC PRIVATE KEY----- or [[removed]] again"
+        );
     }
 }

@@ -8,11 +8,11 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
+use zke_admin::pem::{self, PemError};
 use zke_admin::users::SuperUser;
 
 use crate::access::files::ServerCertificate;
-use crate::certificates::{Renew, authorities, is_due};
+use crate::certificates::{Pair, Renew, is_due};
 use crate::secrets::{Data, text};
 use crate::user::USER_LABEL;
 
@@ -60,6 +60,7 @@ pub fn super_user(data: &Data) -> Result<SuperUser, String> {
     expect_small(data)?;
     let is_name = |name: &str| !name.is_empty() && !name.contains(|c: char| c == ':' || c.is_whitespace());
     if let Some(line) = text(data, "digest") {
+        let line = line.trim_start_matches('\u{feff}');
         let parts = line.trim().split_once(':').filter(|(name, digest)| is_name(name) && is_digest(digest));
         let (name, digest) =
             parts.ok_or("its digest is not user:DIGEST, with the hash of user:password in base64")?;
@@ -98,38 +99,49 @@ pub fn password(data: &Data, key: &str) -> Result<String, String> {
     let is_valid =
         |text: &String| (1..=PASSWORD_MAX_BYTES).contains(&text.len()) && !text.contains(char::is_control);
     text(data, key).filter(is_valid).ok_or_else(|| {
-        format!("the value of its key {key} must be a text of 1 to {PASSWORD_MAX_BYTES} bytes without a line break")
+        format!("the value of its key {key} must be a text in UTF-8 of 1 to {PASSWORD_MAX_BYTES} bytes without a line break")
     })
 }
 
 pub fn server_certificate(data: &Data, now: Timestamp) -> Result<ServerCertificate, String> {
     expect_small(data)?;
-    let server = ServerCertificate::read(data).ok_or("it needs the keys tls.crt and tls.key")?;
-    if !server.pair.is_matching() {
+    let (chain, key) =
+        data.get("tls.crt").zip(data.get("tls.key")).ok_or("it needs the keys tls.crt and tls.key")?;
+    let pair = Pair {
+        certificate: strict_pem(&pem::certificates(&chain.0).map_err(unreadable("tls.crt"))?),
+        key: pem::write_key(&pem::private_key(&key.0).map_err(unreadable("tls.key"))?),
+    };
+    if !pair.is_matching() {
         return Err("its tls.crt and tls.key are not a certificate of version 3 and its key, in PEM".into());
     }
-    if is_due(server.pair.certificate.as_bytes(), Renew::Late, now) {
+    if is_due(pair.certificate.as_bytes(), Renew::Late, now) {
         return Err("its certificate has expired, or is not valid yet".into());
     }
     // The CA is published, and its file may contain a key by mistake.
-    let ca = server.ca.as_deref().map(only_certificates).filter(|ca| !ca.is_empty());
-    Ok(ServerCertificate { ca, ..server })
+    let ca = match data.get("ca.crt").map(|ca| pem::certificates(&ca.0)) {
+        None | Some(Err(PemError::NoCertificate)) => None,
+        Some(cas) => Some(strict_pem(&cas.map_err(unreadable("ca.crt"))?)),
+    };
+    Ok(ServerCertificate { pair, ca })
 }
 
 pub fn client_cas(data: &Data) -> Result<String, String> {
     expect_small(data)?;
-    let pem = only_certificates(&text(data, "ca.crt").unwrap_or_default());
-    let is_valid = CertificateDer::pem_slice_iter(pem.as_bytes())
-        .all(|ca| ca.is_ok_and(|ca| RootCertStore::empty().add(ca).is_ok()));
-    if is_valid && !pem.is_empty() {
-        Ok(pem)
-    } else {
-        Err("it needs certificates in PEM in the key ca.crt".into())
+    let file = data.get("ca.crt").ok_or("it needs certificates in PEM in the key ca.crt")?;
+    let cas = pem::certificates(&file.0).map_err(unreadable("ca.crt"))?;
+    match cas.iter().position(|ca| RootCertStore::empty().add(ca.clone()).is_err()) {
+        Some(index) => Err(format!("certificate {} of its ca.crt is not valid: replace it", index + 1)),
+        None => Ok(strict_pem(&cas)),
     }
 }
 
-fn only_certificates(pem: &str) -> String {
-    authorities(pem).into_iter().map(|ca| ca.0).collect()
+/// Writes certificates in the form that clients and members of every version can read.
+fn strict_pem(certificates: &[CertificateDer<'_>]) -> String {
+    certificates.iter().map(pem::write_certificate).collect()
+}
+
+fn unreadable(key: &str) -> impl FnOnce(PemError) -> String {
+    move |error| format!("its {key} cannot be read: {error}")
 }
 
 fn expect_small(data: &Data) -> Result<(), String> {
@@ -186,6 +198,23 @@ mod tests {
         assert_eq!(client_cas(&data(&[("ca.crt", &with_key)])).unwrap(), one.certificate);
         assert!(client_cas(&data(&[("ca.crt", &one.certificate.replace("MI", "AA"))])).is_err());
         assert!(client_cas(&Data::new()).is_err());
+    }
+
+    #[test]
+    fn members_get_strict_pem_and_a_damaged_block_is_reported() {
+        let now = Timestamp::now();
+        let own = new_ca("ca", now).unwrap();
+        let mut saved =
+            data(&[("tls.crt", &own.certificate), ("tls.key", &own.key), ("ca.crt", &own.certificate)]);
+        for file in saved.values_mut() {
+            file.0.retain(|byte| *byte != b'\n');
+            file.0.extend(b" M\xfcller");
+        }
+        assert_eq!(server_certificate(&saved, now).unwrap().pair, own);
+        assert_eq!(client_cas(&saved).unwrap(), own.certificate);
+        let cut = own.certificate.clone() + &own.certificate[..100];
+        assert!(client_cas(&data(&[("ca.crt", &cut)])).unwrap_err().contains("no matching END line"));
+        assert!(!format!("{own:?}").contains("PRIVATE"));
     }
 
     /// Each difference gives a new revision, whose status triggers the next reconciliation.

@@ -27,7 +27,7 @@ pub fn read(secret: &Secret) -> Result<Pair, Error> {
 pub fn renewed(known: Option<Pair>, names: &Names, now: Timestamp) -> Result<Pair, rcgen::Error> {
     let key = match known {
         Some(ca) if !is_due(ca.certificate.as_bytes(), Renew::InTime, now) => return Ok(ca),
-        Some(ca) => KeyPair::from_pem(&ca.key)?,
+        Some(ca) => ca.key_pair()?,
         None => KeyPair::generate()?,
     };
     ca_with_key(&format!("users of {}/{}", names.namespace, names.name), &key, now)
@@ -49,8 +49,7 @@ pub fn for_members(
 
 /// Returns the existing certificate of a ZkUser if it is still correct, and otherwise a new one.
 pub fn for_user(ca: &Pair, known: Option<&Pair>, user: &str, now: Timestamp) -> Result<Pair, rcgen::Error> {
-    let key =
-        known.and_then(|known| KeyPair::from_pem(&known.key).ok()).map_or_else(KeyPair::generate, Ok)?;
+    let key = known.and_then(|known| known.key_pair().ok()).map_or_else(KeyPair::generate, Ok)?;
     // The certificate allows only client authentication, so that a user cannot act as a member towards other clients.
     Ok(keep_or_replace(known, ca.sign(&leaf_params(user, vec![ClientAuth], now), &key)?, ca, now))
 }

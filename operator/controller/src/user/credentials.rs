@@ -123,4 +123,16 @@ mod tests {
         assert!(Credential::read(&old, &data).is_some());
         assert!(Credential::read(&app, &data).is_none());
     }
+
+    #[test]
+    fn the_list_without_the_last_user_is_valid_and_revokes_its_certificate() {
+        let now = Timestamp::now();
+        let ca = new_ca("ca", now).unwrap();
+        let leaf = der(users_ca::for_user(&ca, None, "app", now).unwrap().certificate.as_bytes()).unwrap();
+        let users = serde_json::json!({"requested": {"ann": "a"}, "certificates": {"ca": ca.certificate, "holders": [holder(&leaf)]}});
+        let mut files = Files { users: serde_json::from_value(users).unwrap(), ..Files::default() };
+        admit(Vec::new(), &mut files.users);
+        let read = Files::read(&files.data()).users;
+        assert!(read.passwords().is_empty() && read.certificates.unwrap().is_revoked(&leaf));
+    }
 }
