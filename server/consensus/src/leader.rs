@@ -30,6 +30,7 @@ pub(crate) async fn run<R: AsyncRuntime>(
             tokio::select! {
                 biased;
                 () = leadership.run_maintenance(term) => {}
+                () = leadership.run_reaper(term) => {}
                 () = reconciler.run(term) => {}
             }
             leadership.end();

@@ -7,9 +7,14 @@ use std::collections::VecDeque;
 
 use zke_tree::ExpiredNodes;
 
+use crate::checks::CHECK_INTERVAL_MS;
+
 /// Maximum number of removals that are proposed at one check. With a check every 320 ms, that is 96,000 a minute,
 /// in one log entry for each check. ZooKeeper's default is 10,000.
 const REMOVALS_PER_CHECK_MAX: usize = 512;
+/// The longest interval that gets a timer of its own, in milliseconds. With a longer one, a search waits for the next
+/// periodic check of the member: this delays it by about 1% at most, and does not wake an idle leader.
+const EXACT_INTERVAL_MS_MAX: u64 = 100 * CHECK_INTERVAL_MS;
 
 /// The search for expired nodes during one term of leadership.
 #[derive(Debug)]
@@ -25,6 +30,14 @@ impl Reaper {
     /// Creates a reaper that starts a search every `interval_ms`.
     pub fn new(interval_ms: u64) -> Reaper {
         Reaper { interval_ms, since_search_ms: 0, next: None, due: VecDeque::new() }
+    }
+
+    /// Returns the longest time until the next call of [`Reaper::check`], in milliseconds.
+    pub fn pause_ms(&self) -> u64 {
+        if self.next.is_some() || self.interval_ms > EXACT_INTERVAL_MS_MAX {
+            return self.interval_ms;
+        }
+        self.interval_ms.saturating_sub(self.since_search_ms).max(1)
     }
 
     /// Returns what to remove now, `elapsed_ms` after the last check. `search` does one step of a search. It returns
@@ -79,6 +92,23 @@ mod tests {
         assert_eq!(removed(&mut reaper, |_| None), paths(0..0), "the state is busy");
         assert_eq!(removed(&mut reaper, |_| found(0..1, None)), paths(0..1));
         assert_eq!(removed(&mut reaper, |_| panic!("too early again")), paths(0..0));
+    }
+
+    #[test]
+    fn only_a_short_interval_needs_a_timer() {
+        let pauses = |interval_ms, checks| {
+            let mut reaper = Reaper::new(interval_ms);
+            let wait = |_| {
+                let pause_ms = reaper.pause_ms().min(CHECK_INTERVAL_MS);
+                assert_eq!(reaper.check(pause_ms, |_| found(0..0, None)).count(), 0);
+                pause_ms
+            };
+            (0..checks).map(wait).collect::<Vec<_>>()
+        };
+        assert_eq!(pauses(1, 3), [1, 1, 1]);
+        assert_eq!(pauses(500, 4), [320, 180, 320, 180]);
+        let default_ms = crate::Options::default().container_check_interval_ms;
+        assert_eq!(pauses(default_ms, 400), [CHECK_INTERVAL_MS; 400]);
     }
 
     #[test]

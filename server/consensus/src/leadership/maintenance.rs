@@ -4,9 +4,10 @@
 use openraft::AsyncRuntime;
 use openraft::async_runtime::Instant;
 use openraft::async_runtime::watch::WatchReceiver;
-use zke_tree::{Age, Command, Now, Session};
+use zke_tree::{Age, Command, ExpiredNodes, Now, Session};
 
 use super::Leadership;
+use crate::core::Core;
 use crate::lease::renew_interval_ms;
 use crate::reaper::Reaper;
 use crate::session_clock::SessionTiming;
@@ -21,13 +22,12 @@ const AGE_UNWRITTEN_MS_MAX: u64 = 2_000;
 const EXPIRED_NAMED_MAX: usize = 100;
 
 impl<R: AsyncRuntime> Leadership<R> {
-    /// Expires sessions, deletes containers and TTL nodes, and samples which members are in sync, until the term ends.
+    /// Expires sessions and samples which members are in sync, until the term ends.
     /// A session expires at most one interval late, unless more are due than the session clock ends at one tick.
     pub(crate) async fn run_maintenance(&self, term: u64) {
         let interval_ms = renew_interval_ms(self.core.options.lease_ms());
         let (mut before, mut before_ms) = (R::Instant::now(), self.core.clock.boot_ms());
         let mut sampled_ms = before_ms;
-        let mut reaper = Reaper::new(self.core.options.container_check_interval_ms);
         let mut proposed_age = Age::ZERO;
         while self.core.leads(term) {
             self.sole_member.set(self.is_alone());
@@ -41,7 +41,6 @@ impl<R: AsyncRuntime> Leadership<R> {
             if was_confirmed_leader {
                 let elapsed_ms = now_ms.saturating_sub(before_ms);
                 self.expire_sessions(term, elapsed_ms, 2 * interval_ms).await;
-                self.remove_expired(&mut reaper, elapsed_ms);
                 self.persist_age(&mut proposed_age);
             }
             (before, before_ms) = (R::Instant::now(), now_ms);
@@ -89,21 +88,36 @@ impl<R: AsyncRuntime> Leadership<R> {
         }
     }
 
-    fn remove_expired(&self, reaper: &mut Reaper, elapsed_ms: u64) {
-        let search = |from| {
-            self.core.replica.try_peek(|state| {
-                let now = self.now();
-                // Before apply level 2, TTL nodes expire by a wall clock that never runs backwards.
-                let wall_ms = now.wall_ms.max(state.now().wall_ms);
-                state.expired_nodes(Now { wall_ms, ..now }, from)
-            })
-        };
-        for path in reaper.check(elapsed_ms, search) {
-            if self.core.proposals.propose(Command::DeleteContainer { path }).is_err() {
+    /// Deletes expired containers and TTL nodes, until the term ends. A leader that was replaced deletes nothing too
+    /// early, because apply checks each node again.
+    pub(crate) async fn run_reaper(&self, term: u64) {
+        let Core { options, clock, checks, proposals, .. } = &*self.core;
+        let mut reaper = Reaper::new(options.container_check_interval_ms);
+        let mut before_ms = clock.boot_ms();
+        let mut last_removal = None;
+        while self.core.leads(term) {
+            checks.next(reaper.pause_ms()).await;
+            let now_ms = clock.boot_ms();
+            // Until the removals are applied, each search would find the same nodes again.
+            let is_removing = last_removal.is_some_and(|last| proposals.outstanding().contains(&last));
+            let search = |from| if is_removing { None } else { self.search_expired(from) };
+            for path in reaper.check(now_ms.saturating_sub(before_ms), search) {
                 // Client writes have priority. The next search finds the node again.
-                return;
+                let Ok(sequence) = proposals.propose(Command::DeleteContainer { path }) else { break };
+                last_removal = Some(sequence);
             }
+            before_ms = now_ms;
         }
+    }
+
+    /// Does one step of a search. Returns `None` while the state is busy.
+    fn search_expired(&self, from: u32) -> Option<ExpiredNodes> {
+        self.core.replica.try_peek(|state| {
+            let now = self.now();
+            // Before apply level 2, TTL nodes expire by a wall clock that never runs backwards.
+            let wall_ms = now.wall_ms.max(state.now().wall_ms);
+            state.expired_nodes(Now { wall_ms, ..now }, from)
+        })
     }
 
     /// Writes the age into the log if no other entry has done so for a while and TTL nodes need it. `proposed` is the
