@@ -44,7 +44,10 @@ pub struct ArchiveHeader {
 /// The reason why an archive cannot be read. A retry with the same file can succeed only after `Io`.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
-    #[error("{file} is not an archive: its header is wrong; use a .{EXTENSION} file that zkd wrote")]
+    #[error(
+        "{file} is not an archive: its header is wrong; use a .{EXTENSION} file that zkd wrote, or zkd \
+         import for a snapshot of ZooKeeper"
+    )]
     NotAnArchive { file: String },
     #[error("{file} is damaged at byte {offset}: {what}; copy it again or use another archive")]
     Damaged { file: String, offset: u64, what: &'static str },

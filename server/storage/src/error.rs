@@ -22,7 +22,8 @@ pub enum StorageError {
     /// The bytes on disk differ from what was written. The member must not serve, and must be
     /// replaced under a new id.
     #[error(
-        "{file} is corrupt at byte {offset}: {what}; keep the files for analysis and replace this member"
+        "{file} is corrupt at byte {offset}: {what}; keep the files, and replace this member's disk if the other \
+         members have a majority, or else restore a backup to a new directory"
     )]
     Corrupt { file: String, offset: u64, what: String },
 
@@ -37,7 +38,11 @@ pub enum StorageError {
     Version { file: String, found: u8, supported: u8 },
 
     /// The disk was in use before, but a required file is missing.
-    #[error("{file} is missing on a disk that was in use; restore it or replace this member")]
+    #[error(
+        "{file} is missing on a disk that was in use; keep the other files, and check dataDir, dataLogDir and their \
+         volumes. If the file is lost, replace this member's disk if the other members have a majority, or else restore \
+         a backup to a new directory"
+    )]
     Missing { file: String },
 
     /// Another process has locked the directory.

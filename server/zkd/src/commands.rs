@@ -16,7 +16,9 @@ mod recover;
 mod replay;
 mod report;
 mod restore;
+mod source;
 mod status;
+mod target;
 mod volume;
 
 use std::error::Error as _;
@@ -43,7 +45,7 @@ pub enum Command {
     Verify(Verify),
     /// Begin a new ensemble with the data of an archive
     Restore(restore::Restore),
-    /// Begin a new ensemble with the data directory of an Apache ZooKeeper server. Its clients keep their sessions
+    /// Begin a new ensemble with the data directory or a snapshot of an Apache ZooKeeper server. Its clients keep their sessions
     Import(import::Import),
     /// Write the data of a stopped server as a data directory of Apache ZooKeeper
     Export(export::Export),
@@ -74,9 +76,10 @@ pub struct Verify {
     /// The expected SHA-256 checksum of the file
     #[arg(long, value_name = "HEX", requires = "file")]
     sha256: Option<String>,
-    /// Check whether zkd import accepts these directories: the dataDir of a stopped ZooKeeper server, and its dataLogDir if it has one
+    /// Check whether zkd import accepts these directories: the dataDir of a stopped ZooKeeper server, and its dataLogDir if it has one.
+    /// Or the file that ZooKeeper's /commands/snapshot wrote
     #[arg(long, value_name = "DIR[,LOGDIR]", conflicts_with = "file")]
-    from: Option<import::Source>,
+    from: Option<source::Source>,
     /// Accept damaged files, if their newest intact state ends with this transaction
     #[arg(long, value_name = "ZXID", require_equals = true, requires = "from", value_parser = import::parse_zxid)]
     accept_loss: Option<Zxid>,

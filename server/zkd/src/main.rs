@@ -57,7 +57,7 @@ fn refuse_copy(ensemble: &Ensemble) -> anyhow::Result<()> {
     anyhow::ensure!(
         namespace == managed.namespace,
         "this pod in the namespace {namespace} is a copy of a member of {}/{}, and could disrupt that ensemble: \
-         delete the copied ZkEnsemble with its claims and Secrets, and restore a backup instead",
+         restore a backup into a new ZkEnsemble instead. Keep the copied claims until you have checked its data",
         managed.namespace,
         managed.ensemble
     );

@@ -14,6 +14,16 @@ pub(crate) fn decompressed<'a>(name: &str, file: impl BufRead + 'a) -> Box<dyn B
     }
 }
 
+/// Returns the content of a file with any name. Its first bytes show the compression.
+pub(crate) fn decompressed_by_content<'a>(mut file: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
+    let name = match file.fill_buf()? {
+        [0x1f, 0x8b, ..] => ".gz",
+        begin if begin.starts_with(&MAGIC) => ".snappy",
+        _ => "",
+    };
+    Ok(decompressed(name, file))
+}
+
 /// Reads the format of snappy-java: a header, then blocks. Each block is compressed separately, and begins with its
 /// length as a big-endian int.
 struct SnappyJava<R> {

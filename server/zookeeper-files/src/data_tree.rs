@@ -152,6 +152,12 @@ impl DataTree {
         nodes.fold(0, |sum: i64, (path, node)| sum.wrapping_add(of_node(path, node)))
     }
 
+    /// The highest zxid of any node.
+    pub(crate) fn highest_zxid(&self) -> i64 {
+        let zxids = self.nodes.values().map(|Node { stat, .. }| stat.czxid.max(stat.mzxid).max(stat.pzxid));
+        zxids.max().unwrap_or_default()
+    }
+
     /// Whether a node has no access control list. This is possible before the log is replayed.
     pub(crate) fn lacks_lists(&self) -> bool {
         self.nodes.values().any(|node| node.acl.is_none())

@@ -8,6 +8,7 @@
 mod missing;
 mod progress;
 mod replay;
+mod snapshot_file;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +19,7 @@ use std::path::{Path, PathBuf};
 pub use missing::Loss;
 pub use progress::Progress;
 pub use replay::Restored;
+pub use snapshot_file::restore_snapshot_file;
 
 use crate::damage::Damage;
 use crate::log::Log;
@@ -68,7 +70,8 @@ pub enum DirectoryError {
     #[error("cannot read {}", path.display())]
     Io { path: PathBuf, source: io::Error },
     #[error(
-        "{} contains no snapshot and no transaction log of ZooKeeper: pass its dataDir, which has a folder version-2",
+        "{} contains no snapshot and no transaction log of ZooKeeper: pass its dataDir, which has a folder version-2, \
+         or the file that /commands/snapshot wrote",
         path.display()
     )]
     Nothing { path: PathBuf },
@@ -98,6 +101,10 @@ pub enum DirectoryError {
          servers without this one"
     )]
     NoPosition { damage: FileDamage },
+    #[error("{} is not a snapshot of ZooKeeper: {what}", path.display())]
+    NotASnapshot { path: PathBuf, what: &'static str },
+    #[error("{damage}. Download or copy the snapshot again, or use another one")]
+    DamagedSnapshot { damage: FileDamage },
 }
 
 fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> DirectoryError {

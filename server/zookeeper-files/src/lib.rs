@@ -20,7 +20,9 @@ mod writing;
 
 pub use damage::Damage;
 pub use data_tree::{DataTree, Node, Stat};
-pub use directory::{Directory, DirectoryError, FileDamage, Loss, Position, Progress, Restored};
+pub use directory::{
+    Directory, DirectoryError, FileDamage, Loss, Position, Progress, Restored, restore_snapshot_file,
+};
 pub use password::session_password;
 pub use snapshot::{Snapshot, TreeDigest};
 pub use writing::write_directory;

@@ -10,10 +10,10 @@ use zke_wire::{Acl, Id, Writer};
 
 use crate::damage::Damage;
 use crate::data_tree::{DataTree, Node, Stat};
-use crate::stream::Stream;
+use crate::stream::{InMemory, Stream};
 use crate::transaction::DIGEST_VERSION;
 
-const MAGIC: [u8; 4] = *b"ZKSN";
+pub(crate) const MAGIC: [u8; 4] = *b"ZKSN";
 const VERSION: i32 = 2;
 const DATABASE: i64 = -1;
 /// The number of the access control list that allows everything to everyone. The file does not contain this list.
@@ -49,6 +49,22 @@ impl Snapshot {
     /// # Errors
     /// [`Damage`], if the snapshot is incomplete or its checksum is wrong.
     pub fn read(from: impl BufRead) -> Result<Snapshot, Damage> {
+        Self::read_with_rest(from).map(|(snapshot, ..)| snapshot)
+    }
+
+    /// Like [`Snapshot::read`], but also returns the last zxid, which ZooKeeper 3.9 writes at the end.
+    pub(crate) fn read_with_zxid(from: impl BufRead) -> Result<(Snapshot, Option<i64>), Damage> {
+        let (snapshot, mut rest, len) = Self::read_with_rest(from)?;
+        if len == 0 {
+            return Ok((snapshot, None));
+        }
+        let zxid = rest.long()?;
+        check_seal(&mut rest)?;
+        Ok((snapshot, Some(zxid)))
+    }
+
+    /// Reads the tree and its digest. Also returns the bytes after them, and their number.
+    fn read_with_rest(from: impl BufRead) -> Result<(Snapshot, InMemory, usize), Damage> {
         let mut from = Stream::new(from);
         if from.array()? != MAGIC {
             return Err(Damage::at(0, "this is not a snapshot"));
@@ -75,7 +91,12 @@ impl Snapshot {
             return Err(Damage::at(from.offset(), "there is no root node"));
         }
         check_seal(&mut from)?;
-        Ok(Snapshot { tree, digest: read_digest(from)? })
+        let (mut rest, len) = from.into_rest(TAIL_BYTES_MAX)?;
+        // Versions before 3.6 write no digest. The section with the last zxid is shorter, and can appear without it.
+        Ok(match len.checked_sub(DIGEST_BYTES) {
+            Some(len) => (Snapshot { tree, digest: read_digest(&mut rest)? }, rest, len),
+            None => (Snapshot { tree, digest: None }, rest, len),
+        })
     }
 
     /// Writes the snapshot without compression.
@@ -189,15 +210,9 @@ fn check_seal<R: BufRead>(from: &mut Stream<R>) -> Result<(), Damage> {
     Ok(())
 }
 
-/// Reads the digest after the tree. Versions before 3.6 do not write one. Version 3.9 adds another, shorter field,
-/// which can also appear without the digest.
-fn read_digest<R: BufRead>(from: Stream<R>) -> Result<Option<TreeDigest>, Damage> {
-    let (mut from, len) = from.into_rest(TAIL_BYTES_MAX)?;
-    if len < DIGEST_BYTES {
-        return Ok(None);
-    }
+fn read_digest(from: &mut InMemory) -> Result<Option<TreeDigest>, Damage> {
     let (zxid, version, value) = (from.long()?, from.int()?, from.long()?);
-    check_seal(&mut from)?;
+    check_seal(from)?;
     // A server without any transaction writes zeros.
     Ok((version == DIGEST_VERSION && zxid > 0).then_some(TreeDigest { zxid, value }))
 }

@@ -96,7 +96,7 @@ impl<R: BufRead> Stream<R> {
     }
 }
 
-fn unreadable(offset: u64, error: &io::Error) -> Damage {
+pub(crate) fn unreadable(offset: u64, error: &io::Error) -> Damage {
     match error.kind() {
         io::ErrorKind::UnexpectedEof => Damage::at(offset, "the file ends too early"),
         io::ErrorKind::OutOfMemory => Damage::OUT_OF_MEMORY,

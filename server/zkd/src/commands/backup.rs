@@ -103,7 +103,7 @@ impl Backup {
             }
         } else if folder.has(&self.name)? {
             let file = self.to.join(ensemble.to_string()).join(archive_name(&self.name));
-            let message = format!("{} exists already: choose another --name, or delete it", file.display());
+            let message = format!("{} exists already: choose another --name", file.display());
             return Err(Failure::new(Reason::InvalidRequest, message));
         }
         let mut stream = Stream::begin(&mut member).await?;

@@ -21,7 +21,7 @@ use super::folder::storage;
 use super::inspect::InspectError;
 use super::replay::replayed;
 use super::report::{Failure, Outcome, Reason, Report};
-use super::restore::expect_empty;
+use super::target::expect_empty;
 
 /// The limits of the path "", which ZooKeeper refuses when it loads a snapshot.
 const ROOT_QUOTA: &str = "/zookeeper/quota/zookeeper_limits";
@@ -45,7 +45,7 @@ pub struct Export {
 
 impl Export {
     pub(super) fn run(&self) -> Outcome<Report> {
-        expect_empty(&self.to)?;
+        expect_empty("--to", &self.to, &[&self.data_dir, self.log_dir.as_ref().unwrap_or(&self.data_dir)])?;
         let state = self.state()?;
         // Use a zxid above the last one that clients have seen. After a reconnect, ZooKeeper notifies clients only of
         // later changes, and they must learn that the ephemeral nodes of other sessions were deleted.
@@ -61,7 +61,7 @@ impl Export {
         let written = Directory::open(&self.to, None).and_then(|directory| directory.restore(&mut |_| {}));
         if !written.is_ok_and(|written| written.loss.is_none() && written.tree == snapshot.tree) {
             let message =
-                format!("the data in {to} differs from what was written: delete the directory and try again");
+                format!("the data in {to} differs from what was written: export again, to another volume");
             return Err(Failure::new(Reason::ChecksumMismatch, message));
         }
         // Count nodes as `srvr` does: the root counts twice.

@@ -3,11 +3,9 @@
 //! The files of one server may lack writes that were acknowledged to clients. In any majority of the servers, the most
 //! advanced server has all of them. The files are read and never changed.
 
-use std::convert::Infallible;
 use std::fmt;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
-use std::str::FromStr;
 
 use clap::Args;
 use zke_consensus::{OldSessions, Restoration, import_offline};
@@ -15,15 +13,15 @@ use zke_storage::disk::replace_file;
 use zke_storage::{ArchiveHeader, ArchiveWriter, LogId, RealDisk};
 use zke_tree::{EnsembleId, MemberId, State, StateBuilder, StoredNode, is_session_id};
 use zke_wire::{SessionId, Zxid};
-use zke_zookeeper_files::{
-    DataTree, Directory, DirectoryError, Position, Progress, Restored, session_password,
-};
+use zke_zookeeper_files::{DataTree, Position, Progress, Restored, session_password};
 
 use super::ReportTo;
 use super::blank_member::{ArchiveParams, BlankMember, Chunks};
 use super::folder::storage;
 use super::report::{Failure, Outcome, Reason, Report, ZooKeeper};
-use super::restore::{because, expect_empty};
+use super::restore::because;
+use super::source::{Files, Source};
+use super::target::{expect_empty, is_same};
 use crate::start::{ALONE_NAME, LOG_SEGMENT_BYTES, random_ensemble_id};
 
 /// Bytes that are encoded before they are sent.
@@ -32,7 +30,7 @@ const STEP_BYTES: usize = 256 << 10;
 #[derive(Debug, Clone, Args)]
 pub struct Import {
     /// The dataDir of a stopped ZooKeeper server, and its dataLogDir if it has one. Repeat --from for a majority of the
-    /// servers: the newest data is used
+    /// servers: the newest data is used. Or the file that ZooKeeper's /commands/snapshot wrote
     #[arg(long, value_name = "DIR[,LOGDIR]", required = true)]
     from: Vec<Source>,
     /// Write the data directory of a new server to this empty directory
@@ -60,24 +58,6 @@ pub struct Import {
     pub(super) report: ReportTo,
 }
 
-/// The location of the files of one server.
-#[derive(Debug, Clone)]
-pub struct Source {
-    data_dir: PathBuf,
-    log_dir: Option<PathBuf>,
-}
-
-impl FromStr for Source {
-    type Err = Infallible;
-
-    fn from_str(text: &str) -> Result<Self, Infallible> {
-        Ok(match text.split_once(',') {
-            Some((data_dir, log_dir)) => Source { data_dir: data_dir.into(), log_dir: Some(log_dir.into()) },
-            None => Source { data_dir: text.into(), log_dir: None },
-        })
-    }
-}
-
 /// Reads everything as an import does, and writes nothing. Changes after `accept_loss` may be missing.
 pub(super) fn verify(from: &Source, accept_loss: Option<Zxid>) -> Outcome<Report> {
     let directory = from.open()?;
@@ -85,7 +65,7 @@ pub(super) fn verify(from: &Source, accept_loss: Option<Zxid>) -> Outcome<Report
     let (mut state, summary) = read(&directory, OnLoss::of(accept_loss.map(Some)))?;
     let begun = state.begin_with_sessions(u64::try_from(accepted_epoch).unwrap_or_default());
     begun.map_err(|error| Failure::new(Reason::InvalidRequest, error.to_string()))?;
-    let message = format!("{summary} of {} can be imported", directory.folder().display());
+    let message = format!("{summary} of {} can be imported", directory.path().display());
     let zookeeper = ZooKeeper { position: summary.position, accepted_epoch };
     Ok(Report { zookeeper: Some(zookeeper), ..Report::succeeded(message) })
 }
@@ -99,19 +79,21 @@ pub(super) fn parse_zxid(text: &str) -> Result<Zxid, String> {
 
 impl Import {
     pub(super) fn run(&self) -> Outcome<Report> {
-        self.data_dir.as_deref().map_or(Ok(()), expect_empty)?;
-        self.log_dir.as_deref().map_or(Ok(()), expect_empty)?;
-        let directories: Vec<Directory> = self.from.iter().map(Source::open).collect::<Outcome<_>>()?;
+        let sources: Vec<&Path> = self.from.iter().flat_map(Source::paths).collect();
+        for (option, target) in [("--data-dir", &self.data_dir), ("--log-dir", &self.log_dir)] {
+            target.as_deref().map_or(Ok(()), |target| expect_empty(option, target, &sources))?;
+        }
+        let directories: Vec<Files> = self.from.iter().map(Source::open).collect::<Outcome<_>>()?;
         let newest = newest(&directories)?;
         let (state, summary) = read(newest, OnLoss::of(self.accept_loss))?;
         // Another server may have accepted a later epoch than the one with the newest data.
-        let accepted = directories.iter().map(Directory::accepted_epoch).max().unwrap_or_default();
+        let accepted = directories.iter().map(Files::accepted_epoch).max().unwrap_or_default();
         let epoch_above = u64::try_from(accepted).unwrap_or_default().max(self.member.epoch_above);
         let place = match &self.data_dir {
             Some(data_dir) => self.fill_directory(data_dir, state, epoch_above)?,
             None => self.fill_member(state, epoch_above)?,
         };
-        Ok(Report::succeeded(format!("{summary} of {} {place}", newest.folder().display())))
+        Ok(Report::succeeded(format!("{summary} of {} {place}", newest.path().display())))
     }
 
     /// Writes the data directory. Returns a message that says where the data is, and what to do next.
@@ -124,7 +106,7 @@ impl Import {
         };
         let disk = RealDisk::open(data_dir).map_err(|error| storage(&error))?;
         let log_disk = match &self.log_dir {
-            Some(log_dir) if log_dir != data_dir => {
+            Some(log_dir) if !is_same(log_dir, data_dir) => {
                 RealDisk::open(log_dir).map_err(|error| storage(&error))?
             }
             _ => disk.clone(),
@@ -141,7 +123,9 @@ impl Import {
         let next = match self.myid {
             Some(myid) => {
                 replace_file(&disk, "myid", myid.to_string().as_bytes()).map_err(|error| storage(&error))?;
-                format!("start server.{myid} with {dirs}, and the others with empty directories")
+                format!(
+                    "start server.{myid} with {dirs}, and the others with new directories that contain only myid"
+                )
             }
             None => format!("start the server with {dirs}"),
         };
@@ -175,12 +159,15 @@ impl OnLoss {
     }
 }
 
-fn read(directory: &Directory, on_loss: OnLoss) -> Outcome<(State, Summary)> {
+fn read(directory: &Files, on_loss: OnLoss) -> Outcome<(State, Summary)> {
     let mut line = Line::on_terminal();
     let restored = directory.restore(&mut |progress| line.show(&progress));
     line.end();
-    let restored = restored.map_err(|error| unreadable(&error))?;
+    let restored = restored?;
     expect_all(&restored, on_loss)?;
+    if matches!(directory, Files::Snapshot(_)) {
+        eprintln!("a snapshot lacks all later writes, and may lack some that were made while it was written");
+    }
     let Restored { mut tree, zxid, epoch, .. } = restored;
     let ended = settle_owners(&mut tree, zxid)?;
     let sessions = tree.sessions().len();
@@ -200,8 +187,8 @@ fn settle_owners(tree: &mut DataTree, zxid: i64) -> Outcome<usize> {
     }
     if let Some(path) = tree.ephemeral_parent(may_be) {
         let message = format!(
-            "cannot import {path:?}, because it is stored as an ephemeral node but has children: delete it in \
-             ZooKeeper first, or create it again as a persistent node"
+            "cannot import {path:?}, because it is stored as an ephemeral node but has children: in ZooKeeper, \
+             copy the children that you need to a persistent node, and then delete this one"
         );
         return Err(Failure::new(Reason::InvalidRequest, message));
     }
@@ -282,21 +269,15 @@ fn write_archive(mut state: State, out: &mut Chunks) -> io::Result<()> {
     }
 }
 
-impl Source {
-    fn open(&self) -> Outcome<Directory> {
-        Directory::open(&self.data_dir, self.log_dir.as_deref()).map_err(|error| unreadable(&error))
-    }
-}
-
 /// Returns the directory whose server ZooKeeper's election would choose.
-fn newest(directories: &[Directory]) -> Outcome<&Directory> {
+fn newest(directories: &[Files]) -> Outcome<&Files> {
     if let [only] = directories {
         return Ok(only);
     }
     let mut found = Vec::with_capacity(directories.len());
     for directory in directories {
-        let position = directory.position().map_err(|error| unreadable(&error))?;
-        let (folder, zxid) = (directory.folder().display(), Zxid(position.zxid));
+        let position = directory.position()?;
+        let (folder, zxid) = (directory.path().display(), Zxid(position.zxid));
         eprintln!("{folder} is at epoch {} and zxid {zxid}", position.epoch);
         found.push((position, directory));
     }
@@ -304,19 +285,6 @@ fn newest(directories: &[Directory]) -> Outcome<&Directory> {
     newest
         .map(|(_, directory)| directory)
         .ok_or_else(|| Failure::new(Reason::InvalidRequest, "name a directory"))
-}
-
-fn unreadable(error: &DirectoryError) -> Box<Failure> {
-    match error {
-        DirectoryError::Io { path, source } => Failure::io(format_args!("read {}", path.display()), source),
-        DirectoryError::Nothing { .. } | DirectoryError::NoLog { .. } | DirectoryError::NoSnapshot { .. } => {
-            Failure::new(Reason::NotFound, error.to_string())
-        }
-        DirectoryError::StaleLogDir { .. } => Failure::new(Reason::InvalidRequest, error.to_string()),
-        DirectoryError::NoState { .. } | DirectoryError::NoPosition { .. } => {
-            Failure::new(Reason::Corrupt, error.to_string())
-        }
-    }
 }
 
 /// Converts a tree. Each node is freed after its conversion, so that a large tree is not in memory twice.

@@ -14,6 +14,7 @@ use super::folder::storage;
 use super::inspect::InspectError;
 use super::replay::replayed;
 use super::report::{Failure, Outcome, Reason, Report};
+use super::target::is_same;
 use crate::start::random_ensemble_id;
 
 #[derive(Debug, Clone, Args)]
@@ -34,7 +35,7 @@ pub struct Recover {
 impl Recover {
     pub(super) fn run(&self) -> Outcome<Report> {
         let disk = open(&self.data_dir)?;
-        let log_dir = self.log_dir.as_deref().filter(|log_dir| *log_dir != self.data_dir);
+        let log_dir = self.log_dir.as_deref().filter(|log_dir| !is_same(log_dir, &self.data_dir));
         let log_disk = log_dir.map_or_else(|| Ok(disk.clone()), open)?;
         let dir = self.data_dir.display();
         let identity = match Identity::load(&disk).map_err(|error| storage(&error))? {
@@ -48,7 +49,10 @@ impl Recover {
             }
         };
         let state = replayed(&disk, &log_disk, &identity).map_err(|flaw| {
-            let advice = "If the configuration has a dataLogDir, name it with --log-dir";
+            let advice = match log_dir {
+                None => "If the configuration has a dataLogDir, name it with --log-dir",
+                Some(_) => "Check that --log-dir is the dataLogDir of this server, or use another server",
+            };
             Failure::new(Reason::Corrupt, format!("cannot read {dir}: {flaw}. {advice}"))
         })?;
         let ((index, term), nodes, zxid) = (state.applied(), state.node_count(), state.last_zxid());
@@ -66,7 +70,8 @@ impl Recover {
 }
 
 const NEXT: &str = "Start this server, and wait until it logs \"waiting for clients\". Only then start the others, with \
-    directories that contain only myid: a majority of empty servers would otherwise begin an empty ensemble";
+    new directories that contain only myid: a majority of empty servers could otherwise begin an empty ensemble. Keep \
+    their old directories until you have checked the data";
 
 /// Locks a directory. Does not create a missing one, because its name may be misspelt.
 fn open(dir: &Path) -> Outcome<RealDisk> {

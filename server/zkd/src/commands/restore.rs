@@ -5,7 +5,7 @@
 //! anything. Only the verified bytes are restored, or nothing: the second read must have the checksum of the first,
 //! because others may write to the volume of the file.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,6 +20,7 @@ use super::blank_member::{ArchiveParams, BlankMember};
 use super::file::{Verified, verify};
 use super::folder::storage;
 use super::report::{Failure, Outcome, Reason, Report};
+use super::target::expect_empty;
 use super::volume::Volume;
 use crate::checksum::{ChecksumMismatch, VerifyingReader};
 use crate::start::{ALONE_NAME, LOG_SEGMENT_BYTES, random_ensemble_id};
@@ -75,7 +76,7 @@ impl Restore {
     }
 
     fn restore_directory(&self, data_dir: &Path, sha256: &str) -> Outcome<String> {
-        expect_empty(data_dir)?;
+        expect_empty("--data-dir", data_dir, &[&self.file])?;
         let disk = RealDisk::open(data_dir).map_err(|error| storage(&error))?;
         let asked = Restoration {
             ensemble: random_ensemble_id(),
@@ -93,29 +94,6 @@ impl Restore {
     fn open(&self) -> Outcome<BufReader<File>> {
         Ok(BufReader::with_capacity(BUFFER_BYTES, self.volume.open_file(&self.file)?))
     }
-}
-
-/// Refuses a directory that is not empty. A missing directory counts as empty.
-pub(super) fn expect_empty(data_dir: &Path) -> Outcome<()> {
-    let read = |error: &io::Error| Failure::io(format_args!("read {}", data_dir.display()), error);
-    let entries = match fs::read_dir(data_dir) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        entries => entries.map_err(|error| read(&error))?,
-    };
-    for entry in entries {
-        let name = entry.map_err(|error| read(&error))?.file_name();
-        // Ignore the entries that the file system or an earlier, refused attempt has created.
-        if name != "lost+found" && name != "lock" {
-            let message = format!(
-                "{} is not empty: it contains {}. Use a new directory, or delete this one if an earlier attempt left \
-                 it",
-                data_dir.display(),
-                name.display()
-            );
-            return Err(Failure::new(Reason::DiskNotBlank, message));
-        }
-    }
-    Ok(())
 }
 
 pub(super) fn because(error: &AdminError) -> Box<Failure> {

@@ -104,7 +104,7 @@ fn walk(start: BorrowedFd<'_>, path: &Path, links: OFlags, missing: IfMissing) -
 fn failed(path: &Path, missing: IfMissing, error: Errno) -> Box<Failure> {
     if matches!(error, Errno::LOOP | Errno::NOTDIR) {
         let message = format!(
-            "cannot use {}: the path contains a symbolic link, or a file in place of a folder; remove it, or use the \
+            "cannot use {}: the path contains a symbolic link, or a file in place of a folder; use the \
              real path",
             path.display()
         );

@@ -27,7 +27,7 @@ const SESSION: i64 = 0x0100_0000_0000_0007;
 const ZXID: i64 = 0x5_0000_0010;
 
 /// Writes ZooKeeper's files with a persistent node and an ephemeral one.
-fn zookeeper(data_dir: &Path) {
+pub fn zookeeper(data_dir: &Path) {
     let mut tree = DataTree::default();
     tree.add_session(SESSION, 30_000);
     for (path, ephemeral_owner) in [("", 0), ("/kept", 0), ("/kept/mine", SESSION)] {
@@ -117,6 +117,24 @@ fn zookeeper_sessions_survive_import_into_zkd_and_export_back() {
     assert!(client.call(raw::get("/new")).is_ok());
     let gone = client.call(raw::exists("/kept/other"));
     assert_eq!(gone.unwrap_err(), ErrorCode::NoNode);
+}
+
+#[test]
+fn a_single_snapshot_with_any_name_is_imported() {
+    let _turn = turn();
+    let temp = TempDir::new().unwrap();
+    let [file, data] = ["Monday, 3 May", "data"].map(|name| temp.path().join(name));
+    let reply = include_bytes!("../../../zookeeper-files/src/directory/testdata/snappy.bin");
+    let import = ["import", "--from", text(&file), "--data-dir", text(&data)];
+    fs::write(&file, &reply[..100]).unwrap();
+    zkd(&import).failed("Corrupt", "ends too early");
+    fs::write(&file, reply).unwrap();
+    zkd(&import).succeeded_without_artifact();
+    let server = serve(&data);
+    let (mut client, _) = Raw::connect(server.address);
+    let Ok(Response::Data { data, stat }) = client.call(raw::get("/kept")) else { panic!("it is gone") };
+    assert_eq!((data.as_deref(), stat.czxid), (Some(&b"data"[..]), Zxid(2)));
+    assert!(raw::stat_of(client.call(raw::set("/kept", "new"))).mzxid > Zxid(3));
 }
 
 #[test]
@@ -278,9 +296,7 @@ fn the_commands_in_the_migration_guide_work() {
     fs::write(&config, "dataDir=/var/lib/zookeeper\nclientPort=2181\ntickTime=2000\n").unwrap();
     let page =
         fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/tasks/migrate.md")).unwrap();
-    // e2e/tests/import.rs runs the commands for Kubernetes.
-    let on_kubernetes = document::section(&page, "## On Kubernetes").unwrap();
-    let commands = document::commands(&page.replace(on_kubernetes, ""));
+    let commands = document::commands(&page);
     assert!(commands.len() > 4, "{commands:?}");
     for command in commands {
         let here = command.replace("/var/lib", text(&temp.path().join("lib")));

@@ -131,6 +131,6 @@ impl Directory {
 /// with everything that clients wrote.
 pub(super) fn without_log(snapshot: &ZxidFile) -> FileDamage {
     let what = "there is no transaction log for this snapshot. If zoo.cfg has a dataLogDir, pass both folders as \
-         DATA_DIR,DATA_LOG_DIR";
+         DATA_DIR,DATA_LOG_DIR. If it is a backup from /commands/snapshot, pass the file itself";
     FileDamage { path: snapshot.path.clone(), damage: Damage { offset: None, what: what.into() } }
 }

@@ -150,8 +150,7 @@ pub(super) struct Replay {
 
 impl Replay {
     fn new(Snapshot { tree, digest }: Snapshot, zxid: i64) -> Replay {
-        let stats = tree.nodes().map(|(_, Node { stat, .. })| stat.czxid.max(stat.mzxid).max(stat.pzxid));
-        let highest = stats.max().unwrap_or_default();
+        let highest = tree.highest_zxid();
         Replay { tree, begun: zxid, skipped: 0, last: zxid, highest, digest }
     }
 
