@@ -134,7 +134,9 @@ pub const KEYS: &[(&str, Effect)] = &[
     ("znode.container.checkIntervalMs", Honoured),
     (
         "znode.container.maxPerMinute",
-        NotNeeded("up to 96,000 expired nodes are deleted per minute, in steps that do not delay writes"),
+        NotNeeded(
+            "expired nodes are deleted in steps that do not delay writes, by default up to 96,000 per minute",
+        ),
     ),
     (
         "znode.container.maxNeverUsedIntervalMs",
@@ -304,6 +306,13 @@ pub const KEYS: &[(&str, Effect)] = &[
         "watchMemoryLimitInKb",
         Differs(
             "only zkd has this key: the memory for all watches of a server, 512 MiB by default; 0 means no limit",
+        ),
+    ),
+    (
+        "zke.replaceEmptiedServers",
+        Differs(
+            "only zkd has this key: unless it is false, the leader replaces the old disk of a server whose \
+             data directory was emptied",
         ),
     ),
     ("zke.", Honoured),

@@ -13,6 +13,7 @@ mod live;
 mod managed;
 mod official_image;
 mod properties;
+mod secrecy;
 mod security;
 mod settings;
 mod start_scripts;
@@ -22,9 +23,9 @@ mod zoo_cfg;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::env;
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
-use std::{env, fs};
 
 pub use arguments::{Arguments, CommandLine};
 pub use check::{Report, check};
@@ -39,6 +40,7 @@ use zke_front::options::Options;
 pub use zke_wire::{Address, Host, Listen, Role, Server, ServerId};
 
 use crate::four_letter::Whitelist;
+use crate::text_file::{self, NotUtf8};
 use settings::Settings;
 use zoo_cfg::Trusted;
 
@@ -49,6 +51,9 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// The directory for the log; the same as `data_dir` unless `dataLogDir` is set.
     pub log_dir: PathBuf,
+    /// The `dataDir` and `dataLogDir` that other images of ZooKeeper use. Empty unless the variables of the image
+    /// configure this server.
+    pub dirs_of_other_images: Vec<(PathBuf, PathBuf)>,
     /// Address for clients in plain text; `None` if only TLS is served.
     pub clients: Option<Listen>,
     /// The settings that the connections of clients need.
@@ -73,6 +78,9 @@ pub struct Config {
     pub reconfig_enabled: bool,
     /// `standaloneEnabled`: whether reconfig refuses to reduce the ensemble to a single voter.
     pub standalone_enabled: bool,
+    /// `zke.replaceEmptiedServers`: whether this server, while it leads, replaces the old disk of a server whose data
+    /// directory was emptied. Always false under the operator, which replaces disks itself.
+    pub replace_emptied_servers: bool,
     /// `audit.enable`: whether the audit log is written.
     pub audit: bool,
     pub four_letter_words: Whitelist,
@@ -246,16 +254,12 @@ fn read_dynamic_file(settings: &mut Settings) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Reads a text file as UTF-8, or else as Latin-1 like Java. The encoding usually matters only in comments.
 fn read_text(path: &Path) -> Result<String, ConfigError> {
-    let bytes = fs::read(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
-    let text = String::from_utf8(bytes);
-    let text = text.unwrap_or_else(|error| error.as_bytes().iter().map(|byte| char::from(*byte)).collect());
-    // Some editors write a byte order mark, which is not part of the first key.
-    Ok(text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text))
+    text_file::read(path, NotUtf8::Latin1)
+        .map_err(|source| ConfigError::Read { path: path.to_owned(), source })
 }
 
 fn read_myid(data_dir: &Path) -> Result<String, ConfigError> {
     let path = data_dir.join("myid");
-    fs::read_to_string(&path).map_err(|source| ConfigError::ReadMyId { path, source })
+    text_file::read(&path, NotUtf8::Latin1).map_err(|source| ConfigError::ReadMyId { path, source })
 }

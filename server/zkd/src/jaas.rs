@@ -18,6 +18,8 @@ use std::str::Chars;
 use zke_front::auth_config::Users;
 use zke_front::secret::Secret;
 
+use crate::text_file::{BYTE_ORDER_MARK, is_space};
+
 const DIGEST: &str = "DigestLoginModule";
 const KERBEROS: &str = "Krb5LoginModule";
 
@@ -74,6 +76,13 @@ fn add_users(mut users: Users, module: Module) -> Result<Users, JaasError> {
         // Java replaces `${name}` with a system property. The placeholder is not secret, so it must not be the password.
         if value.split_once("${").is_some_and(|(_, rest)| rest.contains('}')) {
             return Err(JaasError::Placeholder { line });
+        }
+        if [user, &value].iter().any(|text| text.contains(char::REPLACEMENT_CHARACTER)) {
+            tracing::warn!(
+                line,
+                "a user or a password in the JAAS file is not UTF-8, so its invalid bytes count as U+FFFD, as in \
+                 ZooKeeper: save the file as UTF-8, for the clients too"
+            );
         }
         users.insert(user.to_owned(), Secret::new(value));
     }
@@ -177,7 +186,7 @@ impl Tokens<'_> {
                     Some(other) => text.push(other),
                     None => return self.expected("a closing quote"),
                 },
-                Some('\n') | None => return self.expected("a closing quote on the same line"),
+                Some('\n' | '\r') | None => return self.expected("a closing quote on the same line"),
                 Some(other) => text.push(other),
             }
         }
@@ -196,7 +205,8 @@ impl Tokens<'_> {
         loop {
             let mut ahead = self.chars.clone();
             match (ahead.next(), ahead.next()) {
-                (Some(c), _) if c.is_whitespace() => {
+                // Files that were joined have byte order marks between their sections.
+                (Some(c), _) if is_space(c) || c == BYTE_ORDER_MARK => {
                     self.take();
                 }
                 (Some('/'), Some('*')) => {
@@ -211,7 +221,7 @@ impl Tokens<'_> {
                         }
                     }
                 }
-                (Some('/'), _) => while self.take().is_some_and(|c| c != '\n') {},
+                (Some('/'), _) => while self.take().is_some_and(|c| c != '\n' && c != '\r') {},
                 _ => return Ok(()),
             }
         }
@@ -219,7 +229,7 @@ impl Tokens<'_> {
 
     fn take(&mut self) -> Option<char> {
         let c = self.chars.next()?;
-        if c == '\n' {
+        if c == '\n' || c == '\r' && self.chars.peek() != Some(&'\n') {
             self.line += 1;
         }
         Some(c)
@@ -245,6 +255,18 @@ mod tests {
                     user_super=\"super_secret\" /* and\n more */ user_al=\"a \\\"b\\\\;{\" user_word=plain;\n};";
         let expected = ["al:a \"b\\;{", "super:super_secret", "word:plain"];
         assert_eq!(names(text), Some(expected.map(str::to_owned).to_vec()));
+    }
+
+    #[test]
+    fn line_ends_and_byte_order_marks_change_neither_users_nor_line_numbers() {
+        let text = "Client { A required; };\n\u{feff}// users\nServer { DigestLoginModule required // first\n\
+                    user_a=\" \u{feff}e\u{301}\\r\"\nuser_b=word\n; };\n\u{1a}";
+        for end in ["\n", "\r\n", "\r"] {
+            let text = text.replace('\n', end);
+            assert_eq!(names(&text).expect("a section"), ["a: \u{feff}e\u{301}\r", "b:word"], "{end:?}");
+            let error = users(&text.replace("=word", " word"), "Server").err();
+            assert!(matches!(error, Some(JaasError::Syntax { line: 5, .. })), "{end:?}: {error:?}");
+        }
     }
 
     #[test]

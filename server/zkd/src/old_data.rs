@@ -20,24 +20,27 @@ const LOG: &str = "log-000";
 pub enum OldData {
     #[error(
         "{} is data of Apache ZooKeeper. To keep the data, run zkd import --from {source_dirs} --data-dir NEW and start zkd with \
-         the directory NEW. To begin with an empty tree, use an empty directory, or move version-2 elsewhere",
+         the directory NEW. In an ensemble, do that on one server, with --myid N and a --from for each server. On the \
+         other servers, or to begin with an empty tree, move version-2 elsewhere, or do not mount its volume",
         file.display()
     )]
     Found { file: PathBuf, source_dirs: String },
     #[error(
-        "{} was left by an import or a restore that did not finish: delete the directory and run the command again",
+        "{} is a snapshot without a log and without the file identity. Keep all files. If an import or a restore did not \
+         finish, run it again with a new directory. Otherwise check dataDir and dataLogDir",
         file.display()
     )]
     Unfinished { file: PathBuf },
     #[error(
         "{} is the log of a server, but the file identity is missing in dataDir. Keep all files. Check dataDir and dataLogDir, \
-         or copy identity from a backup of this directory. In an ensemble, you can replace this member instead",
+         or copy identity from a backup of this directory. If the other servers have a majority, you can instead \
+         move both directories elsewhere, and start with new ones that contain only myid",
         file.display()
     )]
     NoIdentity { file: PathBuf },
     #[error(
         "{} is a log in dataDir, but dataLogDir is another directory. If you have changed dataLogDir, move its files too. \
-         If both directories have files log-*, keep only the newer set, in dataLogDir",
+         If both directories have files log-*, keep only the newer set in dataLogDir, and move the other set elsewhere",
         file.display()
     )]
     SecondLog { file: PathBuf },
@@ -60,21 +63,34 @@ pub fn refuse(data_dir: &Path, log_dir: &Path) -> Result<(), OldData> {
             .map_err(|source| OldData::Unreadable { folder: log_dir.to_owned(), source })?;
         return Err(log.map_or(OldData::Unfinished { file }, |file| OldData::NoIdentity { file }));
     }
-    for folder in [data_dir, log_dir].map(|dir| dir.join(FOLDER)) {
-        // Other files, such as those with epochs, contain no nodes.
-        match first_file(&folder, &["snapshot.", "log."]) {
-            Ok(None) => {}
-            Ok(Some(file)) => {
-                let mut source_dirs = data_dir.display().to_string();
-                if log_dir != data_dir {
-                    source_dirs += &format!(",{}", log_dir.display());
-                }
-                return Err(OldData::Found { file, source_dirs });
-            }
-            Err(source) => return Err(OldData::Unreadable { folder, source }),
-        }
+    refuse_zookeeper(data_dir, log_dir)
+}
+
+/// Checks the `dataDir` and `dataLogDir` of other images, unless zkd has used `data_dir` before. A compose file in which
+/// only the image was changed still mounts its volumes there.
+///
+/// # Errors
+/// [`OldData`].
+pub fn refuse_other_images(data_dir: &Path, others: &[(PathBuf, PathBuf)]) -> Result<(), OldData> {
+    if data_dir.join(IDENTITY).exists() {
+        return Ok(());
     }
-    Ok(())
+    others.iter().try_for_each(|(data_dir, log_dir)| refuse_zookeeper(data_dir, log_dir))
+}
+
+fn refuse_zookeeper(data_dir: &Path, log_dir: &Path) -> Result<(), OldData> {
+    let find = |dir: &Path| {
+        let folder = dir.join(FOLDER);
+        // Other files, such as those with epochs, contain no nodes.
+        first_file(&folder, &["snapshot.", "log."]).map_err(|source| OldData::Unreadable { folder, source })
+    };
+    let (in_data_dir, in_log_dir) = (find(data_dir)?, find(log_dir)?);
+    let mut source_dirs = data_dir.display().to_string();
+    // An import refuses a second directory without files.
+    if log_dir != data_dir && in_log_dir.is_some() {
+        source_dirs += &format!(",{}", log_dir.display());
+    }
+    in_data_dir.or(in_log_dir).map_or(Ok(()), |file| Err(OldData::Found { file, source_dirs }))
 }
 
 /// Checks the `dataDir` of a server whose log is elsewhere. A log there would become outdated, and `zkd export` or a start
@@ -138,8 +154,9 @@ mod tests {
         ] {
             let (data_dir, log_dir) = directories(data, log);
             let refused = refuse(data_dir.path(), log_dir.path()).unwrap_err();
-            let command =
-                format!("zkd import --from {},{} ", data_dir.path().display(), log_dir.path().display());
+            let second =
+                if log.is_empty() { String::new() } else { format!(",{}", log_dir.path().display()) };
+            let command = format!("zkd import --from {}{second} ", data_dir.path().display());
             assert!(refused.to_string().contains(&command), "{data:?} {log:?}: {refused}");
         }
     }
@@ -150,6 +167,7 @@ mod tests {
             let (data_dir, log_dir) = directories(&["lock", file], &[]);
             let refused = refuse(data_dir.path(), log_dir.path()).unwrap_err();
             assert!(matches!(refused, OldData::Unfinished { .. }), "{refused}");
+            assert!(!refused.to_string().contains("delete"), "it may be the only copy: {refused}");
             // A running member has an identity before it restores an archive, and must start again.
             Identity::load_or_create(&RealDisk::open(data_dir.path()).unwrap(), || 7).unwrap();
             refuse(data_dir.path(), log_dir.path()).unwrap();

@@ -1,14 +1,16 @@
 //! `zkd check FILE`: reports the effect of each line of a `zoo.cfg`, before anybody relies on it.
 
 use std::fmt;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use zke_admin::causes::chain;
 use zke_keys::{self as keys, Effect};
 
 use super::properties::Property;
-use super::settings::{HIDDEN, Origin, Settings, is_secret};
+use super::settings::{Origin, Settings, flaw_of_key};
 use super::zoo_cfg::{self, Trusted};
-use super::{ConfigError, properties, read_dynamic_file, read_myid, read_text, start_scripts};
+use super::{ConfigError, properties, read_dynamic_file, read_myid, read_text, secrecy, start_scripts};
 
 /// The explanation for a key that needs other lines to have an effect, or that only shares a prefix with a known key.
 const NOT_ASKED_FOR: &str = "nothing in this configuration uses it";
@@ -60,13 +62,18 @@ pub fn check(file: &Path) -> Result<Report, ConfigError> {
             stated.extend(self::stated(&servers, &read_text(&servers)?));
         }
         start_scripts::refuse_lost_options(&settings, file, "the configuration file")?;
-        let myid = |dir: &Path| read_myid(dir).or_else(|_| Ok(first(&stated)));
+        let myid = |dir: &Path| match read_myid(dir) {
+            Err(ConfigError::ReadMyId { source, .. }) if source.kind() != ErrorKind::InvalidData => {
+                Ok(first(&stated))
+            }
+            read => read,
+        };
         zoo_cfg::config(&mut settings, file, Some("zoo-0"), Trusted::Loopback, myid).map(|_| ())
     });
     let (refused, problem) = match read {
         Ok(()) => (None, None),
         Err(ConfigError::Refused { origin, problem }) => (Some((origin, problem)), None),
-        Err(error) => (None, Some(error.to_string())),
+        Err(error) => (None, Some(chain(&error))),
     };
     let starts = refused.is_none() && problem.is_none();
     let dropped = settings.dropped().to_vec();
@@ -85,11 +92,10 @@ pub fn check(file: &Path) -> Result<Report, ConfigError> {
             (None, Some(Effect::Honoured)) if is_left && starts => Verdict::Ignored(NOT_ASKED_FOR),
             (None, Some(_)) if key != property.key && !is_left => Verdict::Differs(PREFIXED),
             (None, Some(Effect::Differs(how))) => Verdict::Differs(how),
-            (None, None) if is_left => Verdict::Unknown,
+            (None, None) if is_left => flaw_of_key(key).map_or(Verdict::Unknown, Verdict::Ignored),
             (None, _) => Verdict::Same,
         };
-        let value = if is_secret(&property.key) { HIDDEN } else { &property.value };
-        let setting = format!("{}={value}", property.key);
+        let setting = secrecy::shown(&property.key, &property.value);
         Line { place: format!("{}:{}", file.display(), property.line), setting, verdict }
     });
     Ok(Report { lines: lines.collect(), problem, starts })

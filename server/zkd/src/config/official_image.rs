@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use super::secrecy::KeyFilter;
 use super::settings::{Origin, Settings};
 use super::zoo_cfg::{self, Trusted};
 use super::{Config, ConfigError, read_dynamic_file, read_myid, read_text, start_scripts};
@@ -43,6 +44,15 @@ const QUORUM_TLS: &str = "write sslQuorum=true and name certificates in ZOO_CFG_
 const PREFIX: &str = "ZOO_";
 /// The volume in which the official image keeps its log.
 const LOG_VOLUME: &str = "/datalog";
+/// The `dataDir` and `dataLogDir` of Bitnami's and Confluent's images. The relative ones are their places if the old
+/// volume is now mounted as the data directory.
+const OTHER_IMAGES: [(&str, &str); 5] = [
+    ("/bitnami/zookeeper/data", "/bitnami/zookeeper/dataLog"),
+    ("/var/lib/zookeeper/data", "/var/lib/zookeeper/log"),
+    ("/var/lib/zookeeper", "/var/lib/zookeeper"),
+    ("zookeeper/data", "zookeeper/dataLog"),
+    ("data", "log"),
+];
 
 /// The environment, without empty variables.
 pub(super) struct Variables(BTreeMap<String, String>);
@@ -58,7 +68,8 @@ impl Variables {
         for name in JVM_FLAGS {
             for property in self.words(name).filter_map(|flag| flag.strip_prefix("-D")) {
                 let (key, value) = property.split_once('=').unwrap_or((property, ""));
-                settings.add_property(key, value, Origin::Variable { name: name.to_owned() });
+                let (key, value) = KeyFilter::default().pass(key, value);
+                settings.add_property(&key, &value, Origin::Variable { name: name.to_owned() });
             }
         }
         let file = Path::new(self.get("ZOO_CONF_DIR").unwrap_or("/conf")).join("zoo.cfg");
@@ -89,12 +100,14 @@ impl Variables {
         let wants_sasl =
             settings.peek("quorum.auth.enableSasl").is_some_and(|asked| asked.eq_ignore_ascii_case("true"));
         let trusted = if wants_sasl { Trusted::Loopback } else { Trusted::PrivateNetworks };
-        zoo_cfg::config(settings, &file, None, trusted, |data_dir| match read_myid(data_dir) {
+        let config = zoo_cfg::config(settings, &file, None, trusted, |data_dir| match read_myid(data_dir) {
             Err(ConfigError::ReadMyId { source, .. }) if source.kind() == ErrorKind::NotFound => {
                 Ok(self.get("ZOO_MY_ID").unwrap_or("1").to_owned())
             }
             read => read,
-        })
+        })?;
+        let resolve = |(data, log)| (config.data_dir.join(data), config.data_dir.join(log));
+        Ok(Config { dirs_of_other_images: OTHER_IMAGES.map(resolve).into(), ..config })
     }
 
     /// Adds the settings that the image would write into `zoo.cfg`.
@@ -105,7 +118,7 @@ impl Variables {
             }
         }
         for name in LINES {
-            self.words(name).for_each(|line| settings.add_line(name, line));
+            settings.add_lines(name, self.words(name));
         }
         let data_dir = Path::new(settings.peek("dataDir").unwrap_or_default());
         if settings.peek("dataLogDir").is_none() && log_is_in(Path::new(LOG_VOLUME), data_dir) {
@@ -224,6 +237,48 @@ mod tests {
                 folder
             });
             assert_eq!(log_is_in(volume.path(), data_dir.path()), expected, "{in_volume}, {in_data_dir}");
+        }
+    }
+
+    #[test]
+    fn the_image_does_not_start_empty_beside_the_data_of_another_image() {
+        for (files, source) in [
+            (&["bitnami/zookeeper/data/version-2/snapshot.0"][..], "/bitnami/zookeeper/data"),
+            (
+                &["var/lib/zookeeper/data/version-2/snapshot.0", "var/lib/zookeeper/log/version-2/log.1"],
+                "/var/lib/zookeeper/data,/var/lib/zookeeper/log",
+            ),
+            (&["data/zookeeper/data/version-2/log.1"], "/data/zookeeper/data"),
+            (&["data/data/version-2/log.1"], "/data/data"),
+        ] {
+            let (config, _) = load(&["ZOO_CFG_EXTRA=dataDir=/data"], &[]).unwrap();
+            let root = tempfile::tempdir().unwrap();
+            let moved = |path: &Path| root.path().join(path.strip_prefix("/").unwrap());
+            let others: Vec<_> =
+                config.dirs_of_other_images.iter().map(|(data, log)| (moved(data), moved(log))).collect();
+            let start = || crate::old_data::refuse_other_images(&moved(&config.data_dir), &others);
+            let write = |file: &str| {
+                fs::create_dir_all(root.path().join(file).parent().unwrap()).unwrap();
+                fs::write(root.path().join(file), "").unwrap();
+            };
+            write("bitnami/zookeeper/data/myid");
+            start().unwrap();
+            files.iter().for_each(|file| write(file));
+            let refusal = start().unwrap_err().to_string().replace(root.path().to_str().unwrap(), "");
+            assert!(refusal.contains(&format!("zkd import --from {source} ")), "{refusal}");
+            write("data/identity");
+            start().unwrap();
+        }
+    }
+
+    #[test]
+    fn a_password_in_a_variable_is_not_quoted() {
+        for variable in [
+            "ZOO_CFG_EXTRA=ssl.keyStore.password=my hunter2",
+            "JVMFLAGS=-Dzookeeper.ssl.keyStore.password:hunter2",
+        ] {
+            let warnings = load(&[variable], &[]).unwrap().1.concat();
+            assert!(warnings.contains("part of a secret") && !warnings.contains("hunter2"), "{warnings}");
         }
     }
 

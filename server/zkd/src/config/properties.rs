@@ -2,6 +2,9 @@
 
 use std::str::Chars;
 
+use super::secrecy::{KeyFilter, is_secret};
+use crate::text_file::{self, is_space};
+
 /// One `key=value` of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Property {
@@ -13,9 +16,11 @@ pub struct Property {
 }
 
 /// Reads all properties in order. Nothing is malformed: a line without a separator is a key with an empty value.
+/// A key that may be a part of a secret is hidden.
 pub fn parse(text: &str) -> Vec<Property> {
     let mut properties = Vec::new();
-    let mut lines = text.lines().enumerate();
+    let mut filter = KeyFilter::default();
+    let mut lines = text_file::lines(text).enumerate();
     while let Some((index, line)) = lines.next() {
         let line = line.trim_start();
         if line.is_empty() || line.starts_with(['#', '!']) {
@@ -29,11 +34,9 @@ pub fn parse(text: &str) -> Vec<Property> {
             whole.push_str(next.trim_start());
         }
         let (key, value) = split(&whole);
-        properties.push(Property {
-            line: index + 1,
-            key: unescape(key),
-            value: unescape(value).trim().to_owned(),
-        });
+        let (key, value) = (unescape(key), unescape(value));
+        let (key, value) = filter.pass(&key, trimmed(&key, &value));
+        properties.push(Property { line: index + 1, key, value });
     }
     properties
 }
@@ -44,7 +47,7 @@ fn is_continued(line: &str) -> bool {
     line.chars().rev().take_while(|c| *c == '\\').count() % 2 == 1
 }
 
-/// A key ends at the first space, `=` or `:` that is not escaped; one separator and the space around it is dropped.
+/// A key ends at the first space, `=` or `:` that is not escaped; one separator is dropped.
 fn split(line: &str) -> (&str, &str) {
     let mut escaped = false;
     let end = line.find(|c: char| {
@@ -53,8 +56,16 @@ fn split(line: &str) -> (&str, &str) {
         ends
     });
     let (key, rest) = line.split_at(end.unwrap_or(line.len()));
-    let rest = rest.trim_start();
-    (key, rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start())
+    (key, rest.trim_start().strip_prefix(['=', ':']).unwrap_or(rest))
+}
+
+/// Removes the space around a value. A secret loses only what Java removes, so it may end with a no-break space.
+pub fn trimmed<'a>(key: &str, value: &'a str) -> &'a str {
+    if is_secret(key) {
+        value.trim_matches(|c| c <= ' ')
+    } else {
+        value.trim_start().trim_end_matches(is_space)
+    }
 }
 
 fn unescape(text: &str) -> String {
@@ -78,10 +89,20 @@ fn unescape(text: &str) -> String {
 
 /// Reads the four hex digits after `\u`. Programs in Java write every character outside of ASCII in this way.
 fn code_point(chars: &mut Chars<'_>) -> Option<char> {
-    let (digits, rest) = chars.as_str().split_at_checked(4)?;
-    let found = char::from_u32(u32::from_str_radix(digits, 16).ok()?)?;
+    let (first, mut rest) = code_unit(chars.as_str())?;
+    let found = char::from_u32(first.into()).or_else(|| {
+        // A character above U+FFFF is written as two escapes.
+        let (second, after) = code_unit(rest.strip_prefix("\\u")?)?;
+        rest = after;
+        char::decode_utf16([first, second]).next()?.ok()
+    })?;
     *chars = rest.chars();
     Some(found)
+}
+
+fn code_unit(text: &str) -> Option<(u16, &str)> {
+    let (digits, rest) = text.split_at_checked(4)?;
+    Some((u16::from_str_radix(digits, 16).ok()?, rest))
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use zke_keys::{self as keys, Effect};
 use zke_wire::{Host, parse_port};
 
+use super::secrecy::{self, HIDDEN, KeyFilter};
 use super::{ConfigError, properties, start_scripts};
 
 /// The location where a setting was defined.
@@ -48,8 +49,15 @@ pub(super) struct Setting {
 impl Setting {
     /// Returns the error for a value that cannot be used; `problem` says why and what to do.
     pub fn refused(&self, problem: impl fmt::Display) -> ConfigError {
-        let value = if is_secret(&self.key) { HIDDEN } else { &self.value };
-        let problem = format!("{}={value}: {problem}", self.key);
+        let shown = secrecy::shown(&self.key, &self.value);
+        // `problem` may quote the value.
+        let problem = if !secrecy::is_secret(&self.key) && secrecy::contains_secret(&self.value) {
+            format!(
+                "{shown}: the value contains another setting or a private key: {JOINED}, and put keys into files"
+            )
+        } else {
+            format!("{shown}: {problem}")
+        };
         ConfigError::Refused { origin: self.origin.clone(), problem }
     }
 
@@ -78,22 +86,29 @@ impl Setting {
     }
 
     pub fn path(&self) -> Result<PathBuf, ConfigError> {
-        if self.value.is_empty() {
-            Err(self.refused("name a directory"))
+        // Many messages quote a path, so it must not contain a secret.
+        if self.value.is_empty() || secrecy::contains_known_secret(&self.value) {
+            Err(self.refused("name a file or a directory"))
         } else {
             Ok(PathBuf::from(&self.value))
         }
     }
 }
 
-/// The text that is shown in place of a secret.
-pub(super) const HIDDEN: &str = "(hidden)";
+/// The advice for a value that contains another setting.
+const JOINED: &str = "write each setting on its own line, without a backslash at its end";
+/// The problem of a key that only looks right.
+const INVISIBLE: &str = "the key contains a byte order mark, text in UTF-16 or another character that no key has: type \
+                         this line again, and save the file as UTF-8";
 
-/// Returns whether a value must not be shown: a password, or something from which a password can be found.
-pub(super) fn is_secret(key: &str) -> bool {
-    let key = key.to_ascii_lowercase();
-    ["password", "digest", "secret", "passwd", "token"].iter().any(|word| key.contains(word))
-        && !["digestalg", "enabled", "path", "file"].iter().any(|end| key.ends_with(end))
+/// Explains why zkd does not know a key, if a misspelling is not the likely cause.
+pub(super) fn flaw_of_key(key: &str) -> Option<&'static str> {
+    if key == HIDDEN {
+        return Some(
+            "the key is unknown, and may be a part of a secret: write each secret as key=value on one line",
+        );
+    }
+    key.contains(|c: char| !c.is_ascii_graphic()).then_some(INVISIBLE)
 }
 
 /// Returns whether this key of ZooKeeper can admit more callers, or give them more rights, than its default.
@@ -124,6 +139,8 @@ const OTHER_VARIABLES: [&str; 4] = ["LOG", "PORT", "PORT_", "SERVICE_"];
 #[derive(Debug, Default)]
 pub(super) struct Settings {
     left: Vec<Setting>,
+    /// All lines of files, taken or not.
+    lines: Vec<Setting>,
     /// The keys that were set in a form that ZooKeeper reads.
     read_by_zookeeper: BTreeSet<String>,
     /// The origins of the settings that were dropped because ZooKeeper ignores their form.
@@ -137,7 +154,8 @@ impl Settings {
     pub fn new(properties: &[(String, String)]) -> Self {
         let mut settings = Self::default();
         for (name, value) in properties {
-            settings.add_property(name, value, Origin::Property { name: name.clone() });
+            let (name, value) = KeyFilter::default().pass(name, value);
+            settings.add_property(&name, &value, Origin::Property { name: name.clone() });
         }
         settings
     }
@@ -145,7 +163,7 @@ impl Settings {
     /// Adds a `-D` option.
     pub fn add_property(&mut self, name: &str, value: &str, origin: Origin) {
         let is_read = start_scripts::key_of_property(name).is_some();
-        self.add(name, value.trim(), origin, (!is_read).then_some("-Dzookeeper."));
+        self.add(name, properties::trimmed(name, value), origin, (!is_read).then_some("-Dzookeeper."));
     }
 
     /// Adds a line of `zoo.cfg`.
@@ -181,15 +199,13 @@ impl Settings {
     pub fn add_file(&mut self, file: &Path, text: &str) {
         let file: Arc<Path> = file.into();
         let properties = properties::parse(text);
-        let shown = properties.iter().map(|property| {
-            let value = if is_secret(&property.key) { HIDDEN } else { &property.value };
-            format!("{}={value}\n", property.key)
-        });
+        let shown = properties.iter().map(|property| secrecy::shown(&property.key, &property.value) + "\n");
         let shown: String = shown.collect();
         self.shown_file.get_or_insert(shown);
         for property in properties {
             let origin = Origin::Line { file: file.clone(), line: property.line };
-            self.add_stated(&property.key, &property.value, origin);
+            self.add_stated(&property.key, &property.value, origin.clone());
+            self.lines.push(Setting { key: property.key, value: property.value, origin });
         }
     }
 
@@ -207,8 +223,8 @@ impl Settings {
                 None => rest.to_owned(),
             };
             self.left.push(Setting {
+                value: properties::trimmed(&key, &value).to_owned(),
                 key,
-                value: value.trim().to_owned(),
                 origin: Origin::Variable { name },
             });
         }
@@ -216,8 +232,37 @@ impl Settings {
 
     /// Adds a `key=value` that the environment variable `name` contains.
     pub fn add_line(&mut self, name: &str, line: &str) {
-        let (key, value) = line.split_once('=').unwrap_or((line, ""));
-        self.add_stated(key, value.trim(), Origin::Variable { name: name.to_owned() });
+        self.add_lines(name, [line]);
+    }
+
+    /// Adds each `key=value` of the environment variable `name`.
+    pub fn add_lines<'a>(&mut self, name: &str, lines: impl IntoIterator<Item = &'a str>) {
+        let mut filter = KeyFilter::default();
+        for line in lines {
+            let (key, value) = line.split_once('=').unwrap_or((line, ""));
+            let (key, value) = filter.pass(key, properties::trimmed(key, value));
+            self.add_stated(&key, &value, Origin::Variable { name: name.to_owned() });
+        }
+    }
+
+    /// Returns the error for a required key that is not set. Names the line that was meant to set it, if there is one.
+    pub fn missing(&self, file: &Path, key: &'static str, advice: &'static str) -> ConfigError {
+        let cause = |line: &Setting| {
+            let mut rests = line.value.split(key).skip(1);
+            let problem = if rests.any(|rest| rest.trim_start().starts_with('=')) {
+                format!("{key} is a part of the value of {}: {JOINED}", line.key)
+            } else if line.key != key && line.key.chars().filter(char::is_ascii_graphic).eq(key.chars()) {
+                format!("cannot read {key}: {INVISIBLE}")
+            } else {
+                return None;
+            };
+            Some(ConfigError::Refused { origin: line.origin.clone(), problem })
+        };
+        self.lines.iter().find_map(cause).unwrap_or_else(|| ConfigError::Missing {
+            file: file.to_owned(),
+            key,
+            advice,
+        })
     }
 
     pub fn prefixed(&self, prefix: &str) -> impl Iterator<Item = &Setting> {
@@ -298,7 +343,7 @@ impl Settings {
 
     /// Records that a setting was taken, but is not used as it is written.
     pub fn warn(&mut self, Setting { key, value, origin }: &Setting, difference: &str) {
-        self.add_warning(origin, &format!("{key}={value}: {difference}"));
+        self.add_warning(origin, &format!("{}: {difference}", secrecy::shown(key, value)));
     }
 
     pub fn add_warning(&mut self, origin: &Origin, text: &str) {
@@ -315,7 +360,10 @@ impl Settings {
                 format!("{origin}: {key} has no effect here: {why}")
             }
             Some(Effect::Honoured | Effect::Differs(_)) => format!("{origin}: {key} has no effect here"),
-            None => format!("{origin}: {key} has no effect here: it is not a key of ZooKeeper 3.9 or of zkd"),
+            None => {
+                let why = flaw_of_key(&key).unwrap_or("it is not a key of ZooKeeper 3.9 or of zkd");
+                format!("{origin}: {} has no effect here: {why}", key.escape_debug())
+            }
         };
         self.warnings.into_iter().chain(self.left.into_iter().map(warning)).collect()
     }

@@ -1,11 +1,13 @@
 //! Tests of whole configurations: their meaning, and the messages about settings without effect.
 
+mod as_saved;
 mod check;
 mod ensemble;
 mod jvm_options;
 mod security;
 
 use std::error::Error as _;
+use std::fs;
 use std::time::Duration;
 
 use zke_front::options::SessionTimeoutBounds;

@@ -14,6 +14,7 @@ use super::managed::Managed;
 use super::security::{QuorumTls, Security};
 use super::settings::{Setting, Settings};
 use super::{BindRetry, Callers, Config, ConfigError, Ensemble, Live, PeerListenConfig};
+use crate::text_file;
 
 /// The default of `snapSizeLimitInKb`, in bytes. ZooKeeper's limit is four times as large; ours is lower because the
 /// log is read back at each start.
@@ -74,7 +75,7 @@ impl Directories {
     fn take(settings: &mut Settings, file: &Path) -> Result<Self, ConfigError> {
         let advice = "name the directory for snapshots and identity";
         let data = settings.take_as("dataDir", Setting::path)?;
-        let data = data.ok_or(ConfigError::Missing { file: file.to_owned(), key: "dataDir", advice })?;
+        let data = data.ok_or_else(|| settings.missing(file, "dataDir", advice))?;
         let log = settings.take_as("dataLogDir", Setting::path)?.unwrap_or_else(|| data.clone());
         Ok(Self { data, log })
     }
@@ -140,7 +141,7 @@ fn described_ensemble(
     }
     let myid = read_myid()?;
     // ZooKeeper reads only the first line.
-    let myid = myid.trim().lines().next().unwrap_or_default().trim();
+    let myid = text_file::lines(myid.trim()).next().unwrap_or_default().trim();
     let own = ServerId::parse(myid).and_then(|id| servers.iter().find(|server| server.id == id));
     let own = own.ok_or_else(|| {
         last.refused(format!(
@@ -208,10 +209,7 @@ fn take_clients(
         (_, Some(own)) => (host.or(own.host), own.port),
         (Some(setting), None) => (host, setting.port()?),
         (None, None) if is_secure => return Ok(None),
-        (None, None) => {
-            let advice = "write clientPort=2181";
-            return Err(ConfigError::Missing { file: file.to_owned(), key: "clientPort", advice });
-        }
+        (None, None) => return Err(settings.missing(file, "clientPort", "write clientPort=2181")),
     };
     Ok(Some(Listen { host, port }))
 }
@@ -236,6 +234,7 @@ fn finish(
     Ok(Config {
         data_dir: directories.data,
         log_dir: directories.log,
+        dirs_of_other_images: Vec::new(),
         clients,
         init_limit_ticks: settings.take_as("initLimit", read_shown)?.unwrap_or(10),
         sync_limit_ticks: settings.take_as("syncLimit", read_shown)?.unwrap_or(5),
@@ -249,6 +248,8 @@ fn finish(
         audit: settings.take_as("audit.enable", Setting::bool)?.unwrap_or(false),
         reconfig_enabled: settings.take_as("reconfigEnabled", Setting::bool)?.unwrap_or(false),
         standalone_enabled: settings.take_as("standaloneEnabled", Setting::bool)?.unwrap_or(true),
+        replace_emptied_servers: !matches!(ensemble, Ensemble::Managed(_))
+            && settings.take_as("zke.replaceEmptiedServers", Setting::bool)?.unwrap_or(true),
         enforce_quota: settings.take_as("enforceQuota", Setting::bool)?.unwrap_or(false),
         four_letter_words,
         log_filter,

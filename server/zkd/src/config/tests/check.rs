@@ -56,7 +56,7 @@ fn only_secrets_are_hidden() {
         ("DigestAuthenticationProvider.digestAlg", false),
         ("tickTime", false),
     ] {
-        assert_eq!(settings::is_secret(key), secret, "{key}");
+        assert_eq!(secrecy::is_secret(key), secret, "{key}");
     }
     let error = refusal("DigestAuthenticationProvider.enabled=maybe\n");
     assert!(error.contains("enabled=maybe: write true or false"), "{error}");

@@ -239,3 +239,14 @@ fn a_repeated_myid_and_separators_at_the_end_of_a_server_line_are_ignored() {
     let ensemble = load(text, &[], Some("2\n1\n"), None).expect("valid").config.ensemble;
     assert!(matches!(ensemble, Ensemble::ZooCfg { my_id: ServerId(2), .. }), "{ensemble:?}");
 }
+
+#[test]
+fn emptied_servers_are_replaced_by_default_and_never_under_the_operator() {
+    let replaces =
+        |line: &str| config(&format!("dataDir=DATA\nclientPort=2181\n{line}")).replace_emptied_servers;
+    assert_eq!(["", "zke.replaceEmptiedServers=false"].map(replaces), [true, false]);
+    let text = format!("{MANAGED}\nzke.replaceEmptiedServers=true\n");
+    let Loaded { config, warnings } = load(&text, &[], None, Some("prod-0")).expect("valid");
+    assert!(!config.replace_emptied_servers);
+    assert!(warnings.concat().contains("zke.replaceEmptiedServers has no effect"), "{warnings:?}");
+}
