@@ -30,7 +30,6 @@ use plan::{Part, Plan, Turn};
 use report::{Figure, Measurement, Record, Report};
 use shape::{Op, Shape};
 
-mod goals;
 mod large_state;
 pub mod machine;
 mod plan;

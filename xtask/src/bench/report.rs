@@ -7,7 +7,6 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
-use super::goals;
 use super::large_state::Event;
 use super::machine::Machine;
 use super::plan::Description;
@@ -84,36 +83,30 @@ pub struct Report {
 }
 
 /// A pair of columns of the table, for the two compared servers.
-pub struct Column {
-    pub name: &'static str,
-    pub value: fn(&Measurement) -> f64,
-    /// Whether a higher value is better.
-    pub is_rate: bool,
+struct Column {
+    name: &'static str,
+    value: fn(&Measurement) -> f64,
     /// File and title of its plot. Columns with a plot also have a ratio in the table.
     plot: Option<(&'static str, &'static str)>,
 }
 
-pub const OPS: Column = Column {
+const OPS: Column = Column {
     name: "ops/s",
     value: |measured| measured.ops_per_s,
-    is_rate: true,
     plot: Some(("throughput.svg", "Operations per second (more is better)")),
 };
-pub const P50: Column =
-    Column { name: "p50 ms", value: |measured| measured.p50_ms, is_rate: false, plot: None };
-pub const P99: Column = Column {
+const P50: Column = Column { name: "p50 ms", value: |measured| measured.p50_ms, plot: None };
+const P99: Column = Column {
     name: "p99 ms",
     value: |measured| measured.p99_ms,
-    is_rate: false,
     plot: Some(("latency.svg", "Latency, 99th percentile, ms (less is better)")),
 };
-pub const CPU: Column = Column {
+const CPU: Column = Column {
     name: "CPU µs/op",
     value: |measured| measured.server_cpu_us_per_op,
-    is_rate: false,
     plot: Some(("cpu.svg", "Server CPU time per operation, µs (less is better)")),
 };
-const MAX: Column = Column { name: "max ms", value: |measured| measured.max_ms, is_rate: false, plot: None };
+const MAX: Column = Column { name: "max ms", value: |measured| measured.max_ms, plot: None };
 const COLUMNS: [Column; 5] = [OPS, P50, P99, MAX, CPU];
 
 impl Report {
@@ -134,7 +127,6 @@ impl Report {
     pub fn markdown(&self) -> String {
         let parts = [
             Some(self.heading()),
-            goals::table(self),
             (!self.records.is_empty()).then(|| self.workloads()),
             (!self.figures.is_empty()).then(|| self.single_figures()),
             profile::table(self),
@@ -143,7 +135,7 @@ impl Report {
         parts.into_iter().flatten().collect::<Vec<_>>().join("\n")
     }
 
-    pub fn products(&self) -> [Product; 2] {
+    fn products(&self) -> [Product; 2] {
         [self.plan.reference, Product::Zkd]
     }
 
@@ -251,14 +243,14 @@ impl Report {
     }
 
     /// The median of a figure.
-    pub fn figure(&self, product: Product, members: u8, figure: Figure) -> Option<f64> {
+    fn figure(&self, product: Product, members: u8, figure: Figure) -> Option<f64> {
         let is_it = |record: &&FigureRecord| {
             (record.figure, record.members, record.product) == (figure, members, product)
         };
         median(self.figures.iter().filter(is_it).map(|record| record.value))
     }
 
-    pub fn name(&self, figure: Figure) -> String {
+    fn name(&self, figure: Figure) -> String {
         let nodes = number(self.plan.large_tree_nodes.into());
         match figure {
             Figure::MemoryMib => "memory with 10,000 nodes, MiB".to_owned(),
@@ -384,19 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_must_reach_its_goal_and_a_cost_must_not_exceed_it() {
-        let report = report(vec![single_write(Product::ZooKeeper, 100.0), single_write(Product::Zkd, 130.0)]);
-        let table = goals::table(&report).unwrap().replace(' ', "");
-        let expected = [
-            "|set-100-1x1,ops/s|3|0.96|1.300|≥1.25|yes|",
-            "|set-100-1x1,CPUµs/op|3|-|1.000|≤0.5|**no**|",
-            "|set-100-1x1,p99ms|3|-|1.000|≤1|yes|",
-        ];
-        assert_eq!(table.lines().skip(4).collect::<Vec<_>>(), expected);
-    }
-
-    #[test]
-    fn a_ratio_to_a_baseline_is_not_compared_with_the_goals() {
+    fn a_comparison_with_a_baseline_does_not_name_zookeeper() {
         let mut report = report(vec![record(Product::Baseline, 100.0), record(Product::Zkd, 130.0)]);
         report.plan.reference = Product::Baseline;
         assert_eq!(last_row(&report)[2..5], ["100", "130", "1.30"]);
@@ -436,7 +416,6 @@ mod tests {
         let report = Report { figures, ..report(Vec::new()) };
         assert!(report.markdown().contains("memory with 1,000,000 nodes, MiB"), "{}", report.markdown());
         assert_eq!(last_row(&report)[1..], ["1", "2.00", "0.50", "0.25"]);
-        assert!(goals::table(&report).unwrap().replace(' ', "").contains("MiB|3|-|500|≤750|yes|"));
     }
 
     #[test]

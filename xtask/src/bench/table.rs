@@ -31,7 +31,7 @@ pub fn shown(value: Option<f64>) -> String {
     value.map_or("-".to_owned(), number)
 }
 
-pub fn ratio([zookeeper, zkd]: [Option<f64>; 2]) -> Option<f64> {
+fn ratio([zookeeper, zkd]: [Option<f64>; 2]) -> Option<f64> {
     Some(zkd? / zookeeper.filter(|value| *value > 0.0)?)
 }
 
