@@ -10,9 +10,11 @@ use zke_wire::{
 
 use crate::error::ClientError;
 
-/// Maximum length of a message. A reply may contain the names of many children, so it can be longer
-/// than any request. A longer message cannot be from this protocol.
+/// Maximum length of a message from a peer that may use another protocol. Text and TLS records look like longer messages.
 pub(crate) const MESSAGE_MAX_BYTES: usize = 64 << 20;
+/// Maximum length of a reply in a session: the most that a frame can have. All children of a node come in one reply, so
+/// with a lower limit they could never be listed or deleted. Memory is used only for bytes that have arrived.
+const REPLY_MAX_BYTES: usize = i32::MAX as usize;
 /// The length of the header before an event's body.
 const REPLY_HEADER_BYTES: usize = 16;
 
@@ -103,7 +105,9 @@ impl Conversation {
     /// [`ClientError::Frame`] and [`ClientError::Decode`].
     pub fn granted(&mut self) -> Result<Option<ConnectResponse>, ClientError> {
         let Some(frame) = self.frames.next(&mut self.incoming)? else { return Ok(None) };
-        Ok(Some(ConnectResponse::decode(frame)?))
+        let granted = ConnectResponse::decode(frame)?;
+        self.frames = FrameDecoder::new(REPLY_MAX_BYTES);
+        Ok(Some(granted))
     }
 
     /// The number of requests whose replies were not taken yet.
@@ -179,4 +183,29 @@ pub(crate) fn decode_event(mut frame: Bytes) -> Result<(Zxid, WatcherEvent), Dec
     let mut zxid = [0; 8];
     zxid.copy_from_slice(&header[4..12]);
     Ok((Zxid(i64::from_be_bytes(zxid)), WatcherEvent::decode(frame)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_of_children_may_be_longer_than_the_first_message() {
+        let request = new_session(1_000);
+        let mut foreign = Conversation::begin(&request, 1);
+        foreign.incoming.extend_from_slice(b"HTTP/1.1 400");
+        assert!(matches!(foreign.granted(), Err(ClientError::Frame(_))));
+
+        let mut conversation = Conversation::begin(&request, 1);
+        let granted = ConnectResponse { session_id: SessionId(1), ..ConnectResponse::expired(&request) };
+        granted.encode(&mut conversation.incoming);
+        conversation.granted().unwrap();
+        let xid = conversation.send(&crate::raw::children("/")).unwrap();
+        let list = Response::Children { children: vec!["n".repeat(MESSAGE_MAX_BYTES / 100); 101] };
+        list.encode(xid, Zxid(1), &mut conversation.incoming);
+        assert!(
+            conversation.take().unwrap()
+                == Some(Message::Reply(Reply { xid, zxid: Zxid(1), result: Ok(list) }))
+        );
+    }
 }
