@@ -1,10 +1,15 @@
 //! The commands for znodes. They use only the client protocol, so ACLs apply, and they work with Apache ZooKeeper.
 //!
-//! Input is read before the session begins, and results are printed after it ends, so a slow pipe cannot make it
+//! Input is read before the session begins, and long results are printed after it ends, so a slow pipe cannot make it
 //! expire.
 
+mod acl;
+mod changes;
+mod create;
 mod document;
+mod quota;
 mod read;
+mod sequence;
 mod transfer;
 mod walk;
 mod watch;
@@ -19,6 +24,9 @@ use clap::Subcommand;
 use crate::output::Format;
 use crate::reach::Target;
 use crate::reach::session::Session;
+
+/// The subtree that the servers maintain.
+const SYSTEM: &str = "/zookeeper";
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -42,6 +50,8 @@ pub enum Command {
     Du(read::Du),
     /// Print the changes of a znode as they happen
     Watch(watch::Watch),
+    /// Create a znode, also a sequential, ephemeral, container or TTL node
+    Create(create::Create),
     /// Write the data of a znode, and create it if it is missing
     Set(write::Set),
     /// Delete a znode
@@ -56,6 +66,12 @@ pub enum Command {
     Export(transfer::Export),
     /// Create the znodes of a file that zke export has written
     Import(transfer::Import),
+    /// Show or replace the ACLs of znodes
+    #[command(subcommand)]
+    Acl(acl::Command),
+    /// Limit the number of znodes and bytes in a subtree
+    #[command(subcommand)]
+    Quota(quota::Command),
 }
 
 pub async fn run(target: &Target<'_>, command: Command, format: Format) -> Result<()> {
@@ -66,11 +82,14 @@ pub async fn run(target: &Target<'_>, command: Command, format: Format) -> Resul
         Command::Tree(asked) => asked.run(target, format).await,
         Command::Du(asked) => asked.run(target, format).await,
         Command::Watch(asked) => asked.run(target, format).await,
+        Command::Create(asked) => asked.run(target, format).await,
         Command::Set(asked) => asked.run(target, format).await,
         Command::Rm(asked) => asked.run(target, format).await,
         Command::Cp(asked) => asked.run(target, format).await,
         Command::Export(asked) => asked.run(target, format).await,
         Command::Import(asked) => asked.run(target, format).await,
+        Command::Acl(asked) => asked.run(target, format).await,
+        Command::Quota(asked) => asked.run(target, format).await,
     }
 }
 
@@ -84,8 +103,10 @@ async fn in_session<T>(target: &Target<'_>, work: impl AsyncFnOnce(&mut Session)
 
 fn path(text: &str) -> Result<String, &'static str> {
     let path = text.strip_suffix('/').filter(|rest| !rest.is_empty()).unwrap_or(text);
-    zke_wire::path::validate(path)
-        .map_err(|_| "a path looks like /app/config. To choose the ensemble, use -e NAME")?;
+    zke_wire::path::validate(path).map_err(|_| match path.starts_with('/') {
+        true => "a name in a path cannot be empty, . or .., or contain control characters or emoji",
+        false => "a path looks like /app/config. To choose the ensemble, use -e NAME or --hosts",
+    })?;
     Ok(path.to_owned())
 }
 

@@ -5,21 +5,24 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Error, Result};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use md5::{Digest as _, Md5};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout_at};
 use zke_client::{Conversation, Message, new_session};
-use zke_wire::{ErrorCode, Request, Response, WatcherEvent, Zxid};
+use zke_wire::{ErrorCode, FrameDecoder, Request, Response, WatcherEvent, Zxid, xid};
 
 use super::login::Tls;
 use super::member::{Member, Stream};
 use super::{Target, no_members, within};
 use crate::exit::Exit;
 
-/// The maximum number of requests that are sent together. Either the requests or their answers fit into the socket
-/// buffers, so sending all of them before reading cannot deadlock.
+/// The maximum number of requests that are sent together.
 pub const BATCH: usize = 256;
+/// The maximum number of pending requests: a batch, and the pings of some hours during its answers.
+const PENDING_MAX: usize = BATCH + 2_000;
+/// A request of this length needs no check. With a lower `jute.maxbuffer`, hardly any client works.
+const SHORT_REQUEST_BYTES: usize = 512;
 const TIMEOUT_MS: i32 = 30_000;
 const READ_BYTES: usize = 64 << 10;
 
@@ -30,6 +33,8 @@ pub struct Session {
     conversation: Conversation,
     request_timeout: Duration,
     ping_interval: Duration,
+    /// The length of the longest request that the server is known to accept.
+    accepted_bytes: usize,
     last_sent: Instant,
     /// Whether the server has answered the handshake.
     is_granted: bool,
@@ -68,10 +73,10 @@ impl Session {
     async fn begin(member: &Member, tls: Option<&Tls>) -> Result<Self> {
         let mut session = Self {
             stream: member.dial(tls).await?,
-            // Allow one extra pending request, so that the session can be closed during a batch.
-            conversation: Conversation::begin(&new_session(TIMEOUT_MS), BATCH + 1),
+            conversation: Conversation::begin(&new_session(TIMEOUT_MS), PENDING_MAX),
             request_timeout: member.request_timeout,
             ping_interval: Duration::ZERO,
+            accepted_bytes: SHORT_REQUEST_BYTES,
             last_sent: Instant::now(),
             is_granted: false,
             is_logged_in: tls.is_some_and(|tls| tls.has_certificate),
@@ -113,31 +118,78 @@ impl Session {
 
     /// Sends a request that must succeed. `what` completes the sentence "cannot …".
     pub async fn expect(&mut self, what: &str, request: Request) -> Result<Response> {
-        self.call(request)
-            .await
-            .with_context(|| format!("cannot {what}"))?
-            .map_err(|code| refused(what, code))
+        let mut answers = Vec::new();
+        self.exchange(&[request], &mut answers).await.with_context(|| format!("cannot {what}"))?;
+        answers.pop().context("the server sent no answer")?.map_err(|code| refused(what, code))
+    }
+
+    /// Fails if `request` is too long for the server. Servers do not report their limit, and close the connection at a
+    /// longer request. So this sends a read of the same length, with padding that servers ignore.
+    pub async fn expect_fits(&mut self, what: &str, request: &Request) -> Result<()> {
+        let bytes = request_bytes(request);
+        if bytes <= self.accepted_bytes {
+            return Ok(());
+        }
+        let length = i32::try_from(bytes)
+            .with_context(|| format!("cannot {what}: it has more than 2 GiB"))?
+            .to_be_bytes();
+        self.conversation.send(&Request::Exists { path: "/".to_owned(), watch: false })?;
+        self.conversation.outgoing.resize(length.len() + bytes, 0);
+        self.conversation.outgoing[..length.len()].copy_from_slice(&length);
+        self.exchange(&[], &mut Vec::new()).await.with_context(|| {
+            format!(
+                "cannot {what}: its request of {bytes} bytes is probably longer than the servers' jute.maxbuffer \
+                 ({} by default, at most {} in zkd)",
+                FrameDecoder::DEFAULT_MAX_LEN,
+                FrameDecoder::REQUEST_LEN_MAX
+            )
+        })?;
+        self.accepted_bytes = bytes;
+        Ok(())
     }
 
     pub async fn call(&mut self, request: Request) -> Result<Answer> {
         self.batch([request]).await?.pop().context("the server sent no answer")
     }
 
-    /// Sends up to [`BATCH`] requests, and returns their answers in the same order.
+    /// Sends up to [`BATCH`] requests, and returns their answers in the same order. An error names the first znode
+    /// without an answer.
     pub async fn batch(&mut self, requests: impl IntoIterator<Item = Request>) -> Result<Vec<Answer>> {
+        let (requests, mut answers) = (Vec::from_iter(requests), Vec::new());
+        let Err(error) = self.exchange(&requests, &mut answers).await else { return Ok(answers) };
+        Err(match requests.get(answers.len()).and_then(znode) {
+            Some(path) => error.context(format!("no answer for {path}")),
+            None => error,
+        })
+    }
+
+    async fn exchange(&mut self, requests: &[Request], answers: &mut Vec<Answer>) -> Result<()> {
         for request in requests {
-            self.conversation.send(&request)?;
+            self.conversation.send(request)?;
         }
         self.flush().await?;
-        let mut answers = Vec::new();
         while self.conversation.unanswered() > 0 {
             match self.conversation.take()? {
-                Some(Message::Reply(reply)) => answers.push(reply.result),
-                Some(Message::Event { .. }) => {}
-                None => within(self.request_timeout, self.receive()).await?,
+                Some(Message::Reply(reply)) if reply.xid != xid::PING => answers.push(reply.result),
+                Some(_) => {}
+                None => {
+                    within(self.request_timeout, self.receive()).await?;
+                    // On a slow network, long answers take longer than the session timeout.
+                    if self.conversation.incoming.len() > READ_BYTES {
+                        self.keep_alive().await?;
+                    }
+                }
             }
         }
-        Ok(answers)
+        Ok(())
+    }
+
+    async fn keep_alive(&mut self) -> Result<()> {
+        if self.last_sent.elapsed() > self.ping_interval && self.conversation.has_room() {
+            self.conversation.send(&Request::Ping)?;
+            self.flush().await?;
+        }
+        Ok(())
     }
 
     /// Waits for the next event of a watch, and keeps the session alive meanwhile.
@@ -165,14 +217,24 @@ impl Session {
         let _ = self.call(Request::Close).await;
     }
 
+    /// Sends the queued requests. Receives meanwhile, because a server stops reading while its answers are not read.
     async fn flush(&mut self) -> Result<()> {
-        self.last_sent = Instant::now();
         let is_granted = self.is_granted;
         let failed = |error| lost(error, is_granted);
-        let (stream, outgoing) = (&mut self.stream, &mut self.conversation.outgoing);
+        let (mut reader, mut writer) = tokio::io::split(&mut self.stream);
+        let Conversation { outgoing, incoming, .. } = &mut self.conversation;
         for chunk in outgoing.split().chunks(READ_BYTES) {
-            let sent = async { stream.write_all(chunk).await.and(stream.flush().await).map_err(failed) };
-            within(self.request_timeout, sent).await?;
+            let send = async { writer.write_all(chunk).await.and(writer.flush().await).map_err(failed) };
+            let receive = async {
+                while reader.read_buf(incoming).await.map_err(failed)? > 0 {}
+                Err(lost("the other side closed it", is_granted))
+            };
+            tokio::select! {
+                biased;
+                sent = within(self.request_timeout, send) => sent?,
+                ended = receive => return ended,
+            }
+            self.last_sent = Instant::now();
         }
         Ok(())
     }
@@ -187,24 +249,47 @@ impl Session {
     }
 }
 
+/// Returns the length that a server compares with its `jute.maxbuffer`.
+pub fn request_bytes(request: &Request) -> usize {
+    let mut frame = BytesMut::new();
+    request.encode(0, &mut frame);
+    frame.len() - size_of::<i32>()
+}
+
+fn znode(request: &Request) -> Option<&str> {
+    match request {
+        Request::Create { path, .. }
+        | Request::CreateContainer { path, .. }
+        | Request::CreateTtl { path, .. }
+        | Request::Delete { path, .. }
+        | Request::Exists { path, .. }
+        | Request::GetData { path, .. }
+        | Request::SetData { path, .. }
+        | Request::GetAcl { path }
+        | Request::SetAcl { path, .. }
+        | Request::GetChildren { path, .. } => Some(path),
+        Request::Multi { ops } => ops.first().and_then(znode),
+        _ => None,
+    }
+}
+
 /// Explains a lost connection. Before the handshake there may be no server: a forwarded port accepts every connection.
 fn lost(cause: impl ToString, is_granted: bool) -> Error {
     let cause = cause.to_string();
     Exit::Unavailable.because(if is_granted {
-        format!("the connection was lost: {cause}. For the reason, run zke sessions --ended")
+        format!("the connection was lost: {cause}. For the reason, run zke sessions --ended, or read the server's log")
     } else {
         format!("the connection was lost before a server answered: {cause}")
     })
 }
 
-/// Explains an error code. `what` completes the sentence "cannot …".
+/// Explains an error code. `what` completes the sentence "cannot …". The advice must suit every command and server.
 pub fn refused(what: &str, code: ErrorCode) -> Error {
     let (exit, why) = match code {
         ErrorCode::NoNode => (Exit::NotFound, "it does not exist"),
-        ErrorCode::NoAuth => (
-            Exit::Denied,
-            "an ACL forbids it: repeat the command with --super, or as another user (--user, --zk-user)",
-        ),
+        ErrorCode::NoAuth => {
+            (Exit::Denied, "an ACL forbids it: log in as a user that it allows; zke --help lists the logins")
+        }
         ErrorCode::AuthFailed => (Exit::Denied, "the server refuses these credentials"),
         ErrorCode::SessionClosedRequireSaslAuth => {
             (Exit::Denied, "the server requires a valid login: see zke --help")
@@ -212,8 +297,12 @@ pub fn refused(what: &str, code: ErrorCode) -> Error {
         ErrorCode::QuotaExceeded => (Exit::Denied, "a quota is exceeded, or the servers are short of space"),
         ErrorCode::BadVersion => (Exit::Conflict, "it has another version"),
         ErrorCode::NodeExists => (Exit::Conflict, "it exists already"),
-        ErrorCode::NotEmpty => (Exit::Conflict, "it has children: use --recursive"),
+        ErrorCode::NotEmpty => (Exit::Conflict, "it has children"),
         ErrorCode::NoChildrenForEphemerals => (Exit::Conflict, "its parent is ephemeral"),
+        ErrorCode::InvalidAcl => (
+            Exit::Failed,
+            "the ACL is not valid: check its schemes, ids and length; the scheme auth needs a login",
+        ),
         ErrorCode::Unimplemented => (Exit::Failed, "the server is too old for this"),
         _ => (Exit::Failed, "the server refuses it"),
     };

@@ -1,10 +1,13 @@
 //! The file format of `export` and `import`. People may write it by hand.
 
-use anyhow::{Context as _, Result, bail};
+mod encoding;
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use serde_saphyr::UserMessageFormatter;
 use zke_wire::{Acl, Id, perms};
 
 /// The permission letters of ZooKeeper's own command line.
@@ -18,6 +21,8 @@ const PERMISSIONS: [(char, i32); 5] = [
 
 /// The text that YAML aliases may add to a document. Without a bound, a small file can exhaust the memory.
 const ALIAS_BYTES_MAX: usize = 64 << 20;
+const BYTE_ORDER_MARK: char = '\u{feff}';
+const JOINED: &str = "it contains several documents: import each of them from a file of its own";
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -43,9 +48,42 @@ pub struct Node {
 
 impl Document {
     pub fn parse(bytes: &[u8]) -> Result<Self> {
-        if bytes.trim_ascii_start().starts_with(b"{") {
-            return Ok(serde_json::from_slice(bytes)?);
+        let encoding::Text { content, invalid_line } = encoding::decode(bytes)?;
+        let text = content.trim_start_matches(BYTE_ORDER_MARK);
+        let document = match text.trim_ascii_start().chars().next() {
+            None => bail!("it is empty"),
+            Some('{') => Self::from_json(text),
+            Some(_) => Self::from_yaml(text),
+        };
+        // The encoding of a comment does not matter.
+        if let Some(line) = invalid_line
+            && document.as_ref().map_or(true, |document| document.contains(char::REPLACEMENT_CHARACTER))
+        {
+            bail!(
+                "line {line} is not UTF-8, but perhaps Latin-1: save the file as UTF-8, and write other bytes as dataBase64"
+            );
         }
+        document
+    }
+
+    fn contains(&self, character: char) -> bool {
+        let texts = self.nodes.iter().flat_map(|node| node.acl.iter().chain(&node.data).chain([&node.path]));
+        texts.chain([&self.root]).any(|text| text.contains(character))
+    }
+
+    fn from_json(text: &str) -> Result<Self> {
+        let mut documents = serde_json::Deserializer::from_str(text).into_iter();
+        let first = documents.next().context("it is empty")?.map_err(|error| match error.is_eof() {
+            true => anyhow!("it is cut off: {error}"),
+            false => error.into(),
+        })?;
+        let rest = text[documents.byte_offset()..].trim_ascii();
+        ensure!(!rest.contains("root"), JOINED);
+        ensure!(rest.is_empty(), "other text follows the closing bracket of the document");
+        Ok(first)
+    }
+
+    fn from_yaml(text: &str) -> Result<Self> {
         // The parser's default limits would refuse a large tree. The file size bounds these counts, and the parser has
         // a separate limit for the events that aliases repeat.
         let budget = serde_saphyr::budget! {
@@ -56,9 +94,24 @@ impl Document {
             max_merge_keys: usize::MAX,
             enforce_alias_anchor_ratio: false,
             // An escape such as \L has fewer bytes than the character that it stands for.
-            max_total_scalar_bytes: bytes.len().saturating_mul(2).saturating_add(ALIAS_BYTES_MAX),
+            max_total_scalar_bytes: text.len().saturating_mul(2).saturating_add(ALIAS_BYTES_MAX),
         };
-        Ok(serde_saphyr::from_slice_with_options(bytes, serde_saphyr::options! { budget: budget })?)
+        serde_saphyr::from_str_with_options(text, serde_saphyr::options! { budget: budget })
+            .map_err(|error| explain(text, &error))
+    }
+}
+
+/// Names the cause of a YAML error. The library's default message quotes data, and gives advice about its own options.
+fn explain(text: &str, error: &serde_saphyr::Error) -> anyhow::Error {
+    let lines = text.split(['\n', '\r', BYTE_ORDER_MARK]);
+    let starts: Vec<_> = lines.filter(|line| line.starts_with("root:") || line.starts_with('{')).collect();
+    match starts[..] {
+        [_, _, ..] => anyhow!(JOINED),
+        ["{"] => anyhow!("other text comes before the opening bracket of the document"),
+        [root] if root.starts_with("root:\u{a0}") => {
+            anyhow!("it has a no-break space after root: use plain spaces")
+        }
+        _ => anyhow!(error.without_snippet().render_with_formatter(&UserMessageFormatter)),
     }
 }
 
@@ -75,6 +128,8 @@ impl Node {
         match (&self.data, &self.data_base64) {
             (Some(_), Some(_)) => bail!("it has both data and dataBase64"),
             (None, Some(encoded)) => {
+                // The program base64 wraps its lines.
+                let encoded: String = encoded.split_ascii_whitespace().collect();
                 Ok(Some(BASE64_STANDARD.decode(encoded).context("dataBase64 is not valid")?.into()))
             }
             (text, None) => Ok(text.clone().map(Bytes::from)),
@@ -102,6 +157,64 @@ pub fn parse_acl(text: &str) -> Result<Acl> {
 mod tests {
     use super::*;
     use crate::output::Format;
+
+    const YAML: &str = "root: /a\nnodes:\n- path: /a\n  data: \"\\uFEFFé\\r\\n\"\n- path: /a/b\n  data: |\n    1\n    2\n\
+        - path: /a/c\n  dataBase64: |\n    AP8A\n    /w==\n";
+
+    fn json() -> String {
+        Format::Json.render(&Document::parse(YAML.as_bytes()).unwrap(), String::new).unwrap()
+    }
+
+    fn utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(unit).collect()
+    }
+
+    #[test]
+    fn the_way_a_file_is_saved_does_not_change_the_data() {
+        let mut files = vec![[b"# caf\xe9\n", YAML.as_bytes()].concat()];
+        for text in [YAML, &json()] {
+            for (mark, end) in [("", "\r\n"), ("", "\r"), ("\u{feff}", "\n"), ("\u{feff}", "\r\n")] {
+                let text = format!("{mark}{}", text.replace('\n', end));
+                files.extend([utf16(&text, u16::to_le_bytes), utf16(&text, u16::to_be_bytes), text.into()]);
+            }
+        }
+        for file in files {
+            let nodes = Document::parse(&file).unwrap().nodes;
+            let data: Vec<_> = nodes.iter().map(|node| node.bytes().unwrap().unwrap()).collect();
+            assert_eq!(
+                data,
+                ["\u{feff}é\r\n".as_bytes(), b"1\n2\n", b"\0\xff\0\xff"],
+                "{}",
+                file.escape_ascii()
+            );
+        }
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_read_is_refused_with_the_cause() {
+        let json = json();
+        let wide = utf16(&json, u16::to_le_bytes);
+        for (file, cause) in [
+            (format!("{YAML}{YAML}").into_bytes(), JOINED),
+            (format!("{YAML}---\n{YAML}").into(), JOINED),
+            (format!("{YAML}...\n{YAML}").into(), JOINED),
+            (format!("\u{feff}{YAML}\u{feff}{YAML}").into(), JOINED),
+            (format!("{YAML}{json}").into(), JOINED),
+            (format!("{json}\u{feff}{json}").into(), JOINED),
+            (format!("left out 1 ephemeral node\n{json}").into(), "text comes before"),
+            (YAML.replace(' ', "\u{a0}").into(), "no-break space"),
+            (json[..20].into(), "cut off"),
+            (wide[..21].into(), "cut off"),
+            ([json.as_bytes(), &wide].concat(), "different encodings"),
+            (b"root: /a\rnodes: [{path: /a, data: caf\xe9}]".into(), "line 2 is not UTF-8"),
+            ("\u{feff}\r\n".into(), "it is empty"),
+            ("root: /a\nnodes: [{path: /a, data: secret, data: b}]".into(), "duplicate"),
+        ] {
+            let message = Document::parse(&file).unwrap_err().to_string();
+            assert!(message.contains(cause), "{}: {message}", file.escape_ascii());
+            assert!(!message.contains("Options") && !message.contains("secret"), "{message}");
+        }
+    }
 
     #[test]
     fn aliases_cannot_exhaust_the_memory() {

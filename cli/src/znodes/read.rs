@@ -9,7 +9,7 @@ use zke_wire::path::name;
 use zke_wire::{Request, Response, SessionId, Stat};
 
 use super::document::{Node, acl_text};
-use super::walk::{VisitedNode, walk, warn_of_hidden};
+use super::walk::{VisitedNode, not_listed, walk, warn_of_hidden};
 use super::{in_session, path, wrong_answer};
 use crate::output::{self, Format, PLAIN, bytes, cell, paint, table};
 use crate::reach::Target;
@@ -95,7 +95,9 @@ impl Ls {
         };
         if !self.long && !self.recursive {
             let request = Request::GetChildren { path: self.path.clone(), watch: false, with_stat: false };
-            let Response::Children { mut children } = read(target, &self.path, request).await? else {
+            let answer = in_session(target, async |session| session.call(request).await).await?;
+            let Response::Children { mut children } = answer.map_err(|code| not_listed(&self.path, code))?
+            else {
                 return wrong_answer();
             };
             children.sort_unstable();

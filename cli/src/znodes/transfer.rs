@@ -3,7 +3,7 @@
 //! An export is complete or fails. An import checks the whole document, and looks for existing nodes, before its first
 //! write. A new node is never open to anybody except the caller and the identities in its ACL.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
@@ -13,19 +13,15 @@ use serde_json::json;
 use zke_wire::path::parent;
 use zke_wire::{Acl, ErrorCode, Id, Request, Response, perms};
 
+use super::changes::{Action, Change, Run};
 use super::document::{Document, Node, acl_text, parse_acl};
 use super::walk::{tree_order, walk};
-use super::write::{
-    ANY_VERSION, PARTLY, create, create_parents, limits_readers, replace_data, set_acl, write_all,
-};
-use super::{below, in_session, input, path, path_to_change, wrong_answer};
+use super::write::missing_parents;
+use super::{SYSTEM, below, in_session, input, path, path_to_change, sequence, wrong_answer};
 use crate::exit::Exit;
 use crate::output::{self, Format, counted};
 use crate::reach::Target;
 use crate::reach::session::{BATCH, Session, refused};
-
-/// The subtree that the servers maintain.
-const SYSTEM: &str = "/zookeeper";
 
 #[derive(Args)]
 pub struct Export {
@@ -71,7 +67,7 @@ struct Rules {
     /// Ignore the ACLs of the source: new znodes are open to everybody
     #[arg(long)]
     no_acl: bool,
-    /// Only check and count the znodes
+    /// Only count the znodes, and check sizes, permissions, ACLs, parents and hard quotas
     #[arg(long)]
     dry_run: bool,
 }
@@ -100,6 +96,7 @@ impl Export {
     async fn read(&self, session: &mut Session) -> Result<Document> {
         let mut found = walk(session, &self.path, usize::MAX).await?;
         found.retain(|node| self.path != "/" || node.depth > 0 && below(SYSTEM, &node.path).is_none());
+        sequence::warn_of_lost(&found);
         let ephemerals =
             found.extract_if(.., |node| node.stat.is_some_and(|stat| stat.ephemeral_owner != 0)).count();
         if ephemerals > 0 {
@@ -130,8 +127,8 @@ impl Export {
         // A copy of a masked entry is useless.
         if acl.iter().any(is_masked) {
             return Err(Exit::Denied.because(format!(
-                "cannot read the whole ACL of {path}: log in as its owner, or use --no-acl. If its owner also sees \
-                 the digest x, correct the ACL"
+                "cannot read the whole ACL of {path}: log in as its owner, or use --no-acl if the copies may be \
+                 open to everybody. If its owner also sees the digest x, correct the ACL"
             )));
         }
         let mut node = Node::new(path, data);
@@ -145,7 +142,8 @@ impl Import {
         let document = Document::parse(&input(&self.file)?);
         let document = document.with_context(|| format!("cannot import {}", self.file.display()))?;
         let wanted = self.rules.plan(&document, self.to.as_ref().unwrap_or(&document.root))?;
-        let counts = in_session(target, async |session| self.rules.write(session, &wanted).await).await?;
+        let counts =
+            in_session(target, async |session| self.rules.write(target, session, &wanted).await).await?;
         self.rules.print(counts, format)
     }
 }
@@ -159,11 +157,14 @@ impl Cp {
             let root = walk(session, &self.from, 0).await?;
             if !self.recursive && root.iter().any(|root| root.stat.is_some_and(|stat| stat.num_children > 0))
             {
-                return Err(refused(&format!("copy {}", self.from), ErrorCode::NotEmpty));
+                return Err(Exit::Conflict.because(format!(
+                    "cannot copy {}: it has children: use --recursive (NotEmpty)",
+                    self.from
+                )));
             }
             let document =
                 Export { path: self.from.clone(), no_acl: self.rules.no_acl }.read(session).await?;
-            self.rules.write(session, &self.rules.plan(&document, &self.to)?).await
+            self.rules.write(target, session, &self.rules.plan(&document, &self.to)?).await
         };
         self.rules.print(in_session(target, copy).await?, format)
     }
@@ -198,24 +199,36 @@ impl Rules {
             |path: &&str| below(to, path).is_some_and(|rest| !rest.is_empty()) && !seen.contains(*path);
         match wanted.iter().filter_map(|node| parent(&node.path)).find(is_missing) {
             Some(missing) => {
-                Err(anyhow!("cannot import the children of {missing}: add this znode to the file"))
+                let (root, rest) =
+                    (document.root.trim_end_matches('/'), below(to, missing).unwrap_or_default());
+                Err(anyhow!(
+                    "cannot import the children of {missing}: add the znode {root}{rest} to the file"
+                ))
             }
             None => Ok(wanted),
         }
     }
 
     /// Returns how many nodes were created, and how many were overwritten.
-    async fn write(&self, session: &mut Session, wanted: &[DesiredNode]) -> Result<(usize, usize)> {
+    async fn write(
+        &self,
+        target: &Target<'_>,
+        session: &mut Session,
+        wanted: &[DesiredNode],
+    ) -> Result<(usize, usize)> {
         let existing = existing(session, wanted).await?;
-        if let Some(path) = existing.first().filter(|_| !self.overwrite) {
-            return Err(Exit::Conflict
-                .because(format!("nothing was written, because {path} exists: use --overwrite")));
+        if let Some(path) = existing.keys().next().filter(|_| !self.overwrite) {
+            return Err(Exit::Conflict.because(format!(
+                "nothing was written, because {path} exists: use --overwrite to replace its data and ACL"
+            )));
         }
         let unchanged = unchanged(session, wanted, &existing).await?;
         let parents: BTreeSet<_> = wanted.iter().filter_map(|node| parent(&node.path)).collect();
-        let (mut one_by_one, mut writes, mut final_acls) = (Vec::new(), Vec::new(), Vec::new());
+        let missing = missing_parents(session, wanted.first().map_or("/", |first| &first.path)).await?;
+        let mut changes: Vec<_> =
+            missing.into_iter().map(|path| Change { path, action: Action::CreateParent }).collect();
         for DesiredNode { path, data, acl } in wanted {
-            let (path, data, exists) = (path.as_str(), data.clone(), existing.contains(path.as_str()));
+            let (path, data, old) = (path.as_str(), data.clone(), existing.get(path.as_str()));
             // A parent's ACL may not let us create its children. So we add ourselves to the ACL until they exist.
             let needs_us = session.is_logged_in
                 && parents.contains(path)
@@ -223,24 +236,19 @@ impl Rules {
                 && !acl.contains(&Acl::open());
             let us = needs_us.then(|| Acl { perms: perms::ALL, id: Id::new("auth", "") });
             let changes_acl = !acl.is_empty() && !unchanged.acls.contains(path);
-            match exists {
-                true if unchanged.data.contains(path) => {}
-                true if changes_acl && limits_readers(acl) => one_by_one.push((path, data, acl)),
-                true => writes
-                    .push((path, Request::SetData { path: path.to_owned(), data, version: ANY_VERSION })),
-                false => writes.push((path, create(path, data, acl.iter().cloned().chain(us).collect()))),
-            }
-            final_acls.extend((changes_acl && (needs_us || exists)).then(|| (path, set_acl(path, acl))));
+            let write = match old {
+                Some(_) if unchanged.data.contains(path) => None,
+                Some(&old_bytes) => {
+                    Some(Action::SetData { data, old_bytes, next_acl: if changes_acl { acl } else { &[] } })
+                }
+                None => Some(Action::Create { data, acl: acl.iter().cloned().chain(us).collect() }),
+            };
+            let final_acl = (changes_acl && (needs_us || old.is_some())).then_some(Action::SetAcl(acl));
+            changes.extend(write.into_iter().chain(final_acl).map(|action| Change { path, action }));
         }
-        if let Some(first) = wanted.first().filter(|_| !self.dry_run) {
-            create_parents(session, &first.path).await?;
-            for (path, data, acl) in one_by_one {
-                let answer = replace_data(session, path, data, ANY_VERSION, acl).await.context(PARTLY)?;
-                answer.map_err(|code| refused(&format!("write {path}"), code).context(PARTLY))?;
-            }
-            write_all(session, "write", writes, None).await?;
-            write_all(session, "set the ACL of", final_acls, None).await?;
-        }
+        let paths = wanted.iter().map(|node| node.path.as_str());
+        sequence::warn_of_behind(session, paths.map(|path| (path, !existing.contains_key(path)))).await?;
+        Run::dry_if(self.dry_run).make(target, session, changes).await?;
         Ok((wanted.len() - existing.len(), existing.len()))
     }
 
@@ -253,21 +261,26 @@ impl Rules {
     }
 }
 
-/// Returns the paths that exist. Refuses an ephemeral node, because its session would delete the written data.
-async fn existing<'a>(session: &mut Session, wanted: &'a [DesiredNode]) -> Result<BTreeSet<&'a str>> {
-    let (bar, mut existing) = (output::progress("checking", Some(wanted.len())), BTreeSet::new());
+/// Returns the paths that exist, with the length of their data if it is visible. Refuses an ephemeral node, because
+/// its session would delete the written data.
+async fn existing<'a>(
+    session: &mut Session,
+    wanted: &'a [DesiredNode],
+) -> Result<BTreeMap<&'a str, Option<i32>>> {
+    let (bar, mut existing) = (output::progress("checking", Some(wanted.len())), BTreeMap::new());
     for batch in wanted.chunks(BATCH) {
         let answers = session
             .batch(batch.iter().map(|node| Request::Exists { path: node.path.clone(), watch: false }))
             .await?;
         let found = batch.iter().zip(answers).filter(|(_, answer)| *answer != Err(ErrorCode::NoNode));
         for (DesiredNode { path, .. }, answer) in found {
-            if matches!(answer, Ok(Response::Stat(stat)) if stat.ephemeral_owner != 0) {
+            let stat = if let Ok(Response::Stat(stat)) = answer { Some(stat) } else { None };
+            if stat.is_some_and(|stat| stat.ephemeral_owner != 0) {
                 return Err(Exit::Conflict.because(format!(
-                    "nothing was written, because {path} is an ephemeral node: stop its client, or delete it"
+                    "nothing was written, because {path} is an ephemeral node: wait until its session has ended, or choose another target"
                 )));
             }
-            existing.insert(path.as_str());
+            existing.insert(path.as_str(), stat.map(|stat| stat.data_length));
         }
         bar.inc(batch.len() as u64);
     }
@@ -277,9 +290,9 @@ async fn existing<'a>(session: &mut Session, wanted: &'a [DesiredNode]) -> Resul
 async fn unchanged<'a>(
     session: &mut Session,
     wanted: &'a [DesiredNode],
-    existing: &BTreeSet<&str>,
+    existing: &BTreeMap<&str, Option<i32>>,
 ) -> Result<Unchanged<'a>> {
-    let nodes: Vec<_> = wanted.iter().filter(|node| existing.contains(node.path.as_str())).collect();
+    let nodes: Vec<_> = wanted.iter().filter(|node| existing.contains_key(node.path.as_str())).collect();
     let (bar, mut unchanged) = (output::progress("comparing", Some(nodes.len())), Unchanged::default());
     let mut masked = 0;
     for batch in nodes.chunks(BATCH) {

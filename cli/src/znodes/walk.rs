@@ -1,9 +1,10 @@
 //! Lists a subtree, with many requests at a time. Nodes that are deleted meanwhile are left out.
 
-use anyhow::Result;
+use anyhow::{Error, Result};
 use zke_wire::{ErrorCode, Request, Response, Stat};
 
 use super::wrong_answer;
+use crate::exit::Exit;
 use crate::output::{self, counted};
 use crate::reach::session::{BATCH, Session, refused};
 
@@ -41,7 +42,7 @@ pub async fn walk(session: &mut Session, root: &str, depth_max: usize) -> Result
                 Ok(_) => return wrong_answer(),
                 Err(ErrorCode::NoNode) if depth > 0 => continue,
                 Err(ErrorCode::NoAuth) if depth > 0 => None,
-                Err(code) => return Err(refused(&format!("read {path}"), code)),
+                Err(code) => return Err(not_listed(&path, code)),
             };
             found.push(VisitedNode { path, depth, stat });
         }
@@ -53,6 +54,22 @@ pub async fn walk(session: &mut Session, root: &str, depth_max: usize) -> Result
 /// Returns a sort key that puts `/a/b` before `/a-b`.
 pub fn tree_order(path: &str) -> String {
     path.replace('/', "\0")
+}
+
+/// Explains why the children of a node were not listed.
+pub fn not_listed(path: &str, code: ErrorCode) -> Error {
+    match code {
+        ErrorCode::MarshallingError => Exit::Failed.because(format!(
+            "cannot read {path}: the names of its children are too long for one answer of the server ({code:?})"
+        )),
+        _ => refused(&format!("read {path}"), code),
+    }
+}
+
+/// Fails if an ACL hides a node.
+pub fn expect_visible(found: &[VisitedNode]) -> Result<()> {
+    let hidden = found.iter().find(|node| node.stat.is_none());
+    hidden.map_or(Ok(()), |node| Err(not_listed(&node.path, ErrorCode::NoAuth)))
 }
 
 /// Prints a warning if ACLs hide some nodes.

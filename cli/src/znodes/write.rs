@@ -1,23 +1,24 @@
 //! `set` and `rm`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Error, Result};
 use bytes::Bytes;
 use clap::Args;
 use serde_json::json;
 use zke_wire::{Acl, ErrorCode, Id, Request, Response, perms};
 
-use super::document::parse_acl;
-use super::walk::walk;
-use super::{in_session, input, path_to_change, wrong_answer};
+use super::acl::Entries;
+use super::changes::trial::{refusal, rolled_back};
+use super::changes::{Action, Change, Run};
+use super::walk::{expect_visible, walk};
+use super::{SYSTEM, in_session, input, path_to_change, wrong_answer};
 use crate::exit::Exit;
-use crate::output::{self, Format, counted};
+use crate::output::{Format, counted};
 use crate::reach::Target;
-use crate::reach::session::{Answer, BATCH, Session, refused};
+use crate::reach::session::{Answer, Session, refused};
 
 pub const ANY_VERSION: i32 = -1;
-pub const PARTLY: &str = "the change may be incomplete";
 
 #[derive(Args)]
 pub struct Set {
@@ -39,8 +40,8 @@ pub struct Set {
     /// Also set the ACL, for example sasl:alice:cdrwa. Can be repeated [default for a new znode: world:anyone:cdrwa]
     ///
     /// For your own login, write auth::cdrwa. The scheme digest needs the hash, not the password.
-    #[arg(long, value_name = "SCHEME:ID:RIGHTS", value_parser = parse_acl)]
-    acl: Vec<Acl>,
+    #[arg(long, value_name = "SCHEME:ID:RIGHTS", value_parser = Entries::parse)]
+    acl: Vec<Entries>,
 }
 
 #[derive(Args)]
@@ -57,20 +58,14 @@ pub struct Rm {
     /// Delete only if the znode has this version
     #[arg(long, value_name = "N", conflicts_with = "recursive")]
     if_version: Option<i32>,
-    /// Only count the znodes
-    #[arg(long, requires = "recursive")]
+    /// Only check and count the znodes
+    #[arg(long)]
     dry_run: bool,
 }
 
 impl Set {
     pub async fn run(&self, target: &Target<'_>, format: Format) -> Result<()> {
-        let data = self
-            .file
-            .as_deref()
-            .map(input)
-            .transpose()?
-            .map(Bytes::from)
-            .or(self.data.clone().map(Bytes::from));
+        let data = data_argument(self.data.as_deref(), self.file.as_deref())?;
         let version = in_session(target, async |session| self.write(session, data).await).await?;
         let path = &self.path;
         format.print(&json!({"path": path, "version": version}), || match version {
@@ -83,11 +78,13 @@ impl Set {
     async fn write(&self, session: &mut Session, data: Option<Bytes>) -> Result<i32> {
         let (path, what) = (&self.path, format!("write {}", self.path));
         let version = self.if_version.unwrap_or(ANY_VERSION);
-        match replace_data(session, path, data.clone(), version, &self.acl).await? {
+        let acl = Entries::joined(&self.acl);
+        session.expect_fits(&what, &set_data(path, data.clone(), version)).await?;
+        match replace_data(session, path, data.clone(), version, &acl).await? {
             Ok(Response::Stat(stat)) => {
-                if !self.acl.is_empty() {
+                if !acl.is_empty() {
                     session
-                        .expect(&format!("set the ACL of {path} after its data"), set_acl(path, &self.acl))
+                        .expect(&format!("set the ACL of {path} after its data"), set_acl(path, &acl))
                         .await?;
                 }
                 return Ok(stat.version);
@@ -96,29 +93,25 @@ impl Set {
             Err(ErrorCode::NoNode) if self.if_version.is_none() => {}
             Err(code) => return Err(refused(&what, code)),
         }
+        let request = create(path, data, acl);
+        session.expect_fits(&what, &request).await?;
         if self.parents {
             create_parents(session, path).await?;
         }
-        match session.call(create(path, data, self.acl.clone())).await? {
-            Ok(_) => Ok(0),
-            Err(ErrorCode::NoNode) => {
-                Err(Exit::NotFound
-                    .because(format!("cannot {what}: its parent does not exist: use --parents")))
-            }
-            Err(code) => Err(refused(&what, code)),
-        }
+        session.call(request).await?.map(|_| 0).map_err(|code| not_created(&what, code))
     }
 }
 
 impl Rm {
     pub async fn run(&self, target: &Target<'_>, format: Format) -> Result<()> {
-        if ["/", "/zookeeper"].contains(&self.path.as_str()) {
-            return Err(
-                Exit::Usage.because(format!("{} cannot be deleted: name a znode below it", self.path))
-            );
+        if self.path == "/" {
+            return Err(Exit::Usage.because("/ cannot be deleted: name a znode below it"));
+        }
+        if self.path == SYSTEM {
+            return Err(Exit::Usage.because(format!("{SYSTEM} cannot be deleted: the servers need it")));
         }
         // Ignore `NotFound` only inside the session, because a missing login Secret has the same exit code.
-        let delete = async |session: &mut Session| match self.delete(session).await {
+        let delete = async |session: &mut Session| match self.delete(target, session).await {
             Err(error) if self.force && Exit::of(&error) == Exit::NotFound => Ok(0),
             deleted => deleted,
         };
@@ -129,26 +122,47 @@ impl Rm {
         })
     }
 
-    async fn delete(&self, session: &mut Session) -> Result<usize> {
-        let delete = |path: &str| Request::Delete {
-            path: path.to_owned(),
-            version: self.if_version.unwrap_or(ANY_VERSION),
-        };
+    async fn delete(&self, target: &Target<'_>, session: &mut Session) -> Result<usize> {
         if !self.recursive {
-            return session.expect(&format!("delete {}", self.path), delete(&self.path)).await.map(|_| 1);
+            return self.delete_one(session).await.map(|()| 1);
         }
-        let mut found = walk(session, &self.path, usize::MAX).await?;
-        if let Some(hidden) = found.iter().find(|node| node.stat.is_none()) {
-            return Err(
-                refused(&format!("read {}", hidden.path), ErrorCode::NoAuth).context("nothing was deleted")
-            );
-        }
-        if !self.dry_run {
-            found.reverse();
-            let requests = found.iter().map(|node| (node.path.as_str(), delete(&node.path))).collect();
-            write_all(session, "delete", requests, Some(ErrorCode::NoNode)).await?;
-        }
+        let found = walk(session, &self.path, usize::MAX).await?;
+        expect_visible(&found).context("nothing was deleted")?;
+        let changes = found.iter().rev().map(|node| Change { path: &node.path, action: Action::Delete });
+        Run::dry_if(self.dry_run).make(target, session, changes.collect()).await?;
         Ok(found.len())
+    }
+
+    async fn delete_one(&self, session: &mut Session) -> Result<()> {
+        let what = format!("delete {}", self.path);
+        let request = delete(&self.path, self.if_version.unwrap_or(ANY_VERSION));
+        let error = match self.dry_run {
+            true => refusal(session.call(rolled_back(vec![request])).await?),
+            false => session.call(request).await?.err(),
+        };
+        match error {
+            None => Ok(()),
+            // With a version, the delete cannot be recursive.
+            Some(ErrorCode::NotEmpty) if self.if_version.is_none() => Err(Exit::Conflict.because(format!(
+                "cannot {what}: it has children: use --recursive to delete them too (NotEmpty)"
+            ))),
+            Some(code) => Err(refused(&what, code)),
+        }
+    }
+}
+
+/// Returns the data that a command has as an argument or in a file.
+pub fn data_argument(text: Option<&str>, file: Option<&Path>) -> Result<Option<Bytes>> {
+    Ok(file.map(input).transpose()?.or(text.map(Vec::from)).map(Bytes::from))
+}
+
+/// Explains a refused create of `set` or `create`.
+pub fn not_created(what: &str, code: ErrorCode) -> Error {
+    match code {
+        ErrorCode::NoNode => {
+            Exit::NotFound.because(format!("cannot {what}: its parent does not exist: use --parents"))
+        }
+        _ => refused(what, code),
     }
 }
 
@@ -161,9 +175,13 @@ pub async fn replace_data(
     version: i32,
     new: &[Acl],
 ) -> Result<Answer> {
-    let old = restrict_readers(session, path, new).await?;
-    let advice = if old.is_some() { ", so its readers stay restricted until you write it again" } else { "" };
-    let set = Request::SetData { path: path.to_owned(), data, version };
+    let (old, restricted) = restriction(session, path, new).await?.unzip();
+    if let Some(acl) = restricted {
+        session.expect(&format!("set the ACL of {path}"), set_acl(path, &acl)).await?;
+    }
+    let advice =
+        if old.is_some() { ", so its readers stay restricted until you repeat the command" } else { "" };
+    let set = set_data(path, data, version);
     let answer =
         session.call(set).await.with_context(|| format!("cannot tell whether {path} was written{advice}"))?;
     if let Some(old) = old.filter(|_| answer.is_err()) {
@@ -183,9 +201,21 @@ fn may_read(acl: &[Acl], id: &Id) -> bool {
     acl.iter().any(|entry| entry.perms & perms::READ != 0 && (entry.id == *id || entry.id == Id::anyone()))
 }
 
-/// Removes the read permission of the identities that `new` excludes. Keeps all other permissions, because `new` may
-/// not let us write. Adds only our own permission to write, if `new` has it. Returns the old ACL if it was changed.
-async fn restrict_readers(session: &mut Session, path: &str, new: &[Acl]) -> Result<Option<Vec<Acl>>> {
+/// Whether [`replace_data`] gives the session the permission to write, before it writes.
+pub async fn grants_write_first(session: &mut Session, path: &str, new: &[Acl]) -> Result<bool> {
+    let us = own_scheme(session);
+    let grants = |entry: &Acl| entry.id.scheme == us && entry.perms & perms::WRITE != 0;
+    Ok(restriction(session, path, new).await?.is_some_and(|(_, restricted)| restricted.iter().any(grants)))
+}
+
+fn own_scheme(session: &Session) -> &'static str {
+    if session.is_logged_in { "auth" } else { "world" }
+}
+
+/// Returns the current ACL and a restricted one, if `new` excludes some readers. The restricted ACL lacks their read
+/// permission. It keeps all other permissions, because `new` may not let us write. It adds only our own permission to
+/// write, if `new` has it.
+async fn restriction(session: &mut Session, path: &str, new: &[Acl]) -> Result<Option<(Vec<Acl>, Vec<Acl>)>> {
     if !limits_readers(new) {
         return Ok(None);
     }
@@ -199,7 +229,7 @@ async fn restrict_readers(session: &mut Session, path: &str, new: &[Acl]) -> Res
     if old.iter().all(|entry| entry.perms & perms::READ == 0 || may_read(new, &entry.id)) {
         return Ok(None);
     }
-    let us = if session.is_logged_in { "auth" } else { "world" };
+    let us = own_scheme(session);
     let limited = |entry: &Acl, other: &[Acl], allowed: i32| {
         let read = if may_read(other, &entry.id) { perms::READ } else { 0 };
         Acl { perms: entry.perms & (allowed | read), id: entry.id.clone() }
@@ -209,38 +239,28 @@ async fn restrict_readers(session: &mut Session, path: &str, new: &[Acl]) -> Res
     let added =
         new.iter().map(|entry| limited(entry, &old, if entry.id.scheme == us { perms::WRITE } else { 0 }));
     let both: Vec<_> = kept.chain(added).collect();
-    session.expect(&what, set_acl(path, &both)).await?;
-    Ok(Some(old))
+    Ok(Some((old, both)))
 }
 
-/// Sends writes in order. Stops after the first batch that has an error other than `harmless`.
-pub async fn write_all(
-    session: &mut Session,
-    verb: &str,
-    writes: Vec<(&str, Request)>,
-    harmless: Option<ErrorCode>,
-) -> Result<()> {
-    let bar = output::progress(verb, Some(writes.len()));
-    for batch in writes.chunks(BATCH) {
-        let answers =
-            session.batch(batch.iter().map(|(_, request)| request.clone())).await.context(PARTLY)?;
-        for (answer, (path, _)) in answers.into_iter().zip(batch) {
-            if let Some(code) = answer.err().filter(|code| Some(*code) != harmless) {
-                return Err(refused(&format!("{verb} {path}"), code).context(PARTLY));
-            }
+/// Whether a node exists, even if its ACL hides it.
+pub async fn exists(session: &mut Session, path: &str) -> Result<bool> {
+    Ok(session.call(Request::Exists { path: path.to_owned(), watch: false }).await? != Err(ErrorCode::NoNode))
+}
+
+/// Returns the ancestors that do not exist, from the top. A create needs its permission even if the node exists.
+pub async fn missing_parents<'a>(session: &mut Session, path: &'a str) -> Result<Vec<&'a str>> {
+    let mut missing = Vec::new();
+    for (end, _) in path.match_indices('/').skip(1) {
+        if !exists(session, &path[..end]).await? {
+            missing.push(&path[..end]);
         }
-        bar.inc(batch.len() as u64);
     }
-    Ok(())
+    Ok(missing)
 }
 
 pub async fn create_parents(session: &mut Session, path: &str) -> Result<()> {
-    for (end, _) in path.match_indices('/').skip(1) {
-        let parent = &path[..end];
-        // Check with `exists` first: `create` needs the CREATE permission even if the node exists.
-        if session.call(Request::Exists { path: parent.to_owned(), watch: false }).await?
-            == Err(ErrorCode::NoNode)
-            && let Err(code) = session.call(create(parent, Some(Bytes::new()), Vec::new())).await?
+    for parent in missing_parents(session, path).await? {
+        if let Err(code) = session.call(create(parent, Some(Bytes::new()), Vec::new())).await?
             && code != ErrorCode::NodeExists
         {
             return Err(refused(&format!("create {parent}"), code));
@@ -257,4 +277,12 @@ pub fn create(path: &str, data: Option<Bytes>, acl: Vec<Acl>) -> Request {
 
 pub fn set_acl(path: &str, acl: &[Acl]) -> Request {
     Request::SetAcl { path: path.to_owned(), acl: acl.to_vec(), version: ANY_VERSION }
+}
+
+pub fn set_data(path: &str, data: Option<Bytes>, version: i32) -> Request {
+    Request::SetData { path: path.to_owned(), data, version }
+}
+
+pub fn delete(path: &str, version: i32) -> Request {
+    Request::Delete { path: path.to_owned(), version }
 }

@@ -13,6 +13,7 @@ use zke_kit::progress::Progress;
 use zke_kit::server::{self, Server};
 
 use crate::clients::{self, Client, reading};
+use crate::jobs;
 use crate::shell::Shell;
 
 /// The serving lease is a third of `minSessionTimeout`: long enough for a busy machine.
@@ -20,7 +21,7 @@ const SETTINGS: &str = "minSessionTimeout=10000\naudit.enable=true";
 const JAAS: &str =
     "Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob=\"secret\"; };";
 
-fn zkd() -> Result<Vec<String>> {
+pub fn zkd() -> Result<Vec<String>> {
     Ok(server::zkd(zke_kit::build::zkd(&Checkout::find()?, &Progress::default())?))
 }
 
@@ -120,12 +121,17 @@ fn zke_logs_in_with_a_certificate_and_with_sasl() -> Result<()> {
 fn zke_commands_work_with_apache_zookeeper() -> Result<()> {
     let java = Java::build(&Checkout::find()?.path("e2e/java"), &Progress::default())?;
     let files = Shell::new("", "")?;
-    let mut servers =
-        Ensemble::configure(&with_sasl(java.command(QUORUM_PEER), &files)?, 1, "", &env::temp_dir())?;
+    let mut servers = Ensemble::configure(
+        &with_sasl(java.command(QUORUM_PEER), &files)?,
+        1,
+        jobs::SETTINGS,
+        &env::temp_dir(),
+    )?;
     servers.start_all()?;
     let shell = Shell::new("", &format!("--hosts {}", servers.hosts()))?;
     shell.expect("zke status", &["is healthy", "standalone", " 3.9.5 ", "5 znodes"])?;
     shell.use_znodes()?;
+    jobs::run_all(&shell)?;
     log_in_with_sasl(&shell, "zke")?;
     let client = Client::connect(servers[0].address, 40_000);
     let id = client.id();

@@ -66,13 +66,19 @@ impl Shell {
         Ok(fs::write(self.folder.path().join(name), content)?)
     }
 
-    /// Runs the commands of `znodes.txt` and compares their output. Then tests `watch`.
-    pub fn use_znodes(&self) -> Result<()> {
-        for step in include_str!("znodes.txt").split("\n$ ").skip(1) {
+    /// Runs each line of `script` that begins with `$`, and compares its output with the lines after it.
+    pub fn follow(&self, script: &str) -> Result<()> {
+        for step in script.split("\n$ ").skip(1) {
             let (line, expected) = step.split_once('\n').unwrap_or((step, ""));
             let output = self.run(line)?;
             ensure!(output.trim() == expected.trim(), "$ {line}\n{output}\nexpected:\n{expected}");
         }
+        Ok(())
+    }
+
+    /// Runs the commands of `znodes.txt`. Then tests `watch`.
+    pub fn use_znodes(&self) -> Result<()> {
+        self.follow(include_str!("znodes.txt"))?;
         let _watch = self.start("events", "watch -r /app")?;
         self.eventually("cat events", &["watching /app"])?;
         self.expect("zke set /app/a/new 1 && zke rm /app/a/new", &[])?;

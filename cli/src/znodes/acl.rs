@@ -1,0 +1,179 @@
+//! `acl get` and `acl set`.
+
+use anyhow::{Context as _, Result};
+use clap::{Args, Subcommand};
+use serde::Serialize;
+use serde_json::json;
+use zke_wire::{Acl, ErrorCode, Request, Response};
+
+use super::changes::{Action, Change, Run};
+use super::document::{acl_text, parse_acl};
+use super::walk::{expect_visible, walk, warn_of_hidden};
+use super::write::{ANY_VERSION, exists};
+use super::{SYSTEM, below, in_session, path, path_to_change, wrong_answer};
+use crate::output::{self, Format, PLAIN, counted, table};
+use crate::reach::Target;
+use crate::reach::session::{BATCH, Session, refused};
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// Show the ACL of a znode, and the version of the ACL
+    Get(Get),
+    /// Replace the ACL of a znode. Its data stays
+    Set(Set),
+}
+
+#[derive(Args)]
+pub struct Get {
+    /// The znode
+    #[arg(value_parser = path)]
+    path: String,
+    /// Also show the ACLs of all descendants of the znode
+    #[arg(short, short_alias = 'R', long)]
+    recursive: bool,
+}
+
+#[derive(Args)]
+pub struct Set {
+    /// The znode
+    #[arg(value_parser = path_to_change)]
+    path: String,
+    /// The entries, separated by spaces or commas, for example sasl:alice:cdrwa,world:anyone:r
+    ///
+    /// For your own login, write auth::cdrwa. The scheme digest needs the hash, not the password. Without the right a,
+    /// you cannot change the ACL again.
+    #[arg(required = true, value_name = "SCHEME:ID:RIGHTS", value_parser = Entries::parse)]
+    acl: Vec<Entries>,
+    /// Also replace the ACLs of all descendants of the znode. For /, this leaves out /zookeeper
+    #[arg(short, short_alias = 'R', long)]
+    recursive: bool,
+    /// Replace the ACL only if it has this version (aversion)
+    #[arg(short = 'v', long, value_name = "N", conflicts_with_all = ["recursive", "dry_run"])]
+    if_version: Option<i32>,
+    /// Only check and count the znodes
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// The ACL entries of one argument.
+#[derive(Clone)]
+pub struct Entries(Vec<Acl>);
+
+#[derive(Serialize)]
+struct NodeAcl {
+    path: String,
+    aversion: i32,
+    acl: Vec<String>,
+}
+
+impl Command {
+    pub async fn run(&self, target: &Target<'_>, format: Format) -> Result<()> {
+        match self {
+            Self::Get(asked) => {
+                let nodes = in_session(target, async |session| asked.read(session).await).await?;
+                let row = |node: &NodeAcl| {
+                    (PLAIN, [node.path.clone(), node.aversion.to_string(), node.acl.join(",")])
+                };
+                format.print(&nodes, || table(["PATH", "VERSION", "ACL"], nodes.iter().map(row)))
+            }
+            Self::Set(asked) => {
+                let changed = in_session(target, async |session| asked.write(target, session).await).await?;
+                let verb = if asked.dry_run { "would set" } else { "set" };
+                format.print(&json!({"changed": changed, "dryRun": asked.dry_run}), || {
+                    format!("{verb} the ACL of {}\n", counted(changed, "znode"))
+                })
+            }
+        }
+    }
+}
+
+impl Get {
+    async fn read(&self, session: &mut Session) -> Result<Vec<NodeAcl>> {
+        let mut paths = vec![self.path.clone()];
+        if self.recursive {
+            let found = walk(session, &self.path, usize::MAX).await?;
+            warn_of_hidden(&found);
+            paths = found.into_iter().map(|node| node.path).collect();
+        }
+        let mut nodes = Vec::new();
+        for batch in paths.chunks(BATCH) {
+            let answers =
+                session.batch(batch.iter().map(|path| Request::GetAcl { path: path.clone() })).await?;
+            for (path, answer) in batch.iter().cloned().zip(answers) {
+                match answer {
+                    Ok(Response::Acl { acl, stat }) => nodes.push(NodeAcl {
+                        path,
+                        aversion: stat.aversion,
+                        acl: acl.iter().map(acl_text).collect(),
+                    }),
+                    Ok(_) => return wrong_answer(),
+                    Err(ErrorCode::NoNode | ErrorCode::NoAuth) if path != self.path => {}
+                    Err(code) => return Err(refused(&format!("read the ACL of {path}"), code)),
+                }
+            }
+        }
+        Ok(nodes)
+    }
+}
+
+impl Set {
+    /// Returns the number of znodes.
+    async fn write(&self, target: &Target<'_>, session: &mut Session) -> Result<usize> {
+        let (path, acl) = (self.path.clone(), Entries::joined(&self.acl));
+        let what = format!("set the ACL of {path}");
+        if !self.recursive && !self.dry_run {
+            let version = self.if_version.unwrap_or(ANY_VERSION);
+            return session.expect(&what, Request::SetAcl { path, acl, version }).await.map(|_| 1);
+        }
+        if !exists(session, &path).await? {
+            return Err(refused(&what, ErrorCode::NoNode));
+        }
+        let paths = if self.recursive { self.subtree(session).await? } else { vec![path] };
+        // Children come first, so that an interrupted command can still list those that remain.
+        let changes = paths.iter().rev().map(|path| Change { path, action: Action::SetAcl(&acl) });
+        Run::dry_if(self.dry_run).make(target, session, changes.collect()).await?;
+        Ok(paths.len())
+    }
+
+    async fn subtree(&self, session: &mut Session) -> Result<Vec<String>> {
+        let mut found = walk(session, &self.path, usize::MAX).await?;
+        if self.path == "/" {
+            found.retain(|node| below(SYSTEM, &node.path).is_none());
+            output::note(&format!("left out {SYSTEM}"));
+        }
+        expect_visible(&found).context("nothing was changed")?;
+        Ok(found.into_iter().map(|node| node.path).collect())
+    }
+}
+
+impl Entries {
+    /// Splits a list only at the commas after a complete entry, because the name in a certificate has commas too.
+    pub fn parse(text: &str) -> Result<Self> {
+        let (mut entries, mut start) = (Vec::new(), 0);
+        for (comma, _) in text.match_indices(',') {
+            if let Ok(entry) = parse_acl(text[start..comma].trim_start()) {
+                entries.push(entry);
+                start = comma + 1;
+            }
+        }
+        entries.push(parse_acl(text[start..].trim_start())?);
+        Ok(Self(entries))
+    }
+
+    pub fn joined(arguments: &[Self]) -> Vec<Acl> {
+        arguments.iter().flat_map(|entries| entries.0.iter().cloned()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_comma_within_a_name_does_not_end_an_entry() {
+        let entries = ["x509:CN=a,O=b:rw", "digest:bob:aGFzaA==:cdrwa", "ip:fd00::a:r", "auth::a"];
+        let parsed = Entries::parse(&entries.join(",")).unwrap();
+        assert_eq!(parsed.0.iter().map(acl_text).collect::<Vec<_>>(), entries);
+        assert!(Entries::parse("world:anyone:r,bob").is_err());
+    }
+}
