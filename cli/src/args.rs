@@ -101,6 +101,9 @@ pub fn duration(text: &str) -> Result<Duration, &'static str> {
 }
 
 #[cfg(test)]
+mod advice;
+
+#[cfg(test)]
 mod tests {
     use clap::CommandFactory as _;
 

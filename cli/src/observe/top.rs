@@ -89,10 +89,13 @@ impl Round {
             } else if load.paths.is_none() {
                 round
                     .notes
-                    .push("To see paths, add wchp to 4lw.commands.whitelist, or use --data-dir.".to_owned());
+                    .push("To see paths, use --data-dir. Or add wchp to 4lw.commands.whitelist, which shows them to every client.".to_owned());
             }
             if load.clients.is_none() {
-                round.notes.push("To see clients, add cons to 4lw.commands.whitelist.".to_owned());
+                round.notes.push(
+                    "To see clients, add cons to 4lw.commands.whitelist, which shows them to every client."
+                        .to_owned(),
+                );
             }
             for BusyPath { path, reads, writes } in load.paths.take().into_iter().flatten() {
                 let sum = paths.entry(path).or_default();

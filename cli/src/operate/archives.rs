@@ -115,7 +115,12 @@ pub async fn restore(place: &ConnectOptions, asked: &Restore, format: Format) ->
             let (report, message) = zkd("restore", |zkd| zkd.args([&asked.backup, "--data-dir"]).arg(dir))?;
             return done(format, report, &format!("restored; {message}"));
         }
-        _ => {
+        (Some(_), false) => {
+            return Err(Exit::Usage.because(
+                "--to names a ZkEnsemble, but --hosts, ZKE_HOSTS or --data-dir names servers outside Kubernetes: use only one of them",
+            ));
+        }
+        (None, true) => {
             return Err(Exit::Usage
                 .because("name either the new ZkEnsemble with --to, or an empty directory with --data-dir"));
         }
@@ -159,8 +164,9 @@ impl Restore {
         let backup = cluster.get::<ZkBackup>(&self.backup).await?;
         if backup["status"]["phase"] != "Succeeded" {
             bail!(
-                "ZkBackup {} has not succeeded: kubectl describe zkb says why. Choose another one from kubectl get zkb",
-                self.backup
+                "ZkBackup {0} has not succeeded: kubectl -n {1} describe zkb {0} says why. Wait if it still runs, or choose another one",
+                self.backup,
+                cluster.namespace
             );
         }
         let source = backup["spec"]["ensembleRef"]["name"].as_str().unwrap_or_default();

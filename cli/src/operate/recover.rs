@@ -65,12 +65,20 @@ pub async fn run(target: &Target<'_>, asked: &Recover, format: Format) -> Result
             _ => format!("{} does not report its data", member.name),
         });
     }
-    let step = "Stop all servers, and run this command with --data-dir on each. Where the term, and then the index, is highest, run:\n  \
-        zkd recover --data-dir DIR --accept-data-loss";
+    // Without any answer, the ensemble may be healthy and only the arguments wrong.
+    let doubt = match answers.iter().all(|(_, answer)| answer.is_err()) {
+        true => {
+            "No server answers. First check with zke status --hosts, and all their addresses, that none of them serves.\n"
+        }
+        false => "",
+    };
+    let step = "Stop all servers, and run this command with --data-dir on each zkd. Where the term, and then the index, is highest, run:\n  \
+        zkd recover --data-dir DIR --accept-data-loss\n\
+        If the server has a dataLogDir, add --log-dir to both commands.";
     done(
         format,
         json!({"needed": true, "findings": findings}),
-        &format!("{}\n\n{WARNING}{step}", findings.join("\n")),
+        &format!("{}\n\n{WARNING}{doubt}{step}", findings.join("\n")),
     )
 }
 

@@ -95,7 +95,10 @@ impl Overview {
             }
             Health::Unavailable if asked < all => (BAD, format!("may be unavailable: {serving}")),
             Health::Unavailable => (BAD, format!("has no quorum: {serving}")),
-            Health::Hibernated => (DOUBTFUL, "is hibernated: run zke resume to start it".to_owned()),
+            Health::Hibernated => {
+                let place = self.ensemble.as_deref().unwrap_or_default().replace('/', " -e ");
+                (DOUBTFUL, format!("is hibernated: run zke resume -n {place} to start it"))
+            }
         };
         for (state, what) in [
             (State::Lagging, "lagging"),
