@@ -21,7 +21,8 @@ use zke_tree::{EnsembleId, MemberId, State};
 
 use crate::admin_error::{AdminError, failed, precondition};
 use crate::founding::{
-    self, Answer, Ballot, Decision, FoundingRequest, InitialConfig, InitialServer, Record, is_majority,
+    self, Answer, Ballot, Decision, FoundingRequest, InitialConfig, InitialServer, Occupant, Record,
+    UNKNOWN_ENSEMBLE, is_majority,
 };
 use crate::handle::{MemberHandle, Parts};
 use crate::types::PeerNode;
@@ -43,12 +44,14 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     /// until it is added.
     ///
     /// `random` becomes the id of a new ensemble. When a majority of the participants is there, this function
-    /// waits for the others for at most `wait_max`.
-    pub async fn first_start(
+    /// waits for the others for at most `wait_max`, if they are absent. `occupant` finds what runs in the place of a
+    /// server that has not answered.
+    pub async fn first_start<F: Future<Output = Option<Occupant>>>(
         &self,
         random: EnsembleId,
         listed: &[InitialServer],
         wait_max: Duration,
+        occupant: impl Fn(PeerNode) -> F,
     ) -> Result<(), AdminError> {
         let parts = &self.parts;
         let mut since: Option<R::Instant> = None;
@@ -96,7 +99,17 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                 since = None;
             }
             let has_waited = since.is_some_and(|since| since.elapsed() >= wait_max);
-            let decision = founding::decide(listed, parts.core.member.name(), &answers, has_waited);
+            let mut decision = founding::decide(listed, parts.core.member.name(), &answers, has_waited);
+            if !matches!(decision, Decision::Outside { .. })
+                && let Some((found, why)) = find_occupant(listed, &answers, &occupant).await
+            {
+                // A server that fails while it loads gets the whole time for its next start.
+                since = None;
+                decision = match found.has_tree() {
+                    true => Decision::Outside { ensemble: UNKNOWN_ENSEMBLE, why },
+                    false => Decision::Wait { why },
+                };
+            }
             let why = match decision {
                 Decision::Found { turn } if turns >= turn * CHECKS_PER_TURN => {
                     match self.found(random, listed, &answers, has_waited).await? {
@@ -257,7 +270,15 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         let parts = &self.parts;
         let mut told = String::new();
         for checks in 1_u32.. {
-            if parts.serving.has_caught_up() || parts.core.is_stopping() || parts.core.member.is_retired() {
+            if parts.core.member.is_retired() {
+                tracing::warn!(
+                    "this server serves no clients, because its disk was replaced or removed. If /zookeeper/config \
+                     lists it, stop it, move its data away, and start it with only its myid. If not, run \
+                     `reconfig -add` with its line"
+                );
+                return;
+            }
+            if parts.serving.has_caught_up() || parts.core.is_stopping() {
                 return;
             }
             R::sleep(CHECK_INTERVAL).await;
@@ -271,8 +292,8 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                 others.filter_map(|(server, answer)| Some((server, answer.as_ref().ok()?.disk.ensemble?)));
             let Some((server, other)) = others.find(|(_, ensemble)| *ensemble != own) else { continue };
             let why = format!(
-                "the data of this server belongs to ensemble {own}, and {} is in ensemble {other}: this server serves no clients and keeps its data. If the other ensemble is the right one, move this server's dataDir away and start \
-                 it with an empty one",
+                "the data of this server belongs to ensemble {own}, and {} is in ensemble {other}: this server serves no clients and keeps its data. If the other ensemble is the right one, stop this server, move its data away, \
+                 and start it with only its myid",
                 server.node.name
             );
             if told != why {
@@ -281,6 +302,21 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             }
         }
     }
+}
+
+/// Returns the strongest evidence that a server without an answer is running, and the message about it.
+async fn find_occupant<F: Future<Output = Option<Occupant>>>(
+    listed: &[InitialServer],
+    answers: &[Result<Answer, String>],
+    occupant: &impl Fn(PeerNode) -> F,
+) -> Option<(Occupant, String)> {
+    let mut checks = Vec::new();
+    for (server, answer) in listed.iter().zip(answers) {
+        let Err(error) = answer else { continue };
+        let found = occupant(server.node.clone());
+        checks.push(async move { found.await.map(|found| (found, found.obstacle(&server.node, error))) });
+    }
+    join_all(checks).await.into_iter().flatten().min()
 }
 
 fn participants(listed: &[InitialServer]) -> usize {

@@ -5,14 +5,15 @@
 //! it, a majority of the participants in the file has it on disk. Any two majorities share a disk, so there
 //! is only one ensemble, whichever servers are missing and however often they try.
 //!
-//! No ensemble is created if a server already has one, or if a blank disk has seen one and servers are missing. The
-//! promises on a lost disk are lost too. The loss of a majority of the disks cannot be distinguished from a first
-//! start.
+//! No ensemble is created if a server already has one, or if a blank disk has seen one and servers are missing, or
+//! while an [`Occupant`] runs in the place of a server. The promises on a lost disk are lost too. While the other
+//! servers are stopped, the loss of a majority of the disks cannot be distinguished from a first start.
 //!
 //! The disk of a standalone server answers as the member of an ensemble, so blank servers create no other one. It
 //! begins the ensemble of the file only after all of them have recorded that: see [`conversion_obstacle`].
 
 mod frame;
+mod occupant;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +22,8 @@ use zke_tree::{EnsembleId, MemberId};
 use crate::types::PeerNode;
 
 pub(crate) use frame::Answer;
+pub use occupant::Occupant;
+pub(crate) use occupant::UNKNOWN_ENSEMBLE;
 
 /// A server that is listed in the file from which a new ensemble starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -197,9 +200,10 @@ pub(crate) fn decide(
         let missing = missing(listed, answers);
         if let Some((other, _)) = present.iter().find(|(_, answer)| answer.record.has_seen_other_ensemble()) {
             return wait(format!(
-                "{} has seen an existing ensemble, but the servers with its data are missing: {missing}; start them, or give {} an \
-                 empty directory if that ensemble is lost",
-                other.node.name, other.node.name
+                "{} has seen an existing ensemble, but the servers with its data are missing: {missing}; start them, after \
+                 `zkd import` if they ran Apache ZooKeeper. If that data is lost, stop all waiting servers, and start \
+                 them with new directories",
+                other.node.name
             ));
         }
         if !is_majority(present.len(), participants) || !has_waited {
@@ -228,8 +232,8 @@ pub(crate) fn conversion_obstacle(
     let others = || answers.iter().flatten().filter(|answer| answer.disk.name != me);
     if let Some(other) = others().find(|answer| answer.disk.ensemble.is_some()) {
         return Some(format!(
-            "{} has data too, or belongs to an ensemble. To keep the data of {me}, stop the other servers and start \
-             them with empty directories. To keep their data, do that with {me}",
+            "{} has data too, or belongs to an ensemble. To keep the data of {me}, stop the other servers, move \
+             their data away, and start them. To keep their data, do that with {me}",
             other.disk.name
         ));
     }
@@ -237,7 +241,7 @@ pub(crate) fn conversion_obstacle(
     let missing: Vec<_> = missing.collect();
     if !missing.is_empty() {
         return Some(format!(
-            "servers are missing: {}; start them with empty directories",
+            "servers are missing: {}; start them with the same server.N lines",
             missing.join(", ")
         ));
     }
@@ -272,9 +276,11 @@ fn outside(me: &str, own: Option<MemberId>, name: &str, known: Option<MemberId>)
             format!("this disk belongs to the ensemble of {name}: waiting for its leader")
         }
         Some(known) => format!(
-            "this disk is blank, and the ensemble of {name} has another disk for {me}: {known}: mount that disk again; or, if \
-             it is lost, run `reconfig -remove {number}` and then `reconfig -add` with the line of {me}, which \
-             needs reconfigEnabled=true and a super user"
+            "this disk is blank, and the ensemble of {name} has another disk for {me}: {known}. Its leader normally \
+             replaces that disk within seconds. If not, check that no other running server has the same myid, and \
+             that a majority of the servers runs with its data; if that majority is lost, see `zkd recover --help`. \
+             With zke.replaceEmptiedServers=false, mount the old disk again, or run `reconfig -remove {number}` and then \
+             `reconfig -add` with the line of {me}"
         ),
         None => format!(
             "this disk is blank, and {name} is in an ensemble that does not know {me} yet: its leader adds {me} if \

@@ -89,7 +89,7 @@ mod worker;
 pub use admin_error::AdminError;
 pub use administration::Progress;
 pub use capture::{BUSY_WITH_ARCHIVE, Capture};
-pub use founding::InitialServer;
+pub use founding::{InitialServer, Occupant};
 pub use handle::MemberHandle;
 pub use latest::Latest;
 pub use member::Refusal;

@@ -42,6 +42,9 @@ pub struct Options {
     /// The settings that this member writes into entries while it leads.
     pub settings: Settings,
     pub configured: Configured,
+    /// Whether this member, while it leads, replaces a member whose server now runs on a blank disk. Applies only to
+    /// [`Configured::ByClients`].
+    pub replace_blank_disks: bool,
     /// The newest apply level that this member supports. The ensemble uses the newest one that all members support.
     pub newest_apply_level: u32,
 }
@@ -73,6 +76,7 @@ impl Default for Options {
             serve_at_once: false,
             settings: Settings::default(),
             configured: Configured::Nowhere,
+            replace_blank_disks: true,
             newest_apply_level: zke_tree::newest_apply_level(),
         }
     }

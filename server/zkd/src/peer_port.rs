@@ -35,13 +35,13 @@ pub(crate) async fn bind(listen: &Listen, retry: BindRetry) -> anyhow::Result<Tc
         };
         failures += 1;
         if !should_retry(retry, failures, may_appear(&error)) {
-            return Err(error).with_context(|| format!("cannot listen for members on {listen}"));
+            return Err(error).with_context(|| format!("cannot listen for members on {listen}: check that no other server has the same myid or port"));
         }
         if failures == 1 {
             tracing::warn!(
                 %error,
-                "cannot listen for members on {listen} yet: trying again every second. If this machine does not have \
-                 this address, but others reach it there, write quorumListenOnAllIPs=true"
+                "cannot listen for members on {listen} yet: trying again every second. Check that myid names the line \
+                 of this machine. If it does not have this address, but others reach it there, write quorumListenOnAllIPs=true"
             );
         }
         sleep(RETRY_INTERVAL).await;

@@ -40,6 +40,7 @@ use crate::config::{
     QuorumTls, Role, Server, ServerId,
 };
 use crate::daemon::Daemon;
+use crate::neighbours::Neighbours;
 use crate::tls::{TlsError, member};
 use crate::workers::{self, Workers};
 use crate::{conversion, http, listener, logging, metrics, old_data, peer_port, reconfig_ports, shutdown};
@@ -140,6 +141,8 @@ async fn serve(
     let access =
         Access::load(&config.security).context("cannot read the certificates and users of clients")?;
     old_data::refuse(&config.data_dir, &config.log_dir).context("cannot start this server")?;
+    old_data::refuse_other_images(&config.data_dir, &config.dirs_of_other_images)
+        .context("cannot start this server")?;
     let members = Membership::of(&config);
     let security = members.security().context("cannot use TLS between the servers")?;
     // A socket belongs to the runtime that binds it. Heartbeats must not wait for the runtime of the clients, nor stop
@@ -170,7 +173,9 @@ async fn serve(
         }
         Err(StartError::Storage(error @ (StorageError::Missing { .. } | StorageError::Foreign { .. }))) => {
             return Err(error).context(format!(
-                "cannot start with dataDir={} and dataLogDir={}. If you have changed one of them, move its files too",
+                "cannot start with dataDir={} and dataLogDir={}. If you have changed one of them, move its files too. \
+                 If files are lost, and a majority of the servers runs without this one, move the data of both \
+                 directories away and keep only myid",
                 config.data_dir.display(),
                 config.log_dir.display()
             ));
@@ -195,7 +200,7 @@ async fn serve(
     answer_peers();
     let wait_max_ms = i64::from(config.client_options.tick_ms) * i64::from(config.init_limit_ticks);
     let wait_max = Duration::from_millis(wait_max_ms.unsigned_abs());
-    raft.spawn(first_start(member.clone(), members.clone(), wait_max));
+    raft.spawn(first_start(member.clone(), members.clone(), Neighbours::of(&config), wait_max));
     let stop = CancellationToken::new();
     if config.audit {
         let audit = Audit::start(Arc::clone(&stats)).context("cannot start the thread of the audit log")?;
@@ -367,6 +372,7 @@ fn setup(
             serve_at_once: !managed,
             settings: config.replicated(),
             configured: members.configured(config),
+            replace_blank_disks: config.replace_emptied_servers,
             newest_apply_level: newest_apply_level(),
         },
         drivers: Drivers::Threads,
@@ -382,13 +388,14 @@ pub(crate) fn random_ensemble_id() -> EnsembleId {
 }
 
 /// Brings a blank disk into its ensemble when there is no operator, and logs differences from the configuration file.
-async fn first_start(member: MemberHandle, members: Membership, wait_max: Duration) {
+async fn first_start(member: MemberHandle, members: Membership, neighbours: Neighbours, wait_max: Duration) {
     if members.managed().is_some() {
         return;
     }
     let listed = members.listed();
     let random = random_ensemble_id();
-    if let Err(error) = member.first_start(random, &listed, wait_max).await {
+    if let Err(error) = member.first_start(random, &listed, wait_max, |node| neighbours.occupant(node)).await
+    {
         tracing::error!(error = chain(&error), "cannot add this disk to its ensemble");
         return;
     }
@@ -478,7 +485,7 @@ impl Membership {
         match (self, known.get(&disk).map(|node| node.name.as_str())) {
             (Membership::Servers { my_id, .. }, Some(name)) if name != self.own_node().name => bail!(
                 "this disk belongs to {name}, but its file myid says {my_id}: a disk keeps its number. Correct myid; or, if \
-                 the directory is a copy, start with an empty one and add it with reconfig"
+                 the directory is a copy, start with a new one that has only the myid"
             ),
             (Membership::Alone, Some(name)) if known.len() > 1 => bail!(
                 "this disk belongs to {name} of an ensemble of {} servers, but the configuration describes a standalone \

@@ -10,11 +10,10 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::config::{Arguments, Config};
 use crate::listener;
+use crate::neighbours::SRVR_BYTES_MAX;
 
 /// Time limit for the connection, and again for the answer. Docker waits 30 s for a health check by default.
 const LIMIT: Duration = Duration::from_secs(10);
-/// Maximum size of the answer to `srvr`, which has about 300 bytes.
-const ANSWER_BYTES_MAX: u64 = 4_096;
 
 pub fn run(arguments: &Arguments) -> ExitCode {
     match ask(arguments) {
@@ -43,7 +42,7 @@ fn ask(arguments: &Arguments) -> Result<String> {
         connection.set_read_timeout(Some(LIMIT))?;
         connection.write_all(b"srvr")?;
         let mut answer = String::new();
-        connection.take(ANSWER_BYTES_MAX).read_to_string(&mut answer)?;
+        connection.take(SRVR_BYTES_MAX).read_to_string(&mut answer)?;
         anyhow::Ok(answer)
     };
     let answer = exchange().with_context(|| format!("cannot reach the server at {port}"))?;

@@ -2,6 +2,7 @@
 //! restore, and what is refused. Also `zkd inspect` and `zkd import`.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod beside_zookeeper;
 #[path = "../client/fetch.rs"]
 mod fetch;
 mod import;
@@ -12,6 +13,7 @@ mod managed;
 mod members;
 mod program;
 mod roles;
+mod targets;
 mod zookeeper;
 
 use std::fs::{self, File};

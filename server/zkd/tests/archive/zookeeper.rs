@@ -19,15 +19,15 @@ use zke_wire::{Acl, ConnectRequest, ConnectResponse, ErrorCode, Request, Respons
 use crate::program::{serve, text, turn, zkd};
 
 /// The environment variables with the folders of jars: for the version that wrote the data, and for 3.9.
-const OLD_JARS: &str = "OLD_ZOOKEEPER_JARS";
+pub const OLD_JARS: &str = "OLD_ZOOKEEPER_JARS";
 const JARS: &str = "ZOOKEEPER_JARS";
 const WRITERS: usize = 3;
 /// Enough writes for several snapshots, each made while clients write.
 const WRITES: usize = 3_000;
 const SNAPSHOT_EVERY: usize = 700;
 
-/// Starts a standalone ZooKeeper. `compression` is that of its snapshots: `gz`, `snappy`, or nothing.
-fn start(jars: &str, data_dir: &Path, compression: &str) -> Server {
+/// The command that starts ZooKeeper. `compression` is that of its snapshots: `gz`, `snappy`, or nothing.
+pub fn command(jars: &str, compression: &str) -> Vec<String> {
     let jars = env::var(jars).expect("cargo xtask migration says where ZooKeeper's jars are");
     let command = [
         "java",
@@ -40,8 +40,13 @@ fn start(jars: &str, data_dir: &Path, compression: &str) -> Server {
         &format!("{jars}/*"),
         QUORUM_PEER,
     ];
+    command.map(str::to_owned).to_vec()
+}
+
+/// Starts a standalone ZooKeeper.
+fn start(jars: &str, data_dir: &Path, compression: &str) -> Server {
     let settings = format!("tickTime=2000\nsnapCount={SNAPSHOT_EVERY}\nextendedTypesEnabled=true");
-    let mut server = Server::alone(command.map(str::to_owned).to_vec(), data_dir, &settings).unwrap();
+    let mut server = Server::alone(command(jars, compression), data_dir, &settings).unwrap();
     server.start().unwrap();
     server
 }

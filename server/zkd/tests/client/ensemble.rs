@@ -40,6 +40,6 @@ pub async fn standalone(config: &Config, hub: Arc<Hub>) -> MemberHandle {
     let ensemble = MemberHandle::start(setup).await.unwrap();
     let node = PeerNode { name: "server.1".to_owned(), address: "127.0.0.1:2888".to_owned() };
     let alone = [InitialServer { node, votes: true }];
-    ensemble.first_start(EnsembleId([7; 16]), &alone, Duration::ZERO).await.unwrap();
+    ensemble.first_start(EnsembleId([7; 16]), &alone, Duration::ZERO, |_| async { None }).await.unwrap();
     ensemble
 }

@@ -64,8 +64,13 @@ impl World {
             founders.map(|member| InitialServer { node: address(member), votes: true }).collect();
         let random = EnsembleId((u128::from(self.inner.seed) | 1 << 127).to_be_bytes());
         SimRuntime::spawn(async move {
-            let started = ensemble.first_start(random, &listed, PATIENCE).await;
-            assert!(started.is_ok() || disk.list().is_err(), "all disks are blank: {started:?}");
+            let started = ensemble.first_start(random, &listed, PATIENCE, |_| async { None }).await;
+            // A fault can stop Raft before the first start has noticed its own success.
+            let has_joined = ensemble.state().read().applied().0.0 > 0;
+            assert!(
+                started.is_ok() || has_joined || disk.list().is_err(),
+                "all disks are blank: {started:?}"
+            );
         });
     }
 
