@@ -203,6 +203,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
         if self.core.member.joins_by_itself() {
             let request = R::timeout(END_DEADLINE, stream.incoming.recv()).await.ok().flatten();
             if let Some(request) = request.filter(|request| !request.is_empty()) {
+                self.leadership.report_namesake(hello);
                 let answer = self.promises.answer_question(&self.core, request, hello)?;
                 answer_and_end::<R>(stream, answer).await;
                 return Ok(());

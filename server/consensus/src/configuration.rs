@@ -6,8 +6,9 @@
 //! configuration shows it to clients.
 //!
 //! A new server gets a vote only after it is in sync, so a wrong line in a configuration cannot cost the
-//! quorum.
+//! quorum. A server whose directory was emptied is a new server too: [`disks`] detects it.
 
+mod disks;
 mod file;
 mod plan;
 
@@ -31,12 +32,15 @@ use crate::options::Configured;
 use crate::sync_tracker::SAMPLE_INTERVAL_MS;
 use crate::types::PeerNode;
 
+use disks::{BlankDisks, Finding};
 use plan::{Change, MemberView};
 
 /// The time between two checks for the first configuration of a new ensemble.
 const CONFIGURED_POLL: Duration = Duration::from_secs(1);
 /// The time between two checks while a member waits for the leader to finish a membership change.
 const SETTLED_POLL: Duration = Duration::from_millis(20);
+/// The time without an answer after which the leader probes the address of a member: several heartbeats.
+const PROBE_AFTER: Duration = Duration::from_secs(1);
 
 /// Makes the membership follow the configuration, or the configuration follow the membership.
 pub(crate) struct Reconciler<R: AsyncRuntime> {
@@ -48,11 +52,11 @@ pub(crate) struct Reconciler<R: AsyncRuntime> {
 impl<R: AsyncRuntime> Reconciler<R> {
     /// Keeps the configuration and the membership equal while this member leads. Returns when `term` has ended.
     pub(crate) async fn run(&self, term: u64) {
-        let mut told = String::new();
+        let (mut told, mut blank) = (String::new(), BlankDisks::default());
         while self.core.leads(term) {
             let step = match &self.core.options.configured {
                 Configured::Nowhere => std::future::pending().await,
-                Configured::ByClients { first } => self.follow_clients(first).await,
+                Configured::ByClients { first } => self.follow_clients(first, &mut blank).await,
                 Configured::ByOperator { client_port } => self.follow_operator(*client_port).await,
             };
             match step {
@@ -109,7 +113,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
         present.count() > participants().count() / 2
     }
 
-    async fn follow_clients(&self, first: &[Server]) -> Result<(), AdminError> {
+    async fn follow_clients(&self, first: &[Server], blank: &mut BlankDisks) -> Result<(), AdminError> {
         if self.has_other_name() {
             return Ok(());
         }
@@ -129,15 +133,45 @@ impl<R: AsyncRuntime> Reconciler<R> {
             );
             return self.configure(configuration.version(), lines).await;
         }
-        let members = self.member_views();
+        let members = self.member_views(blank);
         let unfinished = self.core.membership().get_joint_config().get(1).cloned();
         let plan = plan::next(&configuration, &members, unfinished.as_ref(), self.core.member.id().0);
         if let Some(change) = plan.change {
+            if let Change::Voters { retire, .. } = &change
+                && let Some(lost) = retire.iter().map(|id| &members[id]).find(|known| known.is_lost)
+            {
+                tracing::warn!("{} has an empty data directory: replacing its old disk", lost.node);
+                // Other disks get a new grace period, in which this one begins to join.
+                *blank = BlankDisks::default();
+            }
             tracing::info!(?change, version = %configuration.version(), "changing the membership to match /zookeeper/config");
             self.carry_out(change).await?;
         }
         let invitations = plan.invite.into_iter().map(|server| self.invite(server));
-        join_all(invitations).await.into_iter().collect()
+        let (invited, probed) = futures::join!(join_all(invitations), self.probe_silent(&members, blank));
+        invited.into_iter().chain([probed]).collect()
+    }
+
+    /// Records the blank disks at the addresses of silent members. Fails if a server there needs a person.
+    async fn probe_silent(
+        &self,
+        members: &BTreeMap<u64, MemberView>,
+        blank: &mut BlankDisks,
+    ) -> Result<(), AdminError> {
+        let own = &self.core.member;
+        let mut probes = Vec::new();
+        for (id, known) in members.iter().filter(|(_, known)| !known.answers) {
+            probes.push(async move {
+                let answer = self.addresses.probe(&known.node, own.probe_hello()).await.ok()?;
+                Some((*id, Finding::of(*id, &known.node, own.identity().ensemble, &answer)))
+            });
+        }
+        let findings: Vec<_> = join_all(probes).await.into_iter().flatten().collect();
+        blank.record(&findings);
+        findings.into_iter().try_for_each(|(_, finding)| match finding {
+            Finding::Unusable(why) => Err(precondition(why)),
+            Finding::OwnDisk | Finding::Blank(_) => Ok(()),
+        })
     }
 
     /// Whether a server was found at its address in the file. For this server itself, this is true unless
@@ -173,17 +207,21 @@ impl<R: AsyncRuntime> Reconciler<R> {
     }
 
     /// Returns the leader's view of each member.
-    fn member_views(&self) -> BTreeMap<u64, MemberView> {
+    fn member_views(&self, blank: &BlankDisks) -> BTreeMap<u64, MemberView> {
         let membership = self.core.membership();
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
         let sync = self.leadership.sync();
+        let heard = self.core.heard_within(PROBE_AFTER);
         let known = |(id, node): (&u64, &PeerNode)| {
+            let answers = heard.contains(id);
             let known = MemberView {
                 node: node.clone(),
                 votes: voters.contains(id),
                 is_retired: self.core.replica.summary().is_retired(MemberId(*id)),
                 keeps_up: sync.as_ref().is_some_and(|sync| sync.keeps_up(*id)),
                 in_sync: sync.as_ref().is_some_and(|sync| sync.in_sync(*id)),
+                answers,
+                is_lost: self.core.options.replace_blank_disks && !answers && blank.is_lost(*id),
             };
             (*id, known)
         };
@@ -215,15 +253,8 @@ impl<R: AsyncRuntime> Reconciler<R> {
         let Ok(answer) = self.addresses.probe(&node, self.core.member.invitation_hello()).await else {
             return Ok(());
         };
-        if answer.name != node.name {
-            return Err(precondition(format!("{node} reports the name {}: its myid differs", answer.name)));
-        }
-        let own = self.core.member.identity().ensemble;
-        if answer.ensemble.is_some() && answer.ensemble != own {
-            return Err(precondition(format!(
-                "{node} has the data of another ensemble. If that is the data you need, as after an import, stop all servers \
-                 and start it first, and then the others with empty disks; if not, give it an empty disk"
-            )));
+        if let Some(why) = disks::misfit(&node, self.core.member.identity().ensemble, &answer) {
+            return Err(precondition(why));
         }
         let seen = |state: &State| (state.is_retired(answer.member), state.control_epoch());
         let (is_retired, control_epoch) = self.core.replica.peek::<R, _>(seen).await;
@@ -234,6 +265,18 @@ impl<R: AsyncRuntime> Reconciler<R> {
         let config = config_index(&self.core.membership());
         self.core.add_learner(control_epoch, config, answer.member, node).await.map(|_| ())
     }
+}
+
+/// Whether this member is a participant of a file's ensemble whose vote is not committed yet. During a joint change, the
+/// old voters are still needed, so a vote counts only in every set. Also true while apply holds the state of a learner.
+pub(crate) fn awaits_vote<R: AsyncRuntime>(core: &Core<R>) -> bool {
+    let Configured::ByClients { .. } = core.options.configured else { return false };
+    let (_, membership) = core.replica.applied();
+    if membership.get_joint_config().iter().all(|voters| voters.contains(&core.member.id().0)) {
+        return false;
+    }
+    let Some(configuration) = core.replica.try_peek(State::configuration) else { return true };
+    configuration.is_some_and(|configuration| plan::is_participant(&configuration, core.member.name()))
 }
 
 /// See [`crate::MemberHandle::wait_for_membership`].

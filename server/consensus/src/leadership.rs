@@ -11,6 +11,7 @@ mod hand_over;
 mod inbox;
 mod links;
 mod maintenance;
+mod namesakes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,6 +38,7 @@ use crate::sync_tracker::SyncTracker;
 
 use appends::{APPENDS_UNRESOLVED_MAX, Unresolved};
 use growth::GrowthQueue;
+use namesakes::Namesakes;
 
 /// The time between two checks whether leadership has ended. No notification is sent if it ends before the leader's
 /// duties have begun.
@@ -83,6 +85,7 @@ struct TermState<R: AsyncRuntime> {
     /// The sequence of the last proposal to raise the apply level.
     level_proposal: Option<u64>,
     agreement: Agreement,
+    namesakes: Namesakes,
 }
 
 impl<R: AsyncRuntime> TermState<R> {
@@ -148,6 +151,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             low_on_space: BTreeSet::new(),
             apply_levels: BTreeMap::from([(self.core.member.id(), self.core.options.newest_apply_level)]),
             level_proposal: None,
+            namesakes: Namesakes::default(),
             agreement: Agreement::default(),
         });
         self.changed.notify_waiters();

@@ -1,7 +1,7 @@
 //! Decides whether this member may serve clients now, and gives the reason if not.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
@@ -10,6 +10,7 @@ use zke_tree::LogIndex;
 use crate::agreement::Divergence;
 use crate::barriers::Barriers;
 use crate::checks::{CHECK_INTERVAL_MS, CHECK_INTERVAL_MS_MAX};
+use crate::configuration::awaits_vote;
 use crate::core::Core;
 use crate::flush_watch::{Flushes, HANG_MS_MAX};
 use crate::latest::Latest;
@@ -42,6 +43,8 @@ pub enum NotServing {
     NoLeader,
     #[error("this member has not caught up with the leader since it started")]
     CatchingUp,
+    #[error("this participant gets its vote after five seconds in sync: do not stop another server yet")]
+    NoVote,
     #[error("no leader answered within the serving lease: quorum may be lost")]
     NoLease,
     #[error(
@@ -65,6 +68,8 @@ pub(crate) struct ServingState<R: AsyncRuntime> {
     /// 1 plus the number of snapshots that were installed when this member last reached a read barrier. 0 before the
     /// first barrier.
     caught_up: AtomicU64,
+    /// Whether this process has had its configured role. An observer that is promoted later keeps its clients.
+    has_joined: AtomicBool,
 }
 
 impl<R: AsyncRuntime> ServingState<R> {
@@ -77,6 +82,7 @@ impl<R: AsyncRuntime> ServingState<R> {
             divergence: Divergence::default(),
             serving: Latest::new(Serving::No(NotServing::NoLeader)),
             caught_up: AtomicU64::new(0),
+            has_joined: AtomicBool::new(false),
         }
     }
 
@@ -114,6 +120,13 @@ impl<R: AsyncRuntime> ServingState<R> {
         }
         if !self.has_caught_up() {
             return Some(if self.has_quorum() { NotServing::CatchingUp } else { NotServing::NoLeader });
+        }
+        // Scripts stop the next server as soon as this one serves.
+        if !self.has_joined.load(Ordering::Relaxed) {
+            if awaits_vote(&self.core) {
+                return Some(NotServing::NoVote);
+            }
+            self.has_joined.store(true, Ordering::Relaxed);
         }
         // A member whose disk hangs receives entries in bursts. It would admit clients and disconnect them again.
         let has_lagged = self.serving.get() == Serving::No(NotServing::Lagging);

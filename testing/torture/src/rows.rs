@@ -53,7 +53,8 @@ pub const ROWS: &[Row] = &[
     Row::of("T7", "disks are full, one or all, and have room again", full::volumes, 50)
         .with_volumes_of(&[full::VOLUME_MIB]),
     Row::of("T8", "a bit flips in a file of a member", damage::flips, 500).with_lines(snapshot::OFTEN),
-    Row::of("T9", "a member gets a blank disk, then a foreign one", damage::wrong_disks, 5),
+    Row::of("T9", "a member gets a blank disk, then a foreign one", damage::wrong_disks, 5)
+        .with_lines("zke.replaceEmptiedServers=false\n"),
     Row::of("T10", "members do not reach each other", partition::cuts, 167).with_members(5),
     Row::of("T11", "links lose packets", partition::losses, 100),
     Row::of("T12", "a process stops for longer than sessions live", pause::long, 150),

@@ -2,13 +2,15 @@
 //!
 //! Rules for every step: no member loses its vote unless a quorum of the configuration's participants is in
 //! the ensemble and keeps up. No member gets a vote before it is in sync. A leader hands over before it
-//! leaves. The voters that keep up are always a majority.
+//! leaves. The voters that keep up are always a majority. A blank disk never inherits a vote: the id of the
+//! lost disk is retired, and its server is then invited like a new one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use zke_tree::Configuration;
 use zke_wire::{Role, Server};
 
+use crate::founding::is_majority;
 use crate::types::PeerNode;
 
 /// The leader's view of one member.
@@ -22,6 +24,10 @@ pub(super) struct MemberView {
     pub keeps_up: bool,
     /// Whether `keeps_up` has been true for five seconds.
     pub in_sync: bool,
+    /// Whether the member has answered one of the last heartbeats.
+    pub answers: bool,
+    /// Whether the member is to be replaced, because its server runs on a blank disk.
+    pub is_lost: bool,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -53,7 +59,10 @@ pub(super) fn next(
         || unfinished.map(|voters| Change::Voters { voters: voters.clone(), retire: BTreeSet::new() });
     Plan {
         invite: configuration.servers().filter(|server| !is_member(server)).cloned().collect(),
-        change: moved(configuration, members).or_else(|| voters(configuration, members, me)).or_else(finish),
+        change: moved(configuration, members)
+            .or_else(|| voters(configuration, members, me))
+            .or_else(finish)
+            .or_else(|| lost(configuration, members)),
     }
 }
 
@@ -94,7 +103,9 @@ fn voters(configuration: &Configuration, members: &BTreeMap<u64, MemberView>, me
     };
     let current = ids(&|known| known.votes);
     let retire = ids(&|known| !named.contains(&known.node.name));
-    let wanted = ids(&|known| participants.contains(&known.node.name) && (known.votes || known.in_sync));
+    let wanted = ids(&|known| {
+        participants.contains(&known.node.name) && (known.votes || known.in_sync && known.answers)
+    });
     // A leader loses its vote if it finishes a joint change that another leader began. Raft lets it continue to lead.
     if !current.contains(&me) {
         let successors = current.iter().filter(|id| members[*id].keeps_up);
@@ -128,6 +139,29 @@ fn voters(configuration: &Configuration, members: &BTreeMap<u64, MemberView>, me
     }
 }
 
+/// Retires one member whose disk is lost, if the other voters that are in sync are a majority. A voter waits until the
+/// previous new disk has its vote.
+fn lost(configuration: &Configuration, members: &BTreeMap<u64, MemberView>) -> Option<Change> {
+    let (id, lost) =
+        members.iter().filter(|(_, known)| known.is_lost).min_by_key(|(_, known)| known.votes)?;
+    let is_joining =
+        |known: &MemberView| known.answers && !known.votes && is_participant(configuration, &known.node.name);
+    if lost.votes && members.values().any(is_joining) {
+        return None;
+    }
+    let voters = || members.iter().filter(|(_, known)| known.votes);
+    let in_sync = voters().filter(|(_, known)| known.in_sync && known.answers).count();
+    is_majority(in_sync, voters().count().max(configuration.voters().count())).then(|| Change::Voters {
+        voters: voters().map(|(voter, _)| *voter).filter(|voter| voter != id).collect(),
+        retire: BTreeSet::from([*id]),
+    })
+}
+
+/// Whether the configuration gives a vote to the server with this name.
+pub(super) fn is_participant(configuration: &Configuration, name: &str) -> bool {
+    configuration.voters().any(|server| PeerNode::of(server).name == name)
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -148,15 +182,18 @@ mod tests {
     }
 
     /// Members from words such as `1` (a voter that keeps up), `2-` (a voter that does not), `3~` (a learner
-    /// that keeps up) and `4=` (a learner in sync).
+    /// that keeps up) and `4=` (a learner in sync). A final `!` marks a lost disk, and `?` a member that has just become
+    /// silent.
     fn members(words: &str) -> BTreeMap<u64, MemberView> {
         let member = |word: &str| {
+            let (answers, is_lost) = (!word.ends_with(['!', '?']), word.ends_with('!'));
+            let word = word.trim_end_matches(['!', '?']);
             let id: u64 = word.trim_end_matches(['-', '~', '=']).parse().expect("a number");
             let node = PeerNode { name: format!("server.{id}"), address: format!("h{id}:1") };
             let votes = !word.ends_with(['~', '=']);
             let keeps_up = !word.ends_with('-');
             let in_sync = keeps_up && !word.ends_with('~');
-            (id, MemberView { node, votes, is_retired: false, keeps_up, in_sync })
+            (id, MemberView { node, votes, is_retired: false, keeps_up, in_sync, answers, is_lost })
         };
         words.split_whitespace().map(member).collect()
     }
@@ -220,6 +257,25 @@ mod tests {
         assert_eq!(show(&next(&configuration("1 2 3"), &elsewhere, None, 1)), "2 is at h2:1");
         let nowhere = configured("server.1=h1:1:2\nserver.2=0.0.0.0:1:2\nserver.3=h3:1:2\n".to_owned());
         assert_eq!(show(&next(&nowhere, &elsewhere, None, 1)), "");
+    }
+
+    #[test]
+    fn lost_disks_are_retired_one_at_a_time_while_the_other_voters_are_a_majority() {
+        for (wanted, there, steps) in [
+            ("1 2 3", "1 2 3-!", "1 2 vote, 3 go"),
+            ("1 2 3", "1 2 3~!", "1 2 vote, 3 go"),
+            ("1 2 3 4o", "1 2 3 4~!", "1 2 3 vote, 4 go"),
+            ("1 2", "1 2!", ""),
+            ("1 2 3", "1 2- 3!", ""),
+            ("1 2 3", "1 2? 3!", ""),
+            ("1 2 3 4 5", "1 2 3!", "ask 4; ask 5"),
+            ("1 2 3 4 5", "1 2 3 4! 5!", "1 2 3 5 vote, 4 go"),
+            ("1 2 3 4 5", "1 2 3 4~ 5!", ""),
+            // A new disk that has stopped blocks nothing, and gets no vote.
+            ("1 2 3 4 5", "1 2 3 4=? 5!", "1 2 3 vote, 5 go"),
+        ] {
+            assert_eq!(planned(wanted, there), steps, "{there} -> {wanted}");
+        }
     }
 
     #[test]

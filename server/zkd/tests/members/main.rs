@@ -6,11 +6,13 @@ mod agreement;
 mod audit;
 mod backup;
 mod conversion;
+mod emptied;
 mod encryption;
 #[path = "../client/fetch.rs"]
 #[allow(dead_code, reason = "shared with the tests of one server")]
 mod fetch;
 mod local_sessions;
+mod manual;
 mod members;
 mod process;
 mod read_only;

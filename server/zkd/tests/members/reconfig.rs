@@ -213,7 +213,7 @@ fn a_client_that_removes_its_own_server_gets_the_answer() {
 #[test]
 fn a_server_that_lost_its_disk_logs_the_reconfig_steps_to_rejoin() {
     for lost in [0, 2] {
-        let mut members = Members::start_configured(ENABLED);
+        let mut members = Members::start_configured(&format!("{ENABLED}zke.replaceEmptiedServers=false\n"));
         let mut client = client(&members, 1);
         client.call(raw::create("/before", "data", 0)).unwrap();
         let ports = lines(client.call(raw::get("/zookeeper/config"))).remove(lost);

@@ -13,11 +13,12 @@ const MEMBERS: usize = 5;
 /// Time limit for an election, and for members that join later.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-fn options() -> Options {
+/// The options of servers whose files list this many participants.
+pub fn listing(members: usize) -> Options {
     let line = |member| format!("server.{member}=member-{member}:2888:3888");
     let server = |member: usize| Server::parse_line(&line(member)).expect("a server line");
     Options {
-        configured: Configured::ByClients { first: (0..MEMBERS).map(server).collect() },
+        configured: Configured::ByClients { first: (0..members).map(server).collect() },
         ..Options::default()
     }
 }
@@ -27,7 +28,7 @@ fn ensembles(world: &World) -> BTreeSet<EnsembleId> {
     running.filter_map(|member| world.member(member).status().identity.ensemble).collect()
 }
 
-async fn start(world: &World, member: usize) {
+pub async fn start(world: &World, member: usize) {
     world.boot(member).await;
     world.found(member);
 }
@@ -37,7 +38,7 @@ async fn start(world: &World, member: usize) {
 #[test]
 fn two_overlapping_majorities_create_only_one_ensemble() {
     for seed in 0..3 {
-        world::run_with(seed, options(), move |world: World| async move {
+        world::run_with(seed, listing(MEMBERS), move |world: World| async move {
             world.add_founders(MEMBERS);
             let ways = [0, 3].into_iter().flat_map(|one| [1, 4].map(|other| [(one, other), (other, one)]));
             world.network().cut(ways.flatten());
@@ -63,7 +64,7 @@ fn two_overlapping_majorities_create_only_one_ensemble() {
 
 #[test]
 fn a_majority_waits_for_the_other_members_and_then_starts_without_them() {
-    world::run_with(3, options(), |world: World| async move {
+    world::run_with(3, listing(MEMBERS), |world: World| async move {
         world.add_founders(MEMBERS);
         for member in [4, 1] {
             start(&world, member).await;
@@ -86,7 +87,7 @@ fn a_majority_waits_for_the_other_members_and_then_starts_without_them() {
 /// again, only the removal allows it to join.
 #[test]
 fn a_retired_learner_is_removed_although_the_configuration_lists_its_server() {
-    world::run_with(4, options(), |world: World| async move {
+    world::run_with(4, listing(MEMBERS), |world: World| async move {
         world.start_members(MEMBERS).await;
         world.wait_all_serving(DEADLINE).await;
         let leader = world.leader().expect("the members serve");

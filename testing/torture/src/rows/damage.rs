@@ -95,8 +95,8 @@ fn ends_or_serves(scene: &mut Scene, member: usize) -> Result<Start> {
     }
 }
 
-/// T19: first starts the blank disk, which must not be accepted in place of the lost one. Then adds
-/// it as a new member, and kills another one.
+/// T19: starts a blank disk, which must not be accepted in place of the lost one. Waits until the
+/// leader has added it as a new member, and kills another one.
 pub fn lost_disk(scene: &mut Scene) -> Result<()> {
     let member = scene.some_member()?;
     scene.inject(&format!("member {member} and its disk are lost"), |scene| {
@@ -105,10 +105,7 @@ pub fn lost_disk(scene: &mut Scene) -> Result<()> {
         scene.ensemble[member].launch()
     })?;
     expect_not_serving(scene, member)?;
-    if scene.ensemble[member].is_running()? {
-        scene.ensemble[member].kill()?;
-    }
-    replace(scene, member)?;
+    wait_for_vote(scene, member)?;
     let others = scene.ensemble.others(member);
     let other = *others.choose(&mut scene.random).context("there are others")?;
     scene.inject(&format!("kill -9 of member {other}"), |scene| scene.ensemble[other].kill())?;
@@ -200,6 +197,10 @@ fn replace(scene: &mut Scene, member: usize) -> Result<()> {
         admin.reconfig(Some(scene.ensemble.lines[member].clone()), None)?;
         admin.close()
     })?;
+    wait_for_vote(scene, member)
+}
+
+fn wait_for_vote(scene: &mut Scene, member: usize) -> Result<()> {
     let begun = Instant::now();
     while !has_final_vote(scene, member)? {
         ensure!(begun.elapsed() < VOTE_LIMIT, "member {member} has a new disk, but got no vote");
