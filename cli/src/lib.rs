@@ -10,6 +10,8 @@ mod observe;
 mod operate;
 mod output;
 mod reach;
+#[cfg(test)]
+mod released;
 mod znodes;
 
 use std::process::ExitCode;

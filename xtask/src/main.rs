@@ -13,6 +13,7 @@ mod bench;
 mod console;
 mod crds;
 mod differences;
+mod fixtures;
 mod folder;
 mod gaps;
 mod image;
@@ -77,6 +78,11 @@ enum Command {
     Torture(torture::Options),
     /// Write crds/*.yaml and docs/reference/resources.md from the types in operator/api.
     Crds,
+    /// Build a released commit, and record its data and its interface in testing/releases/recorded.
+    Fixtures {
+        /// A commit that testing/releases/src/lib.rs lists.
+        commit: String,
+    },
     /// Start or stop the local Kubernetes without operator and ensemble.
     #[command(subcommand)]
     Cluster(Cluster),
@@ -125,6 +131,7 @@ fn run() -> Result<()> {
         Command::Migration(options) => migration::run(&checkout, &options, &progress),
         Command::Torture(options) => torture::run(&checkout, &options, &progress),
         Command::Crds => crds::write(&checkout),
+        Command::Fixtures { commit } => fixtures::record(&checkout, &commit),
         Command::Cluster(Cluster::Up) => local::cluster_up(&checkout, &progress).map(drop),
     }
 }

@@ -4,6 +4,8 @@
 
 mod overview;
 #[cfg(test)]
+mod released;
+#[cfg(test)]
 mod tests;
 
 use anyhow::Result;

@@ -7,7 +7,7 @@
 mod finalizer;
 mod in_use;
 mod job;
-mod metrics;
+pub mod metrics;
 mod observe;
 mod origin;
 mod request;

@@ -46,6 +46,8 @@ mod pod_ids;
 mod pod_state;
 mod reconcile;
 mod recovery;
+#[cfg(test)]
+mod released;
 mod requeue;
 mod resize;
 mod restore;

@@ -1,0 +1,30 @@
+//! Compares the JSON of `status` with that of each release. No single state of a real ensemble sets all its fields.
+
+use serde_json::to_value;
+use zke_releases::Interface;
+
+use super::overview::{Health, Operator, Overview, Row};
+
+#[test]
+fn released_optional_fields_of_the_status_keep_their_types() -> anyhow::Result<()> {
+    fn set<T: Default>() -> Option<T> {
+        Some(T::default())
+    }
+    let (doing, warnings) = (String::new(), vec![String::new()]);
+    let overview = Overview {
+        ensemble: set(),
+        health: Health::Degraded,
+        leader: set(),
+        members: vec![Row { problem: set(), ..Row::default() }],
+        nodes: set(),
+        data_bytes: set(),
+        sessions: set(),
+        zxid: set(),
+        last_backup: set(),
+        operator: Some(Operator { operation: set(), doing, waiting_for: set(), needs_help: set(), warnings }),
+        note: set(),
+    };
+    let mut fields = Interface::new("zke-json-status");
+    fields.add_json("status", &to_value(overview)?);
+    fields.expect_compatible()
+}

@@ -1,0 +1,69 @@
+//! The sources and programs of earlier commits. Each is made from the Git history once, and kept in the cache.
+
+use std::env::consts::ARCH;
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use zke_kit::checkout::{Checkout, cache, make_once};
+use zke_kit::program::Program;
+
+/// Time limit that allows a cold build on two slow cores.
+const BUILD_LIMIT: Duration = Duration::from_secs(3_600);
+/// The options of rustc with which `cargo xtask image` links its programs.
+const STATIC_FLAGS: &str = "-Ctarget-feature=+crt-static\x1f-Clink-arg=xtask/src/image/name_services.c";
+
+/// The programs to build.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Build {
+    /// A debug build of zkd, which works for every commit.
+    Server,
+    /// Static builds of zkd and the operator, as for `cargo xtask image --profile quick`.
+    Images,
+}
+
+/// Returns a folder with the files of a commit.
+pub fn sources(commit: &str) -> Result<PathBuf> {
+    let folder = cache()?.join(format!("sources-{commit}"));
+    make_once(&folder, |folder| {
+        let archive = folder.join("sources.tar");
+        let git = Program::new("git").directory(Checkout::find()?.root());
+        let read = git.args(["archive", "--output"]).arg(&archive).arg(commit).run();
+        read.with_context(|| format!("read {commit}; in a shallow clone, run `git fetch --unshallow`"))?;
+        Program::new("tar").directory(folder).arg("-xf").arg(&archive).run()?;
+        Ok(fs::remove_file(archive)?)
+    })?;
+    Ok(folder)
+}
+
+/// Returns a folder with the programs of a commit.
+pub fn programs(commit: &str, build: Build) -> Result<PathBuf> {
+    let (kind, packages) = match build {
+        Build::Server => ("zkd", ["zkd"].as_slice()),
+        Build::Images => ("images", ["zkd", "zke-operator"].as_slice()),
+    };
+    let folder = cache()?.join(format!("{kind}-{commit}"));
+    make_once(&folder, |folder| {
+        let target = folder.join("target");
+        let cargo = Program::new("cargo")
+            .directory(&sources(commit)?)
+            .args(["build", "--locked", "--target-dir"])
+            .arg(&target)
+            .args(packages.iter().flat_map(|package| ["--package", package, "--bin", package]));
+        let (cargo, output) = match build {
+            Build::Server => (cargo, target.join("debug")),
+            Build::Images => {
+                let triple = format!("{ARCH}-unknown-linux-gnu");
+                let cargo = cargo.args(["--profile", "quick", "--target", &triple]);
+                (cargo.env("CARGO_ENCODED_RUSTFLAGS", STATIC_FLAGS), target.join(triple).join("quick"))
+            }
+        };
+        cargo.within(BUILD_LIMIT).run()?;
+        for name in packages {
+            fs::copy(output.join(name), folder.join(name)).with_context(|| format!("copy {name}"))?;
+        }
+        Ok(fs::remove_dir_all(target)?)
+    })?;
+    Ok(folder)
+}
