@@ -1,12 +1,13 @@
 //! Tests what happens to an ensemble over the years: lost disks, nodes and majorities, full volumes, upgrades.
 //!
-//! One case of each kind runs by default. With `ZKE_FULL=1`, each member is lost in turn, and the upgrade begins with
-//! a server that is built from an earlier commit.
+//! One case of each kind runs by default. With `ZKE_FULL=1`, each member is lost in turn, and upgrades begin with
+//! programs that are built from earlier commits.
 
 mod limits;
 mod member;
 mod previous;
 mod recovery;
+mod release;
 mod replace;
 mod upgrade;
 mod volumes;

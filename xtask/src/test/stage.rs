@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use rustix::process::nice;
+use zke_e2e::scenario::is_full;
 use zke_kit::build::cargo;
 use zke_kit::checkout::Checkout;
 use zke_kit::program::Program;
@@ -46,6 +47,10 @@ const ALONE: [&str; 4] = [
     "an_ensemble_serves_and_heals_without_its_operator",
     "replace::a_member_whose_node_is_lost_gets_a_volume_on_another_node",
 ];
+
+/// Like [`ALONE`], but only with `ZKE_FULL`, because they first compile a release.
+const ALONE_IF_FULL: [&str; 1] =
+    ["release::an_ensemble_of_the_latest_release_is_upgraded_and_reverted_under_load"];
 
 /// Tests that change nodes, the operator or the ensemble of the quick start.
 const CLUSTER: [&str; 2] = ["local_cluster", "quickstart"];
@@ -167,11 +172,16 @@ impl Stage {
                 up::up_here(checkout, progress)?;
                 let mut tests = ignored::list(checkout, &ENSEMBLES)?;
                 ignored::take(&mut tests, &ALONE)?;
+                ignored::take(&mut tests, &ALONE_IF_FULL)?;
                 ignored::run(checkout, tests, ENSEMBLES_AT_A_TIME, progress)
             }
             Self::Cluster => {
                 up::up_here(checkout, progress)?;
-                let alone = ignored::take(&mut ignored::list(checkout, &ENSEMBLES)?, &ALONE)?;
+                let mut ensembles = ignored::list(checkout, &ENSEMBLES)?;
+                let mut alone = ignored::take(&mut ensembles, &ALONE)?;
+                if is_full() {
+                    alone.extend(ignored::take(&mut ensembles, &ALONE_IF_FULL)?);
+                }
                 // Losing a node also disturbs the quick start ensemble, so the quick start tests run first.
                 let tests = [ignored::list(checkout, &CLUSTER)?, alone].concat();
                 ignored::run(checkout, tests, 1, progress)
