@@ -175,8 +175,10 @@ impl Managed {
     pub fn expect_running(&self) -> Result<()> {
         match ["suspend", "hibernate"].into_iter().find(|field| self.object["spec"][field] == true) {
             Some(field) => {
-                Err(Exit::Conflict
-                    .because(format!("{} has spec.{field} set: run zke resume first", self.name)))
+                let (name, namespace) = (&self.name, &self.cluster.namespace);
+                Err(Exit::Conflict.because(format!(
+                    "{name} has spec.{field} set: run zke resume first, with -n {namespace} -e {name}"
+                )))
             }
             None => Ok(()),
         }
