@@ -20,9 +20,9 @@ use zke_kit::document::{commands, section};
 /// The name of the ensemble in the documentation.
 const NAME: &str = "quickstart";
 
-/// Runs the commands of one section of docs/tasks/recover.md.
-fn follow_the_page(scenario: &Scenario, heading: &str) -> Result<()> {
-    let page = document::read(scenario, "docs/tasks/recover.md")?;
+/// Runs the commands of one section of a page.
+fn follow_the_page(scenario: &Scenario, path: &str, heading: &str) -> Result<()> {
+    let page = document::read(scenario, path)?;
     let commands = commands(section(&page, heading).with_context(|| format!("find {heading}"))?);
     ensure!(!commands.is_empty(), "{heading} has no commands");
     document::run_commands(scenario, &commands)

@@ -28,9 +28,9 @@ fn recover(replicas: u32, lost: &[usize]) -> Result<()> {
     let begun = Instant::now();
     lost.iter().try_for_each(|ordinal| before[*ordinal].lose_disk(&scenario))?;
     println!("{}", ensemble.wait_for_reason("Stalled", "DisksLost")?);
-    follow_the_page(&scenario, "### See the candidates")?;
+    follow_the_page(&scenario, "docs/tasks/recover.md", "## See the candidates")?;
     ensure!(ensemble.object()?["status"]["ensembleID"] == old_id, "recovered without consent");
-    follow_the_page(&scenario, "### Give your consent")?;
+    follow_the_page(&scenario, "docs/tasks/recover.md", "## Give your consent")?;
     println!("no client was served for {} s", begun.elapsed().as_secs());
 
     println!("{}", writer.finish_after_recovery(80)?.trim());

@@ -78,7 +78,7 @@ fn a_member_is_replaced_on_request_and_its_volume_is_kept() -> Result<()> {
     let mut gaps = Vec::new();
     for _ in 0..if is_full() { 5 } else { 1 } {
         let ([before, _], gap) = expect_replacement(&scenario, "on request", &[1], |_| {
-            follow_the_page(&scenario, "### On request")
+            follow_the_page(&scenario, "docs/tasks/replace-disk.md", "## On request")
         })?;
         gaps.push(gap);
         let kept = &before[1].volume;

@@ -71,7 +71,7 @@ fn volumes_grow_when_full_and_under_load() -> Result<()> {
     before[0].on_volume(&scenario, "test ! -e set-aside-old")?;
 
     let writer = ensemble.start_writer("/load")?;
-    follow_the_page(&scenario, "### Size and speed")?;
+    follow_the_page(&scenario, "docs/tasks/volumes.md", "## Size and speed")?;
     writer.report("volumes grow", Duration::ZERO)?;
     ensure!(Member::all(&scenario)? == before, "members were restarted");
     for member in &before {
@@ -108,7 +108,7 @@ fn change_class(replicas: u32) -> Result<()> {
     ensure!(Member::all(&scenario)? == before, "a mistake has changed members");
 
     let (writer, begun) = (ensemble.start_writer("/load")?, Instant::now());
-    follow_the_page(&scenario, "### Another storage class")?;
+    follow_the_page(&scenario, "docs/tasks/volumes.md", "## Another storage class")?;
     writer.report(&format!("another storage class for {replicas}"), begun.elapsed())?;
     ensemble.wait_for_pods(before.len())?;
     for member in Member::all(&scenario)? {
