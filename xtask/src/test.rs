@@ -22,6 +22,7 @@ use crate::local;
 use stage::{Stage, Use};
 
 mod ignored;
+mod links;
 pub mod parallel;
 mod schedule;
 mod stage;

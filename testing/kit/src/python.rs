@@ -32,7 +32,7 @@ impl Python {
     }
 
     /// Creates an environment with other packages unless it exists.
-    pub(crate) fn with(name: &str, requirements: &[&str], progress: &Progress) -> Result<Self> {
+    pub fn with(name: &str, requirements: &[&str], progress: &Progress) -> Result<Self> {
         let base = Program::new("python3")
             .args(["-c", "import sys; print(sys.executable, sys.version)"])
             .output()?;

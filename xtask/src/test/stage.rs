@@ -12,7 +12,7 @@ use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 use zke_kit::{packages, python};
 
-use super::ignored;
+use super::{ignored, links};
 use crate::{console, differences, gaps, kazoo, local, migration, torture, up};
 
 /// Time limit for a stage. The longest one took 40 minutes on two slow cores. The limit is below that of a whole CI
@@ -66,6 +66,8 @@ const LOWEST_PRIORITY: i32 = 19;
 pub enum Stage {
     /// Check the format of the code.
     Format,
+    /// Check the links of the manual, and the pages that code, charts and alerts name.
+    Links,
     /// Compile the workspace without the features of its tests, then all tests.
     Compile,
     /// Run Clippy. A warning is a failure.
@@ -98,7 +100,7 @@ pub enum Stage {
     Console,
     /// Measure how long writes stop when a member of zkd fails.
     Gaps,
-    /// Inject faults into disks, with file systems in files.
+    /// Inject faults into disks, with file systems in files, and start servers as the manual says.
     Disks,
     /// Pack a release, and push it to a registry on this machine.
     Release,
@@ -120,7 +122,9 @@ pub enum Use {
 impl Stage {
     pub fn use_of_machine(self) -> Use {
         match self {
-            Self::Format | Self::Compile | Self::Lints | Self::Dependencies | Self::Images => Use::AllCores,
+            Self::Format | Self::Links | Self::Compile | Self::Lints | Self::Dependencies | Self::Images => {
+                Use::AllCores
+            }
             Self::LifeCycle | Self::Ensembles | Self::Cluster => Use::Kubernetes,
             Self::Simulation => Use::SpareTime,
             Self::Unit
@@ -148,6 +152,7 @@ impl Stage {
                 run_cargo(checkout, &["fmt", "--all", "--check"])?;
                 run_cargo(checkout, &[["fmt", "--check"], console::BROWSER].concat())
             }
+            Self::Links => links::check(checkout, progress),
             Self::Compile => {
                 run_cargo(checkout, &["check", "--locked", "--workspace"])?;
                 run_cargo(checkout, &["test", "--locked", "--workspace", "--no-run"])
