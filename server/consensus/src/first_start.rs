@@ -34,6 +34,8 @@ const LOADED_POLL: Duration = Duration::from_millis(20);
 /// The number of checks between two queries to the other servers, while this server is outside an ensemble or cannot
 /// find its own. In that state it can only log the reason.
 const CHECKS_PER_QUESTION: u32 = 10;
+/// The number of checks, 15 s, after which a member that has not caught up logs the possible causes.
+const CHECKS_WITHOUT_LEADER: u32 = 3 * CHECKS_PER_QUESTION;
 /// The delay between the attempts of two servers to create the ensemble, in checks. This is two seconds, far longer
 /// than the creation takes.
 const CHECKS_PER_TURN: usize = 4;
@@ -202,6 +204,12 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                 names.join(", ")
             )));
         }
+        if answers.iter().flatten().any(|answer| answer.record.has_seen_other_ensemble()) {
+            tracing::warn!(
+                "all participants have empty directories now, so the new ensemble lacks the data that one had before. \
+                 If you need that data, stop all servers, and import, restore or recover it"
+            );
+        }
         tracing::info!(%ensemble, voters = voters.len(), participants, "creating a new ensemble");
         match self.initialize(ensemble, me, voters).await {
             // Another server has created the ensemble at the same time, and has added this one.
@@ -285,6 +293,12 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             if !checks.is_multiple_of(CHECKS_PER_QUESTION) {
                 continue;
             }
+            if checks == CHECKS_WITHOUT_LEADER && listed.len() > 1 {
+                tracing::warn!(
+                    "this server has not caught up yet. Unless it is copying a large tree, check that a majority of the \
+                     servers runs and can reach it, and that no other running server has the same myid"
+                );
+            }
             let Some(own) = parts.core.member.identity().ensemble else { continue };
             let Ok(answers) = self.ask_all(listed, &FoundingRequest::Status).await else { continue };
             let others = listed.iter().zip(&answers);
@@ -292,8 +306,10 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                 others.filter_map(|(server, answer)| Some((server, answer.as_ref().ok()?.disk.ensemble?)));
             let Some((server, other)) = others.find(|(_, ensemble)| *ensemble != own) else { continue };
             let why = format!(
-                "the data of this server belongs to ensemble {own}, and {} is in ensemble {other}: this server serves no clients and keeps its data. If the other ensemble is the right one, stop this server, move its data away, \
-                 and start it with only its myid",
+                "the data of this server belongs to ensemble {own}, and {} is in ensemble {other}: this server \
+                 serves no clients and keeps its data. \
+                 To use this data, stop all servers, run `zkd recover` here, and follow its advice. If the other \
+                 ensemble is the right one, stop this server, move its data away, and start it with only its myid",
                 server.node.name
             );
             if told != why {

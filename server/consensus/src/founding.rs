@@ -106,7 +106,7 @@ impl Record {
 
     /// Whether this disk has seen an ensemble other than the one that it agreed to. Creating the agreed ensemble again,
     /// with the same voters, is harmless.
-    fn has_seen_other_ensemble(&self) -> bool {
+    pub fn has_seen_other_ensemble(&self) -> bool {
         self.met.is_some_and(|met| {
             self.agreed.as_ref().is_none_or(|(_, initial_config)| initial_config.ensemble != met)
         })

@@ -119,7 +119,7 @@ pub fn import_offline<D: Disk>(
         Ok(_) => "the imported data differs after it was read back".to_owned(),
         Err(error) => format!("cannot read back the imported data: {error}"),
     };
-    Err(failed(io::Error::other(format!("{problem}; delete the directory and import again"))))
+    Err(failed(io::Error::other(format!("{problem}; import again into a new directory"))))
 }
 
 /// Stages `state` as the first snapshot of an ensemble whose only member is `member`: see

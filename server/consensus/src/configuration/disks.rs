@@ -50,8 +50,8 @@ pub(super) fn misfit(node: &PeerNode, ensemble: Option<EnsembleId>, answer: &Pro
     }
     (answer.ensemble.is_some() && answer.ensemble != ensemble).then(|| {
         format!(
-            "{node} has the data of another ensemble. If that is the data you need, as after an import, stop all \
-             servers, move the data of the others away, and start it first. If not, move its data away"
+            "{node} has the data of another ensemble. If that is the data you need, stop all servers, run \
+             `zkd recover` on that one, and follow its advice. If not, move its data away"
         )
     })
 }

@@ -58,9 +58,11 @@ impl Recover {
         let ((index, term), nodes, zxid) = (state.applied(), state.node_count(), state.last_zxid());
         let found = format!("{dir} has {nodes} nodes up to zxid {zxid} (term {term}, index {index})");
         if !self.accept_data_loss {
+            let ensemble = identity.ensemble.unwrap_or_default();
             return Ok(Report::succeeded(format!(
-                "{found}. Nothing was changed. Choose the server with the highest term, then the highest index, \
-                 and add --accept-data-loss there"
+                "{found} of ensemble {ensemble}. Nothing was changed. Emptied servers may have created another \
+                 ensemble: compare only servers of the one with your data. Choose the highest term, then the highest \
+                 index, and add --accept-data-loss there"
             )));
         }
         let ensemble = random_ensemble_id();

@@ -30,6 +30,9 @@ fn one_server_of_three_is_recovered_and_an_old_one_that_returns_stays_out() {
     assert!(recover(&members[0], &[]).contains("does not contain the data of a member"));
     let shown = recover(&members[1], &[]);
     assert!(shown.contains("Nothing was changed"), "{shown}");
+    let ensemble =
+        |said: &str| said.split_once("of ensemble ").unwrap().1.split('.').next().unwrap().to_owned();
+    assert!(members.iter().any(|server| server.log().contains(&ensemble(&shown))), "{shown}");
     let done = recover(&members[1], &["--accept-data-loss"]);
     assert!(done.contains("Later writes and all sessions are lost"), "{done}");
 
