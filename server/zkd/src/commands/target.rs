@@ -19,8 +19,8 @@ pub(super) fn expect_empty(option: &str, target: &Path, sources: &[&Path]) -> Ou
     };
     for entry in entries {
         let name = entry.map_err(|error| read(&error))?.file_name();
-        // Ignore the entries that the file system or an earlier, refused attempt has created.
-        if name == "lost+found" || name == "lock" {
+        // Ignore the entries that the file system, a refused attempt or the set-up of a server has created.
+        if name == "lost+found" || name == "lock" || name == "myid" {
             continue;
         }
         let content = if sources.iter().any(|source| contains(target, source)) {

@@ -211,7 +211,6 @@ fn data_imported_on_one_of_three_servers_is_replicated_to_the_others() {
         members[member].lose_disk(member + 1).unwrap();
     }
     let data = members[1].data().to_owned();
-    fs::remove_dir_all(&data).unwrap();
     zkd(&["import", "--from", text(&old), "--data-dir", text(&data), "--myid", "2"])
         .succeeded_without_artifact();
     (0..3).for_each(|member| members[member].launch().unwrap());
