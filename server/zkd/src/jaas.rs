@@ -84,6 +84,12 @@ fn add_users(mut users: Users, module: Module) -> Result<Users, JaasError> {
                  ZooKeeper: save the file as UTF-8, for the clients too"
             );
         }
+        if value.starts_with(['“', '”', '„']) {
+            tracing::warn!(
+                line,
+                "the typographic quotes in the JAAS file are part of the password: write \" instead"
+            );
+        }
         users.insert(user.to_owned(), Secret::new(value));
     }
     Ok(users)
@@ -172,7 +178,7 @@ impl Tokens<'_> {
     fn quoted(&mut self) -> Result<Token, JaasError> {
         let mut text = String::new();
         loop {
-            match self.take() {
+            match self.chars.next_if(|c| !matches!(c, '\n' | '\r')) {
                 Some('"') => return Ok(Token::Text(text)),
                 Some('\\') => match self.take() {
                     Some('n') => text.push('\n'),
@@ -186,7 +192,7 @@ impl Tokens<'_> {
                     Some(other) => text.push(other),
                     None => return self.expected("a closing quote"),
                 },
-                Some('\n' | '\r') | None => return self.expected("a closing quote on the same line"),
+                None => return self.expected("a closing quote on the same line"),
                 Some(other) => text.push(other),
             }
         }
@@ -239,6 +245,12 @@ impl Tokens<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_open_quote_is_reported_in_its_own_line() {
+        let error = users("Server {\nDigestLoginModule required user_a=\"open;\n};", "Server").err().unwrap();
+        assert_eq!(error.to_string(), "line 2: expected a closing quote on the same line");
+    }
 
     fn names(text: &str) -> Option<Vec<String>> {
         let users = users(text, "Server").expect("a valid file")?;
