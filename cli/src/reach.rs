@@ -73,6 +73,10 @@ impl ConnectOptions {
                 Exit::Usage.because(format!("two ensembles are named, {one} and {other}: name only one"))
             );
         }
+        // In zkCli.sh, `create -e PATH` creates an ephemeral node.
+        if self.ensemble.as_ref().is_some_and(|name| name.starts_with('/')) {
+            return Err(Exit::Usage.because("-e names an ensemble, not a znode: see zke create --ephemeral"));
+        }
         let name = name.or(self.ensemble.as_deref());
         let member = |name, route| Member { name, route, request_timeout: self.request_timeout };
         if self.is_kubernetes() {

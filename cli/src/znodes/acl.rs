@@ -1,6 +1,8 @@
 //! `acl get` and `acl set`.
 
 use anyhow::{Context as _, Result};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use serde_json::json;
@@ -11,6 +13,7 @@ use super::document::{acl_text, parse_acl};
 use super::walk::{expect_visible, walk, warn_of_hidden};
 use super::write::{ANY_VERSION, exists};
 use super::{SYSTEM, below, in_session, path, path_to_change, wrong_answer};
+use crate::exit::Exit;
 use crate::output::{self, Format, PLAIN, counted, table};
 use crate::reach::Target;
 use crate::reach::session::{BATCH, Session, refused};
@@ -120,6 +123,7 @@ impl Set {
     /// Returns the number of znodes.
     async fn write(&self, target: &Target<'_>, session: &mut Session) -> Result<usize> {
         let (path, acl) = (self.path.clone(), Entries::joined(&self.acl));
+        expect_hashes(&acl)?;
         let what = format!("set the ACL of {path}");
         if !self.recursive && !self.dry_run {
             let version = self.if_version.unwrap_or(ANY_VERSION);
@@ -162,6 +166,21 @@ impl Entries {
 
     pub fn joined(arguments: &[Self]) -> Vec<Acl> {
         arguments.iter().flat_map(|entries| entries.0.iter().cloned()).collect()
+    }
+}
+
+/// Refuses a `digest` entry with a password in place of its hash. The servers accept it, but no login ever matches it.
+pub fn expect_hashes(acl: &[Acl]) -> Result<()> {
+    /// The length of MD5, the shortest hash that a server can use.
+    const HASH_BYTES_MIN: usize = 16;
+    let is_hash = |text: &str| BASE64_STANDARD.decode(text).is_ok_and(|hash| hash.len() >= HASH_BYTES_MIN);
+    let digests = acl.iter().filter(|entry| entry.id.scheme == "digest");
+    match digests.filter_map(|entry| entry.id.id.split_once(':')).find(|(_, hash)| !is_hash(hash)) {
+        None => Ok(()),
+        Some((user, _)) => Err(Exit::Usage.because(format!(
+            "no login matches the digest entry of {user}, because it needs the hash and not the password: log in as \
+             that user, and write auth::RIGHTS"
+        ))),
     }
 }
 

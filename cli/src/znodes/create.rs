@@ -9,7 +9,7 @@ use clap::Args;
 use serde_json::json;
 use zke_wire::{Acl, CreateMode, ErrorCode, Request, Response};
 
-use super::acl::Entries;
+use super::acl::{Entries, expect_hashes};
 use super::write::{create_parents, data_argument, not_created};
 use super::{in_session, path_to_change, wrong_answer};
 use crate::args::duration;
@@ -56,6 +56,7 @@ pub struct Create {
 
 impl Create {
     pub async fn run(&self, target: &Target<'_>, format: Format) -> Result<()> {
+        expect_hashes(&Entries::joined(&self.acl))?;
         let number = if self.sequential { "0" } else { "" };
         path_to_change(&format!("{}{number}", self.path))
             .map_err(|why| Exit::Usage.because(format!("cannot create {}: {why}", self.path)))?;

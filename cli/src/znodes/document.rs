@@ -75,6 +75,9 @@ impl Document {
         let mut documents = serde_json::Deserializer::from_str(text).into_iter();
         let first = documents.next().context("it is empty")?.map_err(|error| match error.is_eof() {
             true => anyhow!("it is cut off: {error}"),
+            false if error.is_syntax() && text.contains('\u{a0}') => {
+                anyhow!("{error}; the file has no-break spaces, which JSON allows only within quotes")
+            }
             false => error.into(),
         })?;
         let rest = text[documents.byte_offset()..].trim_ascii();

@@ -8,13 +8,13 @@ use clap::Args;
 use serde_json::json;
 use zke_wire::{Acl, ErrorCode, Id, Request, Response, perms};
 
-use super::acl::Entries;
+use super::acl::{Entries, expect_hashes};
 use super::changes::trial::{refusal, rolled_back};
 use super::changes::{Action, Change, Run};
 use super::walk::{expect_visible, walk};
 use super::{SYSTEM, in_session, input, path_to_change, wrong_answer};
 use crate::exit::Exit;
-use crate::output::{Format, counted};
+use crate::output::{self, Format, counted};
 use crate::reach::Target;
 use crate::reach::session::{Answer, Session, refused};
 
@@ -79,6 +79,10 @@ impl Set {
         let (path, what) = (&self.path, format!("write {}", self.path));
         let version = self.if_version.unwrap_or(ANY_VERSION);
         let acl = Entries::joined(&self.acl);
+        // Scripts that were written for 0.1.0 must not fail.
+        if let Err(problem) = expect_hashes(&acl) {
+            output::note(&format!("warning: {problem:#}"));
+        }
         session.expect_fits(&what, &set_data(path, data.clone(), version)).await?;
         match replace_data(session, path, data.clone(), version, &acl).await? {
             Ok(Response::Stat(stat)) => {

@@ -11,6 +11,7 @@ use zke_wire::path::parent;
 use zke_wire::{Acl, ErrorCode, FrameDecoder, Id, MultiResult, Request, Response, perms};
 
 use super::{Action, Change};
+use crate::exit::Exit;
 use crate::output;
 use crate::reach::session::{Answer, BATCH, Session, request_bytes};
 use crate::znodes::write::{ANY_VERSION, create, delete, grants_write_first, set_data};
@@ -72,6 +73,15 @@ impl<'a> Trials<'a> {
                     (Action::Create { .. }, Some(ErrorCode::NodeExists)) => {}
                     (Action::SetData { next_acl, .. }, Some(ErrorCode::NoAuth))
                         if grants_write_first(session, change.path, next_acl).await? => {}
+                    (Action::Create { .. }, Some(ErrorCode::NoAuth))
+                        if parent(change.path).is_some_and(|parent| self.created.contains_key(parent)) =>
+                    {
+                        return Err(Exit::Denied.because(format!(
+                            "cannot {}: the copied ACL of its parent forbids it: log in as any user, or use --no-acl \
+                             if the copies may be open to everybody (NoAuth)",
+                            change.what()
+                        )));
+                    }
                     (_, error) => change.judge(error)?,
                 }
             }
