@@ -8,11 +8,12 @@ use clap::{Command, CommandFactory as _};
 use super::CommandLine;
 
 /// The files that are not named after their commands. Files without a command may name only global options.
-const COMMANDS_OF_FILE: [(&str, &[&str]); 5] = [
+const COMMANDS_OF_FILE: [(&str, &[&str]); 6] = [
     ("archives", &["backup", "restore"]),
     ("leader", &["move-leader"]),
     ("read", &["ls", "tree", "du"]),
     ("transfer", &["export", "import", "cp"]),
+    ("trial", &["import", "cp"]),
     ("write", &["set", "rm"]),
 ];
 /// The rest of a line after one of these belongs to another program.
