@@ -15,12 +15,11 @@ require (
 	github.com/container-storage-interface/spec v1.11.0
 	github.com/coredns/coredns v1.12.4
 	google.golang.org/grpc v1.79.3
-	k8s.io/api v0.34.4
+	k8s.io/api v0.34.4 // indirect
 	k8s.io/apimachinery v0.34.4
-	k8s.io/client-go v0.34.4
-	k8s.io/klog/v2 v2.130.1
+	k8s.io/client-go v0.34.4 // indirect
+	k8s.io/klog/v2 v2.130.1 // indirect
 	k8s.io/kubelet v0.34.4
-	sigs.k8s.io/sig-storage-lib-external-provisioner/v13 v13.0.0
 )
 
 require (

@@ -130,7 +130,9 @@ pub(crate) fn later_components() -> Vec<Component> {
         args: vec![
             "provision".to_owned(),
             format!("--files={LOCAL}/volumes"),
-            format!("--kubeconfig={LOCAL}/{ADMIN_KUBECONFIG}"),
+            format!("--server=https://{CONTROL_PLANE}:{API_PORT}"),
+            format!("--ca={LOCAL}/pki/ca.crt"),
+            format!("--identity={LOCAL}/pki/admin"),
         ],
     };
     vec![controllers, scheduler, dns, provisioner]

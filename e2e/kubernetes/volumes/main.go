@@ -16,8 +16,6 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
-
-	"k8s.io/klog/v2"
 )
 
 // driverName is what StorageClass.provisioner and CSIDriver.metadata.name say.
@@ -29,7 +27,6 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	ctx = klog.NewContext(ctx, klog.Background())
 	flags := flag.NewFlagSet(os.Args[1], flag.ExitOnError)
 	files := flags.String("files", "", "directory of the volumes' files, shared by all nodes")
 	var err error
@@ -40,9 +37,14 @@ func main() {
 		_ = flags.Parse(os.Args[2:])
 		err = serveNode(ctx, *name, *kubelet, store{*files})
 	case "provision":
-		kubeconfig := flags.String("kubeconfig", "", "how to reach the API server")
+		server := flags.String("server", "", "URL of the API server")
+		ca := flags.String("ca", "", "file with the CA of the API server")
+		identity := flags.String("identity", "", "path of a client certificate and its key, without .crt and .key")
 		_ = flags.Parse(os.Args[2:])
-		err = provision(ctx, *kubeconfig, store{*files})
+		var connection api
+		if connection, err = connect(*server, *ca, *identity); err == nil {
+			err = provisioner{connection, store{*files}}.run(ctx)
+		}
 	default:
 		err = fmt.Errorf("unknown mode %q", os.Args[1])
 	}

@@ -2,72 +2,154 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"log"
+	"net/http"
 	"os"
+	"slices"
+	"time"
 
-	core "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/kubernetes"
-	"k8s.io/client-go/tools/clientcmd"
-	"sigs.k8s.io/sig-storage-lib-external-provisioner/v13/controller"
 )
 
-// provision makes and deletes volumes for claims until ctx ends.
-func provision(ctx context.Context, kubeconfig string, files store) error {
-	config, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
-	if err != nil {
-		return err
-	}
-	client, err := kubernetes.NewForConfig(config)
-	if err != nil {
-		return err
-	}
-	if err := os.MkdirAll(files.dir, 0o700); err != nil {
-		return err
-	}
-	controller.NewProvisionController(ctx, client, driverName, &provisioner{files},
-		controller.LeaderElection(false),
-	).Run(ctx)
-	return nil
+// The annotations through which Kubernetes works with an external provisioner.
+const (
+	wantedProvisioner = "volume.kubernetes.io/storage-provisioner"
+	selectedNode      = "volume.kubernetes.io/selected-node"
+	provisionedBy     = "pv.kubernetes.io/provisioned-by"
+)
+
+const volumesPath = "/api/v1/persistentvolumes"
+
+// pollInterval is shorter than the second that the scheduler waits before it tries a pod again.
+const pollInterval = 500 * time.Millisecond
+
+type metadata struct {
+	Name, Namespace, UID, DeletionTimestamp string
+	Annotations                             map[string]string
 }
 
+type claim struct {
+	Metadata metadata
+	Spec     struct {
+		VolumeName, StorageClassName, VolumeMode string
+		AccessModes                              []string
+		Resources                                struct{ Requests map[string]resource.Quantity }
+	}
+}
+
+type persistentVolume struct {
+	Metadata metadata
+	Spec     struct {
+		PersistentVolumeReclaimPolicy string
+		CSI                           struct{ VolumeHandle string }
+	}
+	Status struct{ Phase string }
+}
+
+type storageClass struct {
+	ReclaimPolicy, VolumeBindingMode string
+	Parameters                       map[string]string
+}
+
+type object = map[string]any
+
 type provisioner struct {
+	api   api
 	files store
 }
 
-func (p *provisioner) Provision(ctx context.Context, o controller.ProvisionOptions) (*core.PersistentVolume, controller.ProvisioningState, error) {
-	asked := o.PVC.Spec.Resources.Requests[core.ResourceStorage]
-	size := max(asked.Value(), minimumBytes)
-	if err := p.files.create(ctx, o.PVName, size); err != nil {
-		return nil, controller.ProvisioningFinished, err
+// run makes and deletes volumes for claims until ctx ends.
+func (p provisioner) run(ctx context.Context) error {
+	if err := os.MkdirAll(p.files.dir, 0o700); err != nil {
+		return err
 	}
-	return &core.PersistentVolume{
-		ObjectMeta: meta.ObjectMeta{Name: o.PVName},
-		Spec: core.PersistentVolumeSpec{
-			PersistentVolumeReclaimPolicy: *o.StorageClass.ReclaimPolicy,
-			AccessModes:                   o.PVC.Spec.AccessModes,
-			Capacity:                      core.ResourceList{core.ResourceStorage: *resource.NewQuantity(size, resource.BinarySI)},
-			PersistentVolumeSource: core.PersistentVolumeSource{
-				CSI: &core.CSIPersistentVolumeSource{Driver: driverName, VolumeHandle: o.PVName, FSType: "xfs"},
+	for ctx.Err() == nil {
+		if err := p.reconcile(ctx); err != nil {
+			log.Print(err)
+		}
+		time.Sleep(pollInterval)
+	}
+	return nil
+}
+
+// reconcile does all work that is due. One failure does not stop the rest.
+func (p provisioner) reconcile(ctx context.Context) error {
+	var claims struct{ Items []claim }
+	var volumes struct{ Items []persistentVolume }
+	// The API server's cache is enough, because each step can be repeated.
+	err := errors.Join(
+		p.api.call(ctx, http.MethodGet, "/api/v1/persistentvolumeclaims?resourceVersion=0", nil, &claims),
+		p.api.call(ctx, http.MethodGet, volumesPath+"?resourceVersion=0", nil, &volumes),
+	)
+	if err != nil {
+		return err
+	}
+	for _, c := range claims.Items {
+		name := "pvc-" + c.Metadata.UID
+		exists := slices.ContainsFunc(volumes.Items, func(v persistentVolume) bool { return v.Metadata.Name == name })
+		if c.Metadata.Annotations[wantedProvisioner] == driverName && c.Spec.VolumeName == "" && !exists {
+			err = errors.Join(err, p.create(ctx, name, c))
+		}
+	}
+	for _, v := range volumes.Items {
+		isOurs := v.Metadata.Annotations[provisionedBy] == driverName && v.Metadata.DeletionTimestamp == ""
+		if isOurs && v.Status.Phase == "Released" && v.Spec.PersistentVolumeReclaimPolicy == "Delete" {
+			err = errors.Join(err, p.delete(ctx, v))
+		}
+	}
+	return err
+}
+
+func (p provisioner) create(ctx context.Context, name string, c claim) error {
+	if c.Spec.VolumeMode == "Block" {
+		return fmt.Errorf("claim %s needs a block volume, but the driver makes only file systems", c.Metadata.Name)
+	}
+	var class storageClass
+	classPath := "/apis/storage.k8s.io/v1/storageclasses/" + c.Spec.StorageClassName
+	if err := p.api.call(ctx, http.MethodGet, classPath, nil, &class); err != nil {
+		return err
+	}
+	node := c.Metadata.Annotations[selectedNode]
+	if class.VolumeBindingMode == "WaitForFirstConsumer" && node == "" {
+		return nil
+	}
+	asked := c.Spec.Resources.Requests["storage"]
+	size := max(asked.Value(), minimumBytes)
+	if err := p.files.create(ctx, name, size); err != nil {
+		return err
+	}
+	return p.api.call(ctx, http.MethodPost, volumesPath, object{
+		"metadata": object{"name": name, "annotations": object{provisionedBy: driverName}},
+		"spec": object{
+			"claimRef": object{
+				"apiVersion": "v1", "kind": "PersistentVolumeClaim",
+				"namespace": c.Metadata.Namespace, "name": c.Metadata.Name, "uid": c.Metadata.UID,
 			},
-			NodeAffinity: affinity(o),
+			"storageClassName":              c.Spec.StorageClassName,
+			"persistentVolumeReclaimPolicy": class.ReclaimPolicy,
+			"accessModes":                   c.Spec.AccessModes,
+			"capacity":                      object{"storage": resource.NewQuantity(size, resource.BinarySI)},
+			"csi":                           object{"driver": driverName, "volumeHandle": name, "fsType": "xfs"},
+			"nodeAffinity":                  affinity(class, node),
 		},
-	}, controller.ProvisioningFinished, nil
+	}, nil)
 }
 
 // affinity ties a volume to the node that its first pod was scheduled to, if
 // its class says so.
-func affinity(o controller.ProvisionOptions) *core.VolumeNodeAffinity {
-	if o.StorageClass.Parameters["reach"] != "node" {
+func affinity(class storageClass, node string) object {
+	if class.Parameters["reach"] != "node" {
 		return nil
 	}
-	return &core.VolumeNodeAffinity{Required: &core.NodeSelector{NodeSelectorTerms: []core.NodeSelectorTerm{{
-		MatchExpressions: []core.NodeSelectorRequirement{{
-			Key: core.LabelHostname, Operator: core.NodeSelectorOpIn, Values: []string{o.SelectedNodeName},
-		}},
-	}}}}
+	onNode := object{"key": "kubernetes.io/hostname", "operator": "In", "values": []string{node}}
+	return object{"required": object{"nodeSelectorTerms": []object{{"matchExpressions": []object{onNode}}}}}
 }
 
-func (p *provisioner) Delete(_ context.Context, volume *core.PersistentVolume) error {
-	return p.files.remove(volume.Spec.CSI.VolumeHandle)
+func (p provisioner) delete(ctx context.Context, v persistentVolume) error {
+	if err := p.files.remove(v.Spec.CSI.VolumeHandle); err != nil {
+		return err
+	}
+	return p.api.call(ctx, http.MethodDelete, volumesPath+"/"+v.Metadata.Name, nil, nil)
 }
