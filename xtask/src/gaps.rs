@@ -98,14 +98,14 @@ impl Scenario {
         Scenario::BusyMachine,
     ];
 
-    /// The name for the report, and the goal for zkd in milliseconds.
-    pub fn name_and_goal(self) -> (&'static str, u32) {
+    /// The name for the report.
+    pub fn name(self) -> &'static str {
         match self {
-            Scenario::FollowerKill => ("follower, kill -9", 20),
-            Scenario::LeaderKill => ("leader, kill -9", 250),
-            Scenario::LeaderRestart => ("leader, planned restart", 50),
-            Scenario::LeaderHang => ("leader, SIGSTOP", 800),
-            Scenario::BusyMachine => ("a busy machine", 1_000),
+            Scenario::FollowerKill => "follower, kill -9",
+            Scenario::LeaderKill => "leader, kill -9",
+            Scenario::LeaderRestart => "leader, planned restart",
+            Scenario::LeaderHang => "leader, SIGSTOP",
+            Scenario::BusyMachine => "a busy machine",
         }
     }
 }
@@ -162,7 +162,7 @@ fn measure(
             let mut servers = servers::start(*product, MEMBERS, &programs, &SETTINGS, folder.path())?;
             for round in 0..*rounds {
                 for scenario in &scenarios {
-                    step.detail(scenario.name_and_goal().0);
+                    step.detail(scenario.name());
                     let warm_up = if round == 0 { warm_up(*product) } else { Duration::ZERO };
                     let busy = Duration::from_secs(options.busy_seconds);
                     let run = one(&mut servers, *scenario, *product, (warm_up, busy), binaries)

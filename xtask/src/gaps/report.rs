@@ -103,7 +103,7 @@ impl Run {
         Some(format!(
             "{}: {sessions_lost} sessions lost, {stale} stale reads, {errors_at_others} errors at other members, \
              {unanswered} writes applied without a reply; {}",
-            scenario.name_and_goal().0,
+            scenario.name(),
             self.first_error.as_deref().unwrap_or("no error was recorded")
         ))
     }
@@ -114,18 +114,18 @@ impl Report {
         let mut text = self.heading();
         let _ = writeln!(
             text,
-            "{:<24} {:<10} {:>26}   {:>26} {:>7}",
-            "longest gap, ms", "clients", "ZooKeeper median/p90/max", "zkd median/p90/max", "goal"
+            "{:<24} {:<10} {:>26}   {:>26}",
+            "longest gap, ms", "clients", "ZooKeeper median/p90/max", "zkd median/p90/max"
         );
         for scenario in self.scenarios() {
-            let (name, goal_ms) = scenario.name_and_goal();
+            let name = scenario.name();
             for (clients, value) in CLIENTS {
                 let shown = |product| match spread(self.of(product, scenario).map(value).collect()) {
                     Some(Spread { median, p90, max }) => format!("{median:.0} / {p90:.0} / {max:.0}"),
                     None => "-".to_owned(),
                 };
                 let (zookeeper, zkd) = (shown(Product::ZooKeeper), shown(Product::Zkd));
-                let _ = writeln!(text, "{name:<24} {clients:<10} {zookeeper:>26}   {zkd:>26} {goal_ms:>7}");
+                let _ = writeln!(text, "{name:<24} {clients:<10} {zookeeper:>26}   {zkd:>26}");
             }
         }
         text.push_str(&self.counts());
@@ -165,7 +165,7 @@ impl Report {
                 let _ = writeln!(
                     text,
                     "{:<24} {:<10} {:>5} {:>17} {:>11} {:>14} {:>6} {elections:>10}",
-                    scenario.name_and_goal().0,
+                    scenario.name(),
                     product.name(),
                     runs.len(),
                     sum(|run| run.errors_at_others),
