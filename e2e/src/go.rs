@@ -103,11 +103,19 @@ fn build(
 
 /// Returns a `go build` command. The caller adds the packages.
 fn compile(checkout: &Checkout, module: &str, output: &Path) -> Program {
+    go(&checkout.path(module)).arg("build").args(FLAGS).arg("-o").arg(output)
+}
+
+/// Returns a `go vet` command for the package in `folder`. It reuses the libraries that [`programs`] has compiled.
+pub fn vet(folder: &Path) -> Program {
+    go(folder).args(["vet", "-trimpath", "-buildvcs=false"]).args(UNOPTIMISED)
+}
+
+fn go(folder: &Path) -> Program {
     // Static programs work in images and on any distribution.
-    let go = Program::new("go").env("CGO_ENABLED", "0").directory(&checkout.path(module)).within(BUILD_LIMIT);
+    let go = Program::new("go").env("CGO_ENABLED", "0").directory(folder).within(BUILD_LIMIT);
     // The compiler is faster with fewer garbage collections.
-    let go = go.env("GOGC", "300").env("GOMEMLIMIT", "2GiB");
-    go.arg("build").args(FLAGS).arg("-o").arg(output)
+    go.env("GOGC", "300").env("GOMEMLIMIT", "2GiB")
 }
 
 fn name(module: &str) -> &str {

@@ -85,7 +85,7 @@ fn refused(scenario: &Scenario, name: &str, restore: &Value, expected: &str) -> 
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_backup_under_load_is_the_tree_at_its_zxid_and_restores_it() -> Result<()> {
     let scenario = Scenario::open("backup")?;
     claim(&scenario, CLAIM, "1Gi")?;
@@ -156,7 +156,7 @@ open(p + '.flipped', 'wb').write(d); open(p + '.cut', 'wb').write(open(p, 'rb').
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_failed_backup_reports_the_reason_and_does_not_affect_the_ensemble() -> Result<()> {
     let scenario = Scenario::open("bad-backup")?;
     // Use the smallest possible volume, and fill it completely.
@@ -195,7 +195,7 @@ print('full')";
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_schedule_makes_backups_and_keeps_the_last_two() -> Result<()> {
     let scenario = Scenario::open("schedule")?;
     claim(&scenario, CLAIM, "300Mi")?;

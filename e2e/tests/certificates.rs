@@ -46,7 +46,7 @@ fn starts(ensemble: &Ensemble<'_>) -> Result<impl PartialEq + Debug> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_ca_is_replaced_under_load_without_a_lost_session_or_a_restart() -> Result<()> {
     let scenario = Scenario::open("rotated-ca")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
@@ -91,7 +91,7 @@ fn request_ca(scenario: &Scenario) -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn the_operator_waits_for_a_ca_secret_and_applies_its_renewal() -> Result<()> {
     let scenario = Scenario::open("own-ca")?;
     let mut named = manifest("zk", 3);

@@ -29,7 +29,7 @@ const BACKUPS: [&str; 5] = [
 ];
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn every_command_of_the_operations_pages_works() -> Result<()> {
     let scenario = Scenario::open("operations-page")?;
     let server = |tag: &str| format!("ghcr.io/zkensemble/zkd:{tag}");
@@ -39,7 +39,7 @@ fn every_command_of_the_operations_pages_works() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn every_command_of_the_backup_pages_works() -> Result<()> {
     let scenario = Scenario::open("backup-page")?;
     scenario

@@ -14,7 +14,7 @@ use zke_e2e::scenario::Scenario;
 const OPERATOR: &str = "--namespace zke-system deployment/zke-operator";
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn no_acknowledged_write_is_lost_when_the_leader_pod_is_deleted() -> Result<()> {
     let scenario = Scenario::open("lost-leader")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
@@ -32,7 +32,7 @@ fn no_acknowledged_write_is_lost_when_the_leader_pod_is_deleted() -> Result<()> 
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn clients_see_only_correct_results_while_leader_pods_are_deleted() -> Result<()> {
     let scenario = Scenario::open("mixed")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
@@ -49,7 +49,7 @@ fn clients_see_only_correct_results_while_leader_pods_are_deleted() -> Result<()
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn no_write_is_lost_when_all_pods_are_deleted_at_once() -> Result<()> {
     let scenario = Scenario::open("lost-pods")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
@@ -69,7 +69,7 @@ fn no_write_is_lost_when_all_pods_are_deleted_at_once() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn an_ensemble_serves_and_heals_without_its_operator() -> Result<()> {
     let scenario = Scenario::open("no-operator")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
@@ -104,7 +104,7 @@ fn live_without_operator(scenario: &Scenario, ensemble: &Ensemble<'_>) -> Result
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn an_ensemble_recreated_on_retained_volumes_has_the_same_data() -> Result<()> {
     let scenario = Scenario::open("kept-volumes")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
@@ -153,7 +153,7 @@ fn an_ensemble_recreated_on_retained_volumes_has_the_same_data() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn pods_whose_stateful_set_was_deleted_get_another_one_and_are_not_restarted() -> Result<()> {
     let scenario = Scenario::open("orphaned-pods")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
@@ -182,7 +182,7 @@ fn pods_whose_stateful_set_was_deleted_get_another_one_and_are_not_restarted() -
 
 /// The nodes update the Secrets in the running pods, which takes about a minute.
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn deleted_certificates_are_replaced_without_a_restart() -> Result<()> {
     let scenario = Scenario::open("lost-secrets")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
@@ -202,7 +202,7 @@ fn deleted_certificates_are_replaced_without_a_restart() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_misspelt_storage_class_is_corrected_by_a_new_spec() -> Result<()> {
     let scenario = Scenario::open("storage-class")?;
     let mut misspelt = manifest("zk", 3);
@@ -215,7 +215,7 @@ fn a_misspelt_storage_class_is_corrected_by_a_new_spec() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn an_exceeded_pod_quota_is_reported_and_a_smaller_ensemble_starts() -> Result<()> {
     let scenario = Scenario::open("quota")?;
     scenario.apply(&json!({
@@ -238,7 +238,7 @@ fn an_exceeded_pod_quota_is_reported_and_a_smaller_ensemble_starts() -> Result<(
 /// After a disaster, an administrator creates claims again for the volumes that were kept. Only the disks show to which
 /// ensemble they belong.
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_claim_that_is_created_again_for_a_kept_volume_brings_its_data_back() -> Result<()> {
     let scenario = Scenario::open("claim-again")?;
     let ensemble = Ensemble::create(&scenario, "zk", 1)?;
@@ -307,7 +307,7 @@ fn objects_of_others() -> Vec<Value> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn foreign_objects_with_conflicting_names_are_reported_and_not_changed() -> Result<()> {
     let scenario = Scenario::open("name-taken")?;
     let mut others = Vec::new();
@@ -348,7 +348,7 @@ fn foreign_objects_with_conflicting_names_are_reported_and_not_changed() -> Resu
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn members_run_under_the_restricted_pod_security_level() -> Result<()> {
     let scenario = Scenario::open("restricted")?;
     let namespace = scenario.kubectl.json("get namespace restricted")?;
@@ -373,7 +373,7 @@ fn members_run_under_the_restricted_pod_security_level() -> Result<()> {
 
 /// Helm 4 determines the readiness of custom resources by the rules of kstatus, as Flux does.
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn helm_waits_until_an_ensemble_is_ready() -> Result<()> {
     let scenario = Scenario::open("helm-wait")?;
     let chart = scenario.file("chart");

@@ -18,7 +18,7 @@ fn try_to_apply(scenario: &Scenario, object: &Value) -> String {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn the_api_server_refuses_invalid_specs_with_the_expected_messages() -> Result<()> {
     let scenario = Scenario::open("refusals")?;
     let mut wrong = Vec::new();

@@ -196,7 +196,7 @@ fn accept_loss(scenario: &Scenario, claim: &str) -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn apache_zookeeper_claims_are_imported_into_an_ensemble() -> Result<()> {
     let scenario = Scenario::open("import")?;
     scenario.fresh_file("session")?;

@@ -64,7 +64,7 @@ fn node_of(scenario: &Scenario, pod: &str) -> Result<String> {
 const FETCH: &str = "import sys, urllib.request as u; print(u.urlopen(sys.argv[1], timeout=5).status)";
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn services_and_names_work_from_everywhere() -> Result<()> {
     let scenario = Scenario::open("services")?;
     scenario.import_clients()?;
@@ -93,7 +93,7 @@ fn services_and_names_work_from_everywhere() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn writing_beyond_the_volume_size_fails_with_enospc() -> Result<()> {
     let scenario = Scenario::open("full-volume")?;
     scenario.import_clients()?;
@@ -118,7 +118,7 @@ with open('/data/fill', 'wb') as file:
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_movable_volume_follows_its_pod() -> Result<()> {
     let scenario = Scenario::open("movable-volume")?;
     scenario.import_clients()?;
@@ -143,7 +143,7 @@ fn move_away(scenario: &Scenario, first: &str) -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_pod_with_a_node_bound_volume_cannot_move_to_another_node() -> Result<()> {
     let scenario = Scenario::open("bound-volume")?;
     scenario.import_clients()?;

@@ -66,7 +66,7 @@ impl<'a> Visitor<'a> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn each_port_is_open_only_to_those_who_need_it() -> Result<()> {
     let scenario = Scenario::open("network")?;
     let page = document::read(&scenario, "docs/tasks/network-policies.md")?;

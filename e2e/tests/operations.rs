@@ -40,7 +40,7 @@ fn wait_for_operation(ensemble: &Ensemble<'_>, kind: &str) -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_rolling_update_renews_every_member_and_loses_nothing() -> Result<()> {
     let scenario = Scenario::open("rolling")?;
     next_version(&scenario, "0.2.1-next")?;
@@ -90,7 +90,7 @@ fn a_rolling_update_renews_every_member_and_loses_nothing() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_bad_image_affects_one_member_and_is_corrected_by_a_new_spec() -> Result<()> {
     let scenario = Scenario::open("bad-image")?;
     broken_version(&scenario, "0.2.8-broken")?;
@@ -133,7 +133,7 @@ fn a_bad_image_affects_one_member_and_is_corrected_by_a_new_spec() -> Result<()>
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_statefulset_that_is_deleted_after_a_failed_update_comes_back_as_it_was() -> Result<()> {
     let scenario = Scenario::open("deleted-set")?;
     let ensemble = Ensemble::create(&scenario, "zk", 1)?;
@@ -159,7 +159,7 @@ fn a_statefulset_that_is_deleted_after_a_failed_update_comes_back_as_it_was() ->
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn the_status_shows_why_the_server_does_not_start() -> Result<()> {
     let scenario = Scenario::open("start-error")?;
     let mut manifest = zke_e2e::ensemble::manifest("zk", 1);
@@ -180,7 +180,7 @@ fn the_status_shows_why_the_server_does_not_start() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn an_initially_wrong_image_is_corrected_by_a_new_spec() -> Result<()> {
     let scenario = Scenario::open("wrong-start")?;
     let mut manifest = zke_e2e::ensemble::manifest("zk", 3);
@@ -197,7 +197,7 @@ fn an_initially_wrong_image_is_corrected_by_a_new_spec() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_node_is_drained_in_the_middle_of_an_update() -> Result<()> {
     let scenario = Scenario::open("drained")?;
     next_version(&scenario, "0.2.3-next")?;
@@ -250,7 +250,7 @@ fn expect_members_to_stay_ready(ensemble: &Ensemble<'_>, duration: Duration) -> 
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn an_ensemble_scales_from_one_to_five_members_and_back_under_load() -> Result<()> {
     let scenario = Scenario::open("scaling")?;
     let ensemble = Ensemble::create(&scenario, "zk", 1)?;
@@ -273,7 +273,7 @@ fn identities(scenario: &Scenario, ensemble: &Ensemble<'_>) -> Result<impl Parti
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn an_ensemble_hibernates_and_wakes_with_its_volumes_and_sessions() -> Result<()> {
     let scenario = Scenario::open("hibernation")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
@@ -304,7 +304,7 @@ fn an_ensemble_hibernates_and_wakes_with_its_volumes_and_sessions() -> Result<()
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn the_number_of_members_can_change_during_scaling() -> Result<()> {
     let scenario = Scenario::open("turned")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
@@ -334,7 +334,7 @@ fn kill_the_operator(scenario: &Scenario, times: u32) -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_killed_operator_continues_its_operation() -> Result<()> {
     let scenario = Scenario::open("killed-operator")?;
     next_version(&scenario, "0.2.4-next")?;
@@ -353,7 +353,7 @@ fn a_killed_operator_continues_its_operation() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn the_same_manifest_twice_changes_nothing() -> Result<()> {
     let scenario = Scenario::open("applied-twice")?;
     let ensemble = Ensemble::create(&scenario, "zk", 1)?;

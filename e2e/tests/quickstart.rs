@@ -29,7 +29,7 @@ fn env(scenario: &Scenario, name: &str) -> Result<String> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn client_checks_pass_on_this_machine_and_in_pods() -> Result<()> {
     let quickstart = Scenario::visit("default")?;
     let ensemble = Ensemble::existing(&quickstart, "quickstart");
@@ -48,7 +48,7 @@ fn client_checks_pass_on_this_machine_and_in_pods() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_shell_that_sources_env_has_the_programs_and_the_cluster() -> Result<()> {
     let quickstart = Scenario::visit("default")?;
     let file = quickstart.cluster.state().join("env");
@@ -62,7 +62,7 @@ fn a_shell_that_sources_env_has_the_programs_and_the_cluster() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn an_ephemeral_node_is_visible_to_other_clients_and_deleted_with_its_session() -> Result<()> {
     let quickstart = Scenario::visit("default")?;
     let said = quickstart.script("seed.py").arg(env(&quickstart, "ZK_HOSTS")?).output()?;
@@ -71,7 +71,7 @@ fn an_ephemeral_node_is_visible_to_other_clients_and_deleted_with_its_session() 
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn kubectl_wait_and_get_work_for_an_ensemble() -> Result<()> {
     let quickstart = Scenario::visit("default")?;
     quickstart.run("wait --for=condition=Ready zke/quickstart --timeout=60s")?;
@@ -105,7 +105,7 @@ fn picture(quickstart: &Scenario) -> Result<Vec<(String, String)>> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_second_up_is_quick_and_changes_nothing() -> Result<()> {
     let quickstart = Scenario::visit("default")?;
     Ensemble::existing(&quickstart, "quickstart").wait_until_ready()?;
@@ -123,7 +123,7 @@ fn a_second_up_is_quick_and_changes_nothing() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn an_upgrade_of_the_operators_chart_touches_no_member() -> Result<()> {
     let quickstart = Scenario::visit("default")?;
     let ensemble = Ensemble::existing(&quickstart, "quickstart");
@@ -162,7 +162,7 @@ fn wait_for_operator(quickstart: &Scenario, deadline_s: u32) -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_second_replica_of_the_operator_takes_over_when_the_first_is_killed() -> Result<()> {
     let quickstart = Scenario::visit("default")?;
     quickstart.upgrade_operator(&["replicas=2"])?;
@@ -194,7 +194,7 @@ fn api_server() -> Result<Pid> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn the_operator_continues_after_the_api_server_was_silent() -> Result<()> {
     let quickstart = Scenario::visit("default")?;
     let restarts = || -> Result<Vec<Value>> {

@@ -2,6 +2,7 @@
 //! one layer.
 
 mod compile;
+pub mod quick;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -26,11 +27,6 @@ pub struct Images {
 /// Builds both programs and describes their images.
 pub fn build(checkout: &Checkout, profile: Profile, progress: &Progress) -> Result<Images> {
     describe(&compile(checkout, &[SERVER, OPERATOR], Architecture::here()?, profile, progress)?)
-}
-
-/// The path of the server that [`build`] compiles.
-pub fn server(checkout: &Checkout, profile: Profile) -> Result<PathBuf> {
-    Ok(compile::output(checkout, Architecture::here()?, profile).join(SERVER))
 }
 
 /// Describes the images of the programs in a folder.

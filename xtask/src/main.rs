@@ -41,7 +41,7 @@ enum Command {
     Up(up::Options),
     /// Stop the local Kubernetes and remove everything that it created, except build caches.
     Down,
-    /// Run every test, or one stage of them.
+    /// Run the usual tests. With --all, run the long stages too.
     Test(test::Options),
     /// Build the images of the server and the operator into target/image, without Docker.
     Image {

@@ -1,4 +1,4 @@
-//! `cargo xtask test`: runs every test, or the selected stages, and reports the time of each.
+//! `cargo xtask test`: runs the selected stages, and reports the time of each.
 //!
 //! The stages that compile come first, one by one. The others run side by side, each as a process
 //! whose output is printed as one block at its end. A failed stage does not stop the others, so that
@@ -10,76 +10,108 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use clap::{Args, ValueEnum};
+use clap::Args;
 use zke_kit::build::ZKD_VARIABLE;
 use zke_kit::checkout::Checkout;
 use zke_kit::program::Program;
 use zke_kit::progress::{Progress, Step, clock};
 
-use crate::image::{self, Profile};
+use crate::image::{SERVER, quick};
 use crate::local;
 
+use needs::Machine;
+use selection::{Request, Selection};
 use stage::{Stage, Use};
 
-mod ignored;
 mod links;
+mod linters;
+mod long;
+mod needs;
+mod output;
 pub mod parallel;
+mod programs;
 mod schedule;
+mod selection;
+mod sources;
 mod stage;
+mod work;
 
 #[derive(Args, Debug)]
 pub struct Options {
+    /// Run every stage, including the long ones.
+    #[arg(long, group = "stages")]
+    all: bool,
     /// Run only this stage. Can be repeated.
-    #[arg(long, value_name = "STAGE", value_enum)]
+    #[arg(long, value_name = "STAGE", value_enum, group = "stages")]
     only: Vec<Stage>,
+    /// Run only the long stages that test the files which differ from this commit.
+    #[arg(long, value_name = "COMMIT", group = "stages")]
+    changed_since: Option<String>,
+    /// With --changed-since: run only as many stages as two slow cores finish in this time.
+    #[arg(long, requires = "changed_since", conflicts_with_all = ["all", "only"])]
+    minutes: Option<u32>,
     /// Leave the local Kubernetes running if a stage has started it.
     #[arg(long)]
     keep: bool,
 }
 
+impl Options {
+    fn request(&self, checkout: &Checkout) -> Result<Request> {
+        Ok(match &self.changed_since {
+            Some(commit) => Request::Changed {
+                files: sources::changed_since(checkout, commit)?,
+                minutes: self.minutes.unwrap_or(u32::MAX),
+            },
+            None if self.all => Request::All,
+            None if self.only.is_empty() => Request::Usual,
+            None => Request::Only(self.only.clone()),
+        })
+    }
+}
+
 pub fn test(checkout: &Checkout, options: &Options, progress: &Progress) -> Result<()> {
-    let was_running = local::is_running(checkout)?;
-    let stages = select(&options.only, was_running)?;
+    let (request, machine) = (options.request(checkout)?, Machine::observe(checkout)?);
+    let Selection { stages, skipped } = selection::select(&request, &machine)?;
     let outcome = match stages[..] {
-        [only] => only.run(checkout, progress),
+        [] => Ok(()),
+        [only] => work::run(only, checkout, progress),
         _ => run(checkout, &stages, progress),
     };
     let starts_cluster = stages.iter().any(|stage| stage.use_of_machine() == Use::Kubernetes);
-    let ended = match starts_cluster && !was_running && !options.keep {
+    let ended = match starts_cluster && !machine.is_cluster_running && !options.keep {
         true => local::down(checkout, progress),
         false => Ok(()),
     };
     if stages.len() > 1 {
         progress.say("\nStages and what they took:");
         for (name, elapsed) in progress.ledger() {
-            progress.say(&format!("  {:>10}  {name}", clock(elapsed)));
+            if stages.iter().any(|stage| stage.name() == name) {
+                progress.say(&format!("  {:>10}  {name}", clock(elapsed)));
+            }
         }
+    }
+    for (stage, reason) in skipped {
+        progress.say(&format!("  {:>10}  {}: {reason}", "skipped", stage.name()));
+    }
+    if matches!(request, Request::Usual) {
+        progress.say("The long stages were not run. `cargo xtask test --all` runs them too.");
     }
     outcome.and(ended)
 }
 
-/// Returns the selected stages in the order of a whole run. Without a selection, returns all stages that can run.
-fn select(only: &[Stage], is_cluster_running: bool) -> Result<Vec<Stage>> {
-    ensure!(
-        !(is_cluster_running && only.contains(&Stage::LifeCycle)),
-        "the stage {} starts and stops the local Kubernetes, which is running; stop it with `cargo xtask down`",
-        Stage::LifeCycle.name()
-    );
-    let is_selected = |stage: &&Stage| match only {
-        [] => !(is_cluster_running && **stage == Stage::LifeCycle),
-        only => only.contains(stage),
-    };
-    Ok(Stage::value_variants().iter().filter(is_selected).copied().collect())
+fn names(stages: &[Stage]) -> String {
+    stages.iter().map(|stage| stage.name()).collect::<Vec<_>>().join(", ")
 }
 
 fn run(checkout: &Checkout, stages: &[Stage], progress: &Progress) -> Result<()> {
+    progress.say(&format!("Stages: {}", names(stages)));
     let uses_all_cores = |stage: &&Stage| stage.use_of_machine() == Use::AllCores;
     let (first, rest) = stages.split_at(stages.iter().take_while(uses_all_cores).count());
     let mut failed = Vec::new();
     for stage in first {
         let name = stage.name();
         progress.say(&format!("\n=== {name}"));
-        if let Err(error) = progress.timed(&name, || stage.run(checkout, progress)) {
+        if let Err(error) = progress.timed(&name, || work::run(*stage, checkout, progress)) {
             progress.say(&format!("error: {error:#}"));
             ensure!(*stage != Stage::Compile, "the tests do not compile, so none was run");
             failed.push(name);
@@ -87,7 +119,7 @@ fn run(checkout: &Checkout, stages: &[Stage], progress: &Progress) -> Result<()>
     }
     // The server of the image needs a third of the CPU time of the debug build.
     let has_image = first.contains(&Stage::Images) && !failed.contains(&Stage::Images.name());
-    let zkd = has_image.then(|| image::server(checkout, Profile::Quick)).transpose()?;
+    let zkd = has_image.then(|| quick::output(checkout).join(SERVER));
     if !rest.is_empty() {
         let ended = progress
             .step("tests side by side", |step| side_by_side(checkout, rest, zkd.as_deref(), progress, step));
@@ -130,37 +162,22 @@ fn side_by_side(
     let mut failed = Vec::new();
     let ended = |stage: &Stage, elapsed: Duration, outcome: Result<()>| {
         let name = stage.name();
-        step.print(&block(&name, elapsed, &outcome, &log(&name)));
+        step.print(&output::block(&name, elapsed, &outcome, &log(&name)));
         if outcome.is_err() {
             failed.push(name);
         }
     };
-    let show = |running: &[Stage]| {
-        step.detail(running.iter().map(|stage| stage.name()).collect::<Vec<_>>().join(", "));
-    };
-    parallel::run(stages.to_vec(), next, work, ended, show);
-    Ok(failed)
-}
-
-/// The output of a process that ran beside others, without the lines that only show that a step is
-/// still running.
-fn block(name: &str, elapsed: Duration, outcome: &Result<()>, log: &Path) -> String {
-    let output = fs::read(log).unwrap_or_default();
-    let output = String::from_utf8_lossy(&output);
-    let mut text = format!("\n=== {name}\n");
-    for line in output.lines().filter(|line| !line.starts_with("… ")) {
-        text.push_str(line);
-        text.push('\n');
+    parallel::run(stages.to_vec(), next, work, ended, |running| step.detail(names(running)));
+    for name in &failed {
+        let failures = output::failures(&String::from_utf8_lossy(&fs::read(log(name)).unwrap_or_default()));
+        step.print(&format!("\n=== failures in {}\n{failures}", log(name).display()));
     }
-    let outcome = outcome.as_ref().map_or_else(|error| format!("{error:#}"), |()| "passed".to_owned());
-    text.push_str(&format!("=== {name}: {outcome} ({})\n", clock(elapsed)));
-    text
+    Ok(failed)
 }
 
 #[cfg(test)]
 mod tests {
-    use anyhow::anyhow;
-    use clap::Parser;
+    use clap::{Parser, ValueEnum};
 
     use super::*;
 
@@ -176,42 +193,14 @@ mod tests {
     }
 
     #[test]
-    fn named_stages_run_in_the_usual_order() {
-        let options = parse(&["--only", "kazoo", "--only", "format"]).unwrap();
-        assert_eq!(select(&options.only, false).unwrap(), [Stage::Format, Stage::Kazoo]);
-    }
-
-    #[test]
     fn an_unknown_name_lists_the_stages() {
         let error = parse(&["--only", "everything"]).unwrap_err().to_string();
         assert!(Stage::value_variants().iter().all(|stage| error.contains(&stage.name())), "{error}");
     }
 
     #[test]
-    fn a_running_cluster_is_not_stopped() {
-        assert!(select(&[], false).unwrap().contains(&Stage::LifeCycle));
-        let stages = select(&[], true).unwrap();
-        assert_eq!(stages.len(), Stage::value_variants().len() - 1);
-        assert!(!stages.contains(&Stage::LifeCycle));
-        assert!(select(&[Stage::LifeCycle], true).unwrap_err().to_string().contains("cargo xtask down"));
-    }
-
-    #[test]
     fn stages_that_use_all_cores_come_first() {
         let uses = Stage::value_variants().iter().map(|stage| stage.use_of_machine() == Use::AllCores);
         assert!(uses.is_sorted_by(|before, after| before >= after));
-    }
-
-    #[test]
-    fn a_block_has_the_output_without_heartbeats() {
-        let log = tempfile::NamedTempFile::new().unwrap();
-        fs::write(&log, "…  0.0 s build\n…  30 s build\n✓  41 s build\ntest result: ok. 4 passed\n").unwrap();
-        let minute = Duration::from_secs(61);
-        assert_eq!(
-            block("kazoo", minute, &Ok(()), log.path()),
-            "\n=== kazoo\n✓  41 s build\ntest result: ok. 4 passed\n=== kazoo: passed (1 m 01 s)\n"
-        );
-        let failed = block("kazoo", minute, &Err(anyhow!("the stage failed")), log.path());
-        assert!(failed.ends_with("\n=== kazoo: the stage failed (1 m 01 s)\n"), "{failed}");
     }
 }

@@ -15,13 +15,15 @@ use zke_kit::checkout::{Checkout, key};
 use zke_kit::progress::{Progress, Step};
 use zke_kit::python::Python;
 
-use crate::image::{self, Images, Profile};
+use crate::image::{self, Images, OPERATOR, SERVER, quick};
 use crate::local;
 
 use quickstart::Access;
 
 mod existing;
 mod quickstart;
+
+const COMMAND_LINE: &str = "zke";
 
 /// A short Lease, so that the next operator takes over soon after a test has killed one.
 const LEASE: &str = "lease.durationSeconds=8,lease.renewDeadlineSeconds=6,lease.retryPeriodSeconds=1";
@@ -72,20 +74,21 @@ pub fn up_here(checkout: &Checkout, progress: &Progress) -> Result<()> {
     let session = progress.step("a client session from this machine", |_| {
         clients::script(checkout, &python, "hello.py").arg(&hosts).output()
     })?;
-    progress.say(&closing_message(session.trim(), &access.kubectl.run("get zke quickstart")?, &python));
+    progress.say(&closing_message(session.trim(), &access.kubectl.run("get zke quickstart")?));
     Ok(())
 }
 
-/// Builds the images, the programs of the local Kubernetes, and Helm.
+/// Builds the images, the command line, the programs of the local Kubernetes, and Helm.
 ///
 /// With enough memory for both compilers, Rust and Go are compiled at the same time: Cargo often
 /// waits for one large crate and leaves a core idle.
 pub fn build(checkout: &Checkout, progress: &Progress) -> Result<(Images, PathBuf)> {
     local::prepare(checkout, progress)?;
-    let images = || image::build(checkout, Profile::Quick, progress);
+    let images = || image::describe(&quick::compile(checkout, &[SERVER, OPERATOR, COMMAND_LINE], progress)?);
     let programs = || {
         go::programs(checkout, progress)?;
         upstream::kubernetes(checkout, progress)?;
+        Python::prepare(progress)?;
         upstream::helm(checkout, progress)
     };
     if preflight::memory_mib().unwrap_or(0) < BOTH_COMPILERS_MIB {
@@ -144,12 +147,15 @@ fn files_below(folder: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Writes the variables for a shell. Kubectl and Helm may be installed only for this project, so a
+/// Writes the variables for a shell. Kubectl, Helm and zke may be installed only for this project, so a
 /// folder with links to them is added to PATH.
 fn write_env(checkout: &Checkout, access: &Access, hosts: &str) -> Result<()> {
     let links = checkout.links();
     fs::create_dir_all(&links).with_context(|| format!("create {}", links.display()))?;
-    for (name, program) in [("kubectl", access.kubectl.program()), ("helm", access.helm.as_path())] {
+    let zke = quick::output(checkout).join(COMMAND_LINE);
+    let programs =
+        [("kubectl", access.kubectl.program()), ("helm", &access.helm), ("zke", &zke), ("kubectl-zke", &zke)];
+    for (name, program) in programs {
         let link = links.join(name);
         if fs::read_link(&link).is_ok_and(|before| before == program) {
             continue;
@@ -166,20 +172,18 @@ fn write_env(checkout: &Checkout, access: &Access, hosts: &str) -> Result<()> {
     fs::write(checkout.local().join("env"), text).context("write target/local/env")
 }
 
-fn closing_message(session: &str, table: &str, python: &Python) -> String {
+fn closing_message(session: &str, table: &str) -> String {
     let table = table.trim_end();
-    let python = python.program();
-    let python = python.display();
     format!(
         "\nA ZooKeeper client {session}.
 
 {table}
 
 Go on with:
-  source target/local/env                      # KUBECONFIG and ZK_HOSTS for this shell
+  source target/local/env    # zke, kubectl, helm and ZK_HOSTS for this shell
   kubectl get zke,pods
-  {python} -c 'import os, kazoo.client as k; c = k.KazooClient(os.environ[\"ZK_HOSTS\"]); c.start(); print(c.get_children(\"/\"))'
-  cargo xtask test                             # all tests
-  cargo xtask down                             # end it and remove everything"
+  zke status
+  cargo xtask test           # run the tests
+  cargo xtask down           # stop the cluster and remove its data"
     )
 }

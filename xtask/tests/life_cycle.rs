@@ -41,7 +41,7 @@ fn kill(mut child: Child) -> Result<()> {
 }
 
 #[test]
-#[ignore = "starts and ends the local cluster: cargo xtask test"]
+#[ignore = "starts and ends the local cluster: cargo xtask test --all"]
 fn an_interrupted_up_leaves_nothing_after_down() -> Result<()> {
     succeed(&["down"])?;
     nothing_is_left()?;
@@ -57,7 +57,7 @@ fn an_interrupted_up_leaves_nothing_after_down() -> Result<()> {
 }
 
 #[test]
-#[ignore = "starts and ends the local cluster: cargo xtask test"]
+#[ignore = "starts and ends the local cluster: cargo xtask test --all"]
 fn up_works_after_a_killed_up_and_a_killed_cluster() -> Result<()> {
     let up = xtask(&["cluster", "up"]).stderr(Stdio::null()).spawn().context("start xtask")?;
     thread::sleep(Duration::from_millis(1500));

@@ -3,21 +3,18 @@
 //!
 //! The programs are only ELF headers, because compiling them for two architectures would double the time of all tests.
 
+#[path = "registry/server.rs"]
+mod registry;
+
 use std::fs;
-use std::net::TcpStream;
 use std::path::Path;
-use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::{Value, json};
-use zke_e2e::kubectl::wait_for;
-use zke_e2e::packages::install_without_services;
+use serde_json::Value;
 use zke_e2e::upstream;
 use zke_kit::checkout::Checkout;
 use zke_kit::document::{commands, section};
-use zke_kit::ports::free_ports;
-use zke_kit::process::{Running, attached};
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 
@@ -31,13 +28,12 @@ const ARCHITECTURES: [(&str, u8); 2] = [("amd64", 62), ("arm64", 183)];
 fn a_release_can_be_pushed_and_pulled_for_both_architectures() -> Result<()> {
     let (checkout, progress, folder) = (Checkout::find()?, Progress::default(), tempfile::tempdir()?);
     let folder = folder.path();
-    install_without_services(&[("skopeo", "skopeo"), ("docker-registry", "docker-registry")], &progress)?;
     let helm = upstream::helm(&checkout, &progress)?;
     let swapped = release(folder, [("amd64", 183), ("arm64", 62)]).unwrap_err();
     ensure!(format!("{swapped:#}").contains("is not a program for"), "{swapped:#}");
     release(folder, ARCHITECTURES)?;
 
-    let (_registry, address) = start_registry(folder)?;
+    let (_registry, address) = registry::start(folder, &[])?;
     // This registry has no TLS.
     let prelude = format!(
         "VERSION={VERSION} REGISTRY={address}/zkensemble
@@ -99,15 +95,4 @@ fn release(folder: &Path, machines: [(&str, u8); 2]) -> Result<()> {
     }
     let xtask = Program::new(env!("CARGO_BIN_EXE_xtask")).within(LIMIT);
     xtask.args(["release", "--programs"]).arg(folder).arg("--output").arg(folder).run()
-}
-
-fn start_registry(folder: &Path) -> Result<(Running, String)> {
-    let (address, config) = (format!("127.0.0.1:{}", free_ports(1)?[0]), folder.join("registry.yml"));
-    let storage = json!({"filesystem": {"rootdirectory": folder.join("registry")}});
-    fs::write(&config, json!({"version": "0.1", "storage": storage, "http": {"addr": address}}).to_string())?;
-    let mut serve = attached();
-    serve.args(["docker-registry", "serve"]).arg(config).stdout(Stdio::null()).stderr(Stdio::null());
-    let registry = Running(serve.spawn()?);
-    wait_for("the registry", Duration::from_secs(120), || Ok(Some(TcpStream::connect(&address)?)))?;
-    Ok((registry, address))
 }

@@ -12,7 +12,7 @@ use crate::clients;
 use crate::shell::Shell;
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn each_command_works_in_kubernetes() -> Result<()> {
     let scenario = Scenario::open("command-line")?;
     let mut manifest = manifest("zk", 3);
@@ -44,7 +44,7 @@ fn each_command_works_in_kubernetes() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn zke_logs_in_to_a_secure_ensemble() -> Result<()> {
     let scenario = Scenario::open("command-line-login")?;
     let example = include_str!("../../../examples/secure.yaml").replace("replicas: 3", "replicas: 1");

@@ -117,7 +117,7 @@ fn zke_logs_in_with_a_certificate_and_with_sasl() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs Java: cargo xtask test"]
+#[ignore = "needs Java: cargo xtask test --all"]
 fn zke_commands_work_with_apache_zookeeper() -> Result<()> {
     let java = Java::build(&Checkout::find()?.path("e2e/java"), &Progress::default())?;
     let files = Shell::new("", "")?;

@@ -10,7 +10,7 @@ use crate::member::Member;
 use crate::replace::expect_replacement;
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn the_operator_respects_watch_namespaces_and_max_concurrent_updates() -> Result<()> {
     let (scenario, elsewhere) = (Scenario::open("watched")?, Scenario::open("not-watched")?);
     scenario.upgrade_operator(&["watchNamespaces=[\"watched\"]", "maxConcurrentUpdates=1"])?;

@@ -11,7 +11,7 @@ use crate::member::Member;
 use crate::{NAME, follow_the_page, is_full};
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_lost_majority_is_recovered_after_the_consent_of_a_person() -> Result<()> {
     recover(5, &[0, 2, 4])?;
     if is_full() { recover(3, &[1, 2]) } else { Ok(()) }

@@ -20,7 +20,7 @@ use crate::NAME;
 const PRESENT_VERSION: &str = env!("CARGO_PKG_VERSION");
 
 #[test]
-#[ignore = "needs the local cluster and the Git history: ZKE_FULL=1 cargo xtask test"]
+#[ignore = "needs the local cluster and the Git history: cargo xtask test --only upgrade"]
 fn an_ensemble_of_the_latest_release_is_upgraded_and_reverted_under_load() -> Result<()> {
     ensure!(
         LATEST.version != PRESENT_VERSION,

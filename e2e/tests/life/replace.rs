@@ -45,7 +45,7 @@ pub fn expect_replacement(
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn lost_and_corrupt_disks_are_replaced_without_a_person() -> Result<()> {
     let scenario = Scenario::open("lost-disks")?;
     let ensemble = Ensemble::create(&scenario, NAME, 5)?;
@@ -71,7 +71,7 @@ fn lost_and_corrupt_disks_are_replaced_without_a_person() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_member_is_replaced_on_request_and_its_volume_is_kept() -> Result<()> {
     let scenario = Scenario::open("replaced")?;
     let ensemble = Ensemble::create(&scenario, NAME, 3)?;
@@ -113,7 +113,7 @@ fn replace_while_a_config_map_is_refused(scenario: &Scenario, ensemble: &Ensembl
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_member_whose_node_is_lost_gets_a_volume_on_another_node() -> Result<()> {
     for ordinal in 0..if is_full() { 3 } else { 1 } {
         let scenario = Scenario::open(&format!("lost-node-{ordinal}"))?;

@@ -13,7 +13,7 @@ use crate::{NAME, previous};
 const OLD_VERSION: &str = "0.0.5";
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn an_upgrade_can_be_reverted_until_it_is_finalized() -> Result<()> {
     let scenario = Scenario::open("way-back")?;
     let old_level = previous::import(&scenario, OLD_VERSION)?;
@@ -38,7 +38,7 @@ fn an_upgrade_can_be_reverted_until_it_is_finalized() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn resources_change_in_place_and_a_restart_waits_for_a_person() -> Result<()> {
     let scenario = Scenario::open("in-place")?;
     let mut manifest = manifest(NAME, 1);

@@ -44,7 +44,7 @@ fn start_resizer(scenario: &Scenario) -> Result<Running> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn volumes_grow_when_full_and_under_load() -> Result<()> {
     let scenario = Scenario::open("growth")?;
     let _resizer = start_resizer(&scenario)?;
@@ -84,7 +84,7 @@ fn volumes_grow_when_full_and_under_load() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn the_storage_class_can_change_and_a_wrong_class_replaces_no_volume() -> Result<()> {
     change_class(1)?;
     if is_full() { change_class(3) } else { Ok(()) }

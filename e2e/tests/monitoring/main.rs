@@ -23,7 +23,7 @@ use crate::prometheus::Prometheus;
 const NAME: &str = "shop";
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn each_fault_fires_its_alerts_and_no_other() -> Result<()> {
     prometheus::install()?;
     let scenario = Scenario::open("alerts")?;

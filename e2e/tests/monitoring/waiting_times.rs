@@ -13,7 +13,7 @@ const MINUTES: u32 = 61;
 const ENSEMBLE: &str = r#"namespace="retail",ensemble="shop""#;
 
 #[test]
-#[ignore = "installs Prometheus: cargo xtask test"]
+#[ignore = "installs Prometheus: cargo xtask test --all"]
 fn each_alert_fires_after_its_waiting_time_and_not_before() -> Result<()> {
     crate::prometheus::install()?;
     let rules = Checkout::find()?.path("charts/zke-operator/monitoring/rules.yaml");

@@ -100,7 +100,7 @@ const TRANSLATIONS: [(&str, &str, &str); 24] = [
 ];
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn applications_of_bitnamis_chart_connect_unchanged() -> Result<()> {
     let scenario = Scenario::open("bitnami")?;
     let install = |arguments: &str| {
@@ -178,7 +178,7 @@ fn applications_of_bitnamis_chart_connect_unchanged() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn the_chart_takes_options_for_security_only_where_zookeeper_reads_them() -> Result<()> {
     let scenario = Scenario::open("chart-options")?;
     let variable =
@@ -231,7 +231,7 @@ fn the_chart_takes_options_for_security_only_where_zookeeper_reads_them() -> Res
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn passwords_of_the_chart_stay_with_their_users() -> Result<()> {
     let scenario = Scenario::open("chart-users")?;
     let upgrade = |users: &str, client: &str| -> Result<(Value, Value)> {
@@ -265,7 +265,7 @@ fn passwords_of_the_chart_stay_with_their_users() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_refused_upgrade_of_the_chart_does_not_change_which_ensemble_is_protected() -> Result<()> {
     let scenario = Scenario::open("chart-refused")?;
     let upgrade = |values: &str| {
@@ -285,7 +285,7 @@ fn a_refused_upgrade_of_the_chart_does_not_change_which_ensemble_is_protected() 
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_replica_count_of_zero_keeps_the_number_of_members() -> Result<()> {
     let scenario = Scenario::open("chart-zero")?;
     let helm = "helm upgrade --install --namespace chart-zero shop charts/zke";
@@ -302,7 +302,7 @@ fn a_replica_count_of_zero_keeps_the_number_of_members() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn an_upgrade_without_the_earlier_values_is_refused() -> Result<()> {
     let scenario = Scenario::open("chart-values")?;
     let helm =
@@ -317,7 +317,7 @@ fn an_upgrade_without_the_earlier_values_is_refused() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn the_chart_warns_if_it_cannot_keep_generated_passwords() -> Result<()> {
     let scenario = Scenario::open("chart-render")?;
     let warns = |arguments: &str| {
@@ -333,7 +333,7 @@ fn the_chart_warns_if_it_cannot_keep_generated_passwords() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn the_chart_of_the_operator_accepts_the_condition_of_a_parent_chart() -> Result<()> {
     let scenario = Scenario::open("chart-condition")?;
     typed(&scenario, "helm template zke-operator charts/zke-operator --set enabled=true").map(drop)

@@ -79,7 +79,7 @@ impl Drop for Container<'_> {
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn the_compose_file_of_the_official_image_forms_an_ensemble() -> Result<()> {
     let scenario = Scenario::visit("compose")?;
     let file: Value = serde_saphyr::from_str(&document::read(&scenario, "examples/compose.yaml")?)?;

@@ -23,7 +23,7 @@ KazooClient(sys.argv[1], timeout=30).start(60)
 assert socket.create_connection((sys.argv[1].split(':')[0], 2181), 8).recv(1) == b''";
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn pods_follow_their_template_and_some_settings_need_no_restart() -> Result<()> {
     let scenario = Scenario::open("pod-template")?;
     scenario.run(&format!("annotate namespace pod-template openshift.io/sa.scc.uid-range={USER}/10000"))?;

@@ -19,7 +19,7 @@ const FIRST_SECTION: &str = "## A secure ensemble in five minutes";
 const NAME: &str = "secure";
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn the_secure_example_admits_only_its_users() -> Result<()> {
     let scenario = Scenario::open("secure-example")?;
     let page = document::read(&scenario, PAGE)?;
@@ -87,7 +87,7 @@ fn tokens_authenticate_pods(scenario: &Scenario, ensemble: &Ensemble<'_>, tls: &
 }
 
 #[test]
-#[ignore = "needs the local cluster: cargo xtask test"]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn certificates_and_passwords_change_without_a_restart() -> Result<()> {
     let scenario = Scenario::open("changing-access")?;
     let set_password = |password: &str| scenario.apply(&secret("users", json!({"ann": password})));

@@ -61,7 +61,7 @@ impl Checkout {
 
     /// Cargo's output folder, determined as Cargo does it.
     pub fn cargo_target(&self) -> PathBuf {
-        std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| self.path("target"), PathBuf::from)
+        self.root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
     }
 }
 

@@ -43,12 +43,14 @@ impl Java {
         Ok(Self { folder })
     }
 
+    /// The compiled classes and the libraries, for the option `-cp`.
+    pub fn class_path(&self) -> String {
+        format!("{0}/target/classes:{0}/target/dependency/*", self.folder.display())
+    }
+
     /// The command line that runs a class of the project. The small heap and the simple compiler
     /// suit programs that run for seconds.
     pub fn command(&self, class: &str) -> Vec<String> {
-        let classes = self.folder.join("target/classes");
-        let libraries = self.folder.join("target/dependency/*");
-        let path = format!("{}:{}", classes.display(), libraries.display());
         let flags = [
             "java",
             "-Xmx128m",
@@ -58,7 +60,7 @@ impl Java {
             "-Xshare:auto",
             "-cp",
         ];
-        flags.into_iter().map(str::to_owned).chain([path, class.to_owned()]).collect()
+        flags.into_iter().map(str::to_owned).chain([self.class_path(), class.to_owned()]).collect()
     }
 }
 

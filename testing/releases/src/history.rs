@@ -19,7 +19,7 @@ const STATIC_FLAGS: &str = "-Ctarget-feature=+crt-static\x1f-Clink-arg=xtask/src
 pub enum Build {
     /// A debug build of zkd, which works for every commit.
     Server,
-    /// Static builds of zkd and the operator, as for `cargo xtask image --profile quick`.
+    /// Static builds of zkd and the operator, with the commit's profile `quick`.
     Images,
 }
 

@@ -31,7 +31,7 @@ fn zkd() -> std::path::PathBuf {
 macro_rules! rows {
     ($($name:ident: $row:literal,)*) => {$(
         #[test]
-        #[ignore = "makes network namespaces and cuts links, as root: cargo xtask test"]
+        #[ignore = "makes network namespaces and cuts links, as root: cargo xtask test --all"]
         fn $name() {
             holds($row);
         }

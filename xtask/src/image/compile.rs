@@ -11,11 +11,11 @@ use zke_kit::packages::install_programs;
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 
-use super::SERVER;
+use super::{SERVER, quick};
 use crate::bench::training;
 
 /// Time limit for a cold release build on two slow cores.
-const BUILD_LIMIT: Duration = Duration::from_secs(3600);
+pub const BUILD_LIMIT: Duration = Duration::from_secs(3600);
 /// Time limit for downloading about 30 MB over a slow connection.
 const DOWNLOAD_LIMIT: Duration = Duration::from_secs(600);
 /// The options of rustc for a static program. The linker is gcc, so it compiles the C file. The path is relative to the
@@ -28,7 +28,7 @@ const STATIC_FLAGS: &[&str] =
 pub enum Profile {
     /// Not optimised; only for trying out the command.
     Dev,
-    /// Compiles in half of the time; for the quick start and the tests on a cluster.
+    /// Partly optimised, and shares its libraries with the tests; for the quick start.
     Quick,
     /// Optimised; for images that users install.
     Release,
@@ -124,6 +124,9 @@ pub fn compile(
     let build = |packages: &[&str], option: Option<(&str, &Path)>| {
         compile_with(checkout, packages, architecture, profile, option, progress)
     };
+    if profile == Profile::Quick && architecture == Architecture::here()? {
+        return quick::compile(checkout, packages, progress);
+    }
     if profile != Profile::Pgo || architecture != Architecture::here()? {
         return build(packages, None);
     }
@@ -168,8 +171,8 @@ fn compile_with(
     Ok(output(checkout, architecture, profile))
 }
 
-/// The folder in which [`compile`] leaves the programs.
-pub fn output(checkout: &Checkout, architecture: Architecture, profile: Profile) -> PathBuf {
+/// The folder in which [`compile_with`] leaves the programs.
+fn output(checkout: &Checkout, architecture: Architecture, profile: Profile) -> PathBuf {
     let folder = match profile {
         Profile::Dev => "debug",
         Profile::Quick | Profile::Release | Profile::Pgo => profile.name(),
@@ -194,6 +197,7 @@ mod tests {
     }"#;
 
     #[test]
+    #[ignore = "needs a static glibc and user namespaces: cargo xtask test --only tools"]
     fn a_static_program_ignores_the_name_services_of_the_machine() {
         let temp = tempfile::tempdir().unwrap();
         let root = temp.path();
@@ -201,9 +205,13 @@ mod tests {
         fs::write(root.join("etc/nsswitch.conf"), "hosts: myhostname\n").unwrap();
         fs::write(root.join("etc/hosts"), "127.0.0.7 zk.test\n").unwrap();
         fs::write(root.join("probe.rs"), PROBE).unwrap();
-        let rustc = Program::new("rustc").directory(Checkout::find().unwrap().root()).args(STATIC_FLAGS);
-        rustc.arg(root.join("probe.rs")).arg("--out-dir").arg(root).within(BUILD_LIMIT).run().unwrap();
-        let probe = Program::new("unshare").args(["--map-root-user", "--root"]).arg(root).arg("/probe");
-        assert_eq!(probe.output().unwrap(), "Ok(Some(127.0.0.7:1))");
+        let checkout = Checkout::find().unwrap();
+        let wrapped = Program::new(checkout.path(quick::WRAPPER)).arg("rustc").env("CARGO_BIN_NAME", "probe");
+        for rustc in [Program::new("rustc").args(STATIC_FLAGS), wrapped] {
+            let rustc = rustc.directory(checkout.root());
+            rustc.arg(root.join("probe.rs")).arg("--out-dir").arg(root).within(BUILD_LIMIT).run().unwrap();
+            let probe = Program::new("unshare").args(["--map-root-user", "--root"]).arg(root).arg("/probe");
+            assert_eq!(probe.output().unwrap(), "Ok(Some(127.0.0.7:1))");
+        }
     }
 }

@@ -3,7 +3,7 @@
 // For any other service in /etc/nsswitch.conf, such as myhostname or mdns4_minimal, glibc loads a library of the machine,
 // and with it a second glibc. The program can then crash, above all if the two versions differ.
 //
-// Cargo does not notice a change of this file: delete target/static afterwards.
+// Cargo does not notice a change of this file: run `cargo clean` afterwards.
 
 #include <nss.h>
 

@@ -14,15 +14,15 @@ pub fn max_parallel(cores: usize) -> usize {
 
 /// The position of the next stage to start beside those in `running`.
 ///
-/// Only one stage can use the local Kubernetes. [`Stage::Ensembles`] uses the whole machine, so it starts after the
-/// stages with servers have ended. Those would miss their time limits. [`Stage::Gaps`] is the last stage with servers
+/// Only one stage can use the local Kubernetes. A stage that fills the machine starts after the
+/// stages with servers have ended. [`Stage::Gaps`] is the last stage with servers
 /// and runs without the others, because they can pause its members for longer than a lease lasts.
 pub fn next(waiting: &[Stage], running: &[Stage], at_a_time: usize) -> Option<usize> {
     let count = |stages: &[Stage], kind| stages.iter().filter(|stage| stage.use_of_machine() == kind).count();
     waiting.iter().position(|stage| match stage.use_of_machine() {
         Use::Kubernetes => {
             let has_room =
-                *stage != Stage::Ensembles || waiting.len() == 1 && count(running, Use::Servers) == 0;
+                !stage.fills_machine() || count(waiting, Use::Servers) + count(running, Use::Servers) == 0;
             has_room && count(running, Use::Kubernetes) == 0
         }
         Use::Servers if *stage == Stage::Gaps => {
@@ -94,6 +94,7 @@ mod tests {
             order.extend(users);
         }
         order.dedup();
-        assert_eq!(order, [Stage::LifeCycle, Stage::Cluster, Stage::Ensembles]);
+        use Stage::*;
+        assert_eq!(order, [LifeCycle, Install, MainJob, Cluster, Upgrade, Ensembles, Tasks, AddOns]);
     }
 }

@@ -60,7 +60,7 @@ const ISOLATED: &str = "ZKE_TEST_IS_ISOLATED";
 /// Three machines, each in its own network namespace. In each file, the own line is `0.0.0.0`, as Docker's images write
 /// it.
 #[test]
-#[ignore = "makes network namespaces, as root: cargo xtask test"]
+#[ignore = "makes network namespaces, as root: cargo xtask test --all"]
 fn machines_found_an_ensemble_without_one_of_them_and_keep_it_when_all_move() {
     if std::env::var_os(ISOLATED).is_none() {
         return isolate(

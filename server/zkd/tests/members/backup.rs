@@ -14,7 +14,7 @@ const NODES: u64 = 16;
 const NODE_BYTES: u64 = 1_000_000;
 
 #[test]
-#[ignore = "mounts file systems of its own, as root: cargo xtask test"]
+#[ignore = "mounts file systems of its own, as root: cargo xtask test --all"]
 fn older_snapshots_make_room_for_a_backup() {
     let members = Members::start_on_own_disks(1, "snapCount=200\n");
     // Only the server's process has the mount.

@@ -141,7 +141,7 @@ fn a_terminated_member_exits_cleanly_and_keeps_its_data_and_sessions() {
 
 /// Real writes to a real file system that does not complete them: they hang in the kernel, as with a lost volume.
 #[test]
-#[ignore = "mounts file systems of its own, as root: cargo xtask test"]
+#[ignore = "mounts file systems of its own, as root: cargo xtask test --all"]
 fn a_leader_whose_disk_hangs_is_replaced_and_exits() {
     let mut members = Members::start_on_own_disks(3, "");
     let leader = members.leader().unwrap();
@@ -172,7 +172,7 @@ fn a_leader_whose_disk_hangs_is_replaced_and_exits() {
 /// The only server cannot be replaced, and a restart would not fix its disk. So it waits, and its probe shows the
 /// reason.
 #[test]
-#[ignore = "mounts file systems of its own, as root: cargo xtask test"]
+#[ignore = "mounts file systems of its own, as root: cargo xtask test --all"]
 fn a_single_server_whose_disk_hangs_is_not_ready_until_its_writes_complete() {
     let http = free_ports(1).unwrap()[0];
     let lines = format!("admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={http}\n");

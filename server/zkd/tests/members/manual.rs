@@ -40,13 +40,13 @@ fn modes(page: &str, heading: &str) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "needs root: cargo xtask test"]
+#[ignore = "needs root: cargo xtask test --all"]
 fn the_readme_starts_one_server() {
     assert_eq!(modes("README.md", "## On a laptop, without Kubernetes"), ["standalone"]);
 }
 
 #[test]
-#[ignore = "needs root: cargo xtask test"]
+#[ignore = "needs root: cargo xtask test --all"]
 fn the_install_page_starts_an_ensemble_of_three() {
     let modes = modes("docs/getting-started/install.md", "## Three servers without Kubernetes");
     assert_eq!(modes.len(), 3, "{modes:?}");

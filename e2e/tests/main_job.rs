@@ -1,0 +1,54 @@
+//! One pass over the main job of the operator, with the example manifests, while a client writes.
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+use zke_e2e::document::run_commands;
+use zke_e2e::ensemble::{Ensemble, images};
+use zke_e2e::scenario::Scenario;
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test"]
+fn an_ensemble_is_created_scaled_updated_backed_up_and_restored() -> Result<()> {
+    let scenario = Scenario::open("main-job")?;
+    let run = |command: &str| run_commands(&scenario, &[command.to_owned()]);
+    let ensemble = Ensemble::create(&scenario, "quickstart", 1)?;
+    let mut writer = ensemble.start_writer("/load")?;
+    writer.wait_for_writes(20)?;
+
+    ensemble.scale(3)?;
+    ensemble.wait_until_ready()?;
+    writer.wait_for_writes(20)?;
+
+    let image = |tag: &str| format!("ghcr.io/zkensemble/zkd:{tag}");
+    scenario.cluster.tag(&image(env!("CARGO_PKG_VERSION")), &image("0.99.0"))?;
+    ensemble.patch(&json!({"spec": {"version": "0.99.0"}}))?;
+    ensemble.wait_until_ready()?;
+    let pods = ensemble.pods()?;
+    ensure!(
+        pods.len() == 3 && images(&pods) == [image("0.99.0")],
+        "{} pods have {:?}",
+        pods.len(),
+        images(&pods)
+    );
+    writer.wait_for_writes(20)?;
+    let journal = writer.finish()?;
+
+    run("kubectl apply -f examples/backup.yaml")?;
+    run("kubectl wait --for=condition=Ready zkb/first --timeout=5m")?;
+    run("kubectl apply -f examples/restore.yaml")?;
+    run("kubectl wait --for=condition=Ready zke/restored --timeout=5m")?;
+    println!("{}", Ensemble::existing(&scenario, "restored").verify("/load", &journal)?);
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test"]
+fn the_commands_of_the_readme_work_after_up() -> Result<()> {
+    let scenario = Scenario::visit("default")?;
+    let commands = zke_kit::document::commands(&zke_e2e::document::read(&scenario, "README.md")?);
+    let after_up: String =
+        commands.iter().filter_map(|block| block.strip_prefix("source target/local/env\n")).collect();
+    let output = zke_e2e::document::typed(&scenario, &after_up)?;
+    ensure!(output.contains("quickstart-2") && output.trim_end().ends_with("world"), "{output}");
+    Ok(())
+}
