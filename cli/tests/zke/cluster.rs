@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
-use zke_client::raw::Raw;
 use zke_e2e::ensemble::{Ensemble, manifest, uids};
 use zke_e2e::scenario::Scenario;
+use zke_test_client::raw::Raw;
 
 use crate::clients;
 use crate::shell::Shell;

@@ -2,13 +2,13 @@
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
-use zke_client::raw::{self, Raw};
 use zke_e2e::kubectl::wait_for;
 use zke_kit::checkout::Checkout;
 use zke_kit::ensemble::Ensemble;
 use zke_kit::progress::Progress;
 use zke_kit::server::{self, SERVE_LIMIT, Server};
 use zke_releases::Interface;
+use zke_test_client::raw::{self, Raw};
 
 use crate::shell::Shell;
 

@@ -4,13 +4,13 @@ use std::net::TcpListener;
 use std::{env, thread};
 
 use anyhow::{Result, ensure};
-use zke_client::raw::{self, Raw};
 use zke_kit::checkout::Checkout;
 use zke_kit::ensemble::Ensemble;
 use zke_kit::java::{Java, QUORUM_PEER};
 use zke_kit::ports::free_ports;
 use zke_kit::progress::Progress;
 use zke_kit::server::{self, Server};
+use zke_test_client::raw::{self, Raw};
 
 use crate::clients::{self, Client, reading};
 use crate::jobs;

@@ -9,7 +9,8 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result};
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::timeout;
-use zke_client::{ClientError, Connection, Message};
+use zke_client::{ClientError, Message};
+use zke_test_client::Connection;
 
 use crate::arguments::Arguments;
 use crate::nodes;

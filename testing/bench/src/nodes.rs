@@ -6,7 +6,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
-use zke_client::{Connection, Message};
+use zke_client::Message;
+use zke_test_client::Connection;
 use zke_wire::{Acl, ErrorCode, MultiResult, Request, Response};
 
 use crate::arguments::Arguments;

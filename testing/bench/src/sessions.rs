@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use zke_client::{ClientError, Connection, Message, new_session};
+use zke_client::{ClientError, Message, new_session};
+use zke_test_client::Connection;
 use zke_wire::{ErrorCode, Request, Response};
 
 use crate::arguments::Arguments;

@@ -11,7 +11,8 @@ use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, poll};
 use tokio::task::{spawn_local, unconstrained};
 use tokio::time::timeout;
-use zke_client::{Connection, Message};
+use zke_client::Message;
+use zke_test_client::Connection;
 use zke_wire::{ErrorCode, EventKind, Request, Response, WatcherEvent};
 
 use crate::arguments::Arguments;

@@ -9,10 +9,8 @@ use bytes::Buf as _;
 use tokio::io::AsyncWrite as _;
 use tokio::net::TcpStream;
 use tokio_util::io::poll_read_buf;
+use zke_client::{ClientError, Conversation, Message};
 use zke_wire::{ConnectRequest, ConnectResponse, Request, SessionId};
-
-use crate::conversation::{Conversation, Message};
-use crate::error::ClientError;
 
 /// The size of each read: enough for a hundred typical replies, and small enough for hundreds of
 /// connections.

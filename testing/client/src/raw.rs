@@ -9,13 +9,13 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use zke_client::{MESSAGE_MAX_BYTES, decode_event};
 use zke_wire::{
     Acl, ConnectRequest, ConnectResponse, ErrorCode, FrameDecoder, OpCode, ReplyHeader, Request, Response,
     SessionId, Stat, WatcherEvent, Zxid, xid,
 };
 
 use crate::connection::READ_BYTES;
-use crate::conversation::{MESSAGE_MAX_BYTES, decode_event};
 
 /// The time after which a request counts as unanswered. It is longer than any pause of a server on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -196,12 +196,12 @@ pub fn try_dial(server: SocketAddr) -> io::Result<TcpStream> {
 
 /// Requests a new session.
 pub fn new_session() -> ConnectRequest {
-    crate::new_session(SESSION_TIMEOUT_MS)
+    zke_client::new_session(SESSION_TIMEOUT_MS)
 }
 
 /// Requests to reconnect a session, as a client that has not seen any zxid.
 pub fn same_session(granted: &ConnectResponse) -> ConnectRequest {
-    crate::same_session(granted, Zxid(0))
+    zke_client::same_session(granted, Zxid(0))
 }
 
 pub fn create(path: &str, data: &str, flags: i32) -> Request {

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use tokio::time::timeout;
-use zke_client::{ClientError, Connection, Message, Reply, new_session, same_session};
+use zke_client::{ClientError, Message, Reply, new_session, same_session};
+use zke_test_client::Connection;
 use zke_wire::{
     ConnectRequest, ConnectResponse, ErrorCode, EventKind, FrameDecoder, Request, Response, SessionId,
     WatcherEvent, Zxid, encode_event, xid,

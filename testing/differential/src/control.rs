@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use bytes::{Bytes, BytesMut};
 use zke_client::new_session;
-use zke_client::raw::{Next, Raw, try_dial};
+use zke_test_client::raw::{Next, Raw, try_dial};
 use zke_wire::{Acl, ConnectResponse, ErrorCode, ReplyHeader, Request, Response, SessionId, Zxid};
 
 /// The session timeout. It is much longer than the time between two programs, during which the session is idle.

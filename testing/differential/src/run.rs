@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use anyhow::{Context, Result};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use zke_client::new_session;
-use zke_client::raw::{Next, Raw};
+use zke_test_client::raw::{Next, Raw};
 use zke_wire::{Acl, ConnectRequest, ConnectResponse, OpCode, Request, SessionId, Zxid, xid};
 
 use crate::control::dial;

@@ -11,8 +11,9 @@ use serde::Deserialize;
 use tokio::runtime::Runtime;
 use tokio::time::{sleep, timeout};
 use zke_check::event::Stat;
-use zke_client::{Connection, Message, new_session};
+use zke_client::{Message, new_session};
 use zke_handle::requests;
+use zke_test_client::Connection;
 use zke_wire::{Acl, ErrorCode, Request, Response, Zxid};
 
 use crate::ensemble::SUPER;

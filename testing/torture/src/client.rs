@@ -11,8 +11,9 @@ use std::time::Duration;
 use rand::Rng;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use zke_check::event::Op;
-use zke_client::{ClientError, Connection, Message};
+use zke_client::{ClientError, Message};
 use zke_handle::{Choices, Effect, Habit, Handle, TIMEOUTS_MS, requests};
+use zke_test_client::Connection;
 
 use crate::load::Shared;
 

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tempfile::TempDir;
-use zke_client::raw::{self, Raw};
 use zke_kit::document;
 use zke_kit::server::Server;
+use zke_test_client::raw::{self, Raw};
 use zke_wire::{Acl, ConnectRequest, ErrorCode, Id, Response, SessionId, Zxid};
 use zke_zookeeper_files::{
     DataTree, Directory, Node, Snapshot, Stat, TreeDigest, session_password, write_directory,

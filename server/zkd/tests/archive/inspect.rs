@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::Command;
 
 use tempfile::TempDir;
-use zke_client::raw;
 use zke_storage::{DiskState, Identity, Log, LogOptions, RealDisk};
+use zke_test_client::raw;
 
 use crate::program::{serve, text, turn, zkd};
 use crate::{backup, fill};

@@ -29,7 +29,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use serde_json::Value;
 use tempfile::TempDir;
-use zke_client::raw::{self, Raw};
+use zke_test_client::raw::{self, Raw};
 use zke_wire::{Acl, ConnectRequest, ErrorCode, Id, OpCode, Request, Response, SessionId, Stat, Zxid, perms};
 
 use members::Members;

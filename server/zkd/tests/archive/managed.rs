@@ -15,9 +15,9 @@ use zke_admin::v1::admin_client::AdminClient;
 use zke_admin::v1::{
     DiskState, SetAsideRequest, SetServingRequest, StatusRequest, StatusResponse, TakeControlRequest,
 };
-use zke_client::raw::{self, Raw};
 use zke_kit::ports::free_ports;
 use zke_kit::server::Server;
+use zke_test_client::raw::{self, Raw};
 
 use crate::fetch::get;
 use crate::inspect::set_state;

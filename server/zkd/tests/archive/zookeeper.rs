@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tempfile::TempDir;
-use zke_client::raw::{self, Raw};
 use zke_kit::java::QUORUM_PEER;
 use zke_kit::server::Server;
+use zke_test_client::raw::{self, Raw};
 use zke_wire::{Acl, ConnectRequest, ConnectResponse, ErrorCode, Request, Response, Stat, Zxid};
 
 use crate::program::{serve, text, turn, zkd};

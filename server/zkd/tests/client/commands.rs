@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use zkd::http;
-use zke_client::raw::{self, Raw};
+use zke_test_client::raw::{self, Raw};
 use zke_wire::Request;
 
 use crate::fetch::get;

@@ -20,7 +20,7 @@ use rustls::{
     SupportedProtocolVersion, version,
 };
 use tempfile::TempDir;
-use zke_client::raw::{self, Raw};
+use zke_test_client::raw::{self, Raw};
 use zke_wire::{Acl, ErrorCode, Id, Request, perms};
 
 use crate::server::Server;

@@ -3,7 +3,7 @@
 use bytes::{BufMut, BytesMut};
 use rand::rngs::StdRng;
 use rand::{Rng, RngCore, SeedableRng};
-use zke_client::raw::{self, Raw, new_session};
+use zke_test_client::raw::{self, Raw, new_session};
 use zke_wire::{OpCode, Request};
 
 use crate::server::Server;

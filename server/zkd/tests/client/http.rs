@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
 use zkd::http;
-use zke_client::raw::{self, Raw};
 use zke_storage::{Disk as _, DiskFile as _, RealDisk};
+use zke_test_client::raw::{self, Raw};
 
 use crate::fetch::{ask, get};
 use crate::server::Server;

@@ -4,7 +4,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use zke_client::raw::{self, Raw, same_session};
+use zke_test_client::raw::{self, Raw, same_session};
 use zke_tree::{Command, WriteOp};
 use zke_wire::{Acl, ErrorCode, Id, Request, perms, xid};
 

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use zke_client::raw::{self, Raw};
+use zke_test_client::raw::{self, Raw};
 
 use crate::server::Server;
 

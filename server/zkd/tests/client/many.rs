@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use zke_client::raw::{self, Raw};
+use zke_test_client::raw::{self, Raw};
 use zke_wire::EventKind::{NodeChildrenChanged, NodeDataChanged};
 use zke_wire::{Acl, Id, OpCode, Request, Response, WatcherEvent, perms};
 

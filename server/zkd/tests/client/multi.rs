@@ -1,6 +1,6 @@
 //! Several operations in one request.
 
-use zke_client::raw::{self, Raw};
+use zke_test_client::raw::{self, Raw};
 use zke_wire::{Acl, ErrorCode, EventKind, MultiResult, OpCode, Request, Response, Stat, perms};
 
 use crate::server::Server;

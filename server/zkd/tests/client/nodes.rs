@@ -1,6 +1,6 @@
 //! Nodes: create, read, change, delete.
 
-use zke_client::raw::{self, Raw};
+use zke_test_client::raw::{self, Raw};
 use zke_wire::{Acl, ErrorCode, Id, Request, Response, perms};
 
 use crate::server::Server;

@@ -1,7 +1,7 @@
 //! Every opcode, sent by a client without any rights to an empty server.
 
 use bytes::{BufMut, BytesMut};
-use zke_client::raw::{self, Raw};
+use zke_test_client::raw::{self, Raw};
 use zke_wire::{ErrorCode, OpCode};
 
 use crate::server::Server;

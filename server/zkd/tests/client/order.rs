@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use zke_client::raw::{self, Raw};
+use zke_test_client::raw::{self, Raw};
 use zke_wire::{ErrorCode, OpCode, Request, Response};
 
 use crate::server::Server;

@@ -4,7 +4,7 @@
 //! The table is a match without a default, so that a new opcode does not compile without its row.
 
 use bytes::Bytes;
-use zke_client::raw::{self, Raw, new_session, same_session};
+use zke_test_client::raw::{self, Raw, new_session, same_session};
 use zke_wire::{Acl, ErrorCode, EventKind, Id, MultiResult, OpCode, Request, Response, Zxid, perms};
 
 use crate::server::Server;

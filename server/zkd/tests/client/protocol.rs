@@ -1,6 +1,6 @@
 //! Frames, the handshake, and refused requests.
 
-use zke_client::raw::{self, Raw};
+use zke_test_client::raw::{self, Raw};
 use zke_wire::{ErrorCode, Id, OpCode, Request, Response, Zxid, perms};
 
 use crate::server::Server;

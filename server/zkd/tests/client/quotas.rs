@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use zkd::http;
-use zke_client::raw::{self, Raw};
+use zke_test_client::raw::{self, Raw};
 use zke_wire::ErrorCode;
 
 use crate::fetch::get;

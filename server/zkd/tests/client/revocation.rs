@@ -3,7 +3,7 @@
 use std::fs;
 
 use tempfile::TempDir;
-use zke_client::raw::{self, Raw};
+use zke_test_client::raw::{self, Raw};
 
 use crate::sasl::log_in;
 use crate::server::Server;

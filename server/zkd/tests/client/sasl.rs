@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use md5::{Digest as _, Md5};
 use tempfile::TempDir;
-use zke_client::raw::{self, Raw};
+use zke_test_client::raw::{self, Raw};
 use zke_wire::{Acl, ErrorCode, Id, OpCode, Request, Response, Zxid, perms};
 
 use crate::server::Server;

@@ -4,7 +4,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use zke_client::raw::{self, Raw, new_session, same_session};
+use zke_test_client::raw::{self, Raw, new_session, same_session};
 use zke_tree::Command;
 use zke_wire::{ConnectRequest, ErrorCode, OpCode, Request, SessionId, Zxid};
 

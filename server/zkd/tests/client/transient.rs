@@ -1,7 +1,7 @@
 //! Containers and TTL nodes: how they are created, and their deletion by the leader.
 
 use bytes::Bytes;
-use zke_client::raw::{self, Raw};
+use zke_test_client::raw::{self, Raw};
 use zke_wire::{Acl, ErrorCode, EventKind, MultiResult, OpCode, Request, Response, Stat};
 
 use crate::server::Server;

@@ -1,6 +1,6 @@
 //! Watches: which events are sent, how often, and that they arrive before the reply that shows the change.
 
-use zke_client::raw::{self, Raw, new_session, same_session};
+use zke_test_client::raw::{self, Raw, new_session, same_session};
 use zke_wire::EventKind::{NodeChildrenChanged, NodeCreated, NodeDataChanged, NodeDeleted};
 use zke_wire::{Acl, ErrorCode, EventKind, Id, OpCode, Request, Response, WatcherEvent, Zxid, perms};
 

@@ -4,8 +4,8 @@ use std::io::Read as _;
 use std::time::Duration;
 
 use socket2::Socket;
-use zke_client::raw::{create, get};
 use zke_kit::ports::free_ports;
+use zke_test_client::raw::{create, get};
 use zke_wire::ErrorCode;
 
 use crate::scene::{Scene, protected, wait};

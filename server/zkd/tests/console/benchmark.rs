@@ -6,7 +6,7 @@
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
-use zke_client::raw::{Raw, create, data_of, get, set, watching};
+use zke_test_client::raw::{Raw, create, data_of, get, set, watching};
 
 use crate::scene::{Scene, fill};
 

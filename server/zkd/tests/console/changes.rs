@@ -1,6 +1,6 @@
 //! The limits of changes and searches.
 
-use zke_client::raw::{create, delete, get, set};
+use zke_test_client::raw::{create, delete, get, set};
 use zke_wire::{ErrorCode, Request};
 
 use crate::scene::{Scene, fill, wait};

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use std::{env, fs};
 
 use zke_client::new_session;
-use zke_client::raw::{Raw, auth, create};
 use zke_kit::ensemble::Ensemble;
 use zke_kit::ports::free_ports;
 use zke_kit::server::{SERVE_LIMIT, zkd};
+use zke_test_client::raw::{Raw, auth, create};
 use zke_wire::{Acl, Id, Request, perms};
 
 /// The password of `super` is `secret`. Sessions last an hour, because the clients here send no pings. That also

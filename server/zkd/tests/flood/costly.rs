@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use socket2::{Domain, Socket, Type};
 use tempfile::TempDir;
-use zke_client::raw::{self, Raw};
 use zke_kit::server::Server;
+use zke_test_client::raw::{self, Raw};
 use zke_wire::{Acl, ConnectRequest, ErrorCode, Id, Request, Zxid};
 
 use crate::{ALONE, resident_bytes, start};

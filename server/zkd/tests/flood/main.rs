@@ -13,9 +13,9 @@ use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use tempfile::TempDir;
-use zke_client::raw::{self, Raw};
 use zke_kit::build::zkd_or;
 use zke_kit::server::{self, Server};
+use zke_test_client::raw::{self, Raw};
 use zke_wire::{ConnectRequest, Request};
 
 /// Held during each test, because a flood uses the whole machine.

@@ -6,13 +6,13 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
-use zke_client::raw::{self, Raw};
 use zke_kit::build::zkd_or;
 use zke_kit::ensemble::Ensemble;
 use zke_kit::ports::free_ports;
 use zke_kit::process::isolated;
 use zke_kit::program::Program;
 use zke_kit::server::{self, Server};
+use zke_test_client::raw::{self, Raw};
 
 use crate::members::Members;
 

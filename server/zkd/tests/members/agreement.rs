@@ -1,6 +1,6 @@
 //! A member with a flipped bit in its memory.
 
-use zke_client::raw::{self, Raw};
+use zke_test_client::raw::{self, Raw};
 
 use crate::members::Members;
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use zke_client::raw::{self, Raw};
+use zke_test_client::raw::{self, Raw};
 use zke_wire::{ErrorCode, Request};
 
 use crate::members::Members;

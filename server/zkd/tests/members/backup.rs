@@ -6,7 +6,7 @@ use std::process::Command;
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use tempfile::TempDir;
-use zke_client::raw::{self, Raw};
+use zke_test_client::raw::{self, Raw};
 
 use crate::members::Members;
 

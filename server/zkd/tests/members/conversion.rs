@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use zke_client::raw::{self, Raw};
 use zke_kit::server::Server;
+use zke_test_client::raw::{self, Raw};
 
 use crate::members::Members;
 use crate::reconfig::wait_until;

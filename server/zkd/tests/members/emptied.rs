@@ -6,9 +6,9 @@ use std::process::Command;
 use std::thread::{self, sleep};
 use std::time::Duration;
 
-use zke_client::raw::{self, Raw};
 use zke_kit::ports::free_ports;
 use zke_kit::server::Server;
+use zke_test_client::raw::{self, Raw};
 
 use crate::members::Members;
 use crate::reconfig::wait_until;

@@ -13,9 +13,9 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
 use tempfile::TempDir;
-use zke_client::raw::{self, Raw};
 use zke_consensus::grpc::{GrpcTransport, Security, SharedTransport, StoreTls};
 use zke_consensus::peer::Transport as _;
+use zke_test_client::raw::{self, Raw};
 
 use crate::members::Members;
 use crate::reconfig::{ENABLED, client, reconfig};

@@ -1,6 +1,6 @@
 //! `localSessionsEnabled=true`: its effect on clients.
 
-use zke_client::raw::{self, Raw, same_session};
+use zke_test_client::raw::{self, Raw, same_session};
 use zke_wire::{ErrorCode, Request};
 
 use crate::members::Members;

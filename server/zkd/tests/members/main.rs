@@ -25,8 +25,8 @@ mod transfer;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use zke_client::raw::{self, Raw, same_session};
 use zke_kit::ports::free_ports;
+use zke_test_client::raw::{self, Raw, same_session};
 use zke_wire::{ConnectRequest, ErrorCode, FrameDecoder, OpCode, Request, Response};
 
 use fetch::get;

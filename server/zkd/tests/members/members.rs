@@ -8,12 +8,12 @@ use std::process::{Child, Command};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tempfile::TempDir;
-use zke_client::raw::{Raw, same_session};
 use zke_consensus::PeerNode;
 use zke_kit::build::zkd_or;
 use zke_kit::ensemble::{Ensemble, server_line};
 use zke_kit::ports::free_ports;
 use zke_kit::server::{self, Server};
+use zke_test_client::raw::{Raw, same_session};
 use zke_wire::{ConnectResponse, SessionId};
 
 /// Serializes the tests: nine processes of a debug build would slow each other down until elections fail.

@@ -4,7 +4,7 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use zke_client::raw::{self, Raw, new_session, same_session};
+use zke_test_client::raw::{self, Raw, new_session, same_session};
 use zke_wire::{ConnectRequest, ErrorCode, OpCode, Request, SessionId, Zxid};
 
 use crate::members::Members;

@@ -5,9 +5,9 @@ use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
-use zke_client::raw::{self, Raw};
 use zke_kit::ensemble::server_line;
 use zke_kit::ports::free_ports;
+use zke_test_client::raw::{self, Raw};
 use zke_wire::{ErrorCode, EventKind, OpCode, Request, Response};
 
 use crate::members::Members;

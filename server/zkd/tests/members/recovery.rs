@@ -4,8 +4,8 @@
 use std::fs;
 use std::process::Command;
 
-use zke_client::raw::{self, Raw};
 use zke_kit::server::Server;
+use zke_test_client::raw::{self, Raw};
 
 use crate::members::Members;
 use crate::sync;

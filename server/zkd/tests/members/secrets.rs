@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use tempfile::TempDir;
-use zke_client::raw::{self, Raw};
 use zke_kit::server::Server;
+use zke_test_client::raw::{self, Raw};
 use zke_wire::{Acl, Id, Request, perms};
 
 const PASSWORDS: [&str; 4] = ["of-a-digest", "of-a-user", "of-the-superuser", "apassword"];

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use tempfile::TempDir;
-use zke_client::raw::{self, Raw};
 use zke_kit::server::{self, Server};
+use zke_test_client::raw::{self, Raw};
 use zke_wire::{OpCode, Response};
 
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 use tokio::time::timeout;
-use zke_client::{ClientError, Connection, Message, Reply, new_session};
+use zke_client::{ClientError, Message, Reply, new_session};
+use zke_test_client::Connection;
 use zke_wire::{Request, Response};
 
 use crate::writer::{SESSION_TIMEOUT_MS, number_in};

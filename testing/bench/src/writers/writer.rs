@@ -14,7 +14,8 @@ use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
-use zke_client::{ClientError, Connection, Message, Reply, new_session, same_session};
+use zke_client::{ClientError, Message, Reply, new_session, same_session};
+use zke_test_client::Connection;
 use zke_wire::{Acl, ConnectResponse, ErrorCode, Request, Response, Zxid};
 
 use crate::gap::Gap;

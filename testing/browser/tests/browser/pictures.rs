@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
-use zke_client::raw::{Raw, children, create, delete, get, set, watching};
 use zke_kit::packages;
 use zke_kit::progress::Progress;
+use zke_test_client::raw::{Raw, children, create, delete, get, set, watching};
 
 use crate::browser::Browser;
 use crate::scene::Scene;

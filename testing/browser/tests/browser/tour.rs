@@ -1,6 +1,6 @@
 //! A person clicks through every page of a follower's console while another member restarts.
 
-use zke_client::raw::{Raw, children, create, data_of, get, set, watching};
+use zke_test_client::raw::{Raw, children, create, data_of, get, set, watching};
 use zke_wire::ErrorCode;
 
 use crate::browser::Browser;

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail, ensure};
 use zke_client::new_session;
-use zke_client::raw::{self, Raw};
 use zke_kit::server::SERVE_LIMIT;
+use zke_test_client::raw::{self, Raw};
 use zke_wire::{ConnectRequest, ErrorCode, Request, Response, SessionId};
 
 use crate::content::{ROOTS, SEQUENTIAL, TRANSIENT};

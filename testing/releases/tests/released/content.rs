@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use anyhow::Result;
-use zke_client::raw::{self, Raw};
+use zke_test_client::raw::{self, Raw};
 use zke_wire::{Acl, Id, Request, perms};
 
 use crate::answers::{Session, call, log_in};

@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use tempfile::TempDir;
-use zke_client::raw;
 use zke_kit::checkout::{cache, lock};
 use zke_kit::ensemble::{Ensemble, server_line};
 use zke_kit::program::Program;
 use zke_kit::server::{self, Server};
 use zke_releases::RELEASES;
+use zke_test_client::raw;
 
 use crate::answers::{self, SESSION_TIMEOUT_MS, Session, call, log_in};
 use crate::content::{self, ROOTS};

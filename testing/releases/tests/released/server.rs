@@ -7,12 +7,12 @@ use std::{env, fs};
 use anyhow::{Context, Result};
 use serde_json::Value;
 use tempfile::NamedTempFile;
-use zke_client::raw::{self, Raw};
 use zke_kit::ensemble::Ensemble;
 use zke_kit::ports::free_ports;
 use zke_kit::program::Program;
 use zke_kit::server;
 use zke_releases::Interface;
+use zke_test_client::raw::{self, Raw};
 
 use crate::answers::call;
 

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use zke_client::raw::{auth, create, data_of, get, set};
 use zke_client::{Reply, new_session, same_session};
 use zke_sim::connection::Connection;
 use zke_sim::world::End;
 use zke_sim::{World, world};
+use zke_test_client::raw::{auth, create, data_of, get, set};
 use zke_wire::ErrorCode::{NoAuth, NotReadOnly, SessionClosedRequireSaslAuth};
 use zke_wire::{Acl, ConnectRequest, ErrorCode, Id, Request, Zxid, perms};
 

@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use futures::future::join_all;
 use tokio::io::{duplex, empty, sink};
-use zke_client::raw::{auth, create, set};
 use zke_client::{new_session, same_session};
 use zke_front::client_origin::ClientOrigin;
 use zke_front::connection::{Arrival, Blocked, CloseStage};
 use zke_front::socket::serve;
 use zke_sim::connection::Connection;
 use zke_sim::{commands, world};
+use zke_test_client::raw::{auth, create, set};
 use zke_tree::WriteOp;
 use zke_wire::{ConnectRequest, Request, Zxid, xid};
 

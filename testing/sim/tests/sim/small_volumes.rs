@@ -4,12 +4,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use zke_client::{new_session, raw};
+use zke_client::new_session;
 use zke_sim::commands::{create, create_with, delete, write};
 use zke_sim::connection::Connection;
 use zke_sim::network::Weather;
 use zke_sim::world::End;
 use zke_sim::{World, world};
+use zke_test_client::raw;
 use zke_tree::{Command, WriteOp};
 use zke_wire::{Acl, Id, Request, SessionId, perms};
 

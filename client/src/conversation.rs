@@ -11,7 +11,7 @@ use zke_wire::{
 use crate::error::ClientError;
 
 /// Maximum length of a message from a peer that may use another protocol. Text and TLS records look like longer messages.
-pub(crate) const MESSAGE_MAX_BYTES: usize = 64 << 20;
+pub const MESSAGE_MAX_BYTES: usize = 64 << 20;
 /// Maximum length of a reply in a session: the most that a frame can have. All children of a node come in one reply, so
 /// with a lower limit they could never be listed or deleted. Memory is used only for bytes that have arrived.
 const REPLY_MAX_BYTES: usize = i32::MAX as usize;
@@ -178,7 +178,7 @@ impl Conversation {
 }
 
 /// Decodes a watch event, whose frame must be at least as long as a reply header.
-pub(crate) fn decode_event(mut frame: Bytes) -> Result<(Zxid, WatcherEvent), DecodeError> {
+pub fn decode_event(mut frame: Bytes) -> Result<(Zxid, WatcherEvent), DecodeError> {
     let header = frame.split_to(REPLY_HEADER_BYTES);
     let mut zxid = [0; 8];
     zxid.copy_from_slice(&header[4..12]);
@@ -200,7 +200,8 @@ mod tests {
         let granted = ConnectResponse { session_id: SessionId(1), ..ConnectResponse::expired(&request) };
         granted.encode(&mut conversation.incoming);
         conversation.granted().unwrap();
-        let xid = conversation.send(&crate::raw::children("/")).unwrap();
+        let children = Request::GetChildren { path: "/".to_owned(), watch: false, with_stat: false };
+        let xid = conversation.send(&children).unwrap();
         let list = Response::Children { children: vec!["n".repeat(MESSAGE_MAX_BYTES / 100); 101] };
         list.encode(xid, Zxid(1), &mut conversation.incoming);
         assert!(
