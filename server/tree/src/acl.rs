@@ -3,6 +3,15 @@
 //! The rules are those of ZooKeeper's `ZooKeeperServer.checkACL` and
 //! `PrepRequestProcessor.fixupACL`, with additional limits. The memory of a list is proportional to
 //! the request that sets it, and long lists are checked through an index ([`Grants`]).
+//!
+//! The folder has the stored lists, their encoding and their indexes.
+
+pub(crate) mod access_list;
+mod distinguished_name;
+mod grants;
+pub(crate) mod identity_index;
+pub(crate) mod list_record;
+pub(crate) mod table;
 
 use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};
@@ -12,11 +21,10 @@ use foldhash::fast::{FixedState, RandomState};
 use hashbrown::{HashMap, HashSet};
 use zke_wire::{Acl, ErrorCode, Id, perms};
 
-use crate::access_list::{AccessList, Entry, Grantee, Group, Principal, STEP_COST, Scheme};
-use crate::command::WriteOp;
-use crate::distinguished_name;
-use crate::grants::Grants;
-use crate::identity_index::{IdentityIndex, LazyIndex};
+use self::access_list::{AccessList, Entry, Grantee, Group, Principal, STEP_COST, Scheme};
+use self::grants::Grants;
+use self::identity_index::{IdentityIndex, LazyIndex};
+use crate::entries::command::WriteOp;
 
 /// Maximum number of entries of a stored list, after `auth` is expanded. Real lists have a few.
 /// The limit bounds the reply to getACL, and the time to hash a new list.

@@ -5,9 +5,9 @@
 //! node stat, session). A change therefore costs two hashes, and the order of the parts does not
 //! matter. The digest detects divergence, not deliberate forgery.
 
-use crate::age::Age;
 use crate::codec::BufMutExt as _;
-use crate::node::{Extra, Stamps};
+use crate::entries::age::Age;
+use crate::tree::node::{Extra, Stamps};
 
 /// Odd constants with evenly distributed bits (the fractions of the square roots of 2 and 3).
 const INITIAL: u64 = 0x6a09_e667_f3bc_c909;

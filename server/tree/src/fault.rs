@@ -16,7 +16,7 @@ pub fn apply_level() -> u32 {
     static ASKED: OnceLock<u32> = OnceLock::new();
     *ASKED.get_or_init(|| {
         let asked = env::var("ZKE_APPLY_LEVEL").ok().and_then(|level| level.parse().ok());
-        asked.unwrap_or(crate::level::NEWEST_APPLY_LEVEL)
+        asked.unwrap_or(crate::entries::level::NEWEST_APPLY_LEVEL)
     })
 }
 

@@ -5,9 +5,9 @@
 
 use bytes::Bytes;
 
-use crate::ids::{LogIndex, Term};
-use crate::proposal::Proposal;
-use crate::snapshot_check::SnapshotCheck;
+use crate::entries::ids::{LogIndex, Term};
+use crate::entries::proposal::Proposal;
+use crate::snapshot::check::SnapshotCheck;
 use crate::state::State;
 
 /// Decodes and applies a sequence of commands, as a faulty member could send them. Every command
@@ -66,10 +66,10 @@ mod tests {
     use zke_wire::{Acl, SessionId};
 
     use super::*;
-    use crate::age::Now;
-    use crate::command::{Command, WriteOp};
-    use crate::ids::{MemberId, Origin};
-    use crate::proposal::Settings;
+    use crate::entries::age::Now;
+    use crate::entries::command::{Command, WriteOp};
+    use crate::entries::ids::{MemberId, Origin};
+    use crate::entries::proposal::Settings;
 
     /// Two valid proposals in pieces: the first creates a session, the second a few nodes.
     fn valid_proposals() -> Vec<u8> {

@@ -8,21 +8,24 @@
 //! that version 1 has a single `ACLS`. The storage crate adds checksums and file names, and syncs
 //! the file.
 
+pub(crate) mod check;
+pub(crate) mod restore;
+
 use std::ops::Range;
 use std::sync::Arc;
 use std::vec;
 
 use bytes::{BufMut, Bytes};
 
-use crate::capture::OriginalSlot;
+use self::check::NodeLink;
+use crate::acl::list_record::{self, ListWriter};
 use crate::codec::BufMutExt;
-use crate::level::{BOUNDED_APPLY_LEVEL, CONFIG_DATA_LEVEL};
-use crate::list_record::{self, ListWriter};
-use crate::record;
-use crate::session::IdentifiedSessions;
-use crate::snapshot_check::NodeLink;
+use crate::collections::capture::OriginalSlot;
+use crate::entries::level::{BOUNDED_APPLY_LEVEL, CONFIG_DATA_LEVEL};
 use crate::state::State;
+use crate::state::session::IdentifiedSessions;
 use crate::tree::Tree;
+use crate::tree::record;
 
 pub(crate) const VERSION: u8 = 2;
 /// The version in which every access control list is expanded.

@@ -1,4 +1,15 @@
 //! The replicated state, and how log entries change it.
+//!
+//! The folder has the sessions, the writes with their results, and the reads.
+
+pub(crate) mod event;
+pub(crate) mod expired_nodes;
+pub(crate) mod growth;
+pub(crate) mod marks;
+pub(crate) mod read;
+pub(crate) mod session;
+mod transaction;
+mod undo;
 
 use std::collections::BTreeSet;
 use std::mem;
@@ -7,21 +18,21 @@ use std::sync::Arc;
 use bytes::Bytes;
 use zke_wire::{ErrorCode, Id, SessionId, Zxid, perms};
 
-use crate::access_list::AccessList;
+use self::event::{Applied, Event, Reply};
+use self::marks::Marks;
+use self::session::{Session, Sessions};
+use self::transaction::Transaction;
 use crate::acl::BoundedLists;
-use crate::age::{Age, Now};
-use crate::command::{Command, RAISE_EPOCH_MAX, WriteOp};
-use crate::configuration::{CONFIG_PATH, CONFIG_VERSION, Configuration};
+use crate::acl::access_list::AccessList;
 use crate::digest::Digest;
-use crate::event::{Applied, Event, Reply};
-use crate::ids::{LogIndex, MemberId, Origin, Term};
-use crate::level::{AGE_LEVEL, IDENTITIES_LEVEL, OLDEST_APPLY_LEVEL, scheme_level};
-use crate::marks::Marks;
-use crate::owner::Owner;
-use crate::proposal::{Proposal, Settings};
-use crate::quota::OverQuota;
-use crate::session::{Session, Sessions};
-use crate::transaction::Transaction;
+use crate::entries::age::{Age, Now};
+use crate::entries::command::{Command, RAISE_EPOCH_MAX, WriteOp};
+use crate::entries::configuration::{CONFIG_PATH, CONFIG_VERSION, Configuration};
+use crate::entries::ids::{LogIndex, MemberId, Origin, Term};
+use crate::entries::level::{AGE_LEVEL, IDENTITIES_LEVEL, OLDEST_APPLY_LEVEL, scheme_level};
+use crate::entries::proposal::{Proposal, Settings};
+use crate::tree::owner::Owner;
+use crate::tree::quota::OverQuota;
 use crate::tree::{NewNode, Tree};
 
 /// The replicated state: znodes, sessions, marks, the zxid, and the settings of the operator.

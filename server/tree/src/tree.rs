@@ -3,9 +3,18 @@
 //!
 //! Every change updates the digest and gives the original node to a running snapshot. Access,
 //! versions and names are not checked here; callers do that.
+//!
+//! The folder has the single node, its encoding, the tables of children, and quotas.
 
+mod child_table;
 mod counters;
 mod linking;
+pub(crate) mod node;
+pub(crate) mod owner;
+pub(crate) mod quota;
+pub(crate) mod quota_text;
+pub(crate) mod record;
+pub(crate) mod wide;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,18 +22,18 @@ use std::{iter, mem};
 
 use zke_wire::{SessionId, Stat, Zxid, perms};
 
-use crate::access_list::AccessList;
-use crate::acl_table::AclTable;
-use crate::age::Now;
-use crate::arena::{Arena, Slot};
-use crate::capture::Capture;
-use crate::child_table::ChildTable;
+use self::child_table::ChildTable;
+use self::node::{Extra, Node, NodeContent, Stamps};
+use self::owner::Owner;
+use self::quota_text::QuotaText;
+use self::record::Image;
+use self::wide::{ChildNames, WideNodes};
+use crate::acl::access_list::AccessList;
+use crate::acl::table::AclTable;
+use crate::collections::arena::{Arena, Slot};
+use crate::collections::capture::Capture;
 use crate::digest;
-use crate::node::{Extra, Node, NodeContent, Stamps};
-use crate::owner::Owner;
-use crate::quota_text::QuotaText;
-use crate::record::Image;
-use crate::wide::{ChildNames, WideNodes};
+use crate::entries::age::Now;
 
 pub use linking::Join;
 

@@ -6,6 +6,9 @@
 //! is delivered, with the list in the [`Event`]. A watch that triggers once is used up even if its
 //! client may not read the node.
 
+pub(crate) mod memory;
+pub(crate) mod notices;
+
 use std::hash::Hash;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,12 +17,12 @@ use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet, HashTable};
 use zke_wire::{EventKind, Id, WatcherEvent, Zxid, perms};
 
+use self::memory::WatchMemory;
 use crate::acl::Requester;
-use crate::event::{Event, Table};
-use crate::path_map::{PathKey, PathMap};
-use crate::shrink::smaller_table;
+use crate::collections::path_map::{PathKey, PathMap};
+use crate::collections::shrink::smaller_table;
 use crate::state::State;
-use crate::watch_memory::WatchMemory;
+use crate::state::event::{Event, Table};
 
 /// The number of watches that [`WatchTable::remove_some`] removes from each table in one call. A connection can have
 /// hundreds of thousands, and apply is blocked during the call.

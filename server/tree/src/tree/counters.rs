@@ -3,10 +3,10 @@
 //! A node is subtracted before it changes and added again afterwards, so no change reads the whole tree.
 
 use super::{Place, Tree};
-use crate::arena::Slot;
+use crate::collections::arena::Slot;
 use crate::digest;
-use crate::owner::Owner;
-use crate::quota_text::QuotaText;
+use crate::tree::owner::Owner;
+use crate::tree::quota_text::QuotaText;
 
 impl Tree {
     /// Updates the number of nodes and bytes of data below all ancestors of this node. The

@@ -6,9 +6,9 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
 use super::{Place, Tree};
-use crate::arena::{Arena, Slot};
-use crate::child_table::ChildTable;
-use crate::node::Node;
+use crate::collections::arena::{Arena, Slot};
+use crate::tree::child_table::ChildTable;
+use crate::tree::node::Node;
 
 /// Runs two functions, at the same time or one after the other. This crate has no threads of its
 /// own.

@@ -1,0 +1,9 @@
+//! The content of log entries: commands, identifiers, times, and the apply level that selects their behaviour.
+
+pub(crate) mod age;
+pub(crate) mod command;
+mod command_codec;
+pub(crate) mod configuration;
+pub(crate) mod ids;
+pub(crate) mod level;
+pub(crate) mod proposal;

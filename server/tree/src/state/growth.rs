@@ -1,0 +1,120 @@
+//! Finds writes that make the tree larger. A leader refuses them while the volumes are nearly full.
+//!
+//! This is an estimate from the leader's current state. The refusal itself goes through the log, so
+//! it is the same on all members.
+
+use bytes::Bytes;
+use zke_wire::{Acl, Id};
+
+use crate::acl::list_record::{ENTRY_BYTES, NUMBERS_BYTES};
+use crate::entries::command::{Command, WriteOp};
+use crate::snapshot::{NODE_BYTES, SESSION_BYTES};
+use crate::state::State;
+use crate::state::session::{LENGTHS_BYTES, LIST_BYTES};
+
+/// The most that one byte of an encoded proposal adds to [`State::snapshot_bytes`]. The shortest valid create has 19
+/// bytes and adds 145. Like [`Command::growth_bytes`], it does not include the identities that `auth` stands for.
+pub const GROWTH_PER_BYTE_MAX: u64 = 8;
+
+/// The longest suffix of a sequential node.
+const SUFFIX_BYTES: u64 = 11;
+/// The most that a snapshot needs for an identity or an entry of an ACL besides its text, or for the start of an ACL.
+const ID_BYTES: u64 = 16;
+const _: () = assert!(ID_BYTES >= ENTRY_BYTES + NUMBERS_BYTES && ID_BYTES >= LENGTHS_BYTES);
+
+impl Command {
+    /// An upper bound of what a write or a command for a session adds to [`State::snapshot_bytes`]. With a `state`, the
+    /// data that a write replaces there is subtracted.
+    ///
+    /// It does not include the identities that `auth` stands for, the mark of a new origin, a longer text of a quota's
+    /// usage, and the server list, which is kept when a client overwrites its node.
+    pub fn growth_bytes(&self, state: Option<&State>) -> u64 {
+        match self {
+            Command::CreateSession { .. } => SESSION_BYTES,
+            Command::Identify { identities, .. } => LIST_BYTES + identities.iter().map(id_bytes).sum::<u64>(),
+            _ => self.client_write().map_or(0, |(_, op)| op_bytes(op, state)),
+        }
+    }
+}
+
+fn op_bytes(op: &WriteOp, state: Option<&State>) -> u64 {
+    let data_bytes = |data: &Option<Bytes>| data.as_ref().map_or(0, Bytes::len) as u64;
+    let acl_bytes = |acl: &[Acl]| acl.iter().map(|entry| id_bytes(&entry.id)).sum::<u64>();
+    match op {
+        WriteOp::Create { path, data, acl, .. }
+        | WriteOp::CreateContainer { path, data, acl, .. }
+        | WriteOp::CreateTtl { path, data, acl, .. } => {
+            NODE_BYTES + path.len() as u64 + SUFFIX_BYTES + data_bytes(data) + acl_bytes(acl)
+        }
+        WriteOp::SetAcl { acl, .. } => ID_BYTES + acl_bytes(acl),
+        WriteOp::SetData { path, data, .. } => {
+            let there = state.and_then(|state| Some(state.tree.stat(state.tree.find(path)?).data_length));
+            data_bytes(data).saturating_sub(u64::try_from(there.unwrap_or(0)).unwrap_or(0))
+        }
+        // A reconfig is allowed: the server list is short, and a new member may provide the missing space.
+        WriteOp::Delete { .. } | WriteOp::Check { .. } | WriteOp::Reconfig(_) => 0,
+        WriteOp::Multi { ops } => ops.iter().map(|op| op_bytes(op, state)).sum(),
+    }
+}
+
+fn id_bytes(id: &Id) -> u64 {
+    ID_BYTES + (id.scheme.len() + id.id.len()) as u64
+}
+
+impl State {
+    /// Whether `command` would make the tree larger than it is now. A client needs a session to delete data, so a new
+    /// session counts only if sessions already need more than `sessions_bytes_max` in a snapshot.
+    pub fn would_grow(&self, command: &Command, sessions_bytes_max: u64) -> bool {
+        match command {
+            Command::CreateSession { .. } => self.sessions_bytes() > sessions_bytes_max,
+            _ => command.client_write().is_some_and(|(_, op)| op_bytes(op, Some(self)) > 0),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zke_wire::SessionId;
+
+    use super::*;
+
+    fn client(op: WriteOp) -> Command {
+        Command::Client { session: SessionId(1), attach_epoch: 1, identities: Vec::new(), op }
+    }
+
+    fn set(path: &str, data: &'static [u8]) -> WriteOp {
+        WriteOp::SetData { path: path.to_owned(), data: Some(Bytes::from_static(data)), version: -1 }
+    }
+
+    fn create(path: &str) -> WriteOp {
+        WriteOp::Create { path: path.to_owned(), data: None, acl: Vec::new(), flags: 0, with_stat: false }
+    }
+
+    fn delete(path: &str) -> WriteOp {
+        WriteOp::Delete { path: path.to_owned(), version: -1 }
+    }
+
+    #[test]
+    fn only_writes_that_add_data_grow_the_tree() {
+        let state = State::new();
+        let grows = [
+            create("/a"),
+            set("/zookeeper/quota", b"x"),
+            WriteOp::Multi { ops: vec![delete("/b"), create("/a")] },
+        ];
+        for op in grows {
+            assert!(state.would_grow(&client(op.clone()), 0), "{op:?}");
+        }
+        let fits = [delete("/a"), set("/zookeeper/quota", b""), WriteOp::Multi { ops: vec![delete("/b")] }];
+        for op in fits {
+            assert!(!state.would_grow(&client(op.clone()), 0), "{op:?}");
+        }
+        let write = Command::Write { session: SessionId(1), attach_epoch: 1, op: create("/a") };
+        assert!(state.would_grow(&write, 0));
+        let identify = Command::Identify { session: SessionId(1), attach_epoch: 1, identities: Vec::new() };
+        assert!(!state.would_grow(&identify, 0), "later writes need it");
+        let close = Command::CloseSession { session: SessionId(1), attach_epoch: 1 };
+        let begin = Command::CreateSession { session: SessionId(1), password: [0; 16], timeout_ms: 4_000 };
+        assert!(!state.would_grow(&close, 0) && !state.would_grow(&begin, 0));
+    }
+}

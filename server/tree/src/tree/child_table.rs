@@ -1,0 +1,64 @@
+//! Finds a child by its parent and name. One hash table for the whole tree, with about 8 bytes per
+//! node.
+//!
+//! It contains only slots; names are compared with those in the nodes. Children are listed through
+//! their sibling links.
+
+use std::hash::BuildHasher;
+
+use foldhash::fast::RandomState;
+
+use crate::collections::arena::{Arena, Slot};
+use crate::collections::slot_table::SlotTable;
+use crate::tree::node::Node;
+
+pub(crate) struct ChildTable {
+    table: SlotTable,
+    /// The hasher has a random seed, so that clients cannot choose names whose hashes collide.
+    hasher: RandomState,
+}
+
+impl ChildTable {
+    /// Creates a table with capacity for `len` nodes.
+    pub fn with_capacity(len: usize) -> Self {
+        Self { table: SlotTable::with_capacity(len), hasher: RandomState::default() }
+    }
+
+    pub fn find(&self, nodes: &Arena<Node>, parent: Slot, name: &str) -> Option<Slot> {
+        let hash = hash(&self.hasher, parent, name.as_bytes());
+        self.table.find(hash, |slot| is_child(&nodes[slot], parent, name.as_bytes()))
+    }
+
+    /// Inserts `child`. Its parent must be set, and must not have a child of this name yet.
+    pub fn insert(&mut self, nodes: &Arena<Node>, child: Slot) {
+        let Self { table, hasher } = self;
+        let hash_of = |slot| hash_of(hasher, &nodes[slot]);
+        table.insert(hash_of(child), child, hash_of);
+    }
+
+    /// Like [`insert`](Self::insert), but returns false if the parent already has a child of this
+    /// name.
+    pub fn insert_new(&mut self, nodes: &Arena<Node>, child: Slot) -> bool {
+        let Self { table, hasher } = self;
+        let node = &nodes[child];
+        let is_it =
+            |slot| node.parent.is_some_and(|parent| is_child(&nodes[slot], parent, node.name_bytes()));
+        table.insert_new(hash_of(hasher, node), child, is_it, |slot| hash_of(hasher, &nodes[slot]))
+    }
+
+    pub fn remove(&mut self, nodes: &Arena<Node>, child: Slot) {
+        self.table.remove(hash_of(&self.hasher, &nodes[child]), child);
+    }
+}
+
+fn is_child(node: &Node, parent: Slot, name: &[u8]) -> bool {
+    node.parent == Some(parent) && node.name_bytes() == name
+}
+
+fn hash_of(hasher: &RandomState, node: &Node) -> u64 {
+    hash(hasher, node.parent.expect("the root is in no table"), node.name_bytes())
+}
+
+fn hash(hasher: &RandomState, parent: Slot, name: &[u8]) -> u64 {
+    hasher.hash_one((parent, name))
+}
