@@ -12,21 +12,21 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{AsyncRuntime, LinearizerOption, Raft};
 use tokio::sync::Notify;
 
-use crate::checks::Checks;
-use crate::clock::Clock;
-use crate::elections::QUORUM_SILENCE_MS_MAX;
-use crate::member::Member;
+use crate::leadership::sync_tracker::SILENCE;
+use crate::membership::member::Member;
 use crate::options::Options;
-use crate::pacing::SharedFollowers;
 use crate::proposals::Proposals;
+use crate::raft::elections::QUORUM_SILENCE_MS_MAX;
+use crate::raft::message_batching::SharedFollowers;
+use crate::raft::state_machine::StateMachine;
 use crate::replica::Replica;
-use crate::state_machine::StateMachine;
-use crate::sync_tracker::SILENCE;
+use crate::runtime::checks::Checks;
+use crate::runtime::clock::Clock;
 use crate::types::{RaftLogId, RaftStoredMembership, TypeConfig};
 
 /// The time that a barrier waits for a quorum before it is retried. By default openraft waits for 200 ms, and no
-/// barrier succeeds while members answer later than that. `network/heartbeats.rs` gives up a heartbeat after the same
-/// time.
+/// barrier succeeds while members answer later than that. `raft/network/heartbeats.rs` gives up a heartbeat after the
+/// same time.
 const BARRIER_WAIT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Core<R: AsyncRuntime> {

@@ -5,6 +5,15 @@
 //!
 //! A member consists of parts. Each has its own state, and uses the [`Core`] and the parts that it was given. This
 //! module puts them together and starts their tasks.
+//!
+//! The folder has the start of a member, and the calls for administration and status.
+
+pub(crate) mod administration;
+mod first_start;
+pub(crate) mod restoration;
+pub(crate) mod start;
+pub(crate) mod status;
+pub(crate) mod survey;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,26 +25,27 @@ use parking_lot::RwLock;
 use zke_storage::Disk;
 use zke_tree::{Command, Configuration, LogIndex, Origin, State};
 
-use crate::acceptor::Acceptor;
-use crate::addresses::Addresses;
-use crate::admin_error::{AdminError, failed};
-use crate::barriers::Barriers;
-use crate::capture::{Archives, Capture};
-use crate::configuration::{self, Reconciler};
+use self::start::{MemberParts, Setup, StartError};
 use crate::core::{Core, detach};
-use crate::flush_watch::{self, Stalls};
-use crate::latest::Latest;
 use crate::leadership::Leadership;
+use crate::leadership::leader;
+use crate::leadership::monitors::flush_watch::{self, Stalls};
 use crate::link::LeaderLink;
-use crate::member::Refusal;
-use crate::peer::{FrameStream, Hello};
-use crate::promises::Promises;
-use crate::proposer::Busy;
+use crate::link::barriers::Barriers;
+use crate::link::serving::{NotServing, Serving, ServingState};
+use crate::membership::admin_error::{AdminError, failed};
+use crate::membership::configuration::{self, Reconciler};
+use crate::membership::member::Refusal;
+use crate::membership::promises::Promises;
+use crate::proposals::proposer::Busy;
 use crate::replica::DAMAGED;
-use crate::serving::{NotServing, Serving, ServingState};
+use crate::runtime::latest::Latest;
+use crate::snapshots::capture::{Archives, Capture};
 use crate::space::Space;
-use crate::start::{self, MemberParts, Setup, StartError};
-use crate::{leader, log_size};
+use crate::space::log_size;
+use crate::transport::acceptor::Acceptor;
+use crate::transport::addresses::Addresses;
+use crate::transport::peer::{FrameStream, Hello};
 
 /// A handle to the member in this process.
 pub struct MemberHandle<R: AsyncRuntime = TokioRuntime> {

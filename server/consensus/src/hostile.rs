@@ -7,13 +7,13 @@
 use bytes::Bytes;
 use openraft_rt_tokio::TokioRuntime as Tokio;
 
-use crate::codec::{self, Decoded};
-use crate::founding::{Answer as Founding, FoundingRequest, Record};
-use crate::link_frame::{FromLeader, ToLeader};
-use crate::peer::Hello;
-use crate::probe::ProbeAnswer;
-use crate::survey::MemberReport;
-use crate::transfer_frame::{Answer, Header};
+use crate::handle::survey::MemberReport;
+use crate::link::frame::{FromLeader, ToLeader};
+use crate::membership::founding::{Answer as Founding, FoundingRequest, Record};
+use crate::membership::probe::ProbeAnswer;
+use crate::snapshots::transfer_frame::{Answer, Header};
+use crate::transport::peer::Hello;
+use crate::types::codec::{self, Decoded};
 
 /// Decodes the bytes as each kind of message between members. A decoded message must have the same meaning after it is
 /// encoded again.

@@ -2,16 +2,23 @@
 //!
 //! It begins when the leader's own blank entry is applied here: from then on, the replicated marks and sessions include
 //! everything of earlier terms. It ends with the term. Only this module and those below it can access it.
+//!
+//! The folder has the duties of a leader, which [`leader`] runs, and the [`monitors`] that end its leadership.
 
 mod appends;
 mod apply_level;
-mod distance;
 mod growth;
 mod hand_over;
 mod inbox;
+pub(crate) mod leader;
 mod links;
 mod maintenance;
+pub(crate) mod monitors;
 mod namesakes;
+mod reaper;
+mod sequencer;
+mod session_clock;
+pub(crate) mod sync_tracker;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,16 +32,16 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 use zke_tree::{MemberId, Now, Origin};
 
-use crate::agreement::Agreement;
+use self::sequencer::Sequencer;
+use self::session_clock::SessionClock;
+use self::sync_tracker::SyncTracker;
 use crate::core::{Core, detach};
-use crate::link_frame::FromLeader;
-use crate::log_room::LogRoom;
+use crate::link::frame::FromLeader;
 use crate::options::LEADER_LEASE_MS;
-use crate::sequencer::Sequencer;
-use crate::session_clock::SessionClock;
-use crate::sole_member::SoleMember;
+use crate::raft::sole_member::SoleMember;
+use crate::replica::agreement::Agreement;
 use crate::space::Space;
-use crate::sync_tracker::SyncTracker;
+use crate::space::log_room::LogRoom;
 
 use appends::{APPENDS_UNRESOLVED_MAX, Unresolved};
 use growth::GrowthQueue;

@@ -2,6 +2,14 @@
 //!
 //! There is one link at a time, also from the leader to itself. If a link is lost, nothing else is lost: proposals are
 //! kept until they are applied, and read barriers are requested again.
+//!
+//! The folder has the messages of a link, its barriers and lease, and the decision to serve that depends on them.
+
+pub(crate) mod barriers;
+pub(crate) mod frame;
+pub(crate) mod lease;
+pub(crate) mod serving;
+mod touches;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,18 +23,18 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::{Notify, oneshot};
 use zke_tree::MemberId;
 
-use crate::acceptor::Acceptor;
-use crate::addresses::Addresses;
-use crate::barriers::Barriers;
+use self::barriers::Barriers;
+use self::frame::{FromLeader, ToLeader};
+use self::lease::renew_interval_ms;
+use self::serving::ServingState;
+use self::touches::Touches;
 use crate::core::{Core, detach};
-use crate::dials::first_answer;
-use crate::lease::renew_interval_ms;
-use crate::link_frame::{FromLeader, ToLeader};
 use crate::options::LEADER_LEASE_MS;
-use crate::peer::{FrameStream, StreamKind, Transport as _};
-use crate::serving::ServingState;
 use crate::space::Space;
-use crate::touches::Touches;
+use crate::transport::acceptor::Acceptor;
+use crate::transport::addresses::Addresses;
+use crate::transport::dials::first_answer;
+use crate::transport::peer::{FrameStream, StreamKind, Transport as _};
 use crate::types::PeerNode;
 
 /// The pause after a link has ended. The member that closed it may not have learned of the new leader yet.
@@ -35,7 +43,7 @@ const RELINK_PAUSE: Duration = Duration::from_millis(2);
 const REDIAL_INTERVAL: Duration = Duration::from_millis(25);
 /// The pause after a leader has refused this member: it was retired, or the leader has not learned of it yet.
 const REFUSED_INTERVAL: Duration = Duration::from_millis(500);
-/// The time for which this module requests votes after the leader has closed the link. Afterwards, `elections.rs`
+/// The time for which this module requests votes after the leader has closed the link. Afterwards, `raft/elections.rs`
 /// requests them.
 const ELECTION_HINTS_MAX: Duration = Duration::from_millis(500);
 /// The pause between two requests for votes, and the time limit for an answer from a leader that closed the link.
@@ -254,7 +262,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                 () = self.ask_for_votes(lost) => {}
             }
         };
-        // After this timeout, `elections.rs` decides when to request votes.
+        // After this timeout, `raft/elections.rs` decides when to request votes.
         let _ = R::timeout(ELECTION_HINTS_MAX, hints).await;
     }
 
@@ -267,7 +275,8 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         loop {
             match self.probe_leader(lost).await {
                 ProbeResult::Answers => return,
-                // On a busy machine the leader may still run. `elections.rs` waits longer before it starts an election.
+                // On a busy machine the leader may still run. `raft/elections.rs` waits longer before it starts an
+                // election.
                 ProbeResult::Silent if !is_gone => continue,
                 // Perhaps only the old connection is broken. The next probe uses a new one.
                 ProbeResult::Gone if !is_gone => {

@@ -2,6 +2,15 @@
 //!
 //! Each call first compares the current state with the expected one, and changes nothing if they differ. Voters change
 //! through joint configurations. A joint configuration that remains after a crash is finished before any other change.
+//!
+//! The folder has the identity of this member, the founding of an ensemble, and its configuration.
+
+pub(crate) mod admin_error;
+pub(crate) mod configuration;
+pub(crate) mod founding;
+pub(crate) mod member;
+pub(crate) mod probe;
+pub(crate) mod promises;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,10 +21,10 @@ use openraft::{AsyncRuntime, ChangeMembers};
 use zke_tree::{Command, LogIndex, MemberId, State};
 use zke_wire::ErrorCode;
 
-use crate::admin_error::{AdminError, failed, precondition};
-use crate::batch_check::NOT_THE_LEADER;
+use self::admin_error::{AdminError, failed, precondition};
 use crate::core::Core;
 use crate::proposals::Outcome;
+use crate::proposals::batch_check::NOT_THE_LEADER;
 use crate::types::{PeerNode, RaftLogId, RaftStoredMembership, TypeConfig};
 
 /// Time limit for a membership change. A change takes longer only if no quorum is available.

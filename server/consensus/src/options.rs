@@ -12,10 +12,10 @@ use zke_wire::Server;
 /// that was killed cannot be replaced earlier.
 pub const LEADER_LEASE_MS: u64 = 200;
 /// The longest time limit for the answer to a vote request that openraft accepts, in milliseconds.
-/// [`crate::patient_runtime`] replaces it.
+/// [`crate::runtime::patient_runtime`] replaces it.
 pub(crate) const CONFIGURED_VOTE_DEADLINE_MS: u64 = LEADER_LEASE_MS - 1;
 /// openraft's time limit for the answer to a heartbeat, in milliseconds. A late answer still proves that no other
-/// member led when the heartbeat was sent. `network/heartbeats.rs` gives up earlier.
+/// member led when the heartbeat was sent. `raft/network/heartbeats.rs` gives up earlier.
 const HEARTBEAT_DEADLINE_MS: u64 = 5_000;
 /// The time for which a leader keeps leading after its removal, in milliseconds: enough to notify the others that the
 /// change is committed.
@@ -99,7 +99,8 @@ impl Options {
     pub(crate) fn raft_config(&self) -> Result<Config, ConfigError> {
         let config = Config {
             cluster_name: "zkensemble".to_owned(),
-            // `elections.rs` decides when elections and heartbeats begin. openraft also takes its deadlines from here.
+            // `raft/elections.rs` decides when elections and heartbeats begin. openraft also takes its deadlines from
+            // here.
             enable_tick: false,
             enable_heartbeat: false,
             enable_elect: false,
@@ -117,7 +118,7 @@ impl Options {
             max_append_entries: Some(4_096),
             replication_lag_threshold: self.keep_entries,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
-            // `log_size.rs` decides when the log is purged.
+            // `space/log_size.rs` decides when the log is purged.
             max_in_snapshot_log_to_keep: u64::MAX,
             api_channel_size: Some(4_096),
             api_batch_capacity: 4_096,

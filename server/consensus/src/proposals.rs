@@ -1,6 +1,9 @@
 //! The commands of this process that are not applied yet, shared by the code that proposes, sends and applies
 //! them.
 
+pub(crate) mod batch_check;
+pub(crate) mod proposer;
+
 use std::collections::HashMap;
 use std::ops::Range;
 
@@ -9,7 +12,7 @@ use tokio::sync::{Notify, oneshot};
 use zke_tree::{Applied, Command, Origin, Reply};
 use zke_wire::ErrorCode;
 
-use crate::proposer::{Batch, Busy, Proposer};
+use self::proposer::{Batch, Busy, Proposer};
 
 /// The result of a command for which code in this process waits.
 pub type Outcome = Result<Reply, ErrorCode>;

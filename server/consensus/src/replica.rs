@@ -4,6 +4,10 @@
 //! the lock is released, so watchers of a change are notified before anybody can read it. This module makes
 //! no decisions about the state: the state machine does.
 
+pub(crate) mod age_clock;
+pub(crate) mod agreement;
+mod summary;
+
 use std::cell::OnceCell;
 use std::io;
 use std::sync::Arc;
@@ -19,11 +23,11 @@ use zke_tree::{
 };
 use zke_wire::SessionId;
 
-use crate::age_clock::AgeClock;
-use crate::agreement::Reports;
-use crate::codec::term_of;
+use self::age_clock::AgeClock;
+use self::agreement::Reports;
+use self::summary::StateSummary;
 use crate::proposals::Proposals;
-use crate::summary::StateSummary;
+use crate::types::codec::term_of;
 use crate::types::{RaftEntry, RaftLogId, RaftStoredMembership};
 
 /// The longest time that a task of Raft waits for the state's lock, which apply may hold. A longer wait would delay
@@ -323,7 +327,7 @@ impl Replica {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log_store::suite::{blank_replica, blank_replica_with};
+    use crate::raft::log_store::suite::{blank_replica, blank_replica_with};
 
     struct SlowObserver;
 

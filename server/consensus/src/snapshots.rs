@@ -4,7 +4,12 @@
 //! The storage crate defines the file format and makes files durable, and the tree crate defines the content.
 //! This module connects both to openraft.
 
+pub(crate) mod capture;
+mod loading;
 mod pending;
+pub(crate) mod repair;
+pub(crate) mod transfer;
+pub(crate) mod transfer_frame;
 
 use std::io::{self, Read, Write};
 use std::mem;
@@ -22,15 +27,14 @@ use zke_storage::{
 use zke_tree::State;
 use zke_wire::Zxid;
 
-use crate::codec;
-use crate::loading;
+use self::transfer_frame::Header;
 use crate::replica::Replica;
-use crate::shares;
-use crate::transfer_frame::Header;
+use crate::runtime::worker::Worker;
+use crate::space::volume_budget;
+use crate::types::codec;
 use crate::types::{
     CommittedLeaderId, PeerNode, RaftLogId, RaftMembership, RaftSnapshotMeta, RaftStoredMembership, log_id,
 };
-use crate::worker::Worker;
 use pending::PendingSnapshot;
 
 /// The number of snapshots on disk: the newest, and two more for readers and for the analysis of problems.
@@ -137,7 +141,7 @@ impl Snapshots {
         self.files.make_room(bytes)
     }
 
-    /// See [`shares::volume_bytes`].
+    /// See [`volume_budget::volume_bytes`].
     pub(crate) fn volume_bytes(&self) -> io::Result<u64> {
         self.files.volume_bytes()
     }
@@ -371,7 +375,7 @@ impl<D: Disk> Files for SnapshotStore<D> {
     }
 
     fn volume_bytes(&self) -> io::Result<u64> {
-        shares::volume_bytes(self.disk()).map_err(io::Error::other)
+        volume_budget::volume_bytes(self.disk()).map_err(io::Error::other)
     }
 }
 

@@ -4,6 +4,12 @@
 //! the tree has grown or because other files fill the volume. If the leader itself or a majority is short of
 //! space, the leader refuses writes that would grow the tree. Each of them gets an error in its place in the
 //! order. Deletes, ends of sessions and all other commands are still accepted.
+//!
+//! The folder divides a volume between the kinds of files, and keeps the log within its share.
+
+pub(crate) mod log_room;
+pub(crate) mod log_size;
+pub(crate) mod volume_budget;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -13,8 +19,8 @@ use tokio::sync::Notify;
 use zke_tree::{Command, MemberId, Proposal};
 use zke_wire::ErrorCode;
 
-use crate::link_frame::ToLeader;
-use crate::shares::Shares;
+use self::volume_budget::Shares;
+use crate::link::frame::ToLeader;
 
 /// The error for writes that are refused for lack of space. ZooKeeper has no code for this, and this one is the
 /// closest.

@@ -1,7 +1,9 @@
-//! The types with which openraft is used.
+//! The types with which openraft is used, and their encoding.
 //!
 //! They are generic over the async runtime, so that the same code runs on tokio in production, and in
 //! simulation on a single thread with a seed and virtual time. No other crate uses these types.
+
+pub(crate) mod codec;
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -15,7 +17,7 @@ use openraft::{AsyncRuntime, OptionalSend, RaftTypeConfig};
 use tokio::sync::oneshot;
 use zke_wire::Server;
 
-use crate::patient_runtime::PatientRuntime;
+use crate::runtime::patient_runtime::PatientRuntime;
 
 /// The type configuration of openraft for the runtime `R`.
 pub struct TypeConfig<R>(PhantomData<fn() -> R>);

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use zke_front::clients::Clients;
-use zke_front::stats::LatencySummary;
+use zke_front::telemetry::stats::LatencySummary;
 
 pub const INTERVAL: Duration = Duration::from_secs(2);
 const SAMPLES_MAX: usize = 302;

@@ -12,23 +12,23 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use zke_admin::turn::end_turn;
-use zke_consensus::clock::Instant;
+use zke_consensus::runtime::clock::Instant;
 use zke_consensus::{AsyncRuntime, MemberHandle, NotServing, Serving, TokioRuntime};
 use zke_wire::FrameDecoder;
 
-use crate::admission_queue::AdmissionQueue;
-use crate::auth_config::{AuthConfig, SharedCredentials};
-use crate::barriers::Barriers;
-use crate::busy_paths::BusyPaths;
+use crate::admission::queue::AdmissionQueue;
+use crate::admission::shares::Shares;
+use crate::admission::throttle::Bucket;
+use crate::auth::config::{AuthConfig, SharedCredentials};
 use crate::connection::{CloseStage, Connection};
 use crate::endings::{Cause, Sample};
 use crate::hub::Hub;
+use crate::hub::barriers::Barriers;
+use crate::hub::relay::Relay;
 use crate::options::Options;
-use crate::refusal_log::RefusalLog;
-use crate::relay::Relay;
-use crate::shares::Shares;
-use crate::stats::Stats;
-use crate::throttle::Bucket;
+use crate::telemetry::busy_paths::BusyPaths;
+use crate::telemetry::refusal_log::RefusalLog;
+use crate::telemetry::stats::Stats;
 
 /// The shortest time without a quorum after which a member serves reads without one. An election takes much less.
 const READ_ONLY_DELAY_MIN: Duration = Duration::from_secs(2);

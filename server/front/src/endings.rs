@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use zke_tree::{MemberId, Origin, State};
 use zke_wire::SessionId;
 
-use crate::stats::Stats;
+use crate::telemetry::stats::Stats;
 use health::Health;
 pub(crate) use health::Sample;
 pub use verdict::Reason;

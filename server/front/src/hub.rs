@@ -6,6 +6,12 @@
 //! serving or installs a snapshot.
 //!
 //! Never blocks the apply thread: it takes short locks and queues bytes.
+//!
+//! The folder has the commands and read barriers that connections wait for, and the wake-ups between threads.
+
+pub mod barriers;
+pub mod pending;
+pub mod relay;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -21,15 +27,15 @@ use zke_consensus::{Latest, Observer};
 use zke_tree::{Applied, Command, Event, LogIndex, Notices, Origin, State, Term, WatchTable};
 use zke_wire::{EventKind, SessionId, WatcherEvent, Zxid, encode_event};
 
-use crate::audit::Audit;
-use crate::client_origin::ClientOrigin;
+use self::pending::Pending;
+use crate::admission::write_shares::WriteShares;
+use crate::connection::client_origin::ClientOrigin;
 use crate::connection::{Access, CloseStage, Connection, ConnectionId, SharedEvents, Watches};
-use crate::digest_log::DigestLog;
 use crate::endings::{Cause, CloseReason, Endings, Evidence};
-use crate::pending::Pending;
-use crate::quota_log::QuotaLog;
-use crate::stats::Stats;
-use crate::write_shares::WriteShares;
+use crate::telemetry::audit::Audit;
+use crate::telemetry::digest_log::DigestLog;
+use crate::telemetry::quota_log::QuotaLog;
+use crate::telemetry::stats::Stats;
 
 pub struct Hub {
     pub pending: Pending,

@@ -3,8 +3,8 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use crate::secret::Secret;
-use crate::throttle::ConnectionThrottle;
+use crate::admission::throttle::ConnectionThrottle;
+use crate::auth::secret::Secret;
 
 /// The settings of client connections. They have the same names and meanings as in the daemon's configuration.
 #[derive(Debug, Clone, PartialEq)]

@@ -3,6 +3,9 @@
 //! that a pipelined batch of reads is answered by a single write without another thread.
 
 mod dispatch;
+pub mod handshake;
+mod read_ahead;
+mod read_buffer;
 mod reader;
 mod writer;
 
@@ -16,12 +19,11 @@ use zke_admin::turn::end_turn;
 use zke_consensus::{AsyncRuntime, Serving};
 use zke_wire::ConnectRequest;
 
-use crate::client_origin::ClientOrigin;
 use crate::clients::Clients;
+use crate::connection::client_origin::ClientOrigin;
 use crate::connection::{Connection, NoRoom};
 use crate::endings::Cause;
-use crate::handshake;
-use crate::refusal_log::Reason;
+use crate::telemetry::refusal_log::Reason;
 use reader::{Input, Reader};
 use writer::write;
 

@@ -2,8 +2,10 @@
 //! change.
 //!
 //! The files are read again at regular intervals. Later authentications use the new files, and the connections of
-//! [revoked](zke_front::revocation) users are closed. An unusable file keeps its previous content, and does not block
-//! changes of the other files with users.
+//! [revoked](zke_front::auth::revocation) users are closed. An unusable file keeps its previous content, and does not
+//! block changes of the other files with users.
+
+pub mod jaas;
 
 use std::collections::HashSet;
 use std::io;
@@ -16,14 +18,14 @@ use serde_json::error::Category;
 use tokio::time::sleep;
 use zke_admin::file_name::shown;
 use zke_admin::users::{SuperUser, UserCertificates, UsersFile};
-use zke_front::auth_config::{Accounts, AuthConfig, SharedCredentials, Users};
-use zke_front::secret::Secret;
-use zke_front::token::Tokens;
+use zke_front::auth::config::{Accounts, AuthConfig, SharedCredentials, Users};
+use zke_front::auth::secret::Secret;
+use zke_front::auth::token::Tokens;
 
+use self::jaas::JaasError;
 use crate::config::{Sasl, Security, is_digest};
-use crate::followed_files::FollowedFiles;
-use crate::jaas::{self, JaasError};
-use crate::text_file::{self, BYTE_ORDER_MARK, NotUtf8};
+use crate::files::followed_files::FollowedFiles;
+use crate::files::text_file::{self, BYTE_ORDER_MARK, NotUtf8};
 use crate::tls::{ClientTls, TlsError};
 
 /// Interval between reads of the files. Kubernetes itself needs up to a minute to show a changed Secret.

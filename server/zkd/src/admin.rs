@@ -25,7 +25,7 @@ use zke_admin::roles::Method;
 use zke_admin::tls::PeerInfo;
 use zke_admin::v1::admin_server::{Admin, AdminServer};
 use zke_admin::v1::{self as api};
-use zke_consensus::grpc::Credentials;
+use zke_consensus::transport::grpc::Credentials;
 use zke_consensus::{AdminError, MemberHandle, MemberStatus, PeerNode, Role, Serving};
 use zke_storage::DiskState;
 use zke_tree::{EnsembleId, LogIndex, MemberId, Term};
@@ -35,7 +35,7 @@ pub(crate) use front::Front;
 pub(crate) use reset::Reset;
 
 use crate::config::Listen;
-use crate::listener;
+use crate::ports::listener;
 use crate::start::{self, Membership};
 
 /// Maximum number of simultaneous calls on one connection. The operator makes one call at a time.

@@ -39,8 +39,8 @@ pub use settings::Origin;
 use zke_front::options::Options;
 pub use zke_wire::{Address, Host, Listen, Role, Server, ServerId};
 
-use crate::four_letter::Whitelist;
-use crate::text_file::{self, NotUtf8};
+use crate::files::text_file::{self, NotUtf8};
+use crate::monitoring::four_letter::Whitelist;
 use settings::Settings;
 use zoo_cfg::Trusted;
 

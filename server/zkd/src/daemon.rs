@@ -11,17 +11,17 @@ use zke_admin::render_queue::RenderQueue;
 use zke_consensus::MemberHandle;
 use zke_front::clients::Clients;
 use zke_front::hub::Hub;
-use zke_front::stats::Stats;
+use zke_front::telemetry::stats::Stats;
 use zke_tree::Term;
 
 use crate::access::Access;
 use crate::config::{Config, Listen, Live};
-use crate::followed_files::FollowedFiles;
-use crate::insight::Insight;
-use crate::list_limiter::ListLimiter;
-use crate::slots::ConnectionSlots;
-use crate::view::CachedStats;
-use crate::{logging, open_files};
+use crate::files::followed_files::FollowedFiles;
+use crate::monitoring::insight::Insight;
+use crate::monitoring::list_limiter::ListLimiter;
+use crate::monitoring::view::CachedStats;
+use crate::ports::slots::ConnectionSlots;
+use crate::process::{logging, open_files};
 
 /// ZooKeeper's initial trace mask: client requests, server packets, sessions and warnings.
 const TRACE_MASK: i64 = 306;

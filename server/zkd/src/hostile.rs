@@ -7,16 +7,17 @@ use std::path::Path;
 
 use bytes::BytesMut;
 use sha1::{Digest as _, Sha1};
+use zke_front::connection::reads::{self, ReadContext, ReadOutcome};
+use zke_front::connection::replies;
 use zke_front::connection::{ConnectionId, Watches};
-use zke_front::reads::{self, ReadContext, ReadOutcome};
-use zke_front::replies;
 use zke_front::requests::{self, Action};
-use zke_front::stats::{Amounts, Namespaces};
+use zke_front::telemetry::stats::{Amounts, Namespaces};
 use zke_tree::{Applied, Command, LogIndex, MemberId, Now, Origin, Proposal, Settings, State, Term};
 use zke_wire::{FrameDecoder, Id, SessionId};
 
+use crate::access::jaas;
+use crate::config;
 use crate::tls::jks;
-use crate::{config, jaas};
 
 /// Reads a `zoo.cfg` of a data directory with `myid` 1. Looks up no names and reads no file.
 pub fn zoo_cfg(text: &str) {

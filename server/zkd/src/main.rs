@@ -11,8 +11,8 @@ use anyhow::Context as _;
 use clap::Parser as _;
 use zkd::commands;
 use zkd::config::{Arguments, CommandLine, Config, Ensemble};
+use zkd::process::{logging, open_files};
 use zkd::start::{self, StopReason};
-use zkd::{logging, open_files};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

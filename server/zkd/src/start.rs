@@ -19,19 +19,18 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use zke_admin::causes::chain;
 use zke_admin::roles::Identities;
-use zke_consensus::clock::SystemClock;
-use zke_consensus::grpc::{self, Credentials, GrpcTransport, PemFiles, Security, SharedTransport};
+use zke_consensus::runtime::clock::SystemClock;
+use zke_consensus::transport::grpc::{self, Credentials, GrpcTransport, PemFiles, Security, SharedTransport};
 use zke_consensus::{
     Configured, Drivers, InitialServer, MemberHandle, Options, PeerNode, Setup, StartError, TokioRuntime,
 };
-use zke_front::audit::Audit;
 use zke_front::clients::Clients;
 use zke_front::hub::Hub;
-use zke_front::stats::Stats;
+use zke_front::telemetry::audit::Audit;
+use zke_front::telemetry::stats::Stats;
 use zke_storage::{DiskState, Identity, RealDisk, StorageError};
 use zke_tree::{EnsembleId, MemberId, newest_apply_level};
 
-use crate::accept::PortProtocol;
 use crate::access::Access;
 use crate::admin::{self, Disk, Front};
 use crate::commands::finish_recovery;
@@ -40,10 +39,14 @@ use crate::config::{
     QuorumTls, Role, Server, ServerId,
 };
 use crate::daemon::Daemon;
-use crate::neighbours::Neighbours;
+use crate::existing_data::neighbours::Neighbours;
+use crate::existing_data::{conversion, old_data};
+use crate::monitoring::{http, metrics};
+use crate::ports::accept::PortProtocol;
+use crate::ports::workers::{self, Workers};
+use crate::ports::{listener, peer_port, reconfig_ports};
+use crate::process::{logging, shutdown};
 use crate::tls::{TlsError, member};
-use crate::workers::{self, Workers};
-use crate::{conversion, http, listener, logging, metrics, old_data, peer_port, reconfig_ports, shutdown};
 
 /// The number of threads for Raft. On one thread, tasks wake each other without a system call. With two threads, a
 /// single write on three members took a tenth more CPU, and was answered in 0.49 ms instead of 0.46. Long tasks run on

@@ -50,11 +50,11 @@ use zke_admin::accepted::AcceptedSocket;
 use zke_admin::file_name::shown;
 use zke_admin::pem;
 use zke_admin::users::UserCertificates;
-use zke_front::auth_config::AuthConfig;
-use zke_front::revocation::ClientCertificate;
+use zke_front::auth::config::AuthConfig;
+use zke_front::auth::revocation::ClientCertificate;
 
 use crate::config::{ClientAuth, HostNames, Store, StoreKind, Tls, Versions};
-use crate::followed_files::FollowedFiles;
+use crate::files::followed_files::FollowedFiles;
 use keystore::{KeyPair, StoreError};
 use password::StorePassword;
 use verifier::ClientVerifier;
@@ -70,7 +70,7 @@ const HANDSHAKE: u8 = 0x16;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest time that a handshake counts against the limit on simultaneous handshakes. With that limit, the first of
 /// many clients finish early instead of all finishing late. One handshake needs about a millisecond of CPU time. A
-/// client that is slower than this constant costs only memory, which [`crate::slots`] bounds, and must not delay
+/// client that is slower than this constant costs only memory, which [`crate::ports::slots`] bounds, and must not delay
 /// others.
 const TURN: Duration = Duration::from_millis(100);
 

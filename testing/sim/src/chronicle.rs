@@ -6,7 +6,7 @@ use std::fmt;
 use openraft_rt_sim::SimInstant;
 use parking_lot::Mutex;
 use zke_check::event::Event;
-use zke_consensus::clock::Instant;
+use zke_consensus::runtime::clock::Instant;
 
 /// One event of the record.
 #[derive(Debug, Clone, PartialEq)]

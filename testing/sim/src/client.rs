@@ -17,7 +17,7 @@ use rand::Rng;
 use zke_check::event::Op;
 use zke_client::{Conversation, Message, new_session};
 use zke_consensus::AsyncRuntime;
-use zke_consensus::peer::FrameStream;
+use zke_consensus::transport::peer::FrameStream;
 use zke_front::connection::MAX_OUTSTANDING;
 use zke_handle::{Choices, Effect, Habit, Handle, TIMEOUTS_MS, requests};
 use zke_wire::{ConnectRequest, ConnectResponse, Request, SessionId};

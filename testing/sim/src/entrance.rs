@@ -12,11 +12,11 @@ use rand::{RngCore as _, SeedableRng};
 use tokio_util::io::{CopyToBytes, SinkWriter, StreamReader};
 use tokio_util::sync::PollSender;
 use zke_consensus::AsyncRuntime;
-use zke_consensus::peer::FrameStream;
-use zke_front::client_origin::ClientOrigin;
+use zke_consensus::transport::peer::FrameStream;
 use zke_front::clients::Random;
+use zke_front::connection::client_origin::ClientOrigin;
 use zke_front::options::{Options, SessionTimeoutBounds};
-use zke_front::{handshake, socket};
+use zke_front::socket::{self, handshake};
 use zke_wire::{ConnectRequest, FirstBytes, FrameDecoder};
 
 use crate::world::Process;

@@ -20,8 +20,8 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::mpsc;
-use zke_consensus::clock::Instant as _;
-use zke_consensus::peer::{FrameStream, Hello, Transport};
+use zke_consensus::runtime::clock::Instant as _;
+use zke_consensus::transport::peer::{FrameStream, Hello, Transport};
 use zke_consensus::{AsyncRuntime, PeerNode};
 
 use crate::process_time::ProcessTime;

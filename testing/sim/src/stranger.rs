@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use openraft_rt_sim::SimRuntime;
 use zke_consensus::AsyncRuntime;
-use zke_consensus::peer::{FrameStream, Hello, StreamKind};
+use zke_consensus::transport::peer::{FrameStream, Hello, StreamKind};
 use zke_tree::{Command, MemberId, Now, Origin, Proposal, Settings, newest_apply_level};
 
 use crate::commands;

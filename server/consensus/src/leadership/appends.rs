@@ -12,10 +12,10 @@ use zke_tree::{Origin, Proposal};
 
 use super::growth::Measured;
 use super::{Leadership, TermState};
-use crate::batch_check;
 use crate::core::detach;
-use crate::link_frame::FromLeader;
-use crate::sequencer::Verdict;
+use crate::leadership::sequencer::Verdict;
+use crate::link::frame::FromLeader;
+use crate::proposals::batch_check;
 use crate::types::{CommittedLeaderId, Completion, Payload, TypeConfig};
 
 /// Maximum number of appends whose result is not known yet. A member sends at most four batches at a time, and there

@@ -11,8 +11,8 @@ use tokio::sync::{Notify, Semaphore};
 use zke_tree::{Command, CorruptProposal, GROWTH_PER_BYTE_MAX, MemberId, Proposal, State};
 
 use super::Leadership;
-use crate::shares::excess_bytes_max;
 use crate::space;
+use crate::space::volume_budget::excess_bytes_max;
 
 /// A batch as it is written into the log.
 pub(super) struct Measured {

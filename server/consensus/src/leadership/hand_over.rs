@@ -7,10 +7,10 @@ use openraft::async_runtime::watch::WatchReceiver;
 use zke_tree::MemberId;
 
 use super::Leadership;
-use crate::admin_error::{AdminError, failed, precondition};
-use crate::checks::CHECK_INTERVAL_MS;
-use crate::elections::QUORUM_SILENCE_MS_MAX;
-use crate::sync_tracker::SILENCE;
+use crate::leadership::sync_tracker::SILENCE;
+use crate::membership::admin_error::{AdminError, failed, precondition};
+use crate::raft::elections::QUORUM_SILENCE_MS_MAX;
+use crate::runtime::checks::CHECK_INTERVAL_MS;
 
 /// The longest time for which proposals are held back before a hand-over, so that a voter can receive the leader's last
 /// entry.

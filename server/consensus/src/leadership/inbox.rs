@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::proposer::{BATCHES_IN_FLIGHT_MAX, Batch};
+use crate::proposals::proposer::{BATCHES_IN_FLIGHT_MAX, Batch};
 
 /// Maximum number of batches: those in flight, and as many resent copies of appended ones. If a faulty member sends more,
 /// the oldest is dropped, and the sequencer asks for it again.

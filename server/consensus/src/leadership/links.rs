@@ -17,12 +17,12 @@ use zke_wire::SessionId;
 use super::appends::REFUSAL_PAUSE;
 use super::inbox::Inbox;
 use super::{LEADING_REVIEW, Leadership};
-use crate::agreement::{DigestReport, Verdict};
 use crate::core::detach;
-use crate::lease::LeaseRequests;
-use crate::link_frame::{FromLeader, ToLeader};
-use crate::peer::FrameStream;
-use crate::proposer::Batch;
+use crate::link::frame::{FromLeader, ToLeader};
+use crate::link::lease::LeaseRequests;
+use crate::proposals::proposer::Batch;
+use crate::replica::agreement::{DigestReport, Verdict};
+use crate::transport::peer::FrameStream;
 
 /// The pause between two attempts to grant a serving lease while no quorum has acknowledged this leader recently.
 const QUORUM_PAUSE: Duration = Duration::from_millis(50);

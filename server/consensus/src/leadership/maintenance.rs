@@ -8,10 +8,10 @@ use zke_tree::{Age, Command, ExpiredNodes, Now, Session};
 
 use super::Leadership;
 use crate::core::Core;
-use crate::lease::renew_interval_ms;
-use crate::reaper::Reaper;
-use crate::session_clock::SessionTiming;
-use crate::sync_tracker::SAMPLE_INTERVAL_MS;
+use crate::leadership::reaper::Reaper;
+use crate::leadership::session_clock::SessionTiming;
+use crate::leadership::sync_tracker::SAMPLE_INTERVAL_MS;
+use crate::link::lease::renew_interval_ms;
 
 /// The maximum time, in milliseconds, by which the age in the log may lag while there are TTL nodes. If all members
 /// restart at once, these nodes live up to this much longer. One entry of 100 bytes per interval is a negligible load
@@ -166,7 +166,7 @@ mod tests {
     use zke_wire::{Acl, SessionId};
 
     use super::*;
-    use crate::session_clock::SessionClock;
+    use crate::leadership::session_clock::SessionClock;
 
     fn create(session: SessionId, path: String, flags: i32) -> Command {
         let op = WriteOp::Create { path, data: None, acl: vec![Acl::open()], flags, with_stat: false };

@@ -8,7 +8,7 @@ use openraft::AsyncRuntime;
 use zke_tree::Origin;
 
 use super::Leadership;
-use crate::peer::Hello;
+use crate::transport::peer::Hello;
 
 /// The time for which a process must probe while another one has the member's link, in milliseconds. The link of a
 /// failed machine stays open for up to five seconds.

@@ -12,12 +12,12 @@ use super::{
     Arrival, AttachedSession, CloseStage, Connection, DeferredReply, Inner, PendingRead, ProposedWrite,
     Watches,
 };
-use crate::activity;
+use crate::connection::fifo::CHEAP_COST_MAX;
+use crate::connection::reads::{self, ReadContext, ReadOutcome, ReplyLimits};
+use crate::connection::replies;
 use crate::endings::{Cause, CloseReason};
-use crate::fifo::CHEAP_COST_MAX;
-use crate::reads::{self, ReadContext, ReadOutcome, ReplyLimits};
-use crate::replies;
 use crate::requests::Read;
+use crate::telemetry::activity;
 
 /// An upper bound on the size of every answer of a fixed length.
 const SMALL_ANSWER_BYTES: usize = 1 << 10;

@@ -7,9 +7,9 @@ use zke_tree::{Command, State};
 use zke_wire::{ConnectRequest, ConnectResponse, SessionId};
 
 use super::{Arrival, AttachedSession, CloseStage, Connection, Watches};
-use crate::pending::Pending;
+use crate::admission::write_shares::Reservation;
+use crate::hub::pending::Pending;
 use crate::requests::Read;
-use crate::write_shares::Reservation;
 
 /// Methods for the reader task.
 impl Connection {

@@ -6,13 +6,13 @@ use zke_tree::{Command, State};
 use zke_wire::{ErrorCode, Response, Zxid};
 
 use super::{AttachedSession, CloseStage, Connection, Inner};
-use crate::auth_config::AuthConfig;
+use crate::auth::config::AuthConfig;
+use crate::auth::identity::{self, AuthError, Identities};
+use crate::auth::sasl::{Passwords, SaslError, Step};
+use crate::auth::token::{TokenError, Tokens};
 use crate::clients::Random;
 use crate::endings::{Cause, CloseReason};
-use crate::identity::{self, AuthError, Identities};
 use crate::options::SaslOptions;
-use crate::sasl::{Passwords, SaslError, Step};
-use crate::token::{TokenError, Tokens};
 
 /// Maximum number of wrong passwords that are ignored after a reconnect. It equals the limit on the identities of a
 /// connection. Without a limit, a client could guess passwords as fast as it can send them.
@@ -218,9 +218,9 @@ mod tests {
     use zke_wire::{ConnectRequest, Id, SessionId};
 
     use super::*;
-    use crate::client_origin::ClientOrigin;
+    use crate::admission::write_shares::WriteShare;
+    use crate::connection::client_origin::ClientOrigin;
     use crate::connection::{Access, ConnectionId};
-    use crate::write_shares::WriteShare;
 
     #[test]
     fn in_read_only_mode_a_few_wrong_passwords_are_ignored_only_for_a_resumed_session() {

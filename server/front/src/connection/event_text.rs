@@ -10,8 +10,8 @@ use bytes::BytesMut;
 use zke_tree::{AccessList, Event, EventList};
 use zke_wire::{WatcherEvent, encode_event};
 
-use crate::identity::Identities;
-use crate::stats::Stats;
+use crate::auth::identity::Identities;
+use crate::telemetry::stats::Stats;
 
 /// The encoded events. They count as unwritten bytes as long as a connection has to send any of them.
 pub struct SharedEvents {

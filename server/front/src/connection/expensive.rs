@@ -9,9 +9,9 @@ use zke_tree::State;
 
 use super::signals::Signal;
 use super::{Connection, Watches};
-use crate::reads::{ReadOutcome, ReplyLimits};
+use crate::admission::shares::{Share, Usage};
+use crate::connection::reads::{ReadOutcome, ReplyLimits};
 use crate::requests::Read;
-use crate::shares::{Share, Usage};
 
 /// Limit on the unwritten bytes of all clients at which the longest answers (of a multiRead, or of a huge list) are
 /// delayed. One such answer fits below this limit.
@@ -122,15 +122,15 @@ mod tests {
     use zke_wire::{Acl, MultiResult, Response, SessionId};
 
     use super::*;
-    use crate::client_origin::ClientOrigin;
+    use crate::admission::write_shares::WriteShare;
+    use crate::connection::client_origin::ClientOrigin;
+    use crate::connection::fifo::CHEAP_COST_MAX;
     use crate::connection::{
         Access, Arrival, AttachedSession, ConnectionId, OUTBOX_PAUSE_BYTES, ProposedWrite,
     };
-    use crate::fifo::CHEAP_COST_MAX;
     use crate::hub::Hub;
     use crate::requests::ReadOp;
-    use crate::stats::Stats;
-    use crate::write_shares::WriteShare;
+    use crate::telemetry::stats::Stats;
 
     /// Returns a connection of a member whose other clients have this many unwritten bytes.
     fn connection_with_others(unwritten_bytes: u64) -> Connection {

@@ -14,12 +14,14 @@ use super::{
     ALL_OUTSTANDING_MAX_BYTES, Arrival, AttachedSession, Blocked, CloseStage, Connection, DeferredReply,
     Inner, MAX_OUTSTANDING, OUTSTANDING_MAX_BYTES, ProposedWrite, Watches,
 };
-use crate::identity;
-use crate::pending::Pending;
-use crate::reads::{self, ReplyLimits};
-use crate::relay;
+use crate::admission::write_shares::{
+    Reservation, counted_bytes, extra_bytes_of_close, extra_bytes_of_write,
+};
+use crate::auth::identity;
+use crate::connection::reads::{self, ReplyLimits};
+use crate::hub::pending::Pending;
+use crate::hub::relay;
 use crate::requests::Read;
-use crate::write_shares::{Reservation, counted_bytes, extra_bytes_of_close, extra_bytes_of_write};
 
 /// Methods for the reader task.
 impl Connection {
@@ -246,9 +248,9 @@ impl Connection {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client_origin::ClientOrigin;
+    use crate::admission::write_shares::WriteShare;
+    use crate::connection::client_origin::ClientOrigin;
     use crate::connection::{Access, ConnectionId};
-    use crate::write_shares::WriteShare;
 
     #[test]
     fn acls_are_checked_without_the_lock_that_events_need() {

@@ -11,8 +11,8 @@ use super::event_text::{EventText, SharedEvents};
 use super::signals::Signal;
 use super::unsent::LongText;
 use super::{CloseStage, Connection, Inner, OUTBOX_PAUSE_BYTES};
+use crate::auth::identity::Identities;
 use crate::endings::Cause;
-use crate::identity::Identities;
 
 /// Limit on the outbox of one connection. Watch events and answers to writes are queued whether or not the client
 /// reads. If the outbox is above this limit when another message is queued, the connection is closed. The limit is

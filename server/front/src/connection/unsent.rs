@@ -9,7 +9,7 @@ use super::children_text::ChildrenText;
 use super::data_text::DataText;
 use super::event_text::EventText;
 use super::expensive::LONG_ANSWERS_MAX_BYTES;
-use crate::identity::Identities;
+use crate::auth::identity::Identities;
 
 /// The number of bytes of a long text that are encoded at a time. This is enough to keep a socket busy, and is quick to
 /// encode while the connection's lock is held.

@@ -8,15 +8,15 @@ use zke_consensus::AsyncRuntime;
 use zke_tree::WriteOp;
 use zke_wire::{CreateMode, ErrorCode};
 
+use crate::admission::write_shares::Reservation;
+use crate::auth::identity::AuthError;
 use crate::clients::Clients;
 use crate::connection::{Arrival, Blocked, CloseStage, Connection};
 use crate::endings::{Cause, CloseReason};
-use crate::identity::AuthError;
 use crate::options::Options;
-use crate::read_buffer::release_buffer;
-use crate::refusal_log::Reason;
 use crate::requests::{self, Action, Read};
-use crate::write_shares::Reservation;
+use crate::socket::read_buffer::release_buffer;
+use crate::telemetry::refusal_log::Reason;
 
 /// Why the reader stopped.
 pub(super) enum Stop {

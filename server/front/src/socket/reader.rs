@@ -17,11 +17,11 @@ use zke_consensus::AsyncRuntime;
 
 use super::dispatch::{Stop, Wait, handle, wait_and_handle};
 use super::{FLUSH_TIMEOUT, count_received};
+use crate::admission::partial_request::PartialRequest;
 use crate::clients::Clients;
 use crate::connection::{CloseStage, Connection};
 use crate::endings::{Cause, CloseReason};
-use crate::partial_request::PartialRequest;
-use crate::read_ahead::{AHEAD_MAX_BYTES, ReadAhead};
+use crate::socket::read_ahead::{AHEAD_MAX_BYTES, ReadAhead};
 
 /// The initial and the maximum size of a read while a request is incomplete. The size grows for a client that sends a
 /// lot.

@@ -21,7 +21,7 @@ use zke_consensus::{AdminError, Capture, MemberHandle, OldSessions, Restoration}
 use zke_tree::MemberId;
 
 use super::{ensemble_id, refused};
-use crate::checksum::VerifyingReader;
+use crate::files::checksum::VerifyingReader;
 
 /// The bytes of data in one gRPC message. Members refuse a restore with longer messages.
 pub(crate) const CHUNK_BYTES: usize = 256 << 10;

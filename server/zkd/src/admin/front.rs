@@ -9,7 +9,7 @@ use zke_admin::insight::InsightQuery;
 use zke_admin::v1::CloseConnectionsRequest;
 
 use crate::daemon::Daemon;
-use crate::insight::{self, Caller};
+use crate::monitoring::insight::{self, Caller};
 
 #[derive(Clone)]
 pub(crate) struct Front {

@@ -7,7 +7,7 @@ use zke_storage::{ArchiveError, ArchiveHeader, ArchiveReader};
 
 use super::report::{Artifact, Failure, Outcome, Reason, Report};
 use super::volume::Volume;
-use crate::checksum::ChecksumReader;
+use crate::files::checksum::ChecksumReader;
 
 /// The size of the read buffer: large enough to read a network volume at full speed.
 const BUFFER_BYTES: usize = 1 << 20;

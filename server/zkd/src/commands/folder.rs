@@ -13,7 +13,7 @@ use zke_storage::{ArchiveHeader, ArchiveWriter, Disk, DiskFile, StorageError};
 
 use super::file::{Verified, verify_stream};
 use super::report::{Failure, Outcome, Reason};
-use crate::checksum::hex;
+use crate::files::checksum::hex;
 
 /// The number of bytes written between two syncs, so that the last fsync does not take as long as the whole backup.
 const SYNC_EVERY_BYTES: u64 = 16 << 20;

@@ -22,7 +22,7 @@ use super::folder::storage;
 use super::report::{Failure, Outcome, Reason, Report};
 use super::target::expect_empty;
 use super::volume::Volume;
-use crate::checksum::{ChecksumMismatch, VerifyingReader};
+use crate::files::checksum::{ChecksumMismatch, VerifyingReader};
 use crate::start::{ALONE_NAME, LOG_SEGMENT_BYTES, random_ensemble_id};
 
 /// The size of the read buffer: large enough to read a network volume at full speed.

@@ -9,8 +9,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 
 use crate::config::{Arguments, Config};
-use crate::listener;
-use crate::neighbours::SRVR_BYTES_MAX;
+use crate::existing_data::neighbours::SRVR_BYTES_MAX;
+use crate::ports::listener;
 
 /// Time limit for the connection, and again for the answer. Docker waits 30 s for a health check by default.
 const LIMIT: Duration = Duration::from_secs(10);

@@ -256,7 +256,8 @@ mod tests {
             let moved = |path: &Path| root.path().join(path.strip_prefix("/").unwrap());
             let others: Vec<_> =
                 config.dirs_of_other_images.iter().map(|(data, log)| (moved(data), moved(log))).collect();
-            let start = || crate::old_data::refuse_other_images(&moved(&config.data_dir), &others);
+            let start =
+                || crate::existing_data::old_data::refuse_other_images(&moved(&config.data_dir), &others);
             let write = |file: &str| {
                 fs::create_dir_all(root.path().join(file).parent().unwrap()).unwrap();
                 fs::write(root.path().join(file), "").unwrap();

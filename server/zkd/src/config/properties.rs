@@ -3,7 +3,7 @@
 use std::str::Chars;
 
 use super::secrecy::{KeyFilter, is_secret};
-use crate::text_file::{self, is_space};
+use crate::files::text_file::{self, is_space};
 
 /// One `key=value` of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,10 +6,10 @@
 use std::path::{Path, PathBuf};
 
 use zke_admin::file_name::shown;
-use zke_front::auth_config::Switch;
-use zke_front::digest_algorithm::DigestAlgorithm;
+use zke_front::auth::config::Switch;
+use zke_front::auth::digest_algorithm::DigestAlgorithm;
+use zke_front::auth::secret::Secret;
 use zke_front::options::SaslOptions;
-use zke_front::secret::Secret;
 use zke_wire::Listen;
 
 use super::ConfigError;

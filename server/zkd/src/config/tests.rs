@@ -10,8 +10,8 @@ use std::error::Error as _;
 use std::fs;
 use std::time::Duration;
 
+use zke_front::auth::secret::Secret;
 use zke_front::options::SessionTimeoutBounds;
-use zke_front::secret::Secret;
 
 use super::*;
 

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use zke_console::Mode;
+use zke_front::admission::throttle::ConnectionThrottle;
 use zke_front::options::{Options, SessionTimeoutBounds};
-use zke_front::throttle::ConnectionThrottle;
 use zke_tree::WATCHES_DEFAULT_MAX_BYTES;
 use zke_wire::{FrameDecoder, Host, Listen, Role, Server, ServerId};
 
@@ -14,7 +14,7 @@ use super::managed::Managed;
 use super::security::{QuorumTls, Security};
 use super::settings::{Setting, Settings};
 use super::{BindRetry, Callers, Config, ConfigError, Ensemble, Live, PeerListenConfig};
-use crate::text_file;
+use crate::files::text_file;
 
 /// The default of `snapSizeLimitInKb`, in bytes. ZooKeeper's limit is four times as large; ours is lower because the
 /// log is read back at each start.

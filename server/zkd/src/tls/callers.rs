@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 use zke_admin::incoming::CallerCheck;
-use zke_consensus::grpc::KnownHosts;
+use zke_consensus::transport::grpc::KnownHosts;
 
 use super::host_name::is_named;
 

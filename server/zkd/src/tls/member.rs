@@ -22,14 +22,14 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
-use zke_consensus::grpc::StoreTls;
+use zke_consensus::transport::grpc::StoreTls;
 
 use super::host_name::is_named;
 use super::trust_store::TrustStore;
 use super::usage::Usage;
 use super::{Contents, TlsError, callers, provider};
 use crate::config::{HostNames, QuorumTls};
-use crate::followed_files::FollowedFiles;
+use crate::files::followed_files::FollowedFiles;
 
 /// The name of gRPC's protocol in a handshake.
 const HTTP2: &[u8] = b"h2";

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use zke_front::secret::Secret;
+use zke_front::auth::secret::Secret;
 
 use super::TlsError;
 use super::keystore::StoreError;

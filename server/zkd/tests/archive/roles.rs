@@ -19,8 +19,8 @@ use zke_admin::tls::{ClientIdentity, Target, connect};
 use zke_admin::v1::admin_client::AdminClient;
 use zke_admin::v1::{self as api, BootstrapRequest};
 use zke_consensus::PeerNode;
-use zke_consensus::grpc::{Credentials, GrpcTransport, PemFiles, Security, SharedTransport};
-use zke_consensus::peer::{FrameStream, Hello, Transport as _};
+use zke_consensus::transport::grpc::{Credentials, GrpcTransport, PemFiles, Security, SharedTransport};
+use zke_consensus::transport::peer::{FrameStream, Hello, Transport as _};
 use zke_kit::server::Server;
 use zke_tree::{EnsembleId, MemberId};
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use zkd::http;
+use zkd::monitoring::http;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::Request;
 

@@ -221,7 +221,7 @@ fn a_client_is_identified_by_its_certificate_subject() {
 #[test]
 fn admin_commands_list_encrypted_connections_separately() {
     let secure = Secure::start(&[("4lw.commands.whitelist", "*")]);
-    let address = secure.server.serve_http(zkd::http::admin(Arc::clone(&secure.server.daemon)));
+    let address = secure.server.serve_http(zkd::monitoring::http::admin(Arc::clone(&secure.server.daemon)));
     let identity = secure.authority.leaf("client");
     let _plain = Raw::connect(secure.server.address);
     let _encrypted = session(secure.secure(), Some(&identity), &version::TLS13).unwrap();

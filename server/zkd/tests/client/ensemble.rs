@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use zkd::config::Config;
-use zke_consensus::clock::SystemClock;
-use zke_consensus::grpc::{GrpcTransport, Security, SharedTransport};
+use zke_consensus::runtime::clock::SystemClock;
+use zke_consensus::transport::grpc::{GrpcTransport, Security, SharedTransport};
 use zke_consensus::{Drivers, InitialServer, MemberHandle, Options, PeerNode, Setup};
 use zke_front::hub::Hub;
 use zke_storage::RealDisk;

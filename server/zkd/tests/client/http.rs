@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
-use zkd::http;
+use zkd::monitoring::http;
 use zke_storage::{Disk as _, DiskFile as _, RealDisk};
 use zke_test_client::raw::{self, Raw};
 

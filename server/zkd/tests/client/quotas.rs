@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use zkd::http;
+use zkd::monitoring::http;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::ErrorCode;
 

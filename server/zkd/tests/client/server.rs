@@ -8,16 +8,16 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
-use zkd::accept::PortProtocol;
 use zkd::access::Access;
 use zkd::config::{Arguments, Config};
 use zkd::daemon::Daemon;
-use zkd::listener;
-use zkd::workers::Workers;
+use zkd::ports::accept::PortProtocol;
+use zkd::ports::listener;
+use zkd::ports::workers::Workers;
 use zke_consensus::Serving;
 use zke_front::clients::Clients;
 use zke_front::hub::Hub;
-use zke_front::stats::Stats;
+use zke_front::telemetry::stats::Stats;
 
 use crate::ensemble;
 
@@ -92,7 +92,7 @@ impl Server {
 
     /// Returns the value of one line of `/metrics`.
     pub fn metric(&self, name: &str) -> f64 {
-        let address = self.serve_http(zkd::http::admin(Arc::clone(&self.daemon)));
+        let address = self.serve_http(zkd::monitoring::http::admin(Arc::clone(&self.daemon)));
         let (_, text) = crate::fetch::get(address, "/metrics");
         let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         value.unwrap_or_else(|| panic!("{name} is missing in\n{text}")).parse().unwrap()

@@ -16,7 +16,7 @@ const TURN: Duration = Duration::from_secs(1);
 #[test]
 #[ignore = "takes minutes: cargo xtask console bench"]
 fn measure() {
-    assert!(zkd::open_files::raise() > 11_000, "10,000 connections need a higher `ulimit -Hn`");
+    assert!(zkd::process::open_files::raise() > 11_000, "10,000 connections need a higher `ulimit -Hn`");
     let scene = Scene::start(3, "zke.console=write");
     let leader = scene.servers.leader().unwrap();
     let mut client = scene.client(leader, "al:pass");

@@ -13,8 +13,8 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
 use tempfile::TempDir;
-use zke_consensus::grpc::{GrpcTransport, Security, SharedTransport, StoreTls};
-use zke_consensus::peer::Transport as _;
+use zke_consensus::transport::grpc::{GrpcTransport, Security, SharedTransport, StoreTls};
+use zke_consensus::transport::peer::Transport as _;
 use zke_test_client::raw::{self, Raw};
 
 use crate::members::Members;

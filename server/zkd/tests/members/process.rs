@@ -22,7 +22,7 @@ fn server_in_shell(dir: &TempDir, script: &str, settings: &str) -> Server {
 
 #[test]
 fn files_can_still_be_opened_when_all_ports_are_full() {
-    assert!(zkd::open_files::raise() > 2_000, "this test needs a higher `ulimit -Hn`");
+    assert!(zkd::process::open_files::raise() > 2_000, "this test needs a higher `ulimit -Hn`");
     let (dir, ports) = (TempDir::new().unwrap(), free_ports(2).unwrap());
     let settings = format!(
         "maxClientCnxns=0\nnio.sessionlessCnxnTimeout=600000\n\
@@ -52,7 +52,7 @@ fn the_table_of_open_files_is_enlarged_before_clients_connect() {
 /// The connections are queued while the server is suspended, so that it accepts them as fast as it can.
 #[test]
 fn a_burst_of_connections_to_any_port_leaves_files_for_the_log() {
-    assert!(zkd::open_files::raise() > 4_000, "this test needs a higher `ulimit -Hn`");
+    assert!(zkd::process::open_files::raise() > 4_000, "this test needs a higher `ulimit -Hn`");
     let (dir, ports) = (TempDir::new().unwrap(), free_ports(3).unwrap());
     let settings = format!(
         "admin.enableServer=true\nadmin.serverPort={}\nstandaloneEnabled=false\nserver.1=127.0.0.1:{}:{}",

@@ -1,8 +1,8 @@
 //! The protocol between members, as a caller sees it.
 
 use bytes::Bytes;
-use zke_consensus::grpc::{GrpcTransport, Security, SharedTransport};
-use zke_consensus::peer::{Hello, StreamKind, Transport as _};
+use zke_consensus::transport::grpc::{GrpcTransport, Security, SharedTransport};
+use zke_consensus::transport::peer::{Hello, StreamKind, Transport as _};
 use zke_tree::MemberId;
 
 use crate::members::Members;

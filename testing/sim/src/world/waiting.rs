@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use openraft_rt_sim::{SimInstant, SimRuntime};
 use zke_consensus::AsyncRuntime;
-use zke_consensus::clock::Instant;
+use zke_consensus::runtime::clock::Instant;
 use zke_storage::DiskState;
 use zke_tree::Command;
 use zke_wire::SessionId;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use zke_consensus::Options;
-use zke_consensus::peer::{FrameStream, Hello, StreamKind};
+use zke_consensus::transport::peer::{FrameStream, Hello, StreamKind};
 use zke_sim::commands::delete;
 use zke_sim::world::End;
 use zke_sim::{World, world};

@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use futures::future::join_all;
 use tokio::io::{duplex, empty, sink};
 use zke_client::{new_session, same_session};
-use zke_front::client_origin::ClientOrigin;
+use zke_front::connection::client_origin::ClientOrigin;
 use zke_front::connection::{Arrival, Blocked, CloseStage};
 use zke_front::socket::serve;
 use zke_sim::connection::Connection;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use zke_client::{Conversation, new_session};
-use zke_consensus::peer::FrameStream;
+use zke_consensus::transport::peer::FrameStream;
 use zke_front::endings::Reason::{self, *};
 use zke_front::endings::{Kind, Verdict};
 use zke_sim::commands::create_with;

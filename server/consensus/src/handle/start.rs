@@ -1,0 +1,421 @@
+//! The start of a member: opens its disk, loads the newest snapshot, and starts Raft.
+
+use std::io;
+use std::sync::Arc;
+
+use openraft::{AsyncRuntime, Raft};
+use parking_lot::Mutex;
+use zke_storage::{
+    Disk, DiskState, Identity, Log, LogId, LogInline, LogOptions, LogThread, Pace, Reserve, SnapshotStore,
+    StorageError, Vote,
+};
+use zke_tree::{Origin, State, expect_apply_level};
+
+use crate::core::Core;
+use crate::leadership::monitors::flush_watch::{Flushes, IsFull};
+use crate::leadership::monitors::volume_watch::{self, VolumeWatch, Volumes};
+use crate::membership::member::Member;
+use crate::membership::promises::Promises;
+use crate::options::Options;
+use crate::proposals::Proposals;
+use crate::raft::followers::Followers;
+use crate::raft::log_store::{LogStore, from_raft};
+use crate::raft::network::Network;
+use crate::raft::sole_member::SoleMember;
+use crate::raft::state_machine::StateMachine;
+use crate::replica::age_clock::AgeClock;
+use crate::replica::{Observer, Replica};
+use crate::runtime::clock::Clock;
+use crate::runtime::worker::Worker;
+use crate::snapshots::repair::SnapshotRepair;
+use crate::snapshots::{self, Snapshots};
+use crate::space::Space;
+use crate::space::log_room::LogRoom;
+use crate::space::volume_budget;
+use crate::transport::addresses::Addresses;
+use crate::transport::peer::Transport;
+use crate::types::codec;
+use crate::types::{RaftLogId, log_id};
+
+/// The threads that do blocking work.
+pub enum Drivers {
+    /// One thread each for the log, apply and snapshots. Used in production.
+    Threads,
+    /// Everything runs in the thread of the caller, and log flushes take the time of the simulated disk. Used
+    /// in simulation.
+    Inline(Pace),
+}
+
+/// Everything that a member needs to start.
+pub struct Setup<D: Disk> {
+    /// The disk with the identity and the snapshots.
+    pub disk: D,
+    /// The disk with the log. It can be the same as `disk`.
+    pub log_disk: D,
+    /// The length of the log's segment files on a large volume. They are shorter on a small one.
+    pub segment_bytes_max: u64,
+    /// The name of this member for others: the name of its pod, or `server.N`.
+    pub name: String,
+    /// Whether a blank disk joins an ensemble whose membership contains its id. True if there is no operator.
+    pub joins_by_itself: bool,
+    /// A random number except 0, drawn for each start. It becomes the id of the disk, if the disk has none yet, and
+    /// determines the next incarnation.
+    pub fresh_member_id: u64,
+    pub options: Options,
+    pub drivers: Drivers,
+    pub transport: Arc<dyn Transport>,
+    pub clock: Arc<dyn Clock>,
+    pub observer: Arc<dyn Observer>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error("cannot open the data directory")]
+    Storage(#[from] StorageError),
+    #[error("cannot start a worker thread")]
+    Worker(#[source] io::Error),
+    #[error("cannot read back the state of this member")]
+    Recovery(#[source] io::Error),
+    #[error("cannot start Raft")]
+    Raft(#[source] Box<dyn std::error::Error + Send + Sync>),
+}
+
+/// A member whose Raft is running, but whose own tasks have not started yet.
+pub(crate) struct MemberParts<R: AsyncRuntime> {
+    pub(crate) core: Arc<Core<R>>,
+    pub(crate) addresses: Arc<Addresses<R>>,
+    pub(crate) promises: Promises,
+    pub(crate) snapshots: Arc<Snapshots>,
+    pub(crate) sole_member: Arc<SoleMember>,
+    pub(crate) volume_watch: VolumeWatch,
+    /// Whether the log waits for space on its volume.
+    pub(crate) is_full: IsFull,
+}
+
+pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<MemberParts<R>, StartError> {
+    let Setup { disk, log_disk, segment_bytes_max, fresh_member_id, drivers, options, .. } = setup;
+    #[cfg(feature = "fault")]
+    let fresh_member_id = crate::fault::member_id(&setup.name, fresh_member_id);
+    let segment_bytes = volume_budget::segment_bytes(&log_disk, segment_bytes_max)?;
+    let (identity, store) =
+        open_disk(&disk, &log_disk, segment_bytes, fresh_member_id, setup.joins_by_itself)?;
+    let must_exist = identity.has_log();
+    let rejoins = identity.state == DiskState::Blank && identity.ensemble.is_some();
+    let origin = Origin { member: identity.member, incarnation: identity.incarnation };
+    let promises = Promises::open(&disk, &identity)?;
+    let identity_disk = disk.clone();
+    let keep = Box::new(move |identity: &Identity| identity.save(&identity_disk));
+    let newest_apply_level = options.newest_apply_level;
+    let member = Member::new(setup.name, setup.joins_by_itself, newest_apply_level, identity, keep);
+    let member = Arc::new(member);
+
+    let (snapshot_worker, space_worker) = (worker(&drivers, "snapshot")?, worker(&drivers, "space")?);
+    let transfer_worker = worker(&drivers, "transfer")?;
+    let snapshots = Arc::new(Snapshots::new(store, snapshot_worker, transfer_worker));
+    // A damaged snapshot is reported like a damaged log.
+    let unreadable =
+        |error: io::Error| error.downcast().map_or_else(StartError::Recovery, StartError::Storage);
+    let loaded = snapshots.load_newest().map_err(unreadable)?;
+    let (state, applied) = loaded.unwrap_or_else(|| (State::new(), Default::default()));
+    expect_apply_level(state.apply_level(), newest_apply_level)
+        .map_err(|error| StartError::Recovery(io::Error::other(error)))?;
+    let proposals = Arc::new(Proposals::new(origin));
+    let replica = Arc::new(Replica::new(
+        state,
+        applied,
+        origin,
+        newest_apply_level,
+        AgeClock::new(setup.clock.clone()),
+        proposals.clone(),
+        setup.observer,
+    ));
+    let sole_member = Arc::new(SoleMember::default());
+    let apply = worker(&drivers, "apply")?;
+
+    let addresses = Arc::new(Addresses::<R>::new(setup.transport, &options.configured));
+    let followers = Arc::new(Mutex::new(Followers::new(options.near_round_trip())));
+    let config = Arc::new(options.raft_config().map_err(|error| StartError::Raft(Box::new(error)))?);
+    let log_options = LogOptions { must_exist, segment_bytes, ..LogOptions::new(origin.member) };
+    let (log, recovered) = Log::open(log_disk.clone(), log_options)?;
+    #[cfg(feature = "fault")]
+    let log = crate::fault::opened(log)?;
+    tracing::info!(member = %origin.member, incarnation = origin.incarnation, ?recovered, "opened the log");
+    // This cannot be part of the renewal, because a joining disk must have a log.
+    if rejoins {
+        member.rejoin()?;
+    }
+    expect_snapshot(recovered.purged, replica.applied().0)?;
+    let mut log = without_conflict(log, replica.applied().0)?;
+    let id = origin.member.0;
+    raise_vote(&mut log, replica.applied().0, id)?;
+    let flushes = Arc::new(Flushes::new(setup.clock.clone()));
+    let snapshot_after_bytes_max = options.snapshot_log_bytes;
+    let volumes = Volumes { disk, log_disk, segment_bytes, snapshot_after_bytes_max };
+    let volume_watch = VolumeWatch {
+        space: Arc::new(Space::new(volumes.shares()?)),
+        measure: volume_watch::measure_with(volumes, log.reserve()),
+        worker: space_worker,
+        log_room: Arc::new(LogRoom::new(log.reader(), log.reserve())),
+        flushes: flushes.clone(),
+    };
+    let log_room = volume_watch.log_room.clone();
+    let repair = SnapshotRepair::new(snapshots.clone(), replica.clone());
+    let network =
+        Network::new(member.clone(), addresses.clone(), followers.clone(), log_room.clone(), repair);
+    let state_machine =
+        StateMachine::new(replica.clone(), snapshots.clone(), apply, sole_member.clone(), log_room);
+    let reader = log.reader();
+    let is_full: IsFull = Box::new(move || reader.waits_for_space());
+    let raft = match drivers {
+        Drivers::Threads => {
+            let driver = LogThread::spawn(log).map_err(StartError::Worker)?;
+            let store = LogStore::new(driver, flushes, sole_member.clone());
+            Raft::new(id, config, network, store, state_machine).await
+        }
+        Drivers::Inline(pace) => {
+            let driver = LogInline::paced(log, pace);
+            let store = LogStore::new(driver, flushes, sole_member.clone());
+            Raft::new(id, config, network, store, state_machine).await
+        }
+    };
+    let raft = raft.map_err(|error| StartError::Raft(Box::new(error)))?;
+    let core = Arc::new(Core::new(raft, member, replica, proposals, followers, setup.clock, options));
+    Ok(MemberParts { core, addresses, promises, snapshots, sole_member, volume_watch, is_full })
+}
+
+/// Finishes the interrupted work of an earlier process on this disk, and begins the next incarnation of its member.
+fn open_disk<D: Disk>(
+    disk: &D,
+    log_disk: &D,
+    segment_bytes: u64,
+    fresh_member_id: u64,
+    joins_by_itself: bool,
+) -> Result<(Identity, SnapshotStore<D>), StartError> {
+    let mut identity = Identity::load_or_create(disk, || fresh_member_id)?;
+    identity.expect_agreement()?;
+    if identity.state == DiskState::Renewing {
+        tracing::warn!(member = %identity.member, "renaming the files of a former member to set-aside-*");
+        // Without an operator, the disk stays in the ensemble that added it again. Otherwise it could create a new one.
+        identity.ensemble = identity.ensemble.filter(|_| joins_by_itself);
+        identity = identity.renew(disk, log_disk, || fresh_member_id)?;
+    }
+    let store = SnapshotStore::open(disk.clone(), snapshots::KEEP)?;
+    match identity.state {
+        DiskState::Restoring => {
+            identity = identity.finish_restoration(&store, disk, log_disk, segment_bytes)?;
+            tracing::info!(member = %identity.member, "starting an ensemble from an archive");
+        }
+        // Delete the files of a restore that a crash has interrupted.
+        DiskState::Blank => store.discard_staged()?,
+        _ => {}
+    }
+    let random = fresh_member_id as u32;
+    match identity.begin_incarnation(disk, random) {
+        Err(error) if error.is_full() => {
+            make_room(&store, log_disk.clone(), segment_bytes)?;
+            identity.begin_incarnation(disk, random)?;
+        }
+        begun => begun?,
+    }
+    Ok((identity, store))
+}
+
+/// Frees space for the files that a start writes. They are small, but do not fit on a full volume.
+fn make_room<D: Disk>(store: &SnapshotStore<D>, log_disk: D, segment_bytes: u64) -> Result<(), StorageError> {
+    tracing::warn!("the volume is full: starting with the reserved space");
+    zke_storage::log::remove_purged(&log_disk)?;
+    store.keep_newest_only()?;
+    Reserve::open(log_disk, segment_bytes)?.give_back(segment_bytes)?;
+    Ok(())
+}
+
+/// Checks that the log was not purged beyond the newest snapshot. Otherwise entries are missing, and the
+/// remaining ones would produce a state that never existed.
+fn expect_snapshot(purged: Option<LogId>, applied: Option<RaftLogId>) -> Result<(), StorageError> {
+    let Some(purged) = purged else { return Ok(()) };
+    if applied.is_some_and(|applied| applied.index >= purged.index) {
+        return Ok(());
+    }
+    Err(StorageError::Missing { file: format!("the snapshot up to entry {}", purged.index) })
+}
+
+/// Removes all entries if the log conflicts with the `snapshot`. Raft then purges the log up to the snapshot.
+fn without_conflict<D: Disk>(mut log: Log<D>, snapshot: Option<RaftLogId>) -> Result<Log<D>, StorageError> {
+    let reader = log.reader();
+    if let Some(snapshot) = snapshot
+        && let Some(found) = reader.conflict_with(from_raft(snapshot))?
+    {
+        let found = log_id(found.term, found.index);
+        tracing::info!(%found, %snapshot, "removing uncommitted entries that conflict with the snapshot");
+        log.truncate_after(reader.purged());
+        log.flush()?;
+    }
+    Ok(log)
+}
+
+/// Raises the vote to the term of the `snapshot`, so that leaders of earlier terms are refused.
+///
+/// A received snapshot is durable before Raft stores the vote of its sender. This member has then not voted in that
+/// term, so it may vote for itself. The leader of the term replaces this vote.
+fn raise_vote<D: Disk>(
+    log: &mut Log<D>,
+    snapshot: Option<RaftLogId>,
+    member: u64,
+) -> Result<(), StorageError> {
+    let term = snapshot.as_ref().map_or(0, codec::term_of);
+    if term <= log.reader().vote().map_or(0, |vote| vote.term) {
+        return Ok(());
+    }
+    log.save_vote(Vote { term, member: Some(member), committed: false });
+    log.flush()
+}
+
+fn worker(drivers: &Drivers, name: &str) -> Result<Worker, StartError> {
+    match drivers {
+        Drivers::Threads => Worker::thread(name).map_err(StartError::Worker),
+        Drivers::Inline(_) => Ok(Worker::Inline),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+    use std::time::Duration;
+
+    use futures::FutureExt;
+    use futures::future::BoxFuture;
+    use openraft::impls::EntryPayload;
+    use openraft_rt_tokio::TokioRuntime;
+    use zke_storage::{Entry, Flush, Payload, SimDisk};
+    use zke_tree::{EnsembleId, MemberId};
+
+    use super::*;
+    use crate::handle::MemberHandle;
+    use crate::raft::log_store::suite::{NoopObserver, blank_replica};
+    use crate::runtime::clock::SystemClock;
+    use crate::transport::peer::{FrameStream, Hello};
+    use crate::types::{PeerNode, RaftEntry, RaftMembership};
+
+    const SEGMENT_BYTES: u64 = 64 << 10;
+
+    struct NoNetwork;
+
+    impl Transport for NoNetwork {
+        fn open(&self, _: PeerNode, _: Hello) -> BoxFuture<'static, io::Result<FrameStream>> {
+            Box::pin(std::future::pending())
+        }
+    }
+
+    fn setup(disk: &SimDisk) -> Setup<SimDisk> {
+        Setup {
+            disk: disk.clone(),
+            log_disk: disk.clone(),
+            segment_bytes_max: SEGMENT_BYTES,
+            name: "server.1".to_owned(),
+            joins_by_itself: true,
+            fresh_member_id: 1,
+            options: Options::default(),
+            drivers: Drivers::Inline(Arc::new(|flush: Flush| flush())),
+            transport: Arc::new(NoNetwork),
+            clock: Arc::new(SystemClock),
+            observer: Arc::new(NoopObserver),
+        }
+    }
+
+    fn open_log(disk: &SimDisk) -> Log<SimDisk> {
+        let options = LogOptions { segment_bytes: SEGMENT_BYTES, ..LogOptions::new(MemberId(1)) };
+        Log::open(disk.clone(), options).unwrap().0
+    }
+
+    fn vote_for_leader(term: u64) -> Option<Vote> {
+        Some(Vote { term, member: Some(2), committed: true })
+    }
+
+    /// Makes a disk with a log whose entries have these terms, and with a snapshot up to entry 2 of term 2.
+    async fn disk_with(vote: Option<Vote>, terms: &[u64]) -> SimDisk {
+        let disk = SimDisk::new(1);
+        Identity::load_or_create(&disk, || 1).unwrap();
+        let mut log = open_log(&disk);
+        if let Some(vote) = vote {
+            log.save_vote(vote);
+        }
+        for (index, &term) in (0..).zip(terms) {
+            log.append(&[Entry { id: LogId { term, index }, payload: Payload::Blank }]);
+        }
+        log.flush().unwrap();
+        let node = PeerNode { name: "server.2".to_owned(), address: "leader:2888".to_owned() };
+        let membership = RaftMembership::new(vec![BTreeSet::from([2])], BTreeMap::from([(2, node)])).unwrap();
+        let leader = blank_replica();
+        leader
+            .apply(RaftEntry { log_id: log_id(1, 1), payload: EntryPayload::Membership(membership) })
+            .unwrap();
+        leader.apply(RaftEntry { log_id: log_id(2, 2), payload: EntryPayload::Blank }).unwrap();
+        let store = SnapshotStore::open(disk.clone(), 1).unwrap();
+        Snapshots::new(store, Worker::Inline, Worker::Inline).build(leader).await.unwrap();
+        disk.kill()
+    }
+
+    /// The process ended after it had stored a received snapshot, and before Raft installed it.
+    #[tokio::test]
+    async fn a_start_removes_only_entries_that_conflict_with_the_snapshot() {
+        let cases: [(&[u64], u64); 5] =
+            [(&[1, 1, 1, 1], 2), (&[1, 1, 3, 3], 2), (&[1, 3], 2), (&[1, 1], 2), (&[1, 1, 2, 2], 3)];
+        for (terms, index) in cases {
+            let disk = disk_with(vote_for_leader(4), terms).await;
+            let parts = open::<TokioRuntime, _>(setup(&disk)).await.unwrap();
+            parts.core.raft.shutdown().await.unwrap();
+            assert_eq!(open_log(&disk.kill()).reader().last(), Some(LogId { term: 2, index }), "{terms:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_start_raises_the_vote_to_the_term_of_the_snapshot() {
+        let raised = Some(Vote { term: 2, member: Some(1), committed: false });
+        let cases: [(_, &[u64], _); 3] = [
+            (None, &[], raised),
+            (vote_for_leader(1), &[1], raised),
+            (vote_for_leader(2), &[1], vote_for_leader(2)),
+        ];
+        for (stored, terms, expected) in cases {
+            let disk = disk_with(stored, terms).await;
+            let parts = open::<TokioRuntime, _>(setup(&disk)).await.unwrap();
+            parts.core.raft.shutdown().await.unwrap();
+            assert_eq!(open_log(&disk.kill()).reader().vote(), expected, "{stored:?}");
+        }
+    }
+
+    #[test]
+    fn a_start_on_a_full_volume_uses_the_space_of_purged_segments() {
+        use zke_storage::DiskFile as _;
+        let disk = SimDisk::new(1);
+        let mut identity = Identity::load_or_create(&disk, || 1).unwrap();
+        disk.create("log.purged-0000000000000001").unwrap().fill_zeros(SEGMENT_BYTES).unwrap();
+        disk.set_capacity_bytes(disk.used_bytes());
+        assert!(identity.begin_incarnation(&disk, 1).unwrap_err().is_full());
+        make_room(&SnapshotStore::open(disk.clone(), 1).unwrap(), disk.clone(), SEGMENT_BYTES).unwrap();
+        identity.begin_incarnation(&disk, 1).unwrap();
+    }
+
+    /// Raft uses the same thread, and stops if its job is refused.
+    #[tokio::test]
+    async fn cancelled_backups_do_not_fill_the_queue_of_the_snapshot_thread() {
+        const CALLS: usize = 32;
+        let setup = Setup { drivers: Drivers::Threads, joins_by_itself: false, ..setup(&SimDisk::new(1)) };
+        let member = MemberHandle::<TokioRuntime>::start(setup).await.unwrap();
+        member.bootstrap(EnsembleId([7; 16]), MemberId(1), "member:2888".to_owned()).await.unwrap();
+        member.capture().await.unwrap();
+
+        let thread = member.parts.archives.snapshots().worker();
+        let (resume, paused) = std::sync::mpsc::sync_channel::<()>(1);
+        assert!(thread.run(move || paused.recv()).now_or_never().is_none());
+        for _ in 0..CALLS {
+            let _ = TokioRuntime::timeout(Duration::from_millis(20), member.capture()).await;
+        }
+        for _ in 0..CALLS {
+            let _ = member.make_room(0).now_or_never();
+        }
+        let (queued, ()) = futures::join!(thread.run(|| ()), async move { drop(resume) });
+        queued.unwrap();
+        member.capture().await.unwrap();
+    }
+}

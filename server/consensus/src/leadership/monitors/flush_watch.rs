@@ -1,0 +1,296 @@
+//! Detects that the disk of a leader hangs, or that writes do not complete ([`super::stall`]). In both cases the leader
+//! hands leadership over.
+//!
+//! The other members commit without the leader's own disk, so nothing else would end the term. But this member could no
+//! longer save a vote, and its disk may never recover. So it hands leadership to the most advanced voter. If no other
+//! leader appears, it asks the process to end, so that the others elect one. The only voter of an ensemble waits for
+//! its disk, because a restart would not help it. A follower with a slow disk does nothing.
+//!
+//! [`Flushes`] measures how long a flush hangs, even while the disk blocks the thread that Raft and this watch run on.
+//! [`FlushWatch`] is pure. It counts at most two intervals for each check, so that a process that was suspended for a
+//! while does not conclude that its disk hangs.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use openraft::AsyncRuntime;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::core::Core;
+use crate::leadership::Leadership;
+use crate::leadership::monitors::stall::{
+    CommitWatch, StallObservation, StallWatch, Stalled, UNDER_WAY_MS_MAX, count_ms,
+};
+use crate::runtime::checks::CHECK_INTERVAL_MS;
+use crate::runtime::clock::Clock;
+use crate::space::log_room::LogRoom;
+
+/// The longest flush that a leader tolerates, in milliseconds. Ordinary disks stall for a few hundred milliseconds
+/// under load.
+pub(crate) const HANG_MS_MAX: u64 = 1_000;
+/// Time limit for another leader to appear, in milliseconds: as long as ten elections.
+const SUCCESSOR_WAIT_MS: u64 = 2_000;
+
+/// Measures how long the log has gone without finishing an operation. Shared with the log's thread.
+pub(crate) struct Flushes {
+    clock: Arc<dyn Clock>,
+    begun: AtomicU64,
+    under_way: AtomicU64,
+    /// When an operation last ended, or began while no other was in progress, by the clock's `boot_ms`.
+    progress_ms: AtomicU64,
+}
+
+impl Flushes {
+    pub(crate) fn new(clock: Arc<dyn Clock>) -> Flushes {
+        Flushes {
+            clock,
+            begun: AtomicU64::new(0),
+            under_way: AtomicU64::new(0),
+            progress_ms: AtomicU64::new(0),
+        }
+    }
+
+    /// Called before the log gets an operation.
+    pub(crate) fn begin(&self) {
+        self.begun.fetch_add(1, Ordering::Relaxed);
+        if self.is_idle() {
+            self.progress_ms.store(self.clock.boot_ms(), Ordering::Relaxed);
+        }
+        self.under_way.fetch_add(1, Ordering::Release);
+    }
+
+    /// Called when a log operation is durable or has failed.
+    pub(crate) fn end(&self) {
+        self.progress_ms.store(self.clock.boot_ms(), Ordering::Relaxed);
+        self.under_way.fetch_sub(1, Ordering::Release);
+    }
+
+    /// Returns the number of operations that the log has received so far.
+    pub(crate) fn begun(&self) -> u64 {
+        self.begun.load(Ordering::Relaxed)
+    }
+
+    /// Whether the log has completed all its operations.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.under_way.load(Ordering::Acquire) == 0
+    }
+
+    /// Returns how long the pending operations have made no progress, in milliseconds, or 0 if there are none.
+    pub(crate) fn without_progress_ms(&self) -> u64 {
+        // Read the counter before the time. Otherwise an operation that begins in between would seem to hang since the
+        // last one ended.
+        if self.is_idle() {
+            return 0;
+        }
+        self.clock.boot_ms().saturating_sub(self.progress_ms.load(Ordering::Relaxed))
+    }
+}
+
+/// Whether the log waits for space on its volume.
+pub(crate) type IsFull = Box<dyn Fn() -> bool + Send + Sync>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Advice {
+    GoOn,
+    HandOver,
+    End,
+}
+
+/// Measures how long the disk hangs while this member leads.
+#[derive(Debug, Default)]
+struct FlushWatch {
+    hung_ms: u64,
+}
+
+impl FlushWatch {
+    /// Does one check, `elapsed_ms` after the last one. `flush_ms` is [`Flushes::without_progress_ms`]. If
+    /// `restart_helps` is false, the advice is never [`Advice::End`].
+    fn check(&mut self, elapsed_ms: u64, flush_ms: u64, leads: bool, restart_helps: bool) -> Advice {
+        let before_ms = self.hung_ms;
+        self.hung_ms = if leads { count_ms(before_ms, elapsed_ms, flush_ms) } else { 0 };
+        if !restart_helps {
+            self.hung_ms = self.hung_ms.min(HANG_MS_MAX + 1);
+        }
+        if self.hung_ms > HANG_MS_MAX + SUCCESSOR_WAIT_MS {
+            Advice::End
+        } else if before_ms <= HANG_MS_MAX && self.hung_ms > HANG_MS_MAX {
+            Advice::HandOver
+        } else {
+            Advice::GoOn
+        }
+    }
+}
+
+/// The stalls that the watch has found, shared with the other parts of the process.
+pub(crate) struct Stalls {
+    flushes: Arc<Flushes>,
+    /// The reason for the stall at the last check, if any.
+    reason: Mutex<Option<Stalled>>,
+    /// Notified when the disk does not respond while this member leads and there is no other known leader. Raft cannot
+    /// learn of another leader while it waits for the disk to save a vote.
+    hung: Notify,
+}
+
+impl Stalls {
+    pub(crate) fn new(flushes: Arc<Flushes>) -> Stalls {
+        Stalls { flushes, reason: Mutex::new(None), hung: Notify::new() }
+    }
+
+    /// Completes when the process must end, so that the other members elect a leader with another disk.
+    pub(crate) async fn hung(&self) {
+        self.hung.notified().await;
+    }
+
+    /// Returns the reason if writes have not completed for more than three seconds. Also works while the disk blocks
+    /// the thread that Raft and this watch run on, as the disk of a single server does.
+    pub(crate) fn stalled(&self) -> Option<Stalled> {
+        let hangs = self.flushes.without_progress_ms() > UNDER_WAY_MS_MAX;
+        self.reason.lock().or_else(|| hangs.then_some(Stalled::Disk))
+    }
+
+    /// Returns a lower bound on how long writes have waited for a flush or for room in the log, in milliseconds.
+    pub(crate) fn disk_ms(&self) -> u64 {
+        let full_ms = if *self.reason.lock() == Some(Stalled::Full) { UNDER_WAY_MS_MAX } else { 0 };
+        self.flushes.without_progress_ms().max(full_ms)
+    }
+
+    /// Records the reason. Returns true if writes are stalled now and were not before.
+    fn note(&self, stalled: Option<Stalled>) -> bool {
+        let before = std::mem::replace(&mut *self.reason.lock(), stalled);
+        match (before, stalled) {
+            (None, Some(reason)) => tracing::error!("{reason}"),
+            (Some(_), None) => tracing::info!("writes are no longer stalled"),
+            _ => {}
+        }
+        before.is_none() && stalled.is_some()
+    }
+}
+
+/// Checks the disk and the writes until the process ends.
+pub(crate) async fn run<R: AsyncRuntime>(
+    core: &Core<R>,
+    leadership: &Leadership<R>,
+    log_room: &LogRoom,
+    stalls: &Stalls,
+    is_full: IsFull,
+) {
+    let (mut watch, mut stall_watch) = (FlushWatch::default(), StallWatch::default());
+    let mut commit_watch = CommitWatch::default();
+    let mut before_ms = core.clock.boot_ms();
+    while !core.is_stopping() {
+        core.checks.next(CHECK_INTERVAL_MS).await;
+        let now_ms = core.clock.boot_ms();
+        let elapsed_ms = now_ms.saturating_sub(before_ms);
+        before_ms = now_ms;
+        let flush_ms = stalls.flushes.without_progress_ms();
+        let full = is_full();
+        let lacks_room = full || log_room.is_wanted();
+        let seen = StallObservation { writes: core.proposals.outstanding(), lacks_room, flush_ms };
+        let writes_stalled = stalls.note(stall_watch.check(elapsed_ms, &seen));
+        let log_stalled = commit_watch.is_newly_stalled(elapsed_ms, core.first_uncommitted());
+        // A restart does not help if the volume is full, or if no other voter can lead.
+        let restart_helps = !full && !core.is_its_own_quorum();
+        let disk_hangs = !full && flush_ms > HANG_MS_MAX;
+        match watch.check(elapsed_ms, flush_ms, core.raft.is_leader(), restart_helps) {
+            Advice::GoOn if !writes_stalled && !log_stalled => {}
+            Advice::GoOn | Advice::HandOver if !disk_hangs && !leadership.can_be_succeeded() => {}
+            Advice::GoOn => leadership.request_transfer().await,
+            Advice::HandOver => {
+                tracing::error!("a disk flush is taking too long; trying to hand over leadership");
+                leadership.request_transfer().await;
+            }
+            Advice::End => {
+                stalls.hung.notify_one();
+                return;
+            }
+        }
+        leadership.check_distance(elapsed_ms).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the advice of a series of checks as (milliseconds, advice), without [`Advice::GoOn`]. `checks` returns
+    /// `flush_ms` and whether this member leads at that time.
+    fn advice(checks: impl Fn(u64) -> (u64, bool)) -> Vec<(u64, Advice)> {
+        let mut watch = FlushWatch::default();
+        let times = (0..50).map(|check| check * CHECK_INTERVAL_MS);
+        let advised = times.map(|now_ms| {
+            let (flush_ms, leads) = checks(now_ms);
+            (now_ms, watch.check(CHECK_INTERVAL_MS, flush_ms, leads, true))
+        });
+        advised.filter(|(_, advice)| *advice != Advice::GoOn).collect()
+    }
+
+    #[test]
+    fn a_leader_with_a_hung_disk_tries_one_leadership_transfer_and_then_shuts_down() {
+        let hung = advice(|now_ms| (now_ms, now_ms <= 3_200));
+        assert_eq!(hung, [(1_280, Advice::HandOver), (3_200, Advice::End)]);
+    }
+
+    #[test]
+    fn a_follower_waits_for_its_disk() {
+        assert_eq!(advice(|now_ms| (now_ms, false)), []);
+        // A member that becomes leader during the hang gets as much time as any leader.
+        assert_eq!(advice(|now_ms| (now_ms, (5_000..6_400).contains(&now_ms))), [(6_080, Advice::HandOver)]);
+    }
+
+    #[test]
+    fn a_leader_with_a_hung_disk_does_not_shut_down_after_it_is_replaced() {
+        assert_eq!(advice(|now_ms| (now_ms, now_ms < 1_500)), [(1_280, Advice::HandOver)]);
+    }
+
+    #[test]
+    fn a_slow_disk_that_makes_progress_is_not_hung() {
+        assert_eq!(advice(|now_ms| (now_ms % 1_000, true)), []);
+    }
+
+    #[test]
+    fn a_pause_of_the_process_does_not_count_as_a_hung_disk() {
+        let mut watch = FlushWatch::default();
+        assert_eq!(watch.check(CHECK_INTERVAL_MS, 100, true, true), Advice::GoOn);
+        assert_eq!(watch.check(60_000, 60_100, true, true), Advice::GoOn);
+    }
+
+    #[test]
+    fn a_hung_leader_does_not_shut_down_if_a_restart_would_not_help() {
+        let mut watch = FlushWatch::default();
+        let checks =
+            (0..100).map(|check| watch.check(CHECK_INTERVAL_MS, check * CHECK_INTERVAL_MS, true, false));
+        let advised: Vec<_> = checks.filter(|advice| *advice != Advice::GoOn).collect();
+        assert_eq!(advised, [Advice::HandOver]);
+    }
+
+    #[test]
+    fn a_completed_flush_counts_as_progress() {
+        let clock = Arc::new(SetClock::default());
+        let flushes = Flushes::new(clock.clone());
+        let at = |ms| clock.0.store(ms, Ordering::Relaxed);
+        at(10_000);
+        flushes.begin();
+        at(12_000);
+        flushes.begin();
+        assert_eq!(flushes.without_progress_ms(), 2_000);
+        flushes.end();
+        at(12_500);
+        assert_eq!(flushes.without_progress_ms(), 500);
+        flushes.end();
+        assert_eq!(flushes.without_progress_ms(), 0);
+    }
+
+    #[derive(Default)]
+    struct SetClock(AtomicU64);
+
+    impl Clock for SetClock {
+        fn boot_ms(&self) -> u64 {
+            self.0.load(Ordering::Relaxed)
+        }
+
+        fn wall_ms(&self) -> i64 {
+            0
+        }
+    }
+}

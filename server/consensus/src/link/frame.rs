@@ -1,0 +1,204 @@
+//! The messages between a member and its leader on a link.
+//!
+//! They are not part of Raft: proposals, requests for read barriers, and the serving lease.
+
+use bytes::{BufMut, Bytes, BytesMut};
+use zke_tree::LogIndex;
+use zke_wire::SessionId;
+
+use crate::replica::agreement::DigestReport;
+use crate::types::codec::{DecodeError, Decoder, put_blob};
+
+/// [`FromLeader::Applied`] is encoded as the answer to a barrier with this id, which no request has. Members of earlier
+/// builds ignore such an answer, but log a warning for each frame of an unknown kind.
+const APPLIED_ID: u64 = u64::MAX;
+
+/// Messages from a member to the leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ToLeader {
+    /// A batch for the log. Its origin is the sender of the hello.
+    Propose { first_sequence: u64, last_sequence: u64, encoded: Bytes },
+    /// Requests an index at which the log contains every write that was acknowledged before.
+    Barrier { id: u64 },
+    /// Requests a serving lease. `sent_ms` is a time of the sender's own clock, and is returned unchanged.
+    Lease { sent_ms: u64, touched: Vec<SessionId> },
+    /// Whether the sender is short of space on its volumes.
+    Space { low: bool },
+    /// The digest of the sender's state.
+    State(DigestReport),
+}
+
+/// Messages from the leader to a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum FromLeader {
+    /// The next sequence number that the leader will accept from this member.
+    Resume {
+        next_sequence: u64,
+    },
+    /// Every write that was acknowledged before the request is at or below `index`.
+    BarrierAt {
+        id: u64,
+        index: u64,
+    },
+    /// The index that the leader has applied. It is part of all later grants on this link.
+    Applied {
+        index: u64,
+    },
+    LeaseGranted {
+        sent_ms: u64,
+    },
+    /// This member's state after this entry differs from that of a majority.
+    Diverged {
+        index: LogIndex,
+    },
+}
+
+impl ToLeader {
+    pub fn encode(&self) -> Bytes {
+        let mut out = BytesMut::new();
+        match self {
+            ToLeader::Propose { first_sequence, last_sequence, encoded } => {
+                out.reserve(encoded.len() + 24);
+                out.put_u8(0);
+                out.put_u64(*first_sequence);
+                out.put_u64(*last_sequence);
+                put_blob(&mut out, encoded);
+            }
+            ToLeader::Barrier { id } => {
+                out.put_u8(1);
+                out.put_u64(*id);
+            }
+            ToLeader::Lease { sent_ms, touched } => {
+                out.put_u8(2);
+                out.put_u64(*sent_ms);
+                out.put_u32(touched.len() as u32);
+                touched.iter().for_each(|session| out.put_i64(session.0));
+            }
+            ToLeader::Space { low } => {
+                out.put_u8(3);
+                out.put_u8((*low).into());
+            }
+            ToLeader::State(DigestReport { index, apply_level, digest }) => {
+                out.put_u8(4);
+                out.put_u64(index.0);
+                out.put_u32(*apply_level);
+                out.put_u64(*digest);
+            }
+        }
+        out.freeze()
+    }
+
+    pub fn decode(bytes: Bytes) -> Result<ToLeader, DecodeError> {
+        const WHAT: &str = "a frame to the leader";
+        let mut decoder = Decoder::new(bytes, WHAT);
+        let frame = match decoder.u8()? {
+            0 => {
+                let (first_sequence, last_sequence) = (decoder.u64()?, decoder.u64()?);
+                if first_sequence == 0 || first_sequence > last_sequence {
+                    return Err(DecodeError { what: WHAT });
+                }
+                ToLeader::Propose { first_sequence, last_sequence, encoded: decoder.blob()? }
+            }
+            1 => ToLeader::Barrier { id: decoder.u64()? },
+            2 => {
+                let sent_ms = decoder.u64()?;
+                let count = decoder.count(8)?;
+                let touched = (0..count).map(|_| decoder.i64().map(SessionId)).collect::<Result<_, _>>()?;
+                ToLeader::Lease { sent_ms, touched }
+            }
+            3 => ToLeader::Space { low: decoder.bool()? },
+            4 => ToLeader::State(DigestReport {
+                index: LogIndex(decoder.u64()?),
+                apply_level: decoder.u32()?,
+                digest: decoder.u64()?,
+            }),
+            _ => return Err(DecodeError { what: WHAT }),
+        };
+        decoder.end()?;
+        Ok(frame)
+    }
+}
+
+impl FromLeader {
+    pub fn encode(&self) -> Bytes {
+        let mut out = BytesMut::with_capacity(17);
+        match self {
+            FromLeader::Resume { next_sequence } => {
+                out.put_u8(0);
+                out.put_u64(*next_sequence);
+            }
+            FromLeader::BarrierAt { id, index } => {
+                out.put_u8(1);
+                out.put_u64(*id);
+                out.put_u64(*index);
+            }
+            FromLeader::Applied { index } => {
+                out.put_u8(1);
+                out.put_u64(APPLIED_ID);
+                out.put_u64(*index);
+            }
+            FromLeader::LeaseGranted { sent_ms } => {
+                out.put_u8(2);
+                out.put_u64(*sent_ms);
+            }
+            FromLeader::Diverged { index } => {
+                out.put_u8(3);
+                out.put_u64(index.0);
+            }
+        }
+        out.freeze()
+    }
+
+    pub fn decode(bytes: Bytes) -> Result<FromLeader, DecodeError> {
+        const WHAT: &str = "a frame from the leader";
+        let mut decoder = Decoder::new(bytes, WHAT);
+        let frame = match decoder.u8()? {
+            0 => FromLeader::Resume { next_sequence: decoder.u64()? },
+            1 => match (decoder.u64()?, decoder.u64()?) {
+                (APPLIED_ID, index) => FromLeader::Applied { index },
+                (id, index) => FromLeader::BarrierAt { id, index },
+            },
+            2 => FromLeader::LeaseGranted { sent_ms: decoder.u64()? },
+            3 => FromLeader::Diverged { index: LogIndex(decoder.u64()?) },
+            _ => return Err(DecodeError { what: WHAT }),
+        };
+        decoder.end()?;
+        Ok(frame)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn frames_survive_their_encoding() {
+        let to_leader = [
+            ToLeader::Propose { first_sequence: 3, last_sequence: 9, encoded: Bytes::from_static(b"batch") },
+            ToLeader::Barrier { id: 5 },
+            ToLeader::Lease { sent_ms: 77, touched: vec![SessionId(-4), SessionId(9)] },
+            ToLeader::Space { low: true },
+            ToLeader::State(DigestReport { index: LogIndex(512), apply_level: 2, digest: u64::MAX }),
+        ];
+        for frame in to_leader {
+            assert_eq!(ToLeader::decode(frame.encode()).expect("own encoding"), frame);
+        }
+        let from_leader = [
+            FromLeader::Resume { next_sequence: 1 },
+            FromLeader::BarrierAt { id: 1, index: 2 },
+            FromLeader::Applied { index: 2 },
+            FromLeader::LeaseGranted { sent_ms: 3 },
+            FromLeader::Diverged { index: LogIndex(512) },
+        ];
+        for frame in from_leader {
+            assert_eq!(FromLeader::decode(frame.encode()).expect("own encoding"), frame);
+        }
+    }
+
+    #[test]
+    fn a_count_larger_than_the_frame_is_refused() {
+        let mut lease = ToLeader::Lease { sent_ms: 1, touched: vec![SessionId(1)] }.encode().to_vec();
+        lease[9..13].copy_from_slice(&u32::MAX.to_be_bytes());
+        assert!(ToLeader::decode(Bytes::from(lease)).is_err());
+    }
+}

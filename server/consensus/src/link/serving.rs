@@ -1,0 +1,253 @@
+//! Decides whether this member may serve clients now, and gives the reason if not.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use openraft::AsyncRuntime;
+use zke_tree::LogIndex;
+
+use crate::core::Core;
+use crate::leadership::monitors::flush_watch::{Flushes, HANG_MS_MAX};
+use crate::link::barriers::Barriers;
+use crate::link::lease::ServingLease;
+use crate::membership::configuration::awaits_vote;
+use crate::replica::agreement::Divergence;
+use crate::runtime::checks::{CHECK_INTERVAL_MS, CHECK_INTERVAL_MS_MAX};
+use crate::runtime::latest::Latest;
+
+/// The time between two checks of a member that waits to serve clients, in milliseconds.
+const WAITING_REVIEW_MS: u64 = 25;
+/// The time in which a member must apply the entries up to a read barrier. Otherwise it requests a newer one.
+const CATCH_UP_RETRY: Duration = Duration::from_millis(500);
+
+/// Whether this member may serve clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Serving {
+    Yes,
+    No(NotServing),
+}
+
+/// The reason why a member does not accept clients. If there are several, the first one in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NotServing {
+    #[error("this disk was retired from its ensemble: it has to be replaced under a new id")]
+    Retired,
+    #[error("the state of this member differs from the majority's: its disk has to be replaced")]
+    Diverged,
+    #[error("this disk is blank and waits to be added to an ensemble")]
+    Blank,
+    #[error("the ensemble is starting and does not accept any clients yet")]
+    NotYet,
+    #[error("this member has not caught up, and no leader has answered yet")]
+    NoLeader,
+    #[error("this member has not caught up with the leader since it started")]
+    CatchingUp,
+    #[error("this participant gets its vote after five seconds in sync: do not stop another server yet")]
+    NoVote,
+    #[error("no leader answered within the serving lease: quorum may be lost")]
+    NoLease,
+    #[error(
+        "this member lags behind the leader by more than the serving lease: check whether its volume is full, or its \
+         disk, network or CPU is too slow"
+    )]
+    Lagging,
+    #[error("this process is stopping")]
+    Stopping,
+}
+
+/// The state that decides whether this member may serve clients.
+pub(crate) struct ServingState<R: AsyncRuntime> {
+    core: Arc<Core<R>>,
+    barriers: Arc<Barriers>,
+    flushes: Arc<Flushes>,
+    lease: ServingLease,
+    divergence: Divergence,
+    /// Whether this member could serve clients at the last check.
+    serving: Latest<Serving>,
+    /// 1 plus the number of snapshots that were installed when this member last reached a read barrier. 0 before the
+    /// first barrier.
+    caught_up: AtomicU64,
+    /// Whether this process has had its configured role. An observer that is promoted later keeps its clients.
+    has_joined: AtomicBool,
+}
+
+impl<R: AsyncRuntime> ServingState<R> {
+    pub(crate) fn new(core: Arc<Core<R>>, barriers: Arc<Barriers>, flushes: Arc<Flushes>) -> ServingState<R> {
+        ServingState {
+            core,
+            barriers,
+            flushes,
+            lease: ServingLease::default(),
+            divergence: Divergence::default(),
+            serving: Latest::new(Serving::No(NotServing::NoLeader)),
+            caught_up: AtomicU64::new(0),
+            has_joined: AtomicBool::new(false),
+        }
+    }
+
+    /// Returns whether this member could serve at the last check. Callers can wait for changes.
+    pub(crate) fn latest(&self) -> &Latest<Serving> {
+        &self.serving
+    }
+
+    pub(crate) fn divergence(&self) -> &Divergence {
+        &self.divergence
+    }
+
+    pub(crate) fn has_caught_up(&self) -> bool {
+        self.caught_up.load(Ordering::Acquire) == self.core.replica.installs() + 1
+    }
+
+    fn serving_now(&self) -> Serving {
+        let refusal = if self.core.is_stopping() { Some(NotServing::Stopping) } else { self.refusal() };
+        refusal.map_or(Serving::Yes, Serving::No)
+    }
+
+    fn refusal(&self) -> Option<NotServing> {
+        let identity = self.core.member.identity();
+        if self.core.member.is_retired() {
+            return Some(NotServing::Retired);
+        }
+        if self.divergence.is_known() {
+            return Some(NotServing::Diverged);
+        }
+        if identity.ensemble.is_none() {
+            return Some(NotServing::Blank);
+        }
+        if !self.core.replica.summary().serving {
+            return Some(NotServing::NotYet);
+        }
+        if !self.has_caught_up() {
+            return Some(if self.has_quorum() { NotServing::CatchingUp } else { NotServing::NoLeader });
+        }
+        // Scripts stop the next server as soon as this one serves.
+        if !self.has_joined.load(Ordering::Relaxed) {
+            if awaits_vote(&self.core) {
+                return Some(NotServing::NoVote);
+            }
+            self.has_joined.store(true, Ordering::Relaxed);
+        }
+        // A member whose disk hangs receives entries in bursts. It would admit clients and disconnect them again.
+        let has_lagged = self.serving.get() == Serving::No(NotServing::Lagging);
+        let still_hangs = has_lagged && self.flushes.without_progress_ms() > HANG_MS_MAX;
+        if !still_hangs && self.lease_holds() {
+            return None;
+        }
+        Some(if self.has_quorum() { NotServing::Lagging } else { NotServing::NoLease })
+    }
+
+    /// Whether a leader with a quorum has answered within the serving lease.
+    fn has_quorum(&self) -> bool {
+        self.lease.is_granted(self.core.clock.boot_ms())
+    }
+
+    /// Whether the serving lease is valid. A leader that is its own quorum needs no lease: even if its disk prevents it
+    /// from extending one, no other leader can have been elected.
+    pub(crate) fn lease_holds(&self) -> bool {
+        #[cfg(feature = "fault")]
+        if zke_tree::fault::is_on("endless-lease") {
+            return true;
+        }
+        if self.divergence.is_known() {
+            return false;
+        }
+        if self.lease.holds(self.core.clock.boot_ms()) {
+            return true;
+        }
+        // The apply thread does not update the lease, because that would cost time for every entry.
+        self.lease.applied(self.core.replica.applied_index());
+        self.lease.holds(self.core.clock.boot_ms()) || self.core.is_its_own_quorum()
+    }
+
+    /// Called when the leader has granted the request for a lease that was sent at `sent_ms`, after it had applied
+    /// `index`.
+    pub(crate) fn extend_lease(&self, sent_ms: u64, index: u64) {
+        self.lease.granted(sent_ms, self.core.options.lease_ms(), index);
+        self.lease.applied(self.core.replica.applied_index());
+        self.review();
+    }
+
+    /// Called when the leader reports that a majority has a different state after this entry.
+    pub(crate) fn on_divergence(&self, index: LogIndex) {
+        self.divergence.learn(index);
+        self.review();
+        self.divergence.announce();
+    }
+
+    /// Checks whether this member may serve, and notifies the daemon of a change.
+    pub(crate) fn review(&self) {
+        let now = self.serving_now();
+        if !self.serving.set(now) {
+            return;
+        }
+        match now {
+            Serving::Yes => tracing::info!("serving clients"),
+            Serving::No(reason) => tracing::info!(%reason, "not serving clients"),
+        }
+    }
+
+    /// Requests the first barrier after a start or an installed snapshot, and detects the end of leases and the
+    /// retirement of this member. Runs until the process ends.
+    pub(crate) async fn run(&self) {
+        while !self.core.is_stopping() {
+            if self.has_caught_up() {
+                tokio::select! {
+                    biased;
+                    () = self.core.replica.replaced() => {}
+                    () = self.next_review() => {}
+                }
+            } else {
+                self.catch_up().await;
+            }
+            self.notice_retirement();
+            self.review();
+        }
+    }
+
+    /// Waits for the end of the lease or for the next check. The check is needed because some reasons to stop serving,
+    /// such as the retirement of this member, cause no event.
+    async fn next_review(&self) {
+        let serving = self.serving.get();
+        let sleep_ms = match (serving, self.lease.left_ms(self.core.clock.boot_ms())) {
+            (Serving::No(_), _) => WAITING_REVIEW_MS,
+            (Serving::Yes, left_ms @ 1..=CHECK_INTERVAL_MS_MAX) => left_ms,
+            // A member that is its own quorum serves without a lease.
+            (Serving::Yes, _) => return self.core.checks.next(CHECK_INTERVAL_MS).await,
+        };
+        R::sleep(Duration::from_millis(sleep_ms)).await;
+    }
+
+    async fn catch_up(&self) {
+        let installs = self.core.replica.installs();
+        let mut barrier = self.barriers.ask();
+        // The answer needs two round trips, which can take longer than one wait.
+        let index = loop {
+            match R::timeout(CATCH_UP_RETRY, &mut barrier).await {
+                Ok(Ok(index)) => break index,
+                Err(_) if !self.core.is_stopping() => {
+                    self.notice_retirement();
+                    self.review();
+                }
+                _ => return,
+            }
+        };
+        if R::timeout(CATCH_UP_RETRY, self.core.replica.wait_applied(index)).await.is_ok() {
+            self.caught_up.store(installs + 1, Ordering::Release);
+        }
+    }
+
+    fn notice_retirement(&self) {
+        if self.core.member.is_retired() {
+            return;
+        }
+        let member = self.core.member.id();
+        if !self.core.replica.summary().is_retired(member) {
+            return;
+        }
+        match self.core.member.retire() {
+            Ok(()) => tracing::warn!(%member, "this disk was retired from its ensemble"),
+            Err(error) => tracing::error!(%error, "cannot record that this disk was retired"),
+        }
+    }
+}

@@ -1,0 +1,360 @@
+//! The identity of this member, and the rules for streams from others.
+//!
+//! One pure function, [`judge`], decides whether a stream from another member is accepted. It refuses a wrong
+//! ensemble, a wrong receiver, a retired id, and a name that contradicts the membership. A member with an
+//! unknown id may request votes and lead, because Raft's term and log decide about that. Otherwise a member
+//! that missed a replacement could never catch up. It may do nothing else: see the table in
+//! [`Role::may_open`].
+
+use std::io;
+
+use parking_lot::Mutex;
+use zke_admin::roles::Role;
+use zke_storage::{DiskState, Identity, StorageError};
+use zke_tree::{ApplyLevelTooNew, EnsembleId, MemberId, Origin, expect_apply_level};
+
+use crate::transport::peer::{Hello, StreamKind};
+
+/// Writes an identity, and returns after it is durable.
+type Persist = Box<dyn Fn(&Identity) -> Result<(), StorageError> + Send + Sync>;
+
+/// This process and its disk: the identity, the name for other members, and the incarnation.
+pub struct Member {
+    name: String,
+    /// Whether a blank disk joins an ensemble whose membership contains its id. True if there is no operator.
+    joins_by_itself: bool,
+    newest_apply_level: u32,
+    identity: Mutex<Identity>,
+    keep: Persist,
+}
+
+impl Member {
+    pub fn new(
+        name: String,
+        joins_by_itself: bool,
+        newest_apply_level: u32,
+        identity: Identity,
+        keep: Persist,
+    ) -> Member {
+        Member { name, joins_by_itself, newest_apply_level, identity: Mutex::new(identity), keep }
+    }
+
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub fn joins_by_itself(&self) -> bool {
+        self.joins_by_itself
+    }
+
+    pub fn identity(&self) -> Identity {
+        self.identity.lock().clone()
+    }
+
+    pub fn id(&self) -> MemberId {
+        self.identity.lock().member
+    }
+
+    pub fn origin(&self) -> Origin {
+        let identity = self.identity.lock();
+        Origin { member: identity.member, incarnation: identity.incarnation }
+    }
+
+    /// Makes the disk part of `ensemble`. The change is durable when this function returns. Repeating it for
+    /// the same ensemble changes nothing.
+    pub fn adopt(&self, ensemble: EnsembleId, state: DiskState) -> Result<(), AdoptError> {
+        let mut identity = self.identity.lock();
+        match identity.ensemble {
+            Some(own) if own == ensemble => return Ok(()),
+            Some(own) => return Err(AdoptError::OtherEnsemble { own, asked: ensemble }),
+            None => {}
+        }
+        let adopted = Identity { ensemble: Some(ensemble), state, ..identity.clone() };
+        (self.keep)(&adopted)?;
+        *identity = adopted;
+        Ok(())
+    }
+
+    /// Records that this id was removed from its ensemble forever. Durable when this function returns.
+    pub fn retire(&self) -> Result<(), StorageError> {
+        self.set_state(DiskState::Retired)
+    }
+
+    /// Makes a retired disk blank at the next start. Durable when this function returns.
+    pub fn renew(&self) -> Result<(), StorageError> {
+        self.set_state(DiskState::Renewing)
+    }
+
+    /// Makes a renewed disk join the ensemble whose id it has kept. Durable when this function returns.
+    pub fn rejoin(&self) -> Result<(), StorageError> {
+        self.set_state(DiskState::Joining)
+    }
+
+    /// Records that the state on this disk differs from that of the others. Durable when this function
+    /// returns.
+    pub fn diverge(&self) -> Result<(), StorageError> {
+        self.set_state(DiskState::Diverged)
+    }
+
+    fn set_state(&self, state: DiskState) -> Result<(), StorageError> {
+        let mut identity = self.identity.lock();
+        let changed = Identity { state, ..identity.clone() };
+        (self.keep)(&changed)?;
+        *identity = changed;
+        Ok(())
+    }
+
+    /// Handles another member's refusal of a stream, and retires this disk if the refusal says that its id is retired.
+    /// A member that was down during its removal never receives the log entry about it.
+    pub fn on_refusal(&self, error: &io::Error) {
+        let refusal = error.get_ref().and_then(|inner| inner.downcast_ref::<Refusal>());
+        if !matches!(refusal, Some(Refusal::Retired)) || self.is_retired() {
+            return;
+        }
+        match self.retire() {
+            Ok(()) => tracing::warn!("another member reports that this disk was retired from the ensemble"),
+            Err(error) => tracing::error!(%error, "cannot record that this disk was retired"),
+        }
+    }
+
+    /// Whether this disk is retired, and the probe is an invitation from its own ensemble: see
+    /// [`Member::invitation_hello`].
+    pub fn may_rejoin(&self, probe: &Hello) -> bool {
+        let own = self.identity.lock();
+        self.joins_by_itself
+            && own.state == DiskState::Retired
+            && own.ensemble.is_some()
+            && own.ensemble == probe.ensemble
+    }
+
+    /// Whether this member was removed from its ensemble.
+    pub fn is_retired(&self) -> bool {
+        self.identity.lock().state.has_left()
+    }
+
+    /// The hello of a stream to `to`.
+    pub fn hello(&self, kind: StreamKind, to: MemberId) -> io::Result<Hello> {
+        let identity = self.identity.lock();
+        let blank =
+            || io::Error::new(io::ErrorKind::NotConnected, "this disk is blank: it has no ensemble yet");
+        Ok(Hello {
+            kind,
+            ensemble: Some(identity.ensemble.ok_or_else(blank)?),
+            from: identity.member,
+            from_name: self.name.clone(),
+            from_incarnation: identity.incarnation,
+            newest_apply_level: self.newest_apply_level,
+            to: Some(to),
+        })
+    }
+
+    /// The hello of a probe that also allows a retired disk of this ensemble to join again. Only a leader whose
+    /// configuration contains the receiver may send it.
+    pub fn invitation_hello(&self) -> Hello {
+        Hello { ensemble: self.identity().ensemble, ..self.probe_hello() }
+    }
+
+    /// The hello of a probe. It names no ensemble, because that would make it an invitation.
+    pub fn probe_hello(&self) -> Hello {
+        let identity = self.identity.lock();
+        Hello {
+            kind: StreamKind::Probe,
+            ensemble: None,
+            from: identity.member,
+            from_name: self.name.clone(),
+            from_incarnation: identity.incarnation,
+            newest_apply_level: self.newest_apply_level,
+            to: None,
+        }
+    }
+
+    /// Checks a hello. A blank disk joins the ensemble of the sender if it may.
+    pub fn check_hello(&self, hello: &Hello, known: SenderInfo<'_>) -> Result<(), Refusal> {
+        let verdict = judge(hello, &self.identity.lock(), self.joins_by_itself, known)?;
+        if let Some(ensemble) = verdict {
+            self.adopt(ensemble, DiskState::Joining).map_err(|error| match error {
+                AdoptError::OtherEnsemble { .. } => Refusal::WrongEnsemble,
+                AdoptError::Storage(error) => Refusal::Storage(error),
+            })?;
+        }
+        Ok(())
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum AdoptError {
+    #[error(
+        "cannot join ensemble {asked}: this disk belongs to ensemble {own}; mount another volume or an empty one"
+    )]
+    OtherEnsemble { own: EnsembleId, asked: EnsembleId },
+    #[error("cannot record the ensemble on this disk")]
+    Storage(#[from] StorageError),
+}
+
+/// The reason why a stream from another member was closed at once.
+#[derive(Debug, thiserror::Error)]
+pub enum Refusal {
+    #[error("the caller belongs to another ensemble")]
+    WrongEnsemble,
+    #[error("the caller expects a member id that this disk does not have")]
+    NotMe,
+    #[error("the caller's member id was retired: its disk has to be replaced under a new id")]
+    Retired,
+    #[error("the caller's name differs from the name recorded for its member id")]
+    WrongPod,
+    #[error("the caller's certificate names another member")]
+    WrongCertificate,
+    #[error("the caller's member id is not in the receiver's membership")]
+    NotAMember,
+    #[error("the caller uses the identity of another member")]
+    WrongName,
+    #[error("the caller runs a version that is too old for this ensemble: {0}")]
+    TooOld(#[source] ApplyLevelTooNew),
+    #[error("this disk is blank and waits for a Bootstrap or Join call")]
+    Blank,
+    #[error("cannot record the ensemble id on this disk")]
+    Storage(#[source] StorageError),
+}
+
+impl From<Refusal> for io::Error {
+    fn from(refusal: Refusal) -> io::Error {
+        io::Error::new(io::ErrorKind::PermissionDenied, refusal)
+    }
+}
+
+/// This member's information about the sender of a hello.
+#[derive(Clone, Copy, Debug)]
+pub struct SenderInfo<'a> {
+    /// Whether the id was removed forever, according to the replicated state.
+    pub retired: bool,
+    /// The name that has this id in the membership, or `None` if the membership does not contain the id.
+    pub name: Option<&'a str>,
+    /// The apply level of the ensemble.
+    pub apply_level: u32,
+}
+
+/// Decides whether to accept a hello. Returns `Some` if this disk must join the ensemble first.
+fn judge(
+    hello: &Hello,
+    own: &Identity,
+    joins_by_itself: bool,
+    known: SenderInfo<'_>,
+) -> Result<Option<EnsembleId>, Refusal> {
+    if hello.kind == StreamKind::Probe {
+        return Ok(None);
+    }
+    // This check comes first, because a member of another ensemble must not be able to tell this one that it
+    // is retired.
+    if own.ensemble.is_some() && own.ensemble != hello.ensemble {
+        return Err(Refusal::WrongEnsemble);
+    }
+    if known.retired {
+        return Err(Refusal::Retired);
+    }
+    if hello.to != Some(own.member) || own.state.has_left() {
+        return Err(Refusal::NotMe);
+    }
+    if known.name.is_some_and(|name| name != hello.from_name) {
+        return Err(Refusal::WrongPod);
+    }
+    let role = if known.name.is_some() { Role::Member } else { Role::Newcomer };
+    if !role.may_open(hello.kind) {
+        return Err(Refusal::NotAMember);
+    }
+    // The votes and proposals of such a member are useless, because it cannot apply the entries.
+    expect_apply_level(known.apply_level, hello.newest_apply_level).map_err(Refusal::TooOld)?;
+    match own.ensemble {
+        Some(_) => Ok(None),
+        None if joins_by_itself => Ok(hello.ensemble),
+        None => Err(Refusal::Blank),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ENSEMBLE: EnsembleId = EnsembleId([1; 16]);
+
+    fn identity(ensemble: Option<EnsembleId>) -> Identity {
+        let state = if ensemble.is_some() { DiskState::Member } else { DiskState::Blank };
+        Identity { ensemble, member: MemberId(1), incarnation: 1, state }
+    }
+
+    fn hello() -> Hello {
+        Hello {
+            kind: StreamKind::Append,
+            ensemble: Some(ENSEMBLE),
+            from: MemberId(2),
+            from_name: "prod-1".into(),
+            from_incarnation: 1,
+            newest_apply_level: 1,
+            to: Some(MemberId(1)),
+        }
+    }
+
+    const STRANGER: SenderInfo<'_> = SenderInfo { retired: false, name: None, apply_level: 1 };
+
+    #[test]
+    fn an_unknown_member_may_open_only_append_vote_and_snapshot_streams() {
+        let own = identity(Some(ENSEMBLE));
+        let member = SenderInfo { name: Some("prod-1"), ..STRANGER };
+        for (kind, newcomer_may) in [
+            (StreamKind::Append, true),
+            (StreamKind::Vote, true),
+            (StreamKind::PreVote, true),
+            (StreamKind::Snapshot, true),
+            (StreamKind::TransferLeader, false),
+            (StreamKind::Link, false),
+            (StreamKind::Survey, false),
+        ] {
+            let hello = Hello { kind, ..hello() };
+            assert!(matches!(judge(&hello, &own, false, member), Ok(None)), "{kind:?}");
+            match judge(&hello, &own, false, STRANGER) {
+                Ok(None) => assert!(newcomer_may, "{kind:?}"),
+                Err(Refusal::NotAMember) => assert!(!newcomer_may, "{kind:?}"),
+                other => panic!("{kind:?}: {other:?}"),
+            }
+        }
+    }
+
+    #[test]
+    fn a_hello_with_a_wrong_ensemble_recipient_or_pod_or_from_a_retired_member_is_refused() {
+        let own = identity(Some(ENSEMBLE));
+        let other = Hello { ensemble: Some(EnsembleId([2; 16])), ..hello() };
+        assert!(matches!(judge(&other, &own, false, STRANGER), Err(Refusal::WrongEnsemble)));
+        let lost = Hello { to: Some(MemberId(9)), ..hello() };
+        assert!(matches!(judge(&lost, &own, false, STRANGER), Err(Refusal::NotMe)));
+        let retired = SenderInfo { retired: true, ..STRANGER };
+        assert!(matches!(judge(&hello(), &own, false, retired), Err(Refusal::Retired)));
+        assert!(matches!(judge(&other, &own, false, retired), Err(Refusal::WrongEnsemble)));
+        let elsewhere = SenderInfo { name: Some("prod-2"), ..STRANGER };
+        assert!(matches!(judge(&hello(), &own, false, elsewhere), Err(Refusal::WrongPod)));
+    }
+
+    #[test]
+    fn a_peer_that_does_not_support_the_apply_level_is_refused() {
+        let own = identity(Some(ENSEMBLE));
+        let raised = SenderInfo { apply_level: 2, ..STRANGER };
+        assert!(matches!(judge(&hello(), &own, false, raised), Err(Refusal::TooOld(_))));
+        let able = Hello { newest_apply_level: 2, ..hello() };
+        assert!(matches!(judge(&able, &own, false, raised), Ok(None)));
+    }
+
+    #[test]
+    fn only_an_invitation_renews_a_retired_disk() {
+        let member = |state| {
+            let identity = Identity { state, ..identity(Some(ENSEMBLE)) };
+            Member::new("server.1".to_owned(), true, 1, identity, Box::new(|_: &Identity| Ok(())))
+        };
+        let (retired, other) = (member(DiskState::Retired), member(DiskState::Member));
+        assert!(!retired.may_rejoin(&other.probe_hello()));
+        assert!(retired.may_rejoin(&other.invitation_hello()));
+    }
+
+    #[test]
+    fn a_blank_disk_joins_by_itself_only_without_an_operator() {
+        assert!(matches!(judge(&hello(), &identity(None), false, STRANGER), Err(Refusal::Blank)));
+        assert!(matches!(judge(&hello(), &identity(None), true, STRANGER), Ok(Some(ENSEMBLE))));
+    }
+}

@@ -1,0 +1,111 @@
+//! The promises of this disk to the other servers of a new ensemble, and its answers to their questions.
+//!
+//! [`crate::membership::founding`] decides what is promised. A promise is durable before it is sent to another server.
+
+use std::io;
+
+use bytes::Bytes;
+use openraft::AsyncRuntime;
+use parking_lot::Mutex;
+use zke_storage::{Disk, Identity, StorageError, founding as file};
+use zke_tree::{EnsembleId, MemberId};
+use zke_wire::Role;
+
+use crate::core::Core;
+use crate::membership::founding::{Answer, FoundingRequest, Record};
+use crate::membership::probe::ProbeAnswer;
+use crate::options::{Configured, Options};
+use crate::transport::peer::Hello;
+use crate::types::PeerNode;
+
+/// Writes a record, and returns after it is durable.
+type Persist = Box<dyn Fn(&[u8]) -> Result<(), StorageError> + Send + Sync>;
+
+/// The record of what this disk has promised and agreed to.
+pub(crate) struct Promises {
+    record: Mutex<Record>,
+    keep: Persist,
+}
+
+impl Promises {
+    /// Reads the record of the disk with this `identity`.
+    pub(crate) fn open<D: Disk>(disk: &D, identity: &Identity) -> Result<Promises, StorageError> {
+        let found = match file::load(disk) {
+            // The record is not needed after the disk has joined an ensemble.
+            Err(error) if identity.ensemble.is_some() => {
+                tracing::warn!(%error, "ignoring the unreadable file `founding`, which records the creation of a new ensemble");
+                None
+            }
+            found => found?,
+        };
+        let record = found.map(|content| Record::decode(content.into())).transpose();
+        let record = record.unwrap_or_else(|error| {
+            tracing::warn!(%error, "ignoring the unreadable file `founding`, which records the creation of a new ensemble");
+            None
+        });
+        let record = record.map_or_else(|| Record::new(identity.member), |record| record.of(identity.member));
+        let disk = disk.clone();
+        Ok(Promises { record: Mutex::new(record), keep: Box::new(move |content| file::save(&disk, content)) })
+    }
+
+    pub(crate) fn record(&self) -> Record {
+        self.record.lock().clone()
+    }
+
+    /// Changes the record. Returns the new one after it is durable.
+    fn change(&self, change: impl FnOnce(&mut Record)) -> Result<Record, StorageError> {
+        let mut record = self.record.lock();
+        let mut changed = record.clone();
+        change(&mut changed);
+        if changed != *record {
+            (self.keep)(&changed.encode())?;
+            *record = changed.clone();
+        }
+        Ok(changed)
+    }
+
+    /// Records that an ensemble exists, so that this disk creates no other one while servers are missing.
+    pub(crate) fn meet(&self, ensemble: EnsembleId) -> Result<(), StorageError> {
+        self.change(|record| record.met = Some(ensemble)).map(|_| ())
+    }
+
+    /// Applies the request of another server, and returns this server's answer.
+    pub(crate) fn answer<R: AsyncRuntime>(
+        &self,
+        core: &Core<R>,
+        question: FoundingRequest,
+        from: &str,
+    ) -> Result<Answer, StorageError> {
+        let identity = core.member.identity();
+        let record = match identity.ensemble {
+            None => self.change(|record| record.apply(&question))?,
+            Some(_) => self.record(),
+        };
+        let in_your_place = {
+            let membership = core.membership();
+            let known = membership.nodes().find(|(_, node)| node.name == from).map(|(id, _)| MemberId(*id));
+            known.filter(|_| identity.ensemble.is_some())
+        };
+        let disk = ProbeAnswer::of(&identity, core.member.name());
+        Ok(Answer { disk, participants: participants(&core.options), in_your_place, record })
+    }
+
+    /// Answers a question from another server. Its hello was accepted before.
+    pub(crate) fn answer_question<R: AsyncRuntime>(
+        &self,
+        core: &Core<R>,
+        request: Bytes,
+        hello: &Hello,
+    ) -> io::Result<Bytes> {
+        let question = FoundingRequest::decode(request).map_err(io::Error::other)?;
+        let answer = self.answer(core, question, &hello.from_name).map_err(io::Error::other)?;
+        Ok(answer.encode())
+    }
+}
+
+/// The names of the participants in this server's file.
+fn participants(options: &Options) -> Vec<String> {
+    let Configured::ByClients { first } = &options.configured else { return Vec::new() };
+    let participants = first.iter().filter(|server| server.role == Role::Participant);
+    participants.map(|server| PeerNode::of(server).name).collect()
+}

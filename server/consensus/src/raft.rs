@@ -1,0 +1,9 @@
+//! The adapters for openraft: its log, state machine and network, and the timing of elections and messages.
+
+pub(crate) mod elections;
+pub(crate) mod followers;
+pub(crate) mod log_store;
+pub(crate) mod message_batching;
+pub(crate) mod network;
+pub(crate) mod sole_member;
+pub(crate) mod state_machine;

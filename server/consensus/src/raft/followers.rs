@@ -1,0 +1,173 @@
+//! The leader's record of each other member: its last acknowledged entry, when it last confirmed this leader, and
+//! whether one of its clients is waiting. Pure: the caller passes the time.
+//!
+//! A wrong decision to pause a member (see `raft/message_batching.rs`) only delays a request by one pause.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Add;
+use std::time::Duration;
+
+use zke_tree::MemberId;
+
+/// The time for which a member gets every message at once after it has sent a write or a sync. Its client waits for
+/// that request, and often sends the next one soon.
+const WAITS_AFTER_REQUEST: Duration = Duration::from_millis(100);
+
+/// The other members. `I` is a point in time. An entry stays for each member that this process has led.
+pub(crate) struct Followers<I> {
+    members: BTreeMap<MemberId, Follower<I>>,
+    near_round_trip: Duration,
+}
+
+struct Follower<I> {
+    acknowledged: Option<u64>,
+    /// When the newest request was sent that the member has answered without naming a later leader.
+    confirmed: Option<I>,
+    /// When the member last answered within `near_round_trip`.
+    near: Option<I>,
+    client_waits_until: Option<I>,
+    paused_until: Option<I>,
+}
+
+impl<I: Copy + Ord + Add<Duration, Output = I>> Followers<I> {
+    pub(crate) fn new(near_round_trip: Duration) -> Followers<I> {
+        Followers { members: BTreeMap::new(), near_round_trip }
+    }
+
+    /// Forgets the entries that a member has acknowledged, because another leader may have replaced them.
+    pub(crate) fn forget_entries(&mut self, member: MemberId) {
+        self.get(member).acknowledged = None;
+    }
+
+    /// Records that a member still accepted this leader after `sent`.
+    pub(crate) fn on_confirmed(&mut self, member: MemberId, sent: I, now: I) {
+        let is_near = now < sent + self.near_round_trip;
+        let follower = self.get(member);
+        follower.confirmed = follower.confirmed.max(Some(sent));
+        if is_near {
+            follower.near = Some(now);
+        }
+    }
+
+    /// Returns the members that have answered quickly at least once `within` this time.
+    pub(crate) fn near(&self, within: Duration, now: I) -> BTreeSet<u64> {
+        let near =
+            self.members.iter().filter(|(_, follower)| follower.near.is_some_and(|at| now < at + within));
+        near.map(|(member, _)| member.0).collect()
+    }
+
+    /// Returns the latest time after which a majority of each of the `voter_sets` still accepted `leader`.
+    pub(crate) fn quorum_confirmed(
+        &self,
+        voter_sets: &[BTreeSet<u64>],
+        leader: MemberId,
+        now: I,
+    ) -> Option<I> {
+        let confirmed =
+            |id: &u64| if *id == leader.0 { Some(now) } else { self.members.get(&MemberId(*id))?.confirmed };
+        let of_majority = |voters: &BTreeSet<u64>| {
+            let mut times: Vec<_> = voters.iter().map(confirmed).collect();
+            times.sort_unstable();
+            times.into_iter().rev().nth(voters.len() / 2)?
+        };
+        voter_sets.iter().map(of_majority).min()?
+    }
+
+    pub(crate) fn on_acknowledged(&mut self, member: MemberId, index: u64) {
+        let follower = self.get(member);
+        follower.acknowledged = follower.acknowledged.max(Some(index));
+    }
+
+    /// Records that a member lacks the entry at `index`. Returns true, once, if it had acknowledged that entry.
+    pub(crate) fn on_missing(&mut self, member: MemberId, index: u64) -> bool {
+        self.get(member).acknowledged.take_if(|acknowledged| index <= *acknowledged).is_some()
+    }
+
+    /// Records that a member has sent a write or a sync.
+    pub(crate) fn on_request(&mut self, member: MemberId, now: I) {
+        self.get(member).client_waits_until = Some(now + WAITS_AFTER_REQUEST);
+    }
+
+    /// Whether a client of this member may be waiting for an entry or its commit.
+    pub(crate) fn has_waiting_client(&self, member: MemberId, now: I) -> bool {
+        self.members.get(&member).is_some_and(|follower| follower.client_waits_until > Some(now))
+    }
+
+    /// Pauses the replication to a member if `committed` was reached without it and without any paused member. The
+    /// members that are not paused are therefore a quorum, except for one pause after a change of the voters or the leader.
+    /// Returns whether the member is paused.
+    pub(crate) fn try_pause(&mut self, member: MemberId, committed: Option<u64>, now: I, until: I) -> bool {
+        let acknowledged = self.get(member).acknowledged;
+        let is_paused_and_ahead =
+            |other: &Follower<I>| other.paused_until > Some(now) && other.acknowledged > acknowledged;
+        let pauses = committed > acknowledged && !self.members.values().any(is_paused_and_ahead);
+        self.get(member).paused_until = pauses.then_some(until);
+        pauses
+    }
+
+    fn get(&mut self, member: MemberId) -> &mut Follower<I> {
+        let unknown = Follower {
+            acknowledged: None,
+            confirmed: None,
+            near: None,
+            client_waits_until: None,
+            paused_until: None,
+        };
+        self.members.entry(member).or_insert(unknown)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const NOW: Duration = Duration::ZERO;
+    const LATER: Duration = Duration::from_millis(1);
+
+    #[test]
+    fn only_an_acknowledged_entry_is_reported_as_lost_and_only_once() {
+        let mut followers = Followers::<Duration>::new(Duration::ZERO);
+        followers.on_acknowledged(MemberId(2), 10);
+        assert_eq!([11, 10, 9].map(|index| followers.on_missing(MemberId(2), index)), [false, true, false]);
+    }
+
+    #[test]
+    fn a_leader_is_confirmed_by_a_majority_of_each_voter_set() {
+        let mut followers = Followers::new(Duration::ZERO);
+        for (member, sent_s) in [(2, 8), (3, 2), (4, 5)] {
+            followers.on_confirmed(MemberId(member), Duration::from_secs(sent_s), Duration::MAX);
+        }
+        let confirmed_s = |sets: &[&[u64]]| {
+            let sets: Vec<_> = sets.iter().map(|set| set.iter().copied().collect()).collect();
+            followers.quorum_confirmed(&sets, MemberId(1), Duration::from_secs(9)).map(|time| time.as_secs())
+        };
+        assert_eq!(confirmed_s(&[&[1]]), Some(9));
+        assert_eq!(confirmed_s(&[&[1, 2, 3]]), Some(8));
+        assert_eq!(confirmed_s(&[&[1, 2, 3, 4]]), Some(5));
+        assert_eq!(confirmed_s(&[&[1, 2, 3], &[3, 4, 5]]), Some(2));
+        assert_eq!(confirmed_s(&[&[1, 2, 3], &[4, 5, 6]]), None);
+    }
+
+    proptest! {
+        #[test]
+        fn two_of_four_followers_are_never_paused(steps in prop::collection::vec((0..4_usize, 0..3_u64), 0..60)) {
+            let mut followers = Followers::new(Duration::ZERO);
+            let (mut acknowledged, mut paused) = ([0; 4], [false; 4]);
+            (0..4).for_each(|member| followers.on_acknowledged(MemberId(member), 0));
+            for (member, more) in steps {
+                let id = MemberId(member as u64);
+                acknowledged[member] += more;
+                followers.on_acknowledged(id, acknowledged[member]);
+                // The leader and the two fastest followers commit.
+                let mut sorted = acknowledged;
+                sorted.sort_unstable();
+                if more == 0 {
+                    paused[member] = followers.try_pause(id, Some(sorted[2]), NOW, LATER);
+                }
+                prop_assert!(paused.iter().filter(|paused| **paused).count() <= 2);
+            }
+        }
+    }
+}

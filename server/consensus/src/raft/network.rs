@@ -1,0 +1,277 @@
+//! Sends the messages of openraft to other members, over a [`Transport`].
+
+mod appends;
+mod heartbeats;
+
+use std::collections::BTreeSet;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{io, iter};
+
+use bytes::Bytes;
+use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{Backoff, NetBackoff, NetSnapshot, NetTransferLeader, NetVote, RPCOption};
+use openraft::raft::{
+    SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use openraft::{AsyncRuntime, Instant as _};
+use openraft::{OptionalSend, RaftNetworkFactory, Snapshot};
+use parking_lot::Mutex;
+use zke_admin::causes::chain;
+use zke_tree::MemberId;
+
+use self::appends::Idle;
+use self::heartbeats::Heartbeats;
+use crate::core::detach;
+use crate::membership::member::Member;
+use crate::raft::message_batching::SharedFollowers;
+use crate::snapshots::SnapshotHandle;
+use crate::snapshots::repair::SnapshotRepair;
+use crate::snapshots::transfer;
+use crate::snapshots::transfer_frame::Header;
+use crate::space::log_room::LogRoom;
+use crate::transport::addresses::Addresses;
+use crate::transport::peer::{self, FrameStream, Hello, StreamKind, Transport as _};
+use crate::types::codec;
+use crate::types::{CommittedLeaderId, PeerNode, RaftVote, TypeConfig};
+
+type Rpc<R, T> = Result<T, RPCError<TypeConfig<R>>>;
+
+/// The pause between attempts to reach a member that does not answer. It is short, so that a restarted member is found
+/// again at once. An attempt is cheap: one refused connection.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// The pauses after the first failed attempts to reach a member. They are short, because a stream often breaks although
+/// its member still runs.
+const RETRY_FIRST: [Duration; 3] =
+    [Duration::from_millis(5), Duration::from_millis(20), Duration::from_millis(50)];
+
+/// Makes one [`PeerClient`] for each other member.
+pub struct Network<R: AsyncRuntime> {
+    member: Arc<Member>,
+    addresses: Arc<Addresses<R>>,
+    unreachable_members: Arc<UnreachableMembers>,
+    followers: SharedFollowers<R>,
+    log_room: Arc<LogRoom>,
+    repair: Arc<SnapshotRepair<R>>,
+}
+
+impl<R: AsyncRuntime> Network<R> {
+    pub(crate) fn new(
+        member: Arc<Member>,
+        addresses: Arc<Addresses<R>>,
+        followers: SharedFollowers<R>,
+        log_room: Arc<LogRoom>,
+        repair: SnapshotRepair<R>,
+    ) -> Network<R> {
+        Network {
+            member,
+            addresses,
+            unreachable_members: Arc::default(),
+            followers,
+            log_room,
+            repair: Arc::new(repair),
+        }
+    }
+}
+
+impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network<R> {
+    type Network = PeerClient<R>;
+
+    async fn new_client(&mut self, target: u64, node: &PeerNode) -> PeerClient<R> {
+        // Each term has new clients.
+        self.followers.lock().forget_entries(MemberId(target));
+        PeerClient {
+            member: self.member.clone(),
+            addresses: self.addresses.clone(),
+            unreachable_members: self.unreachable_members.clone(),
+            followers: self.followers.clone(),
+            log_room: self.log_room.clone(),
+            repair: self.repair.clone(),
+            target: MemberId(target),
+            node: node.clone(),
+            purpose: Purpose::Other,
+            appends: Arc::default(),
+            heartbeats: None,
+        }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, node: &PeerNode) -> PeerClient<R> {
+        PeerClient { purpose: Purpose::Heartbeats, ..self.new_client(target, node).await }
+    }
+}
+
+/// What openraft uses a client for. It sends heartbeats and entries with the same method.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Heartbeats,
+    Other,
+}
+
+/// Calls one other member.
+pub struct PeerClient<R: AsyncRuntime> {
+    member: Arc<Member>,
+    addresses: Arc<Addresses<R>>,
+    unreachable_members: Arc<UnreachableMembers>,
+    followers: SharedFollowers<R>,
+    log_room: Arc<LogRoom>,
+    repair: Arc<SnapshotRepair<R>>,
+    target: MemberId,
+    /// The name and address of the member when this client was created.
+    node: PeerNode,
+    purpose: Purpose,
+    /// The append stream, which stays open between requests. openraft uses it for one operation at a time, so the
+    /// lock is always free.
+    appends: Arc<tokio::sync::Mutex<Option<Idle>>>,
+    heartbeats: Option<Heartbeats<R>>,
+}
+
+/// Members that could not be reached at the last attempt. There are many attempts per second, and openraft would log
+/// each.
+#[derive(Default)]
+struct UnreachableMembers(Mutex<BTreeSet<MemberId>>);
+
+impl UnreachableMembers {
+    /// Logs that a member cannot be reached, with the first error, and that it can be reached again.
+    fn note(&self, member: MemberId, places: impl Fn() -> String, error: Option<&io::Error>) {
+        let mut unreachable_members = self.0.lock();
+        match error {
+            Some(error) if unreachable_members.insert(member) => {
+                tracing::warn!(to = places(), error = chain(error), "cannot reach a member");
+            }
+            None if unreachable_members.remove(&member) => {
+                tracing::info!(to = places(), "reached a member again")
+            }
+            _ => {}
+        }
+    }
+}
+
+impl<R: AsyncRuntime> PeerClient<R> {
+    fn hello(&self, kind: StreamKind) -> io::Result<Hello> {
+        self.member.hello(kind, self.target)
+    }
+
+    /// Returns the member with its current address. openraft keeps a client for the whole term, also if the address
+    /// changes.
+    fn current_node(&self) -> PeerNode {
+        self.addresses.node_of(self.target).unwrap_or_else(|| self.node.clone())
+    }
+
+    /// Returns the name and the addresses of the member, for the log.
+    fn places(&self) -> String {
+        let places = self.addresses.places(&self.current_node()).into_iter().map(|place| place.address);
+        format!("{} at {}", self.node.name, places.collect::<Vec<_>>().join(" or "))
+    }
+
+    async fn open(&self, kind: StreamKind) -> io::Result<FrameStream> {
+        let opened = self.addresses.open(self.current_node(), self.hello(kind)?).await;
+        self.unreachable_members.note(self.target, || self.places(), opened.as_ref().err());
+        opened.inspect_err(|error| self.member.on_refusal(error))
+    }
+
+    /// Sends one request and returns its answer. openraft ends the call after its deadline.
+    async fn call(&self, kind: StreamKind, request: Bytes) -> Rpc<R, Bytes> {
+        let call = async { self.open(kind).await?.call(request).await };
+        call.await.map_err(unreachable::<R>)
+    }
+}
+
+fn unreachable<R: AsyncRuntime>(error: io::Error) -> RPCError<TypeConfig<R>> {
+    RPCError::Unreachable(Unreachable::new(&error))
+}
+
+fn closed<R: AsyncRuntime>() -> RPCError<TypeConfig<R>> {
+    unreachable::<R>(peer::closed())
+}
+
+fn garbled<R: AsyncRuntime>(error: codec::DecodeError) -> RPCError<TypeConfig<R>> {
+    RPCError::Network(NetworkError::new(&error))
+}
+
+impl<R: AsyncRuntime> NetBackoff<TypeConfig<R>> for PeerClient<R> {
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(RETRY_FIRST.into_iter().chain(iter::repeat(RETRY_INTERVAL))))
+    }
+}
+
+impl<R: AsyncRuntime> NetVote<TypeConfig<R>> for PeerClient<R> {
+    async fn vote(
+        &mut self,
+        rpc: VoteRequest<TypeConfig<R>>,
+        _option: RPCOption,
+    ) -> Rpc<R, VoteResponse<TypeConfig<R>>> {
+        let answer = self.call(StreamKind::Vote, codec::encode_vote_request(&rpc)).await?;
+        codec::decode_vote_response(answer).map_err(garbled::<R>)
+    }
+
+    async fn pre_vote(
+        &mut self,
+        rpc: VoteRequest<TypeConfig<R>>,
+        _option: RPCOption,
+    ) -> Rpc<R, VoteResponse<TypeConfig<R>>> {
+        let answer = self.call(StreamKind::PreVote, codec::encode_vote_request(&rpc)).await?;
+        let mut response = codec::decode_vote_response::<R>(answer).map_err(garbled::<R>)?;
+        // If a refusal has this member's vote marked as committed, openraft treats it as higher and cancels the pre-vote.
+        response.vote.committed = false;
+        Ok(response)
+    }
+}
+
+impl<R: AsyncRuntime> NetTransferLeader<TypeConfig<R>> for PeerClient<R> {
+    async fn transfer_leader(
+        &mut self,
+        req: TransferLeaderRequest<TypeConfig<R>>,
+        _option: RPCOption,
+    ) -> Rpc<R, TransferLeaderResponse<TypeConfig<R>>> {
+        let answer = self.call(StreamKind::TransferLeader, codec::encode_transfer(&req)).await?;
+        codec::decode_transfer_response(answer).map_err(garbled::<R>)
+    }
+}
+
+impl<R: AsyncRuntime> NetSnapshot<TypeConfig<R>> for PeerClient<R> {
+    type SnapshotData = SnapshotHandle;
+
+    async fn full_snapshot(
+        &mut self,
+        vote: RaftVote,
+        snapshot: Snapshot<CommittedLeaderId, u64, PeerNode, SnapshotHandle>,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        _option: RPCOption,
+    ) -> Result<SnapshotResponse<TypeConfig<R>>, StreamingError<TypeConfig<R>>> {
+        let send = async {
+            let begun = R::Instant::now();
+            let file = snapshot.snapshot.outgoing().await;
+            if file.is_err() {
+                self.repair.attempt().await;
+            }
+            let file = file?;
+            let stream = transfer::in_time::<R, _>(self.open(StreamKind::Snapshot)).await??;
+            let header = Header::of(vote, snapshot.meta, file.fingerprint());
+            let sent = transfer::send::<R>(stream, header, &file).await;
+            if sent.is_err() && file.is_suspect() {
+                self.repair.attempt().await;
+            }
+            let vote = sent?;
+            // Keep the handle, so that the entries after the snapshot are not purged. The member gets as much time to
+            // receive them as the transfer took.
+            let (handle, took) = (snapshot.snapshot, begun.elapsed());
+            detach::<R>(async move {
+                R::sleep(took).await;
+                drop(handle);
+            });
+            io::Result::Ok(vote)
+        };
+        tokio::select! {
+            biased;
+            closed = cancel => Err(StreamingError::Closed(closed)),
+            sent = send => match sent {
+                Ok(vote) => Ok(SnapshotResponse::new(vote)),
+                Err(error) => {
+                    tracing::debug!(to = %self.node, %error, "a snapshot transfer failed");
+                    Err(StreamingError::Unreachable(Unreachable::new(&error)))
+                }
+            },
+        }
+    }
+}

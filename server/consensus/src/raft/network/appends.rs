@@ -1,0 +1,222 @@
+//! Sends entries to one member, on a stream that stays open, and returns the results in order.
+
+use std::collections::VecDeque;
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::stream::{self, BoxStream, Stream, StreamExt};
+use openraft::network::{NetStreamAppend, RPCOption};
+use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::{AsyncRuntime, Instant as _, OptionalSend};
+use tokio::sync::OwnedMutexGuard;
+
+use super::{PeerClient, Purpose, Rpc, closed, garbled, unreachable};
+use crate::raft::message_batching::pace;
+use crate::transport::dials::first_answer;
+use crate::transport::peer::{FrameStream, StreamKind};
+use crate::types::TypeConfig;
+use crate::types::codec;
+
+/// Time limit for a member to send the result of an append, or the next result. The limit is longer than a slow
+/// flush, and shorter than the write stall after which a leader hands over.
+pub(super) const RESULT_DEADLINE: Duration = Duration::from_secs(1);
+/// The slowest connection to a member that still works, about 2 Mbit/s. The first entries on a new stream get the time
+/// that they need at this rate, in addition to [`RESULT_DEADLINE`]: the member has just answered, so it has not
+/// stopped. Otherwise a long entry on a slow network would be sent again forever.
+const BYTES_PER_MS_MIN: u64 = 256;
+
+type AppendResults<'s, R> = BoxStream<'s, Rpc<R, StreamAppendResult<TypeConfig<R>>>>;
+
+impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for PeerClient<R> {
+    fn stream_append<'s, S>(
+        &'s mut self,
+        mut input: S,
+        _option: RPCOption,
+    ) -> BoxFuture<'s, Rpc<R, AppendResults<'s, R>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + OptionalSend + Unpin + 'static,
+    {
+        Box::pin(async move {
+            if self.purpose == Purpose::Heartbeats {
+                let request = input.next().await.ok_or_else(closed::<R>)?;
+                return Ok(stream::iter([self.heartbeat(&request).await]).boxed());
+            }
+            let mut input = Some(pace::<R>(input, self.target, self.followers.clone()));
+            let mut idle = self.appends.clone().lock_owned().await;
+            let mut next = None;
+            let Idle { stream, is_new } = match idle.take() {
+                Some(idle) => idle,
+                None => {
+                    // After a failure, openraft pauses before it makes a request, but not before it opens a stream.
+                    // Without waiting for a request here, an unreachable member would be called a thousand times a
+                    // second.
+                    next = next_of(&mut input).await.map(|request| Request::of(&request));
+                    let Some(Request { first_index, .. }) = next else { return Ok(stream::empty().boxed()) };
+                    let opened = tokio::select! {
+                        biased;
+                        opened = first_answer::<R, _, _>(|| self.open(StreamKind::Append)) => opened,
+                        error = self.purged(Some(first_index)) => Err(error),
+                    };
+                    Idle { stream: opened.map_err(unreachable::<R>)?, is_new: true }
+                }
+            };
+            let appending = AppendPipeline::<_, R> {
+                client: self,
+                input,
+                next,
+                in_flight: VecDeque::new(),
+                is_new,
+                progress: R::Instant::now(),
+                stream,
+                idle,
+            };
+            Ok(stream::unfold(Some(appending), |appending| async { appending?.next_result().await }).boxed())
+        })
+    }
+}
+
+impl<R: AsyncRuntime> PeerClient<R> {
+    /// Completes when the log needs the room of the entry at `index`, which Raft keeps until its request has ended.
+    async fn purged(&self, index: Option<u64>) -> io::Error {
+        self.log_room.reclaimed(index).await;
+        io::Error::other("the log must be purged before the member has caught up")
+    }
+
+    /// Records the result of the request that was `sent` at this time. Logs once if the member lacks an entry that it has
+    /// acknowledged.
+    pub(super) fn on_append_result(&self, sent: R::Instant, result: &StreamAppendResult<TypeConfig<R>>) {
+        let mut followers = self.followers.lock();
+        if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+            followers.on_confirmed(self.target, sent, R::Instant::now());
+        }
+        match result {
+            Ok(Some(matching)) => followers.on_acknowledged(self.target, matching.index),
+            Err(StreamAppendError::Conflict(missing)) if followers.on_missing(self.target, missing.index) => {
+                tracing::warn!(
+                    member = self.node.name,
+                    "a member has lost writes that it acknowledged: sending them again. If it was not started from an \
+                     older copy of its disk, that disk loses synced data: replace it"
+                );
+            }
+            _ => {}
+        }
+    }
+}
+
+/// An encoded append request.
+struct Request {
+    frame: Bytes,
+    has_entries: bool,
+    /// The index of the first entry that the member needs. Raft keeps it in the log even if the request has no entries.
+    first_index: u64,
+}
+
+impl Request {
+    fn of<R: AsyncRuntime>(request: &AppendEntriesRequest<TypeConfig<R>>) -> Request {
+        let first_index = request.prev_log_id.map_or(0, |previous| previous.index + 1);
+        Request {
+            frame: codec::encode_append(request),
+            has_entries: !request.entries.is_empty(),
+            first_index,
+        }
+    }
+}
+
+/// An idle stream. It is kept because opening a stream costs many times more than a request.
+pub(super) struct Idle {
+    stream: FrameStream,
+    /// Whether no entries were sent on this stream yet.
+    is_new: bool,
+}
+
+/// Requests that are being sent over one stream, and their results.
+struct AppendPipeline<'c, S, R: AsyncRuntime> {
+    client: &'c PeerClient<R>,
+    /// The requests to send. `None` after the last one.
+    input: Option<S>,
+    /// The next request, which waits for room in the stream's queue.
+    next: Option<Request>,
+    /// When each unanswered request was sent, and its first index. The queues of the stream limit their number.
+    in_flight: VecDeque<(R::Instant, u64)>,
+    /// Whether no entries were sent on this stream yet.
+    is_new: bool,
+    /// When the last result arrived, or a request was sent while no other was in progress. It is in the future while
+    /// the first entries may still be in transfer.
+    progress: R::Instant,
+    stream: FrameStream,
+    /// Keeps the stream for the next use.
+    idle: OwnedMutexGuard<Option<Idle>>,
+}
+
+type NextResult<'c, R, S> =
+    Option<(Rpc<R, StreamAppendResult<TypeConfig<R>>>, Option<AppendPipeline<'c, S, R>>)>;
+
+impl<'c, S, R: AsyncRuntime> AppendPipeline<'c, S, R> {
+    /// Sends the available requests and returns the next result. Also returns `self`, unless that was the last result
+    /// on this stream.
+    async fn next_result(mut self) -> NextResult<'c, R, S>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Unpin,
+    {
+        let client = self.client;
+        loop {
+            let AppendPipeline { input, next, in_flight, is_new, progress, stream, .. } = &mut self;
+            if input.is_none() && next.is_none() && in_flight.is_empty() {
+                *self.idle = Some(Idle { stream: self.stream, is_new: self.is_new });
+                return None;
+            }
+            let unacknowledged = in_flight.front().map(|(_, first_index)| *first_index);
+            let result = tokio::select! {
+                biased;
+                result = R::timeout_at(*progress + RESULT_DEADLINE, stream.incoming.recv()), if !in_flight.is_empty() => {
+                    *progress = R::Instant::now().max(*progress);
+                    match result {
+                        Ok(frame) => {
+                            let decode = |frame| codec::decode_append_result::<R>(frame).map_err(garbled::<R>);
+                            frame.ok_or_else(closed::<R>).and_then(decode)
+                        }
+                        Err(_) => Err(unreachable::<R>(io::ErrorKind::TimedOut.into())),
+                    }
+                }
+                permit = stream.outgoing.reserve(), if next.is_some() => match permit {
+                    Ok(permit) => {
+                        if let Some(Request { frame, has_entries, first_index }) = next.take() {
+                            if in_flight.is_empty() {
+                                *progress = R::Instant::now();
+                            }
+                            if has_entries && std::mem::take(is_new) {
+                                *progress += Duration::from_millis(frame.len() as u64 / BYTES_PER_MS_MIN);
+                            }
+                            permit.send(frame);
+                            in_flight.push_back((R::Instant::now(), first_index));
+                        }
+                        continue;
+                    }
+                    Err(_) => Err(closed::<R>()),
+                },
+                request = next_of(input), if next.is_none() && input.is_some() => {
+                    *next = request.map(|request| Request::of(&request));
+                    if next.is_none() {
+                        *input = None;
+                    }
+                    continue;
+                }
+                error = client.purged(unacknowledged), if unacknowledged.is_some() => Err(unreachable::<R>(error)),
+            };
+            if let (Ok(result), Some((sent, _))) = (&result, self.in_flight.pop_front()) {
+                client.on_append_result(sent, result);
+            }
+            if matches!(result, Ok(Ok(_))) {
+                return Some((result, Some(self)));
+            }
+            // The other member closes the stream after a refusal.
+            return Some((result, None));
+        }
+    }
+}
+
+async fn next_of<S: Stream + Unpin>(input: &mut Option<S>) -> Option<S::Item> {
+    input.as_mut()?.next().await
+}

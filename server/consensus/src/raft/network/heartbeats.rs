@@ -1,0 +1,92 @@
+//! Sends heartbeats to one member, several at a time if its answers are late.
+//!
+//! openraft has one heartbeat in progress for each member, and refuses writes unless a quorum answers within the leader's
+//! lease. So it gets the next answer that arrives, also if that belongs to an earlier heartbeat. Read barriers, serving
+//! leases and the session clock do not rely on openraft's times: they use the true ones in [`crate::raft::followers`].
+
+use std::collections::VecDeque;
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::{AsyncRuntime, Instant as _};
+
+use super::appends::RESULT_DEADLINE;
+use super::{PeerClient, Rpc, closed, garbled, unreachable};
+use crate::options::LEADER_LEASE_MS;
+use crate::transport::dials::first_answer;
+use crate::transport::peer::{FrameStream, StreamKind};
+use crate::types::TypeConfig;
+use crate::types::codec;
+
+/// The time without an answer after which a heartbeat is repeated. The lease has no gaps if two answers arrive within it.
+/// The repetitions also keep a member from requesting votes while its answers wait for a flush.
+const REPEAT_INTERVAL: Duration = Duration::from_millis(LEADER_LEASE_MS * 2 / 5);
+/// The age of an unanswered heartbeat at which its stream is closed, even if earlier ones are still being answered. A member
+/// may have to wait for two flushes.
+const AGE_MAX: Duration = RESULT_DEADLINE.saturating_mul(2);
+
+type Answer<R> = Rpc<R, StreamAppendResult<TypeConfig<R>>>;
+
+/// The stream for heartbeats. It stays open, because opening one costs many times more than a heartbeat.
+pub(super) struct Heartbeats<R: AsyncRuntime> {
+    stream: FrameStream,
+    /// When each unanswered heartbeat was sent. [`AGE_MAX`] limits their number.
+    unanswered: VecDeque<R::Instant>,
+}
+
+impl<R: AsyncRuntime> PeerClient<R> {
+    /// Sends a heartbeat, and returns the next answer of the member.
+    pub(super) async fn heartbeat(&mut self, request: &AppendEntriesRequest<TypeConfig<R>>) -> Answer<R> {
+        let mut heartbeats = match self.heartbeats.take() {
+            Some(heartbeats) => heartbeats,
+            None => {
+                let opened = first_answer::<R, _, _>(|| self.open(StreamKind::Append)).await;
+                Heartbeats { stream: opened.map_err(unreachable::<R>)?, unanswered: VecDeque::new() }
+            }
+        };
+        match heartbeats.exchange(self, codec::encode_append(request)).await? {
+            Ok(matching) => {
+                self.heartbeats = Some(heartbeats);
+                Ok(Ok(matching))
+            }
+            // openraft would take this as a conflict with the entry in `request`, and panic if there is none.
+            Err(StreamAppendError::Conflict(missing)) if request.prev_log_id != Some(missing) => {
+                Err(closed::<R>())
+            }
+            // The member closes the stream after a refusal.
+            refused => Ok(refused),
+        }
+    }
+}
+
+impl<R: AsyncRuntime> Heartbeats<R> {
+    async fn exchange(&mut self, client: &PeerClient<R>, heartbeat: Bytes) -> Answer<R> {
+        // An answer that has already arrived does not show that the member still runs.
+        while let Ok(answer) = self.stream.incoming.try_recv() {
+            if let refused @ Err(_) = self.record(client, answer)? {
+                return Ok(refused);
+            }
+        }
+        let now = R::Instant::now();
+        let deadline = (now + RESULT_DEADLINE).min(*self.unanswered.front().unwrap_or(&now) + AGE_MAX);
+        while R::Instant::now() < deadline {
+            let sent = R::Instant::now();
+            if self.stream.outgoing.try_send(heartbeat.clone()).is_ok() {
+                self.unanswered.push_back(sent);
+            }
+            if let Ok(answer) = R::timeout(REPEAT_INTERVAL, self.stream.incoming.recv()).await {
+                return self.record(client, answer.ok_or_else(closed::<R>)?);
+            }
+        }
+        Err(unreachable::<R>(io::ErrorKind::TimedOut.into()))
+    }
+
+    fn record(&mut self, client: &PeerClient<R>, answer: Bytes) -> Answer<R> {
+        let sent = self.unanswered.pop_front().ok_or_else(closed::<R>)?;
+        let result = codec::decode_append_result::<R>(answer).map_err(garbled::<R>)?;
+        client.on_append_result(sent, &result);
+        Ok(result)
+    }
+}

@@ -1,0 +1,238 @@
+//! Streams that other members opened to this one.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream::{self, StreamExt};
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::AppendEntriesRequest;
+use openraft::{AsyncRuntime, Snapshot};
+#[cfg(feature = "fault")]
+use zke_tree::fault::is_on;
+use zke_tree::{MemberId, Origin};
+
+use crate::core::Core;
+use crate::leadership::Leadership;
+use crate::membership::member::{Refusal, SenderInfo};
+use crate::membership::probe::ProbeAnswer;
+use crate::membership::promises::Promises;
+use crate::snapshots::Snapshots;
+use crate::snapshots::transfer;
+use crate::snapshots::transfer_frame::{Answer, Header};
+use crate::space::Space;
+use crate::space::log_room::LogRoom;
+use crate::transport::peer::{FrameStream, Hello, StreamKind};
+use crate::types::codec;
+use crate::types::{RaftEntry, RaftVote, TypeConfig};
+
+/// Time limit for the caller to end its side of a stream after its only request.
+const END_DEADLINE: Duration = Duration::from_secs(1);
+/// Interval between attempts to append a leader's entries while the log has no room for them.
+const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// Maximum number of checks for room in the log: one second. The wait is limited because the leader cannot purge
+/// entries while it sends them.
+const ROOM_CHECKS_MAX: u32 = 50;
+/// Maximum size of the earlier requests of a stream that Raft may have queued. The check for room in the log does not count
+/// them, and Raft alone would queue 64 MiB. This is a quarter of the smallest segment.
+const QUEUED_BYTES_MAX: usize = 512 << 10;
+
+/// Serves the streams from other members.
+pub(crate) struct Acceptor<R: AsyncRuntime> {
+    pub(crate) core: Arc<Core<R>>,
+    pub(crate) leadership: Arc<Leadership<R>>,
+    pub(crate) promises: Arc<Promises>,
+    pub(crate) snapshots: Arc<Snapshots>,
+    pub(crate) space: Arc<Space>,
+    pub(crate) log_room: Arc<LogRoom>,
+}
+
+impl<R: AsyncRuntime> Acceptor<R> {
+    /// Checks a hello before anything else of the stream is read. `certified_name` is the name of the pod in
+    /// the caller's certificate, if there is one.
+    pub(crate) fn check_hello(&self, hello: &Hello, certified_name: Option<&str>) -> Result<(), Refusal> {
+        if certified_name.is_some_and(|name| name != hello.from_name) {
+            return Err(Refusal::WrongCertificate);
+        }
+        // The last membership in the log, committed or not: the proposals of a member come after the entry
+        // that adds the member.
+        let name = {
+            let metrics = self.core.raft.server_metrics();
+            let metrics = metrics.borrow_watched();
+            metrics.membership_config.get_node(&hello.from.0).map(|node| node.name.clone())
+        };
+        #[cfg(feature = "fault")]
+        let name = name.or_else(|| is_on("proposal-from-a-stranger").then(|| hello.from_name.clone()));
+        let (retired, apply_level) = {
+            let known = self.core.replica.summary();
+            (known.is_retired(hello.from), known.apply_level)
+        };
+        self.core.member.check_hello(hello, SenderInfo { retired, apply_level, name: name.as_deref() })
+    }
+
+    /// Serves a stream whose hello was accepted, until one side ends it.
+    pub(crate) async fn serve_stream(self: Arc<Self>, hello: Hello, stream: FrameStream) {
+        let served = match hello.kind {
+            StreamKind::Append => self.serve_append(hello.from, stream).await,
+            StreamKind::Vote | StreamKind::PreVote | StreamKind::TransferLeader => {
+                self.serve_call(hello.kind, hello.from, stream).await
+            }
+            StreamKind::Snapshot => self.serve_snapshot(hello.from, stream).await,
+            StreamKind::Link => {
+                let origin = Origin { member: hello.from, incarnation: hello.from_incarnation };
+                self.leadership.clone().serve_link(origin, hello.newest_apply_level, stream).await
+            }
+            StreamKind::Probe => self.serve_probe(&hello, stream).await,
+            StreamKind::Survey => {
+                answer_and_end::<R>(stream, self.report().encode()).await;
+                Ok(())
+            }
+        };
+        if let Err(error) = served {
+            tracing::debug!(from = %hello.from_name, kind = ?hello.kind, %error, "a stream from a member ended");
+        }
+    }
+
+    async fn serve_append(self: Arc<Self>, from: MemberId, stream: FrameStream) -> io::Result<()> {
+        let FrameStream { outgoing, incoming } = stream;
+        let requests = stream::unfold(
+            (self.clone(), incoming, 0),
+            move |(inner, mut incoming, mut queued_bytes)| async move {
+                let frame = incoming.recv().await?;
+                if queued_bytes > QUEUED_BYTES_MAX {
+                    // Raft answers after it has given all earlier entries to the log.
+                    inner.core.raft.with_raft_state(|_| ()).await.ok()?;
+                    queued_bytes = 0;
+                }
+                queued_bytes += frame.len();
+                Some((inner.admit_append(from, frame).await?, (inner, incoming, queued_bytes)))
+            },
+        );
+        let mut results = std::pin::pin!(self.core.raft.stream_append(requests));
+        while let Some(result) = results.next().await {
+            let result = result.map_err(io::Error::other)?;
+            if outgoing.send(codec::encode_append_result(&result)).await.is_err() {
+                break;
+            }
+            if result.is_ok() {
+                self.core.checks.on_leader_message();
+            }
+        }
+        Ok(())
+    }
+
+    /// Decodes a request, and waits until the log has room for it. Returns `None` if its stream must be closed.
+    async fn admit_append(
+        &self,
+        from: MemberId,
+        frame: Bytes,
+    ) -> Option<AppendEntriesRequest<TypeConfig<R>>> {
+        let bytes = frame.len() as u64;
+        let request = codec::decode_append::<R>(frame).map_err(io::Error::other);
+        match request.and_then(|request| expect_own(&request.vote, from).map(|()| request)) {
+            Ok(request) if self.wait_log_room(&request.entries, bytes).await => return Some(request),
+            Ok(_) => tracing::debug!("closing a replication stream: the log has no room for the entries"),
+            Err(error) => tracing::warn!(%error, "closing a replication stream: a request is invalid"),
+        }
+        None
+    }
+
+    /// Waits for room in the log for `entries`, which have `bytes`. Returns `false` if there is none in time.
+    async fn wait_log_room(&self, entries: &[RaftEntry], bytes: u64) -> bool {
+        if !self.log_room.is_needed(entries, self.core.replica.applied_index()) {
+            return true;
+        }
+        for _ in 0..ROOM_CHECKS_MAX {
+            if self.log_room.takes(bytes, self.space.shares()) {
+                return true;
+            }
+            R::sleep(ROOM_CHECK_INTERVAL).await;
+        }
+        false
+    }
+
+    async fn serve_call(&self, kind: StreamKind, from: MemberId, mut stream: FrameStream) -> io::Result<()> {
+        let Some(request) = stream.incoming.recv().await else { return Ok(()) };
+        let answer = match kind {
+            StreamKind::Vote => {
+                let request = codec::decode_vote_request(request).map_err(io::Error::other)?;
+                expect_own(&request.vote, from)?;
+                codec::encode_vote_response(&self.core.raft.vote(request).await.map_err(io::Error::other)?)
+            }
+            StreamKind::PreVote => {
+                let request = codec::decode_vote_request(request).map_err(io::Error::other)?;
+                expect_own(&request.vote, from)?;
+                codec::encode_vote_response(
+                    &self.core.raft.pre_vote(request).await.map_err(io::Error::other)?,
+                )
+            }
+            _ => {
+                let request = codec::decode_transfer(request).map_err(io::Error::other)?;
+                expect_own(request.from_leader(), from)?;
+                let response =
+                    self.core.raft.handle_transfer_leader(request).await.map_err(io::Error::other)?;
+                codec::encode_transfer_response(&response)
+            }
+        };
+        answer_and_end::<R>(stream, answer).await;
+        Ok(())
+    }
+
+    async fn serve_snapshot(&self, from: MemberId, mut stream: FrameStream) -> io::Result<()> {
+        let Some(header) = transfer::in_time::<R, _>(stream.incoming.recv()).await? else { return Ok(()) };
+        let header = Header::decode(header).map_err(io::Error::other)?;
+        expect_own(&header.vote, from)?;
+        let own_vote = self.core.raft.metrics().borrow_watched().vote;
+        if own_vote > header.vote {
+            // Raft would also refuse the snapshot, but only after the transfer. A former leader must not delay the
+            // current one.
+            answer_and_end::<R>(stream, Answer::Done { vote: own_vote }.encode()).await;
+            return Ok(());
+        }
+        let snapshot = transfer::receive::<R>(&self.snapshots, &mut stream, &header).await?;
+        let install =
+            self.core.raft.install_full_snapshot(header.vote, Snapshot { meta: header.meta, snapshot });
+        let response =
+            transfer::working::<R, _>(&stream.outgoing, install).await.map_err(io::Error::other)?;
+        answer_and_end::<R>(stream, Answer::Done { vote: response.vote }.encode()).await;
+        Ok(())
+    }
+
+    async fn serve_probe(&self, hello: &Hello, mut stream: FrameStream) -> io::Result<()> {
+        if self.core.member.joins_by_itself() {
+            let request = R::timeout(END_DEADLINE, stream.incoming.recv()).await.ok().flatten();
+            if let Some(request) = request.filter(|request| !request.is_empty()) {
+                self.leadership.report_namesake(hello);
+                let answer = self.promises.answer_question(&self.core, request, hello)?;
+                answer_and_end::<R>(stream, answer).await;
+                return Ok(());
+            }
+        }
+        let identity = self.core.member.identity();
+        answer_and_end::<R>(stream, ProbeAnswer::of(&identity, self.core.member.name()).encode()).await;
+        if self.core.member.may_rejoin(hello) {
+            tracing::warn!(
+                "this server was removed and added again: restarting empty; the old data is kept in set-aside-*"
+            );
+            self.core.member.renew().map_err(io::Error::other)?;
+            self.core.restart.notify_one();
+        }
+        Ok(())
+    }
+}
+
+/// Checks that the vote is the sender's own: a member may request votes and lead only in its own name.
+fn expect_own(vote: &RaftVote, from: MemberId) -> io::Result<()> {
+    if vote.leader_id.voted_for == from.0 { Ok(()) } else { Err(Refusal::WrongName.into()) }
+}
+
+/// Sends the only answer of a stream, and keeps the stream until the caller has ended its side. A stream that
+/// is dropped earlier is reset, and the reset can arrive before the answer.
+async fn answer_and_end<R: AsyncRuntime>(stream: FrameStream, answer: Bytes) {
+    let FrameStream { outgoing, mut incoming } = stream;
+    // If sending fails, the caller has already timed out.
+    let _ = outgoing.send(answer).await;
+    drop(outgoing);
+    let _ = R::timeout(END_DEADLINE, async { while incoming.recv().await.is_some() {} }).await;
+}

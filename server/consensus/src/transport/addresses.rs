@@ -1,0 +1,308 @@
+//! The addresses at which a member is contacted: the one in this server's own file, and the replicated one.
+//!
+//! Each can be the newer one: users edit their files when a machine moves, and `reconfig` changes only the
+//! replicated address. An address only says where to connect. The ids in the hello, and the certificate if
+//! there is one, identify the server that answers. If it is not the wanted member, the stream is refused and
+//! the other address is tried.
+//!
+//! Without a file, as under an operator, members have only the replicated address.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::marker::PhantomData;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use openraft::AsyncRuntime;
+use parking_lot::Mutex;
+use zke_tree::MemberId;
+use zke_wire::{Address, Host, Server};
+
+use crate::core::Core;
+use crate::options::Configured;
+use crate::runtime::checks::CHECK_INTERVAL_MS;
+use crate::transport::peer::{FrameStream, Hello, Transport, closed};
+use crate::types::{PeerNode, RaftStoredMembership};
+
+/// Delay before a member's second address is tried in parallel. A failed machine does not answer, and a vote must
+/// arrive within 200 ms.
+const HEAD_START: Duration = Duration::from_millis(60);
+
+/// Opens streams to members at all their known addresses.
+pub(crate) struct Addresses<R> {
+    transport: Arc<dyn Transport>,
+    book: Arc<AddressBook>,
+    /// The membership at the last check.
+    membership: Mutex<RaftStoredMembership>,
+    runtime: PhantomData<fn() -> R>,
+}
+
+/// The addresses of each server, by its name.
+#[derive(Debug, Default)]
+struct AddressBook {
+    of_file: BTreeMap<String, String>,
+    /// The last address at which each member answered.
+    reached: Mutex<BTreeMap<String, String>>,
+}
+
+impl AddressBook {
+    fn new(servers: &[Server]) -> AddressBook {
+        let of_file = servers.iter().map(PeerNode::of).map(|node| (node.name, node.address)).collect();
+        AddressBook { of_file, reached: Mutex::default() }
+    }
+
+    /// The addresses to try, in this order: one or two.
+    fn places(&self, to: &PeerNode) -> Vec<PeerNode> {
+        let of_file = self.of_file.get(&to.name).filter(|address| **address != to.address);
+        let mut places: Vec<&String> =
+            of_file.into_iter().chain([&to.address]).filter(|address| !is_unspecified(address)).collect();
+        if let Some(last) = self.reached.lock().get(&to.name) {
+            places.sort_by_key(|address| *address != last);
+        }
+        if places.is_empty() {
+            return vec![to.clone()];
+        }
+        places
+            .into_iter()
+            .map(|address| PeerNode { name: to.name.clone(), address: address.clone() })
+            .collect()
+    }
+}
+
+/// Whether this is a wildcard address: the server listens at all addresses of its machine. Others cannot connect to it.
+fn is_unspecified(address: &str) -> bool {
+    Address::parse(address).is_some_and(|address| address.host.is_unspecified())
+}
+
+impl<R> Addresses<R> {
+    pub fn new(transport: Arc<dyn Transport>, configured: &Configured) -> Addresses<R> {
+        let book = match configured {
+            Configured::ByClients { first } => AddressBook::new(first),
+            Configured::Nowhere | Configured::ByOperator { .. } => AddressBook::default(),
+        };
+        Addresses { transport, book: Arc::new(book), membership: Mutex::default(), runtime: PhantomData }
+    }
+
+    /// Returns the name and the replicated address of a member, as they were at the last check.
+    pub fn node_of(&self, member: MemberId) -> Option<PeerNode> {
+        self.membership.lock().get_node(&member.0).cloned()
+    }
+
+    /// Whether this server last answered at its address in the file.
+    pub fn answered_at_file_address(&self, name: &str) -> bool {
+        self.book.reached.lock().get(name).is_some_and(|address| self.book.of_file.get(name) == Some(address))
+    }
+
+    /// All addresses at which `to` may be.
+    pub fn places(&self, to: &PeerNode) -> Vec<PeerNode> {
+        self.book.places(to)
+    }
+
+    /// Opens a stream to this address only.
+    pub fn open_at(&self, place: PeerNode, hello: Hello) -> BoxFuture<'static, io::Result<FrameStream>> {
+        self.transport.open(place, hello)
+    }
+}
+
+impl<R: AsyncRuntime> Addresses<R> {
+    /// Records the membership and announces the other members to the transport, until the process ends. A follower
+    /// connects only to its leader, so it would otherwise resolve the other names first during an election.
+    pub async fn run(&self, core: &Core<R>) {
+        while !core.is_stopping() {
+            *self.membership.lock() = core.membership();
+            self.transport.prepare(self.places_of_others(core));
+            core.checks.next(CHECK_INTERVAL_MS).await;
+        }
+    }
+
+    /// Returns the hosts of all servers in the file and in the membership, without wildcard addresses.
+    pub fn hosts(&self, core: &Core<R>) -> Vec<Host> {
+        let membership = core.membership();
+        let addresses = self.book.of_file.values().chain(membership.nodes().map(|(_, node)| &node.address));
+        let hosts = addresses.filter_map(|address| Some(Address::parse(address)?.host.without_zone()));
+        hosts.filter(|host| !host.is_unspecified()).collect()
+    }
+
+    fn places_of_others(&self, core: &Core<R>) -> Vec<PeerNode> {
+        let (membership, own) = (core.membership(), core.member.id().0);
+        membership.nodes().filter(|(id, _)| **id != own).flat_map(|(_, node)| self.places(node)).collect()
+    }
+}
+
+impl<R: AsyncRuntime> Transport for Addresses<R> {
+    fn open(&self, to: PeerNode, hello: Hello) -> BoxFuture<'static, io::Result<FrameStream>> {
+        let mut places = self.book.places(&to);
+        if places.len() == 1 && self.book.of_file.is_empty() {
+            return self.transport.open(places.remove(0), hello);
+        }
+        let (transport, book) = (self.transport.clone(), self.book.clone());
+        Box::pin(async move {
+            let dial = |(nth, place): (usize, PeerNode)| {
+                let opening = transport.open(place.clone(), hello.clone());
+                async move {
+                    if nth > 0 {
+                        R::sleep(HEAD_START).await;
+                    }
+                    opening.await.map(|stream| (stream, place.address))
+                }
+            };
+            let mut tries: FuturesUnordered<_> = places.into_iter().enumerate().map(dial).collect();
+            let mut failure = None;
+            while let Some(tried) = tries.next().await {
+                match tried {
+                    Ok((stream, address)) => {
+                        // A probe contains no member id, so another server may have answered.
+                        if hello.to.is_some() {
+                            book.reached.lock().insert(to.name, address);
+                        }
+                        return Ok(stream);
+                    }
+                    // A member's refusal is more useful than a connection error.
+                    Err(error) if failure.is_none() || error.kind() == io::ErrorKind::PermissionDenied => {
+                        failure = Some(error);
+                    }
+                    Err(_) => {}
+                }
+            }
+            Err(failure.unwrap_or_else(closed))
+        })
+    }
+
+    fn is_member_at(&self, address: IpAddr) -> bool {
+        self.transport.is_member_at(address)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use openraft_rt_tokio::TokioRuntime;
+    use tokio::time::Instant;
+    use zke_tree::{EnsembleId, MemberId};
+
+    use super::*;
+    use crate::membership::member::Refusal;
+    use crate::membership::probe::ProbeAnswer;
+    use crate::transport::peer::StreamKind;
+
+    fn file(lines: &[&str]) -> Configured {
+        let parse = |line: &&str| Server::parse_line(line).expect("a line");
+        Configured::ByClients { first: lines.iter().map(parse).collect() }
+    }
+
+    fn at(address: &str) -> PeerNode {
+        PeerNode { name: "server.2".to_owned(), address: address.to_owned() }
+    }
+
+    /// The member is at `here`. Another server is at `other:1`, and nobody answers at `gone:1`.
+    struct Machines {
+        here: &'static str,
+        dialled: Mutex<BTreeSet<String>>,
+    }
+
+    impl Transport for Machines {
+        fn open(&self, to: PeerNode, _hello: Hello) -> BoxFuture<'static, io::Result<FrameStream>> {
+            self.dialled.lock().insert(to.address.clone());
+            let here = self.here;
+            Box::pin(async move {
+                match to.address.as_str() {
+                    address if address == here => Ok(FrameStream::pair().0),
+                    "other:1" => Err(Refusal::NotMe.into()),
+                    "gone:1" => std::future::pending().await,
+                    _ => Err(io::ErrorKind::ConnectionRefused.into()),
+                }
+            })
+        }
+    }
+
+    fn hello() -> Hello {
+        Hello {
+            kind: StreamKind::Link,
+            ensemble: Some(EnsembleId([1; 16])),
+            from: MemberId(1),
+            from_name: "server.1".to_owned(),
+            from_incarnation: 1,
+            newest_apply_level: 1,
+            to: Some(MemberId(2)),
+        }
+    }
+
+    #[test]
+    fn wildcard_and_duplicate_addresses_are_not_dialled() {
+        let places = |line: &str, replicated: &str| -> Vec<String> {
+            let addresses = Addresses::<TokioRuntime>::new(
+                Arc::new(Machines { here: "", dialled: Mutex::default() }),
+                &file(&[line]),
+            );
+            addresses.places(&at(replicated)).into_iter().map(|node| node.address).collect()
+        };
+        assert_eq!(places("server.2=new:1:2", "old:1"), ["new:1", "old:1"]);
+        assert_eq!(places("server.2=new:1:2", "new:1"), ["new:1"]);
+        assert_eq!(places("server.2=new:1:2", "0.0.0.0:1"), ["new:1"]);
+        assert_eq!(places("server.2=0.0.0.0:1:2", "old:1"), ["old:1"]);
+        assert_eq!(places("server.3=new:1:2", "old:1"), ["old:1"]);
+    }
+
+    #[tokio::test]
+    async fn a_member_is_reached_at_either_address_even_if_the_other_address_is_wrong() {
+        for (in_file, replicated) in
+            [("here:1", "other:1"), ("other:1", "here:1"), ("gone:1", "here:1"), ("here:1", "gone:1")]
+        {
+            let machines = Arc::new(Machines { here: "here:1", dialled: Mutex::default() });
+            let addresses: Addresses<TokioRuntime> =
+                Addresses::new(machines.clone(), &file(&[&format!("server.2={in_file}:2")]));
+            let begun = Instant::now();
+            addresses.open(at(replicated), hello()).await.expect("it is there");
+            assert!(begun.elapsed() < Duration::from_secs(5), "{in_file} {replicated}");
+            assert_eq!(addresses.answered_at_file_address("server.2"), in_file == "here:1");
+            // From now on, this address is tried first.
+            assert_eq!(addresses.places(&at(replicated))[0].address, "here:1");
+        }
+    }
+
+    /// The disk 1 answers probes at `old:1` and the disk 2 at `new:1`, both as `server.2`.
+    #[derive(Default)]
+    struct TwoDisks {
+        far_ends: Mutex<Vec<FrameStream>>,
+    }
+
+    impl Transport for TwoDisks {
+        fn open(&self, to: PeerNode, _hello: Hello) -> BoxFuture<'static, io::Result<FrameStream>> {
+            let member = match to.address.as_str() {
+                "old:1" => MemberId(1),
+                "new:1" => MemberId(2),
+                _ => return Box::pin(std::future::ready(Err(closed()))),
+            };
+            let (near, far) = FrameStream::pair();
+            let answer = ProbeAnswer { member, ensemble: None, name: to.name };
+            far.outgoing.try_send(answer.encode()).expect("an empty queue");
+            self.far_ends.lock().push(far);
+            Box::pin(std::future::ready(Ok(near)))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_server_that_is_added_at_a_new_address_is_preferred_to_the_removed_one() {
+        let addresses: Addresses<TokioRuntime> =
+            Addresses::new(Arc::new(TwoDisks::default()), &file(&["server.2=old:1:2"]));
+        for (replicated, member) in [("new:1", 2), ("closed:1", 1)] {
+            let answer = addresses.probe(&at(replicated), hello()).await.expect("a server answers");
+            assert_eq!(answer.member, MemberId(member), "{replicated}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_refusal_by_a_member_takes_precedence_over_a_connection_error() {
+        let machines = Arc::new(Machines { here: "", dialled: Mutex::default() });
+        let addresses: Addresses<TokioRuntime> =
+            Addresses::new(machines.clone(), &file(&["server.2=other:1:2"]));
+        let Err(error) = addresses.open(at("closed:1"), hello()).await else { panic!("nobody is there") };
+        assert_eq!(error.kind(), io::ErrorKind::PermissionDenied);
+        assert_eq!(machines.dialled.lock().len(), 2);
+    }
+}

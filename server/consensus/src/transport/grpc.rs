@@ -1,0 +1,96 @@
+//! The transport between members: gRPC streams over mutual TLS, or in plain text. Streams that stay open do not use
+//! HTTP/2 ([`crate::transport::direct`]), unless the other member has an earlier release.
+
+mod credentials;
+mod service;
+mod transport;
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::mpsc;
+use tonic::{Code, Status, Streaming};
+use zke_admin::incoming::CallerCheck;
+
+pub use credentials::{Credentials, PemFiles};
+pub use service::serve;
+pub use transport::{GrpcTransport, SharedTransport};
+
+use crate::membership::member::Refusal;
+
+#[allow(clippy::all, unused_qualifications, rust_2018_idioms)]
+mod v1 {
+    tonic::include_proto!("zkensemble.peer.v1");
+}
+
+use v1::Frame;
+
+/// The metadata key for the hello of a stream.
+const HELLO: &str = "zke-hello-bin";
+/// Maximum size of a frame. A replication request has at most 1 MiB unless it contains a single larger entry,
+/// and an entry contains at most one command above 512 KiB, which is one request. Every request must fit: a member
+/// sends its writes again until they are applied.
+pub(crate) const FRAME_BYTES_MAX: usize = 4 * zke_wire::FrameDecoder::REQUEST_LEN_MAX;
+
+/// The authentication between members.
+#[derive(Clone)]
+pub enum Security {
+    /// No authentication: for members on loopback, or if the configuration explicitly asks for it.
+    Plain,
+    /// No authentication, but callers with a public address are refused.
+    PrivateNetworks,
+    Tls(Arc<Credentials>),
+    /// Certificates that the user created for the servers of the file.
+    Stores(Arc<StoreTls>),
+}
+
+/// Decides which certificates belong to members, if certificates contain no names of pods. It is called for each
+/// connection.
+pub struct StoreTls {
+    pub connecting: Box<dyn Fn() -> io::Result<Arc<rustls::ClientConfig>> + Send + Sync>,
+    pub accepting: Box<dyn Fn() -> io::Result<Arc<rustls::ServerConfig>> + Send + Sync>,
+    /// With `None`, every caller with a trusted certificate is a member.
+    pub callers: Option<fn(KnownHosts) -> CallerCheck>,
+}
+
+/// Returns the hosts of the servers in the file and in the present membership.
+pub type KnownHosts = Box<dyn Fn() -> Vec<zke_wire::Host> + Send + Sync>;
+
+/// Converts a refusal. A retired id has its own code, because the member must learn about it.
+fn to_status(refusal: &Refusal) -> Status {
+    match refusal {
+        Refusal::Retired => Status::failed_precondition(refusal.to_string()),
+        _ => Status::permission_denied(refusal.to_string()),
+    }
+}
+
+fn from_status(status: Status) -> io::Error {
+    match status.code() {
+        Code::FailedPrecondition => Refusal::Retired.into(),
+        Code::PermissionDenied => io::Error::new(io::ErrorKind::PermissionDenied, status),
+        _ => io::Error::other(status),
+    }
+}
+
+/// Moves frames from the network into a bounded queue, until one side ends.
+async fn pump(mut from: Streaming<Frame>, to: mpsc::Sender<Bytes>) {
+    loop {
+        tokio::select! {
+            // The reader was dropped. Dropping the stream notifies the other member.
+            () = to.closed() => return,
+            frame = from.message() => match frame {
+                Ok(Some(frame)) => {
+                    if to.send(frame.data).await.is_err() {
+                        return;
+                    }
+                }
+                Ok(None) => return,
+                Err(status) => {
+                    tracing::debug!(%status, "a stream between members broke");
+                    return;
+                }
+            },
+        }
+    }
+}

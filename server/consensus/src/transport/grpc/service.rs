@@ -1,0 +1,208 @@
+//! Accepts the streams of other members. The caller's certificate is checked before any of its messages is read.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use openraft_rt_tokio::TokioRuntime;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpListener;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Server;
+use tonic::transport::server::Connected as _;
+use tonic::{Request, Response, Status, Streaming};
+use zke_admin::incoming::{
+    Connection, MemberAddresses, only_pods, plain_incoming, private_incoming, tls_incoming,
+};
+use zke_admin::tls::{PeerInfo, TlsError};
+
+use super::v1::peer_server::{Peer, PeerServer};
+use super::v1::{Frame, Nothing};
+use super::{Credentials, FRAME_BYTES_MAX, HELLO, Security, pump, to_status};
+use crate::handle::MemberHandle;
+use crate::transport::direct::Direct;
+use crate::transport::peer::{FrameStream, Hello, Transport as _};
+
+/// Maximum number of streams per connection. A member has one link, and at most one vote and one snapshot for
+/// each other member.
+const STREAMS_MAX: u32 = 64;
+/// Maximum number of accepted connections without HTTP/2 that wait for a task. They normally get one at once.
+const FRAMES_READY_MAX: usize = 16;
+
+/// Serves other members on `listener` until the future is dropped.
+pub async fn serve(
+    listener: TcpListener,
+    security: Security,
+    member: MemberHandle<TokioRuntime>,
+) -> Result<(), tonic::transport::Error> {
+    let credentials = match &security {
+        Security::Plain | Security::PrivateNetworks | Security::Stores(_) => None,
+        Security::Tls(credentials) => Some(credentials.clone()),
+    };
+    let addresses = member.parts.addresses.clone();
+    let members: MemberAddresses = Box::new(move |address| addresses.is_member_at(address));
+    let service = Service { member, credentials };
+    let direct = service.clone();
+    let service = PeerServer::new(service).max_decoding_message_size(FRAME_BYTES_MAX);
+    let server = Server::builder()
+        .initial_stream_window_size(4 << 20)
+        .initial_connection_window_size(8 << 20)
+        .max_concurrent_streams(STREAMS_MAX)
+        .add_service(InterceptedService::new(service, direct.clone()));
+    match security {
+        Security::Plain => {
+            let incoming = plain_incoming(listener, Some(direct.serve_direct()));
+            server.serve_with_incoming(ReceiverStream::new(incoming)).await
+        }
+        Security::PrivateNetworks => {
+            let incoming = private_incoming(listener, Some(direct.serve_direct()));
+            server.serve_with_incoming(ReceiverStream::new(incoming)).await
+        }
+        Security::Stores(tls) => {
+            let parts = direct.member.parts.clone();
+            let callers =
+                tls.callers.map(|check| check(Box::new(move || parts.addresses.hosts(&parts.core))));
+            let config = move || (tls.accepting)().map_err(TlsError::Accept);
+            let incoming =
+                tls_incoming(listener, config, callers, Some(members), Some(direct.serve_direct()));
+            server.serve_with_incoming(ReceiverStream::new(incoming)).await
+        }
+        Security::Tls(credentials) => {
+            let callers = Some(only_pods(credentials.identities.clone()));
+            let config = move || credentials.server();
+            let incoming =
+                tls_incoming(listener, config, callers, Some(members), Some(direct.serve_direct()));
+            server.serve_with_incoming(ReceiverStream::new(incoming)).await
+        }
+    }
+}
+
+#[derive(Clone)]
+struct Service {
+    member: MemberHandle<TokioRuntime>,
+    /// This member's certificates, or `None` if it uses none.
+    credentials: Option<Arc<Credentials>>,
+}
+
+impl Service {
+    /// The member's name in the caller's certificate, or `None` without certificates.
+    fn certified_name(&self, caller: &PeerInfo) -> Result<Option<String>, Status> {
+        let Some(credentials) = &self.credentials else { return Ok(None) };
+        let name = caller.uri.as_deref().and_then(|uri| credentials.identities.pod(uri));
+        let name = name.ok_or_else(|| Status::permission_denied("this port is for members"))?;
+        if credentials.refuses(caller.issue) {
+            // Do not return `PermissionDenied`: a member that used its previous certificate must reconnect with its
+            // current one.
+            return Err(Status::unauthenticated(format!(
+                "the certificate of {name} is outdated (issue number {})",
+                caller.issue
+            )));
+        }
+        if credentials.distrusts(caller) {
+            return Err(Status::unauthenticated(format!(
+                "the CA that signed the certificate of {name} was replaced"
+            )));
+        }
+        Ok(Some(name.to_owned()))
+    }
+
+    /// Checks a stream that another member opens. Returns the network side of its frame queues, and the task that
+    /// serves it.
+    fn accept(
+        &self,
+        hello: Result<Bytes, Status>,
+        caller: &PeerInfo,
+    ) -> Result<(FrameStream, impl Future<Output = ()> + Send + use<>), Status> {
+        let name = self.certified_name(caller)?;
+        let hello = Hello::decode(hello?).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let (near, far) = FrameStream::pair();
+        let serving = self.member.accept(hello, name.as_deref(), near);
+        Ok((far, serving.map_err(|refusal| to_status(&refusal))?))
+    }
+
+    /// Completes when the certificate with which a stream was opened is no longer accepted.
+    async fn refused(self, caller: PeerInfo) {
+        match self.credentials {
+            Some(credentials) => credentials.refused(&caller).await,
+            None => std::future::pending().await,
+        }
+        tracing::info!(member = ?caller.uri, "closing a stream: its certificate was replaced");
+    }
+
+    /// Serves the streams of the connections that are sent to the returned queue, until it is closed.
+    fn serve_direct<S>(self) -> mpsc::Sender<Connection<S>>
+    where
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
+        let (sender, mut connections) = mpsc::channel(FRAMES_READY_MAX);
+        tokio::spawn(async move {
+            while let Some(connection) = connections.recv().await {
+                let service = self.clone();
+                tokio::spawn(async move {
+                    if let Err(error) = service.serve_connection(connection).await {
+                        tracing::debug!(%error, "a stream from a member broke");
+                    }
+                });
+            }
+        });
+        sender
+    }
+
+    async fn serve_connection<S>(self, connection: Connection<S>) -> io::Result<()>
+    where
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
+        let caller = connection.connect_info();
+        let (mut direct, hello) = Direct::accept(connection).await?;
+        let (far, serving) = match self.accept(Ok(hello), &caller) {
+            Ok(accepted) => accepted,
+            Err(refusal) => return direct.answer(Some(&refusal)).await,
+        };
+        direct.answer(None).await?;
+        tokio::spawn(serving);
+        tokio::select! {
+            ended = direct.carry(far) => ended,
+            () = self.refused(caller) => Ok(()),
+        }
+    }
+}
+
+/// Refuses a replaced certificate before its message is read, because tonic buffers a whole message before it
+/// calls a handler.
+impl Interceptor for Service {
+    fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
+        self.certified_name(&request.extensions().get::<PeerInfo>().cloned().unwrap_or_default())?;
+        Ok(request)
+    }
+}
+
+#[tonic::async_trait]
+impl Peer for Service {
+    type OpenStream = BoxStream<'static, Result<Frame, Status>>;
+
+    async fn open(&self, request: Request<Streaming<Frame>>) -> Result<Response<Self::OpenStream>, Status> {
+        let caller = request.extensions().get::<PeerInfo>().cloned().unwrap_or_default();
+        let hello = request.metadata().get_bin(HELLO).and_then(|value| value.to_bytes().ok());
+        let hello = hello.ok_or_else(|| Status::invalid_argument("the stream has no hello"));
+        let (far, serving) = self.accept(hello, &caller)?;
+        let FrameStream { outgoing: received, incoming: sending } = far;
+        let refused = self.clone().refused(caller);
+        tokio::spawn(async move {
+            tokio::select! {
+                () = pump(request.into_inner(), received) => {}
+                () = refused => {}
+            }
+        });
+        tokio::spawn(serving);
+        Ok(Response::new(ReceiverStream::new(sending).map(|data| Ok(Frame { data })).boxed()))
+    }
+
+    async fn accepts_frames(&self, _: Request<Nothing>) -> Result<Response<Nothing>, Status> {
+        Ok(Response::new(Nothing {}))
+    }
+}

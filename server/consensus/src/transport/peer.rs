@@ -1,0 +1,176 @@
+//! The network between members: streams of frames that start with a hello.
+//!
+//! The trait [`Transport`] has two implementations: sockets with mutual TLS ([`super::grpc`]), and the simulated
+//! network of the tests. All communication between members uses it.
+
+use std::io;
+use std::net::IpAddr;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use futures::future::BoxFuture;
+use tokio::sync::mpsc;
+pub use zke_admin::roles::StreamKind;
+use zke_tree::{EnsembleId, MemberId, OLDEST_APPLY_LEVEL};
+
+use crate::types::PeerNode;
+use crate::types::codec::{DecodeError, Decoder, put_blob, put_ensemble};
+
+/// Maximum number of queued frames in one direction of a stream. A frame has at most about 1 MiB, because
+/// replication requests are cut by size. A blocked stream therefore holds at most 64 MiB, and then the sender
+/// waits.
+const FRAMES_QUEUED_MAX: usize = 64;
+
+/// The version of the frames after a hello of this kind. A member refuses only streams with an unknown version. Members
+/// of two releases can therefore vote and replicate even if another kind of stream has changed. Only that kind is
+/// unavailable until the older member is updated.
+fn version(kind: StreamKind) -> u8 {
+    match kind {
+        // Version 1 had no offsets, and always sent the whole file.
+        StreamKind::Snapshot => 2,
+        _ => 1,
+    }
+}
+
+/// Sender, receiver and purpose of a stream. The receiver checks all of them before it reads a frame.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hello {
+    pub kind: StreamKind,
+    /// The sender's ensemble. `None` only in a [`StreamKind::Probe`].
+    pub ensemble: Option<EnsembleId>,
+    pub from: MemberId,
+    pub from_name: String,
+    /// A counter that rises with each start of the sender's process.
+    pub from_incarnation: u64,
+    /// The highest apply level that the sender supports.
+    pub newest_apply_level: u32,
+    /// The member that must receive the stream. `None` only in a probe.
+    pub to: Option<MemberId>,
+}
+
+impl Hello {
+    pub fn encode(&self) -> Bytes {
+        let mut out = BytesMut::new();
+        out.put_u8(version(self.kind));
+        let kind = StreamKind::ALL.iter().position(|kind| *kind == self.kind).expect("ALL has every kind");
+        out.put_u8(kind as u8);
+        put_ensemble(&mut out, self.ensemble);
+        out.put_u64(self.from.0);
+        put_blob(&mut out, self.from_name.as_bytes());
+        out.put_u64(self.from_incarnation);
+        out.put_u64(self.to.map_or(0, |id| id.0));
+        // Versions that support only the oldest level do not have this field.
+        if self.newest_apply_level > OLDEST_APPLY_LEVEL {
+            out.put_u32(self.newest_apply_level);
+        }
+        out.freeze()
+    }
+
+    pub fn decode(bytes: Bytes) -> Result<Hello, DecodeError> {
+        let wrong = || DecodeError { what: "hello" };
+        let mut decoder = Decoder::new(bytes, "hello");
+        let hello_version = decoder.u8()?;
+        let kind = *StreamKind::ALL.get(usize::from(decoder.u8()?)).ok_or_else(wrong)?;
+        if hello_version != version(kind) {
+            return Err(DecodeError { what: "the hello of another protocol version" });
+        }
+        let ensemble = decoder.ensemble()?;
+        let hello = Hello {
+            kind,
+            ensemble,
+            from: MemberId(decoder.u64()?),
+            from_name: decoder.string()?,
+            from_incarnation: decoder.u64()?,
+            to: Some(MemberId(decoder.u64()?)).filter(|id| id.0 != 0),
+            newest_apply_level: if decoder.is_at_end() { OLDEST_APPLY_LEVEL } else { decoder.u32()? },
+        };
+        decoder.end()?;
+        let complete = hello.from.0 != 0
+            && (kind == StreamKind::Probe || hello.ensemble.is_some() && hello.to.is_some());
+        if complete { Ok(hello) } else { Err(wrong()) }
+    }
+}
+
+/// One end of an open stream. Dropping `outgoing` signals to the other end that there are no more frames.
+pub struct FrameStream {
+    pub outgoing: mpsc::Sender<Bytes>,
+    pub incoming: mpsc::Receiver<Bytes>,
+}
+
+impl FrameStream {
+    /// Creates both ends of a stream within this process.
+    pub fn pair() -> (FrameStream, FrameStream) {
+        let (here_out, there_in) = mpsc::channel(FRAMES_QUEUED_MAX);
+        let (there_out, here_in) = mpsc::channel(FRAMES_QUEUED_MAX);
+        (
+            FrameStream { outgoing: here_out, incoming: here_in },
+            FrameStream { outgoing: there_out, incoming: there_in },
+        )
+    }
+
+    /// Sends the only request of a stream and waits for the only answer.
+    pub async fn call(mut self, request: Bytes) -> io::Result<Bytes> {
+        self.outgoing.send(request).await.map_err(|_| closed())?;
+        drop(self.outgoing);
+        self.incoming.recv().await.ok_or_else(closed)
+    }
+}
+
+pub(crate) fn closed() -> io::Error {
+    io::Error::new(io::ErrorKind::ConnectionReset, "the other member closed the stream")
+}
+
+/// Opens streams to other members.
+pub trait Transport: Send + Sync + 'static {
+    /// Opens a stream and sends the hello. If the other member has a certificate, it must contain the name
+    /// `to.name`. A member that refuses the hello closes the stream.
+    fn open(&self, to: PeerNode, hello: Hello) -> BoxFuture<'static, io::Result<FrameStream>>;
+
+    /// Announces all other members, so that their names can be resolved before a stream is needed. Called regularly.
+    /// Never blocks.
+    fn prepare(&self, _members: Vec<PeerNode>) {}
+
+    /// Whether one of the announced members has this address, as far as their names were resolved. Never blocks.
+    fn is_member_at(&self, _address: IpAddr) -> bool {
+        false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hello_survives_its_encoding_and_an_incomplete_one_is_refused() {
+        let hello = Hello {
+            kind: StreamKind::Link,
+            ensemble: Some(EnsembleId([7; 16])),
+            from: MemberId(1),
+            from_name: "prod-0".into(),
+            from_incarnation: 4,
+            newest_apply_level: 7,
+            to: Some(MemberId(2)),
+        };
+        assert_eq!(Hello::decode(hello.encode()).expect("own encoding"), hello);
+        assert!(Hello::decode(Hello { ensemble: None, ..hello.clone() }.encode()).is_err());
+        assert!(Hello::decode(Hello { to: None, ..hello.clone() }.encode()).is_err());
+        let probe = Hello { kind: StreamKind::Probe, ensemble: None, to: None, ..hello };
+        assert_eq!(Hello::decode(probe.encode()).expect("own encoding"), probe);
+        assert!(Hello::decode(Bytes::from_static(b"\x02")).is_err());
+    }
+
+    #[test]
+    fn a_hello_of_version_1_is_refused_only_for_snapshot_streams() {
+        let other_version = |kind| {
+            let (from_name, ensemble) = ("prod-0".to_owned(), Some(EnsembleId([7; 16])));
+            let to = Some(MemberId(2));
+            let (from, from_incarnation, newest_apply_level) = (MemberId(1), 4, 1);
+            let hello = Hello { kind, ensemble, from, from_name, from_incarnation, newest_apply_level, to };
+            let mut bytes = BytesMut::from(&hello.encode()[..]);
+            bytes[0] = 1;
+            Hello::decode(bytes.freeze())
+        };
+        for kind in StreamKind::ALL {
+            assert_eq!(other_version(kind).is_err(), kind == StreamKind::Snapshot, "{kind:?}");
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Lets clients wait for a moment if they connect while this member does not serve.
+//!
+//! After an election all members serve again within some 200 ms. A client that is refused meanwhile tries the next
+//! server, and some libraries (the one for Go) give up after one round. Existing connections are not kept: they are
+//! closed when the serving lease ends.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Semaphore;
+use zke_consensus::AsyncRuntime;
+
+use crate::clients::Clients;
+use crate::connection::Connection;
+use crate::connection::client_origin::ClientOrigin;
+
+/// The longest time that a client may wait for admission. An election after a crash of the leader takes half as long.
+/// The clients' own timeout for each server is longer.
+const WAIT_MAX: Duration = Duration::from_millis(500);
+/// The number of clients that may wait: as many as connect at once when a member has failed. More would only fill the
+/// memory.
+const WAITING_MAX: usize = 4_096;
+
+pub struct AdmissionQueue(Semaphore);
+
+impl Default for AdmissionQueue {
+    fn default() -> Self {
+        Self(Semaphore::new(WAITING_MAX))
+    }
+}
+
+impl AdmissionQueue {
+    /// Returns the number of clients that wait now.
+    pub fn waiting(&self) -> usize {
+        WAITING_MAX - self.0.available_permits()
+    }
+
+    /// Admits a client, now or within [`WAIT_MAX`]. Returns `None` if it has to try another server. See
+    /// [`Hub::admit`](crate::hub::Hub::admit).
+    pub async fn admit<R: AsyncRuntime>(
+        &self,
+        clients: &Clients<R>,
+        client_origin: &ClientOrigin,
+        may_read_only: bool,
+    ) -> Option<Arc<Connection>> {
+        let admit = || clients.hub.admit(client_origin, may_read_only);
+        if let Some(connection) = admit() {
+            return Some(connection);
+        }
+        let _place = self.0.try_acquire().ok()?;
+        let mut deadline = pin!(R::sleep(WAIT_MAX));
+        loop {
+            let mut opened = pin!(clients.hub.opened());
+            // Register for the notification before the check, so that no change is missed.
+            opened.as_mut().enable();
+            if let Some(connection) = admit() {
+                return Some(connection);
+            }
+            tokio::select! {
+                biased;
+                () = opened => {}
+                () = &mut deadline => return None,
+                () = clients.stop.cancelled() => return None,
+            }
+        }
+    }
+}

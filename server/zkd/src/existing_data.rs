@@ -1,0 +1,5 @@
+//! Protects the data that exists before a start: ZooKeeper's files, a disk to convert, and the data of other servers.
+
+pub(crate) mod conversion;
+pub(crate) mod neighbours;
+pub(crate) mod old_data;

@@ -1,0 +1,182 @@
+//! Answers the queries of `zke` (see [`zke_admin::insight`]), and closes connections at its request.
+//!
+//! An anonymous caller sees clients and paths only if a four-letter word in the whitelist shows them anyway.
+
+mod load;
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use parking_lot::Mutex;
+use serde_json::to_string;
+use tokio::time::timeout;
+use zke_admin::insight::{Ending, InsightQuery, Load, Peer, Progress, Session, Sessions, Summary};
+use zke_consensus::{MemberHandle, Serving};
+use zke_front::clients::Clients;
+use zke_front::endings::Reason;
+
+use crate::daemon::Daemon;
+use crate::monitoring::view::recent::Recent;
+use crate::monitoring::view::{self, millis};
+
+/// The time for which callers share one measurement. Sharing bounds the work that a flood of queries causes.
+const SHARED_FOR: Duration = Duration::from_millis(100);
+/// Time limit for confirming leadership, which never succeeds without a majority.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Caller {
+    Anonymous,
+    /// A caller who may use the admin socket, or forward a port of the pod.
+    Administrator,
+}
+
+#[derive(Debug)]
+pub struct Insight {
+    peers: Recent<Vec<Peer>>,
+    load: Recent<Load>,
+    load_with_paths: Recent<Load>,
+    /// The ticket for the next request to close connections, and how many were closed so far.
+    closing: Mutex<(u32, u64)>,
+}
+
+impl Default for Insight {
+    fn default() -> Self {
+        Self {
+            peers: Recent::new(SHARED_FOR),
+            load: Recent::new(SHARED_FOR),
+            load_with_paths: Recent::new(SHARED_FOR),
+            closing: Mutex::new((ticket(), 0)),
+        }
+    }
+}
+
+impl Insight {
+    pub fn close_ticket(&self) -> u32 {
+        self.closing.lock().0
+    }
+
+    /// Closes up to `count` connections, and returns their number. Returns `None` if the ticket is not the current one.
+    pub fn close_connections(&self, clients: &Clients, expect_ticket: u32, count: usize) -> Option<usize> {
+        let mut closing = self.closing.lock();
+        let closed = (closing.0 == expect_ticket).then(|| clients.close_to_rebalance(count))?;
+        *closing = (ticket(), closing.1 + closed as u64);
+        tracing::info!(closed, "closed connections to balance the load, as requested through the admin API");
+        Some(closed)
+    }
+}
+
+/// Returns a random ticket, so that a request meant for an earlier process has no effect.
+fn ticket() -> u32 {
+    rand::random_range(1..=u32::MAX)
+}
+
+/// Returns the answer as JSON, or a sentence that says why there is none.
+pub async fn answer(daemon: &Daemon, question: InsightQuery, caller: Caller) -> String {
+    let may_see = |word| caller == Caller::Administrator || daemon.allows_word(word);
+    let json = match question {
+        InsightQuery::Summary => to_string(&summary(daemon).await),
+        InsightQuery::Sessions if !may_see("cons") => {
+            return "cons is not executed because it is not in the whitelist.\n".to_owned();
+        }
+        InsightQuery::Sessions => {
+            match daemon.list_limiter.take(|| to_string(&sessions(&daemon.clients))).await {
+                Some(json) => json,
+                None => return "too many requests for long lists are in progress: try again\n".to_owned(),
+            }
+        }
+        InsightQuery::Load => {
+            let with_paths = may_see("wchp");
+            let recent = if with_paths { &daemon.insight.load_with_paths } else { &daemon.insight.load };
+            let mut load = recent.get(load::measure(&daemon.clients, with_paths)).await;
+            load.clients.take_if(|_| !may_see("cons"));
+            to_string(&load)
+        }
+    };
+    json.unwrap_or_else(|error| error.to_string())
+}
+
+async fn summary(daemon: &Daemon) -> Summary {
+    let member = &daemon.clients.member;
+    let (view, peers) = tokio::join!(view::server(daemon), daemon.insight.peers.get(peers(member)));
+    let status = member.status();
+    let problem = match (status.serving, status.stalled) {
+        (Serving::No(reason), _) => Some(reason.to_string()),
+        (_, Some(stalled)) => Some(stalled.to_string()),
+        _ => status.low_on_space.then(|| "its volume is short of space".to_owned()),
+    };
+    let (close_ticket, closed_on_request) = *daemon.insight.closing.lock();
+    let listen = daemon.client_address.borrow().clone().or(daemon.config.security.secure_clients.clone());
+    Summary {
+        name: status.name,
+        ensemble_id: status.identity.ensemble.map(|id| id.to_string()),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        role: view.mode.name().to_owned(),
+        serving: status.serving == Serving::Yes,
+        problem,
+        client_address: listen.map(|listen| match listen.host {
+            Some(_) => listen.to_string(),
+            None => format!("localhost:{}", listen.port),
+        }),
+        uptime_ms: Some(view.uptime_ms),
+        incarnation: member.origin().incarnation,
+        term: status.term.0,
+        zxid: view.zxid.0,
+        nodes: view.node_count,
+        data_bytes: Some(view.approximate_data_size),
+        sessions: Some(view.global_sessions),
+        connections: view.connections,
+        close_ticket,
+        closed_on_request,
+        peers,
+    }
+}
+
+async fn peers(member: &MemberHandle) -> Vec<Peer> {
+    let status = member.status();
+    let progress = timeout(PROGRESS_TIMEOUT, member.progress()).await;
+    let progress = progress.ok().and_then(Result::ok).unwrap_or_default();
+    let peers = status.members.iter().map(|(id, node)| Peer {
+        name: node.name.clone(),
+        votes: status.voter_sets.iter().flatten().any(|voter| voter == id),
+        progress: progress.get(id).map(|progress| Progress {
+            lag_entries: status.commit_index.0.saturating_sub(progress.matched_index.0),
+            in_sync: progress.in_sync,
+            silent: progress.is_silent,
+        }),
+    });
+    peers.collect()
+}
+
+fn sessions(clients: &Clients) -> Sessions {
+    let now = clients.uptime();
+    let connected = clients.hub.connections().into_iter().filter_map(|connection| {
+        let (id, timeout_ms) = connection.activity().1?;
+        Some(Session {
+            session: id.to_string(),
+            client: connection.peer().to_string(),
+            timeout_ms: timeout_ms.unsigned_abs().into(),
+            idle_ms: Some(millis(connection.silence(now))),
+            requests: connection.received.get(),
+            queued: connection.outstanding() as u64,
+            ephemerals: clients.member.state().read().session(id).map(|one| one.num_ephemerals() as u64),
+        })
+    });
+    let unix_ms = |time: SystemTime| millis(time.duration_since(UNIX_EPOCH).unwrap_or_default());
+    let verdicts = clients.hub.endings.recent().into_iter().map(|verdict| Ending {
+        time_ms: unix_ms(verdict.time),
+        event: format!("{:?}", verdict.kind),
+        session: Some(verdict.session.to_string()),
+        client: verdict.peer.map(|peer| peer.to_string()),
+        reason: verdict.reason.name(),
+        verdict: verdict.text,
+    });
+    let refusals = clients.refusal_log.recent().into_iter().map(|refusal| Ending {
+        time_ms: unix_ms(refusal.time),
+        event: "Refused".to_owned(),
+        session: None,
+        client: refusal.address.map(|address| address.to_string()),
+        reason: Reason::ClosedByMember.name(),
+        verdict: refusal.text,
+    });
+    Sessions { connected: connected.collect(), ended: verdicts.chain(refusals).collect() }
+}
