@@ -10,8 +10,8 @@ use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use crate::build::network_policy::OperatorPods;
-use crate::lease::LeaseTimes;
+use crate::ensemble::build::network_policy::OperatorPods;
+use crate::runtime::lease::LeaseTimes;
 
 /// Runs ZkEnsembles on Kubernetes.
 #[derive(Debug, Parser)]

@@ -18,37 +18,33 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
 use kube::api::{Patch, PostParams, PropagationPolicy};
 use kube::core::DeserializeGuard;
-use kube::runtime::controller::{Action, Config, Controller};
+use kube::runtime::controller::{Action, Controller};
 use kube::runtime::reflector::ObjectRef;
-use kube::{Api, Resource, ResourceExt};
+use kube::{Api, Client, ResourceExt};
 use zke_api::{BackupPhase, DeletionPolicy, ZkBackup, ZkBackupStatus};
 use zke_plan::backup::{JobState, Verdict, judge};
 
-use crate::apply::patch_params;
 use crate::backup::metrics::EnsembleBackups;
 use crate::backup::observe::Observation;
 use crate::backup::request::Request;
-use crate::error::{Error, catch_panic};
-use crate::events::publish;
+use crate::error::Error;
 use crate::job::outcome;
-use crate::malformed;
-use crate::names::{FIELD_MANAGER, MANAGED_BY_LABEL};
-use crate::reconcile::Context;
-use crate::run::CONCURRENCY;
-use crate::watches::{self, changes};
+use crate::kubernetes::apply::patch_params;
+use crate::kubernetes::events::publish;
+use crate::kubernetes::{FIELD_MANAGER, MANAGED_BY_LABEL};
+use crate::runtime::Context;
+use crate::runtime::driver::{self, Reconciler};
+use crate::runtime::watches::{self, changes};
 
 /// The pause after a step, so that the next round sees its result.
 const AT_ONCE: Duration = Duration::from_millis(200);
 /// The pause for changes that no watch reports: the backup is next in the queue, an ensemble becomes available, a pod
 /// cannot be scheduled.
 const AGAIN: Duration = Duration::from_secs(5);
-const AFTER_ERROR: Duration = Duration::from_secs(5);
 
 type Guarded = DeserializeGuard<ZkBackup>;
 
@@ -61,72 +57,58 @@ pub async fn watch(namespaces: &[Option<&str>], context: &Arc<Context>) {
     if let Err(error) = &registered {
         tracing::error!(%error, "cannot register the metrics of the backups; they are not exported");
     }
-    let runs = controllers.into_iter().map(|controller| {
-        // Failures are logged where they occur.
-        controller
-            .run(|object, context| catch_panic(reconcile(object, context)), after_error, context.clone())
-            .for_each(async |_| {})
-    });
-    join_all(runs).await;
+    driver::run(Backups, controllers, context).await;
 }
 
 fn controller(context: &Context, namespace: Option<&str>) -> Controller<Guarded> {
     let client = &context.watches;
     let jobs = changes::<Job>(client, namespace, &format!("{MANAGED_BY_LABEL}={FIELD_MANAGER}"));
-    watches::controller(client, namespace)
-        .with_config(Config::default().concurrency(CONCURRENCY))
-        .watches_stream(jobs, |job| {
-            let name = job.labels().get(job::BACKUP_LABEL)?;
-            Some(ObjectRef::new(name).within(&job.namespace()?))
-        })
+    watches::controller(client, namespace).watches_stream(jobs, |job| {
+        let name = job.labels().get(job::BACKUP_LABEL)?;
+        Some(ObjectRef::new(name).within(&job.namespace()?))
+    })
 }
 
-async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action, Error> {
-    if let Err(invalid) = &object.0 {
-        let error = Error::Invalid(Box::new(invalid.clone()));
-        malformed::report_error(&context, &object, &error).await;
-        if object.meta().deletion_timestamp.is_some() {
-            finalizer::remove_finalizer(&context.client, &*object).await?;
-        }
-        return Err(error);
-    }
-    let namespace = object.namespace().unwrap_or_default();
-    let backups: Api<ZkBackup> = Api::namespaced(context.client.clone(), &namespace);
-    let read = backups.get_opt(&object.name_any()).await.map_err(Error::kubernetes("reading the backup"))?;
-    let Some(object) = read else { return Ok(Action::await_change()) };
-    let request = Request::resolve(object.clone());
-    let run = Run { context: &context, backups: &backups, object, request };
-    let result = match run.object.metadata.deletion_timestamp {
-        Some(_) => finalizer::finalize(&run).await,
-        None => run.once().await,
-    };
-    match result {
-        Err(error) if error.is_transient() => {
-            tracing::info!(
-                backup = run.request.name,
-                error = error.chain(),
-                "a temporary error interrupted the reconciliation; retrying"
-            );
-            Ok(Action::requeue(AT_ONCE))
-        }
-        Err(error) => {
-            run.report_failure(&error).await;
-            Err(error)
-        }
-        done => done,
-    }
-}
+struct Backups;
 
-fn after_error(object: Arc<Guarded>, error: &Error, context: Arc<Context>) -> Action {
-    context.metrics.errors.with_label_values(&[error.reason()]).inc();
-    tracing::warn!(
-        backup = object.name_any(),
-        error = error.chain(),
-        "the reconciliation failed; retrying later"
-    );
-    match error {
-        Error::Invalid(_) => Action::requeue(malformed::AGAIN),
-        _ => Action::requeue(AFTER_ERROR),
+impl Reconciler for Backups {
+    type Kind = ZkBackup;
+
+    async fn reconcile(&self, context: &Context, object: &ZkBackup) -> Result<Action, Error> {
+        let namespace = object.namespace().unwrap_or_default();
+        let backups: Api<ZkBackup> = Api::namespaced(context.client.clone(), &namespace);
+        let read =
+            backups.get_opt(&object.name_any()).await.map_err(Error::kubernetes("reading the backup"))?;
+        let Some(object) = read else { return Ok(Action::await_change()) };
+        let request = Request::resolve(object.clone());
+        let run = Run { context, backups: &backups, object, request };
+        let result = match run.object.metadata.deletion_timestamp {
+            Some(_) => finalizer::finalize(&run).await,
+            None => run.once().await,
+        };
+        match result {
+            Err(error) if error.is_transient() => {
+                tracing::info!(
+                    backup = run.request.name,
+                    error = error.chain(),
+                    "a temporary error interrupted the reconciliation; retrying"
+                );
+                Ok(Action::requeue(AT_ONCE))
+            }
+            Err(error) => {
+                run.report_failure(&error).await;
+                Err(error)
+            }
+            done => done,
+        }
+    }
+
+    async fn remove_finalizer(client: &Client, object: &Guarded) -> Result<(), Error> {
+        finalizer::remove_finalizer(client, object).await
+    }
+
+    fn log_failure(name: &str, error: &Error) {
+        tracing::warn!(backup = name, error = error.chain(), "the reconciliation failed; retrying later");
     }
 }
 

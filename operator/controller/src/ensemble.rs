@@ -1,187 +1,97 @@
-//! An ensemble with all defaults of its spec resolved. The rest of the operator uses it.
+//! Reconciles ZkEnsembles.
+//!
+//! Data flows one way: [`observe`], [`plan`], [`build`], [`act`], [`status`]. A stage imports only earlier stages.
+//! [`reconcile`] calls them, and decides the order of all writes.
 
-use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
-use kube::{Resource, ResourceExt};
-use zke_api::request::{CloseConnections, MoveLeader};
-use zke_api::{
-    Auth, CA_ROTATED_AT_ANNOTATION, ClientTls, ENSEMBLE_ID_ANNOTATION, PolicyType, RESTARTED_AT_ANNOTATION,
-    RetentionPolicy, TlsMode, ZkEnsemble, ZkEnsembleSpec, ZkEnsembleStatus, condition,
-};
-use zke_plan::{ClaimRetention, Desired, ORDINALS_MAX, OperationKind, ReplacePolicy};
+mod act;
+mod admin;
+pub mod build;
+mod claims;
+mod earlier_releases;
+pub mod observe;
+pub mod plan;
+pub mod reconcile;
+mod restore;
+pub mod status;
 
-use crate::metadata::inherit;
-use crate::names::{Names, SECURE_CLIENT_PORT};
-use crate::pod_ids::PodIds;
-use crate::update_gate;
+use std::sync::Arc;
 
-/// The longest time for which an update holds a slot. The deadline is no limit, because each change of the spec extends
-/// it. This is enough for seven members that need 15 minutes each.
-const SLOT_TIME_MAX: SignedDuration = SignedDuration::from_hours(2);
-/// The maximum number of kept volumes, and of recoveries, in a status. Each kept volume costs one call in each
-/// reconciliation.
-pub const HISTORY_MAX: usize = 32;
-/// The maximum number of templates in a status: one for each pod, four for future pods and rollbacks, and that of the
-/// spec. Each is parsed in each reconciliation.
-const TEMPLATES_MAX: usize = ORDINALS_MAX as usize + 5;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::ResourceExt;
+use kube::core::DeserializeGuard;
+use kube::runtime::controller::Controller;
+use kube::runtime::reflector::ObjectRef;
+use zke_api::{NAME_LABEL, ZkRecovery, ZkUser};
 
-/// A ZkEnsemble as it was read, with its defaults resolved. The defaults are never written back to the spec.
-#[derive(Clone, Debug)]
-pub struct Ensemble {
-    pub names: Names,
-    pub uid: String,
-    pub generation: i64,
-    pub spec: ZkEnsembleSpec,
-    /// The status as it was read, with limits on its counts and lists. The next status replaces it.
-    pub status: ZkEnsembleStatus,
-    /// The version of the servers: from the spec, otherwise the one that this ensemble already has, otherwise the
-    /// operator's version.
-    pub version: String,
-    /// Every change of this value restarts all members.
-    pub restarted_at: Option<String>,
-    /// Every change of this value replaces the CA of the members' certificates.
-    pub ca_rotated_at: Option<String>,
-    pub pod_ids: PodIds,
-    pub move_leader: Option<MoveLeader>,
-    pub close_connections: Option<CloseConnections>,
-    owner: OwnerReference,
+use crate::ensemble::act::network_policies;
+use crate::ensemble::build::network_policy::OperatorPods;
+use crate::ensemble::reconcile::{Ensembles, Guarded};
+use crate::ensemble::status::certificate_expiry::CertificateExpiry;
+use crate::ensemble::status::metrics::GAUGES;
+use crate::kubernetes::{FIELD_MANAGER, MANAGED_BY_LABEL};
+use crate::runtime::watches::{self, Watches, changes};
+use crate::runtime::{Context, driver};
+
+/// Reconciles the ensembles of these namespaces until the future is dropped. A single `None` means all namespaces.
+pub async fn watch(namespaces: &[Option<&str>], context: &Arc<Context>, mut ensembles: Ensembles) {
+    let changed: Vec<_> = namespaces
+        .iter()
+        .map(|namespace| ensembles.backups.follow(&context.watches.client, *namespace))
+        .collect();
+    let controllers: Vec<_> = namespaces
+        .iter()
+        .map(|namespace| controller(&context.watches, *namespace, ensembles.pods.clone()))
+        .collect();
+    let _gauges = context.metrics.watch(GAUGES, controllers.iter().map(Controller::store).collect());
+    let stores = controllers.iter().map(Controller::store).collect();
+    let registered = CertificateExpiry::new(stores).and_then(|expiry| context.metrics.register(expiry));
+    if let Err(error) = &registered {
+        tracing::error!(%error, "cannot register the metric for certificate expiry; it is not exported");
+    }
+    // `changed` contains the ensembles whose backups have changed, for each of the namespaces.
+    let controllers = controllers
+        .into_iter()
+        .zip(changed)
+        .map(|(controller, changed)| {
+            controller.reconcile_on(ensembles.leadership.moves()).reconcile_on(changed)
+        })
+        .collect();
+    driver::run(ensembles, controllers, context).await;
 }
 
-impl Ensemble {
-    pub fn resolve(object: ZkEnsemble) -> Self {
-        let owner = object.controller_owner_ref(&()).unwrap_or_default();
-        let ZkEnsemble { metadata, spec, status } = object;
-        let mut status = status.unwrap_or_default();
-        status.replicas = status.replicas.map(|replicas| replicas.min(ORDINALS_MAX));
-        if let Some(operation) = &mut status.operation {
-            operation.replicas = operation.replicas.min(ORDINALS_MAX);
-        }
-        status.templates.truncate(TEMPLATES_MAX);
-        status.kept_volumes.truncate(HISTORY_MAX);
-        let version = spec
-            .version
-            .clone()
-            .or_else(|| status.settled_version.clone().or_else(|| status.target_version.clone()))
-            .unwrap_or_else(|| env!("CARGO_PKG_VERSION").to_owned());
-        let annotation = |name| metadata.annotations.as_ref().and_then(|all| all.get(name)).cloned();
-        Self {
-            restarted_at: annotation(RESTARTED_AT_ANNOTATION),
-            ca_rotated_at: annotation(CA_ROTATED_AT_ANNOTATION),
-            move_leader: annotation(MoveLeader::ANNOTATION).as_deref().and_then(MoveLeader::parse),
-            close_connections: annotation(CloseConnections::ANNOTATION)
-                .as_deref()
-                .and_then(CloseConnections::parse),
-            names: Names {
-                namespace: metadata.namespace.unwrap_or_default(),
-                name: metadata.name.unwrap_or_default(),
-                domain: spec.cluster_domain.clone(),
-            },
-            uid: metadata.uid.unwrap_or_default(),
-            generation: metadata.generation.unwrap_or_default(),
-            spec,
-            status,
-            version,
-            pod_ids: PodIds::OF_IMAGE,
-            owner,
-        }
-    }
-
-    /// The image that members run.
-    pub fn image(&self) -> String {
-        let repository = &self.spec.image.repository;
-        match &self.spec.image.digest {
-            Some(digest) => format!("{repository}@{digest}"),
-            None => format!("{repository}:{}", self.version),
-        }
-    }
-
-    /// The TLS settings for clients. `None` if clients cannot use TLS.
-    pub fn client_tls(&self) -> Option<&ClientTls> {
-        self.spec.tls.client.as_ref().filter(|tls| tls.mode != TlsMode::Disabled)
-    }
-
-    pub fn secure_port(&self) -> Option<(&'static str, i32)> {
-        self.client_tls().map(|_| SECURE_CLIENT_PORT)
-    }
-
-    pub fn auth(&self) -> Auth {
-        self.spec.auth.clone().unwrap_or_default()
-    }
-
-    /// Whether members mount the Secret with users and certificates for clients.
-    pub fn has_access(&self) -> bool {
-        self.spec.auth.is_some() || self.client_tls().is_some()
-    }
-
-    /// Whether the ensemble id has been chosen. Members can exist only after that.
-    pub fn has_begun(&self) -> bool {
-        self.status.ensemble_id.is_some()
-    }
-
-    /// Whether the ensemble has ever accepted clients.
-    pub fn is_initialized(&self) -> bool {
-        condition::is_true(&self.status.conditions, condition::INITIALIZED)
-    }
-
-    /// Whether the ensemble was Ready for the present spec at the last observation.
-    pub fn is_ready(&self) -> bool {
-        self.status.observed_generation == Some(self.generation)
-            && condition::is_true(&self.status.conditions, condition::READY)
-    }
-
-    /// Whether the claim is marked with the id of this ensemble, or with its id before a recovery.
-    pub fn has_marked(&self, claim: &impl ResourceExt) -> bool {
-        let former = self.status.recoveries.iter().map(|done| &done.previous_ensemble_id);
-        former
-            .chain(&self.status.ensemble_id)
-            .any(|id| claim.annotations().get(ENSEMBLE_ID_ANNOTATION) == Some(id))
-    }
-
-    /// Whether an update is in progress, and has passed neither its deadline nor [`SLOT_TIME_MAX`].
-    pub fn is_updating(&self, now: Timestamp) -> bool {
-        let operation = self.status.operation.as_ref().filter(|_| !self.spec.suspend);
-        operation.is_some_and(|operation| {
-            operation.type_ == OperationKind::Update.name()
-                && now < operation.deadline.0
-                && now.duration_since(operation.started_at.0) < SLOT_TIME_MAX
+/// A change of any object of an ensemble triggers its reconciliation. Decisions never use objects from the watches.
+fn controller(client: &Watches, namespace: Option<&str>, operator: OperatorPods) -> Controller<Guarded> {
+    let ours = format!("{MANAGED_BY_LABEL}={FIELD_MANAGER}");
+    let controller = watches::controller::<Guarded>(client, namespace);
+    let ensembles = controller.store();
+    controller
+        .owns_stream(changes::<StatefulSet>(client, namespace, &ours))
+        .owns_stream(changes::<Service>(client, namespace, &ours))
+        .owns_stream(changes::<ConfigMap>(client, namespace, &ours))
+        .owns_stream(changes::<PodDisruptionBudget>(client, namespace, &ours))
+        .owns_stream(changes::<Job>(client, namespace, &ours))
+        .watches_stream(watches::objects(client, namespace, ""), |recovery: DeserializeGuard<ZkRecovery>| {
+            let recovery = recovery.0.ok()?;
+            Some(ObjectRef::new(&recovery.spec.ensemble_ref.name).within(&recovery.namespace()?))
         })
-    }
+        .watches_stream(changes::<NetworkPolicy>(client, namespace, ""), move |policy| {
+            let mut concerned = ensembles.state();
+            concerned.retain(|ensemble| network_policies::concerns(&policy, ensemble.as_ref(), &operator));
+            concerned.into_iter().map(|ensemble| ObjectRef::from_obj(ensemble.as_ref()))
+        })
+        .watches_stream(watches::objects(client, namespace, ""), |user: DeserializeGuard<ZkUser>| {
+            let user = user.0.ok()?;
+            Some(ObjectRef::new(&user.spec.ensemble_ref.name).within(&user.namespace()?))
+        })
+        .watches_stream(changes::<Pod>(client, namespace, &ours), ensemble_of)
+        .watches_stream(changes::<PersistentVolumeClaim>(client, namespace, &ours), ensemble_of)
+}
 
-    /// Returns the desired state at this time, as if no other ensemble were updating.
-    pub fn desired(&self, now: Timestamp) -> Desired {
-        let node_lost_after = self.spec.replace_policy.node_lost_after.into();
-        Desired {
-            replace: match self.spec.replace_policy.type_ {
-                PolicyType::Automatic => ReplacePolicy::Automatic { node_lost_after },
-                PolicyType::Manual => ReplacePolicy::Manual,
-            },
-            hold: update_gate::hold(&self.spec.update_policy, now),
-            has_update_slot: true,
-            move_leader: self
-                .move_leader
-                .as_ref()
-                .and_then(|asked| Some((self.names.pod_ordinal(&asked.to)?, asked.term))),
-            replicas: self.spec.replicas,
-            suspend: self.spec.suspend,
-            hibernate: self.spec.hibernate,
-            budget: self.spec.pod_disruption_budget.enabled,
-            restore: self.spec.bootstrap.is_some(),
-            when_scaled: match self.spec.storage.retention.when_scaled {
-                RetentionPolicy::Retain => ClaimRetention::Retain,
-                RetentionPolicy::Delete => ClaimRetention::Delete,
-            },
-        }
-    }
-
-    /// Returns the metadata for an object of this ensemble.
-    pub fn metadata(&self, name: String) -> ObjectMeta {
-        let own = ObjectMeta {
-            name: Some(name),
-            namespace: Some(self.names.namespace.clone()),
-            labels: Some(self.names.labels()),
-            owner_references: Some(vec![self.owner.clone()]),
-            ..ObjectMeta::default()
-        };
-        inherit(Some(self), own)
-    }
+fn ensemble_of<K: ResourceExt>(object: K) -> Option<ObjectRef<Guarded>> {
+    let name = object.labels().get(NAME_LABEL)?;
+    Some(ObjectRef::new(name).within(&object.namespace()?))
 }

@@ -15,13 +15,12 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::api::ObjectMeta;
 
-use crate::build::pod_template::{TLS_PATH, variable};
-use crate::ensemble::Ensemble;
-use crate::pod_ids::PodIds;
-use crate::template::Template;
+use crate::kubernetes::pods::mount_read_only;
+use crate::model::ensemble::Ensemble;
+use crate::model::pod_ids::PodIds;
+use crate::pod::Template;
+use crate::pod::pod_template::{TLS_PATH, variable};
 
-/// Label on Jobs and their pods: the name of their ensemble.
-pub const ENSEMBLE_LABEL: &str = "zkensemble.dev/ensemble";
 pub const CONTAINER: &str = "zkd";
 /// The path where the claim with the archives is mounted.
 pub const ARCHIVES_PATH: &str = "/backup";
@@ -90,7 +89,7 @@ pub fn template(
     let annotations =
         Some(switches(members.annotations).collect()).filter(|all: &BTreeMap<_, _>| !all.is_empty());
     let metadata = ObjectMeta { labels: Some(labels), annotations, ..ObjectMeta::default() };
-    PodTemplateSpec { metadata: Some(crate::metadata::inherit(ensemble, metadata)), spec: Some(pod) }
+    PodTemplateSpec { metadata: Some(crate::model::metadata::inherit(ensemble, metadata)), spec: Some(pod) }
 }
 
 fn members(ensemble: &Ensemble) -> PodTemplateSpec {
@@ -196,17 +195,4 @@ pub fn with_certificate(mut pod: PodSpec, secret: String) -> PodSpec {
     };
     mount_read_only(&mut pod, volume, TLS_PATH);
     pod
-}
-
-/// Adds a volume to a pod, for all its containers.
-pub fn mount_read_only(pod: &mut PodSpec, volume: Volume, path: &str) {
-    for container in &mut pod.containers {
-        container.volume_mounts.get_or_insert_default().push(VolumeMount {
-            name: volume.name.clone(),
-            mount_path: path.to_owned(),
-            read_only: Some(true),
-            ..VolumeMount::default()
-        });
-    }
-    pod.volumes.get_or_insert_default().push(volume);
 }

@@ -1,67 +1,26 @@
 //! `zke-operator`: runs ZkEnsembles on Kubernetes.
+//!
+//! Each reconciled kind has a folder: [`ensemble`], [`backup`], [`schedule`], [`recovery`] and [`user`]. None of them
+//! imports another. The other folders are shared, and import no reconciler. `tests/layers.rs` states the whole order.
 
 mod access;
-mod act;
-mod admin;
-mod adoption;
-mod apply;
-#[cfg(test)]
-mod argo_cd;
 mod args;
-mod authority;
 mod backup;
-mod balance;
-mod build;
-mod certificate_expiry;
 mod certificates;
-mod claims;
-mod client;
 mod ensemble;
 mod error;
-mod events;
-#[cfg(test)]
-mod fake_api;
-#[cfg(test)]
-mod fields;
-mod finalizers;
-mod http;
 mod job;
-mod leadership;
-mod lease;
-mod live;
-mod malformed;
-mod member_certificates;
-mod memory;
-mod metadata;
-mod metrics;
-mod monitoring;
-mod names;
-mod network_policies;
-mod observe;
-mod overlay;
-mod oversized;
-mod ownership;
-mod pages;
-mod pod_ids;
-mod pod_state;
-mod reconcile;
+mod kubernetes;
+mod model;
+mod pod;
 mod recovery;
-#[cfg(test)]
-mod released;
-mod requeue;
-mod resize;
-mod restore;
 mod run;
+mod runtime;
 mod schedule;
-mod second_operator;
-mod secrets;
-mod set_renewal;
-mod status;
-mod template;
-mod update_gate;
+#[cfg(test)]
+mod tests;
+mod text;
 mod user;
-mod watches;
-mod when_deleted;
 
 use clap::Parser;
 use tokio::runtime::Builder;

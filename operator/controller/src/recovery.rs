@@ -6,124 +6,81 @@ mod status;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ListParams, PostParams};
-use kube::core::DeserializeGuard;
-use kube::runtime::controller::{Action, Config};
+use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
 use kube::{Api, Client, ResourceExt};
-use zke_api::{NAME_LABEL, RecoveryPhase, ZkEnsemble, ZkRecovery, condition};
-use zke_plan::Consent;
+use zke_api::{NAME_LABEL, ZkEnsemble, ZkRecovery, condition};
 
-use crate::ensemble::Ensemble;
-use crate::error::{Error, catch_panic};
-use crate::events::{event, publish};
-use crate::reconcile::Context;
-use crate::run::CONCURRENCY;
-use crate::status::diagnosis;
-use crate::{malformed, pages, watches};
+use crate::error::Error;
+use crate::kubernetes::events::{event, publish};
+use crate::kubernetes::{pages, pods};
+use crate::model::ensemble::Ensemble;
+use crate::runtime::driver::{self, Reconciler};
+use crate::runtime::{Context, watches};
 
 /// The pause until the ensemble is read again. A person waits for the result, and recoveries are rare.
 const WHILE_OPEN: Duration = Duration::from_secs(3);
 
-pub type Guarded = DeserializeGuard<ZkRecovery>;
-
 /// Reconciles the recoveries of these namespaces until the future is dropped. A single `None` means all namespaces.
 pub async fn watch(namespaces: &[Option<&str>], context: &Arc<Context>) {
-    let runs = namespaces.iter().map(|namespace| {
-        watches::controller(&context.watches, *namespace)
-            .with_config(Config::default().concurrency(CONCURRENCY))
-            .run(|object, context| catch_panic(reconcile(object, context)), after_error, context.clone())
-            .for_each(async |_| {})
-    });
-    join_all(runs).await;
+    let controllers = namespaces.iter().map(|namespace| watches::controller(&context.watches, *namespace));
+    driver::run(Recoveries, controllers.collect(), context).await;
 }
 
-/// Returns the user's consent to recover this ensemble, from the oldest ZkRecovery. `None` if ZkRecoveries cannot be
-/// listed.
-pub async fn consent(client: &Client, ensemble: &Ensemble) -> Option<Consent> {
-    let id = ensemble.status.ensemble_id.as_ref()?;
-    // The id changes when a survivor is chosen. If the survivor fails too, the consent for the old id is still valid.
-    let old_id = ensemble.status.operation.as_ref().and_then(|operation| operation.abandoned_id.as_ref());
-    let api: Api<Guarded> = Api::namespaced(client.clone(), &ensemble.names.namespace);
-    let listed = api.list(&ListParams::default()).await.ok()?;
-    let running = listed.into_iter().filter_map(|recovery| recovery.0.ok()).filter(
-        |ZkRecovery { metadata, spec, status }| {
-            let status = status.as_ref().filter(|status| status.observed_generation == metadata.generation);
-            status.is_some_and(|status| status.phase == RecoveryPhase::Running)
-                && metadata.deletion_timestamp.is_none()
-                && spec.ensemble_ref.name == ensemble.names.name
-                && spec
-                    .confirm_ensemble_id
-                    .as_ref()
-                    .is_some_and(|confirmed| confirmed == id || Some(confirmed) == old_id)
-        },
-    );
-    let survivor = match running.min_by_key(ResourceExt::creation_timestamp)?.spec.survivor {
-        Some(pod) => Some(ensemble.names.pod_ordinal(&pod)?),
-        None => None,
-    };
-    Some(Consent { survivor })
-}
+struct Recoveries;
 
-async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action, Error> {
-    let recovery = match &object.0 {
-        Ok(recovery) => recovery,
-        Err(invalid) => {
-            malformed::report_error(&context, &object, &Error::Invalid(Box::new(invalid.clone()))).await;
-            return Ok(Action::requeue(malformed::AGAIN));
+impl Reconciler for Recoveries {
+    type Kind = ZkRecovery;
+
+    const AFTER_ERROR: Duration = WHILE_OPEN;
+    const IS_MALFORMED_A_FAILURE: bool = false;
+
+    async fn reconcile(&self, context: &Context, recovery: &ZkRecovery) -> Result<Action, Error> {
+        let namespace = recovery.namespace().unwrap_or_default();
+        let ensembles: Api<ZkEnsemble> = Api::namespaced(context.client.clone(), &namespace);
+        let ensemble = ensembles
+            .get_opt(&recovery.spec.ensemble_ref.name)
+            .await
+            .map_err(Error::kubernetes("reading the ZkEnsemble"))?;
+        // The pods only confirm this condition, so a failure to list them must not block a recovery during an outage.
+        let is_available = |ensemble: &&ZkEnsemble| {
+            ensemble
+                .status
+                .as_ref()
+                .is_some_and(|status| condition::is_true(&status.conditions, condition::AVAILABLE))
+        };
+        let ready_pods = match ensemble.as_ref().filter(is_available) {
+            Some(ensemble) => count_ready_pods(&context.client, &Ensemble::resolve(ensemble.clone())).await?,
+            None => 0,
+        };
+        let next = status::next(recovery, ensemble.as_ref(), ready_pods, Timestamp::now());
+        if recovery.status.as_ref() != Some(&next) {
+            let api: Api<ZkRecovery> = Api::namespaced(context.client.clone(), &namespace);
+            let changed = ZkRecovery { status: Some(next.clone()), ..recovery.clone() };
+            let written = api.replace_status(&recovery.name_any(), &PostParams::default(), &changed).await;
+            written.map_err(Error::kubernetes("writing the status"))?;
+            let ready = next.conditions.iter().filter(|known| known.type_ == condition::READY);
+            let news = ready.map(|ready| event(EventType::Normal, &ready.reason, ready.message.clone()));
+            publish(&context.recorder, recovery, news.collect()).await;
         }
-    };
-    let namespace = recovery.namespace().unwrap_or_default();
-    let ensembles: Api<ZkEnsemble> = Api::namespaced(context.client.clone(), &namespace);
-    let ensemble = ensembles
-        .get_opt(&recovery.spec.ensemble_ref.name)
-        .await
-        .map_err(Error::kubernetes("reading the ZkEnsemble"))?;
-    // The pods only confirm this condition, so a failure to list them must not block a recovery during an outage.
-    let is_available = |ensemble: &&ZkEnsemble| {
-        ensemble
-            .status
-            .as_ref()
-            .is_some_and(|status| condition::is_true(&status.conditions, condition::AVAILABLE))
-    };
-    let ready_pods = match ensemble.as_ref().filter(is_available) {
-        Some(ensemble) => count_ready_pods(&context.client, &Ensemble::resolve(ensemble.clone())).await?,
-        None => 0,
-    };
-    let next = status::next(recovery, ensemble.as_ref(), ready_pods, Timestamp::now());
-    if recovery.status.as_ref() != Some(&next) {
-        let api: Api<ZkRecovery> = Api::namespaced(context.client.clone(), &namespace);
-        let changed = ZkRecovery { status: Some(next.clone()), ..recovery.clone() };
-        let written = api.replace_status(&recovery.name_any(), &PostParams::default(), &changed).await;
-        written.map_err(Error::kubernetes("writing the status"))?;
-        let ready = next.conditions.iter().filter(|known| known.type_ == condition::READY);
-        let news = ready.map(|ready| event(EventType::Normal, &ready.reason, ready.message.clone()));
-        publish(&context.recorder, recovery, news.collect()).await;
+        Ok(if status::has_ended(&next) { Action::await_change() } else { Action::requeue(WHILE_OPEN) })
     }
-    Ok(if status::has_ended(&next) { Action::await_change() } else { Action::requeue(WHILE_OPEN) })
+
+    fn log_failure(name: &str, error: &Error) {
+        tracing::warn!(recovery = name, error = error.chain(), "the reconciliation failed; retrying later");
+    }
 }
 
 async fn count_ready_pods(client: &Client, ensemble: &Ensemble) -> Result<usize, Error> {
     let names = &ensemble.names;
     let pods: Api<Pod> = Api::namespaced(client.clone(), &names.namespace);
     let named = ListParams::default().labels(&format!("{NAME_LABEL}={}", names.name));
-    let is_ready = |pod: &Pod| names.pod_ordinal(&pod.name_any()).is_some() && diagnosis::is_ready(pod);
+    let is_ready = |pod: &Pod| names.pod_ordinal(&pod.name_any()).is_some() && pods::is_serving(pod);
     let ready = pages::list(&pods, &named, is_ready).await.map_err(Error::kubernetes("listing the pods"))?;
     Ok(ready.len())
-}
-
-fn after_error(object: Arc<Guarded>, error: &Error, context: Arc<Context>) -> Action {
-    context.metrics.errors.with_label_values(&[error.reason()]).inc();
-    tracing::warn!(
-        recovery = object.name_any(),
-        error = error.chain(),
-        "the reconciliation failed; retrying later"
-    );
-    Action::requeue(WHILE_OPEN)
 }
 
 #[cfg(test)]
@@ -131,7 +88,8 @@ mod tests {
     use serde_json::{from_value, json};
 
     use super::*;
-    use crate::fake_api;
+    use crate::kubernetes::fake_api;
+    use crate::runtime::fake_context;
 
     #[tokio::test]
     async fn a_recovery_gets_a_status_although_the_pods_cannot_be_listed() {
@@ -139,8 +97,8 @@ mod tests {
         let shop = json!({"metadata": metadata, "spec": {"replicas": 3, "storage": {"size": "1Gi"}}, "status": {"ensembleID": "0a"}});
         let recovery = json!({"metadata": metadata, "spec": {"ensembleRef": {"name": "shop"}}});
         let (client, writes) = fake_api::recording_client(json!({"shop": shop, "status": recovery}));
-        let context = Arc::new(fake_api::context(client).await);
-        let _ = reconcile(Arc::new(from_value(recovery).unwrap()), context).await.unwrap();
+        let context = fake_context(client).await;
+        let _ = driver::reconcile(&Recoveries, &context, &from_value(recovery).unwrap()).await.unwrap();
         assert_eq!(writes.lock().unwrap()[0].1["status"]["phase"], "Pending");
     }
 
@@ -162,8 +120,10 @@ mod tests {
             let pods = [pod("shop-0", "True"), pod("shop-1", second_is_ready), pod("shop-debug", "True")];
             let (client, writes) =
                 fake_api::recording_client(json!({"shop": shop, "pods": pods, "status": recovery}));
-            let context = Arc::new(fake_api::context(client).await);
-            let _ = reconcile(Arc::new(from_value(recovery.clone()).unwrap()), context).await.unwrap();
+            let context = fake_context(client).await;
+            let _ = driver::reconcile(&Recoveries, &context, &from_value(recovery.clone()).unwrap())
+                .await
+                .unwrap();
             assert_eq!(writes.lock().unwrap()[0].1["status"]["phase"], phase);
         }
     }

@@ -5,6 +5,7 @@
 //! between, it finds the backup again. Backups are removed by deleting their ZkBackup, and only after the status is
 //! written.
 
+pub mod metrics;
 mod observe;
 mod ownership;
 mod rules;
@@ -16,16 +17,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{DeleteParams, ObjectMeta, Patch, PostParams, Preconditions};
 use kube::core::DeserializeGuard;
-use kube::runtime::controller::{Action, Config, Controller};
+use kube::runtime::controller::{Action, Controller};
 use kube::runtime::events::EventType;
 use kube::runtime::reflector::ObjectRef;
-use kube::{Api, Resource, ResourceExt};
+use kube::{Api, Client, Resource, ResourceExt};
 use zke_api::{
     SCHEDULE_LABEL, ZkBackup, ZkBackupSchedule, ZkBackupScheduleSpec, ZkBackupScheduleStatus, ZkBackupSpec,
 };
@@ -35,24 +34,23 @@ use zke_plan::schedule::{
 };
 use zke_plan::{Cron, time_zone};
 
-use crate::apply::{patch_params, post_params};
-use crate::error::{Error, catch_panic};
-use crate::events::{event, publish};
-use crate::malformed;
-use crate::metrics::schedules::GAUGES;
-use crate::reconcile::Context;
-use crate::run::CONCURRENCY;
+use crate::error::Error;
+use crate::kubernetes::apply::{patch_params, post_params};
+use crate::kubernetes::events::{event, publish};
+use crate::model::when_deleted;
+use crate::runtime::Context;
+use crate::runtime::driver::{self, Reconciler};
+use crate::runtime::failure::Failure;
+use crate::runtime::per_object::PerObject;
+use crate::runtime::watches::{self, changes};
+use crate::schedule::metrics::GAUGES;
 use crate::schedule::observe::Observation;
 use crate::schedule::ownership::{follows_template, is_linked};
-use crate::status::Failure;
-use crate::watches::{self, changes};
-use crate::when_deleted;
 
 /// Annotation on a backup: the scheduled time that it was created for.
 const SCHEDULED_AT_ANNOTATION: &str = "zkensemble.dev/scheduled-at";
 /// The pause after another client has changed the object first.
 const AT_ONCE: Duration = Duration::from_millis(200);
-const AFTER_ERROR: Duration = Duration::from_secs(5);
 /// The longest pause. Longer timers are not reliable, because the clock may be adjusted, and backups could exceed their
 /// retention time.
 const LONGEST_REST: Duration = Duration::from_secs(600);
@@ -70,86 +68,80 @@ pub async fn watch(namespaces: &[Option<&str>], context: &Arc<Context>) {
     let controllers: Vec<_> =
         namespaces.iter().map(|namespace| watches::controller(client, *namespace)).collect();
     let _gauges = context.metrics.watch(GAUGES, controllers.iter().map(Controller::store).collect());
-    let runs = controllers.into_iter().zip(namespaces).map(|(controller, namespace)| {
-        controller
-            .with_config(Config::default().concurrency(CONCURRENCY))
-            .watches_stream(changes::<ZkBackup>(client, *namespace, SCHEDULE_LABEL), |backup| {
-                let name = backup.meta().labels.as_ref()?.get(SCHEDULE_LABEL)?;
-                Some(ObjectRef::new(name).within(&backup.namespace()?))
-            })
-            // Failures are logged where they occur.
-            .run(|object, context| catch_panic(reconcile(object, context)), after_error, context.clone())
-            .for_each(async |_| {})
+    let controllers = controllers.into_iter().zip(namespaces).map(|(controller, namespace)| {
+        controller.watches_stream(changes::<ZkBackup>(client, *namespace, SCHEDULE_LABEL), |backup| {
+            let name = backup.meta().labels.as_ref()?.get(SCHEDULE_LABEL)?;
+            Some(ObjectRef::new(name).within(&backup.namespace()?))
+        })
     });
-    join_all(runs).await;
+    driver::run(Schedules::default(), controllers.collect(), context).await;
 }
 
-async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action, Error> {
-    if let Err(invalid) = &object.0 {
-        let error = Error::Invalid(Box::new(invalid.clone()));
-        malformed::report_error(&context, &object, &error).await;
-        if object.meta().deletion_timestamp.is_some() {
-            when_deleted::release(&context.client, &*object).await?;
+#[derive(Default)]
+struct Schedules {
+    /// The last failure of each schedule since the Lease was acquired.
+    failures: PerObject<Option<Failure>>,
+}
+
+impl Reconciler for Schedules {
+    type Kind = ZkBackupSchedule;
+
+    async fn reconcile(&self, context: &Context, object: &ZkBackupSchedule) -> Result<Action, Error> {
+        let namespace = object.namespace().unwrap_or_default();
+        let schedules: Api<ZkBackupSchedule> = Api::namespaced(context.client.clone(), &namespace);
+        let read =
+            schedules.get_opt(&object.name_any()).await.map_err(Error::kubernetes("reading the schedule"))?;
+        let Some(schedule) = read else { return Ok(Action::await_change()) };
+        let backups = Api::namespaced(context.client.clone(), &namespace);
+        let (uid, policy) = (schedule.uid().unwrap_or_default(), schedule.spec.retention.when_deleted);
+        let mut run = Run { context, schedules: &schedules, backups, schedule };
+        if run.schedule.metadata.deletion_timestamp.is_some() {
+            return run.finalize().await.map(|()| Action::await_change());
         }
-        return Err(error);
-    }
-    let namespace = object.namespace().unwrap_or_default();
-    let schedules: Api<ZkBackupSchedule> = Api::namespaced(context.client.clone(), &namespace);
-    let read =
-        schedules.get_opt(&object.name_any()).await.map_err(Error::kubernetes("reading the schedule"))?;
-    let Some(schedule) = read else { return Ok(Action::await_change()) };
-    let backups = Api::namespaced(context.client.clone(), &namespace);
-    let (uid, policy) = (schedule.uid().unwrap_or_default(), schedule.spec.retention.when_deleted);
-    let mut run = Run { context: &context, schedules: &schedules, backups, schedule };
-    if run.schedule.metadata.deletion_timestamp.is_some() {
-        return run.finalize().await.map(|()| Action::await_change());
-    }
-    let ensemble_name = run.schedule.spec.ensemble_ref.name.clone();
-    // A failure to write the finalizer must not stop the backups, so it is reported with them.
-    let finalizer = when_deleted::follow(&context.client, &mut run.schedule, policy, &ensemble_name).await;
-    match run.once(finalizer.as_ref().err().filter(|error| !error.is_transient())).await {
-        Err(error) if error.is_transient() => {
-            tracing::info!(
-                schedule = run.schedule.name_any(),
-                error = error.chain(),
-                "a temporary error interrupted the reconciliation; retrying"
-            );
-            Ok(Action::requeue(AT_ONCE))
-        }
-        Err(error) => {
-            let now = Timestamp::now();
-            let generation = run.schedule.metadata.generation.unwrap_or_default();
-            let is_reported = context.memory.of(&uid, |known| {
-                let failure = Failure::new(known.failure.as_ref(), &error, None, generation, now);
-                known.failure.insert(failure).should_report(now)
-            });
-            if is_reported
-                && let Err(error) = run.write(&status::observation_failed(&run.schedule, &error, now)).await
-            {
-                tracing::debug!(
+        let ensemble_name = run.schedule.spec.ensemble_ref.name.clone();
+        // A failure to write the finalizer must not stop the backups, so it is reported with them.
+        let finalizer =
+            when_deleted::follow(&context.client, &mut run.schedule, policy, &ensemble_name).await;
+        match run.once(finalizer.as_ref().err().filter(|error| !error.is_transient())).await {
+            Err(error) if error.is_transient() => {
+                tracing::info!(
+                    schedule = run.schedule.name_any(),
                     error = error.chain(),
-                    "cannot write the failure to the status of the ZkBackupSchedule"
+                    "a temporary error interrupted the reconciliation; retrying"
                 );
+                Ok(Action::requeue(AT_ONCE))
             }
-            Err(error)
-        }
-        Ok(action) => {
-            context.memory.of(&uid, |known| known.failure = None);
-            finalizer.map(|()| action)
+            Err(error) => {
+                let now = Timestamp::now();
+                let generation = run.schedule.metadata.generation.unwrap_or_default();
+                let is_reported = self.failures.of(&uid, |known| {
+                    let failure = Failure::new(known.as_ref(), &error, None, generation, now);
+                    known.insert(failure).should_report(now)
+                });
+                if is_reported
+                    && let Err(error) =
+                        run.write(&status::observation_failed(&run.schedule, &error, now)).await
+                {
+                    tracing::debug!(
+                        error = error.chain(),
+                        "cannot write the failure to the status of the ZkBackupSchedule"
+                    );
+                }
+                Err(error)
+            }
+            Ok(action) => {
+                self.failures.of(&uid, |known| *known = None);
+                finalizer.map(|()| action)
+            }
         }
     }
-}
 
-fn after_error(object: Arc<Guarded>, error: &Error, context: Arc<Context>) -> Action {
-    context.metrics.errors.with_label_values(&[error.reason()]).inc();
-    tracing::warn!(
-        schedule = object.name_any(),
-        error = error.chain(),
-        "the reconciliation failed; retrying later"
-    );
-    match error {
-        Error::Invalid(_) => Action::requeue(malformed::AGAIN),
-        _ => Action::requeue(AFTER_ERROR),
+    async fn remove_finalizer(client: &Client, object: &Guarded) -> Result<(), Error> {
+        when_deleted::release(client, object).await.map(drop)
+    }
+
+    fn log_failure(name: &str, error: &Error) {
+        tracing::warn!(schedule = name, error = error.chain(), "the reconciliation failed; retrying later");
     }
 }
 

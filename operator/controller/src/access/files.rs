@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use zke_admin::users::UsersFile;
 
-use crate::certificates::{Pair, join_pem};
-use crate::secrets::{Data, bytes, pair, text};
+use crate::certificates::secrets::{Data, bytes, pair, text};
+use crate::certificates::signing::{Pair, join_pem};
 
 pub const USERS: &str = "users.json";
 /// The name of the file with all CAs of client certificates.

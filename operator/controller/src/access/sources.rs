@@ -10,11 +10,11 @@ use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use zke_admin::pem::{self, PemError};
 use zke_admin::users::SuperUser;
+use zke_api::USER_LABEL;
 
 use crate::access::files::ServerCertificate;
-use crate::certificates::{Pair, Renew, is_due};
-use crate::secrets::{Data, text};
-use crate::user::USER_LABEL;
+use crate::certificates::secrets::{Data, text};
+use crate::certificates::signing::{Pair, Renew, is_due};
 
 /// The maximum size of one source. All sources together must fit into one Secret of 1 MiB, and the CAs into a TLS
 /// handshake.
@@ -152,8 +152,8 @@ fn expect_small(data: &Data) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::certificates::new_ca;
-    use crate::secrets::bytes;
+    use crate::certificates::secrets::bytes;
+    use crate::certificates::signing::new_ca;
 
     fn data(entries: &[(&str, &str)]) -> Data {
         entries.iter().map(|(key, value)| ((*key).to_owned(), bytes(value))).collect()

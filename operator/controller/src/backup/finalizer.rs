@@ -12,16 +12,16 @@ use zke_plan::removal::{
     ClaimState, DeletingBackup, OrphanReason, Removal, RemovalJob, RemovalOutcome, removal,
 };
 
-use crate::apply::post_params;
 use crate::backup::request::Request;
 use crate::backup::{AGAIN, AT_ONCE, Run, in_use, job, observe, status};
 use crate::error::Error;
-use crate::events::{event, publish};
-use crate::finalizers::{self, Finalized};
 use crate::job::obstacle;
 use crate::job::outcome::{self, JobFailure};
-use crate::pod_ids::PodIds;
-use crate::reconcile::Context;
+use crate::kubernetes::apply::post_params;
+use crate::kubernetes::events::{event, publish};
+use crate::kubernetes::finalizers::{self, Finalized};
+use crate::model::pod_ids::PodIds;
+use crate::runtime::Context;
 
 /// Observes a backup that is being deleted, and takes one step.
 pub(super) async fn finalize(run: &Run<'_>) -> Result<Action, Error> {

@@ -12,7 +12,7 @@ use zke_plan::Reason;
 
 use crate::backup::request::Request;
 use crate::error::Error;
-use crate::pages;
+use crate::kubernetes::pages;
 
 /// Returns the name of an ensemble that needs the archive.
 pub async fn restoring_ensemble(client: &Client, request: &Request) -> Result<Option<String>, Error> {

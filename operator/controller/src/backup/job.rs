@@ -11,13 +11,14 @@ use serde_json::json;
 use zke_api::{ENSEMBLE_ID_ANNOTATION, JobUser, Quantity};
 
 use crate::backup::request::Request;
-use crate::build::pod_template::{TLS_PATH, variable};
-use crate::ensemble::Ensemble;
-use crate::job::{self, ARCHIVES_PATH, Archives, BACKOFF_LIMIT, CONTAINER, ENSEMBLE_LABEL, REPORT_PATH};
-use crate::metadata::inherit;
-use crate::names::{ADMIN_PORT, FIELD_MANAGER, MANAGED_BY_LABEL};
-use crate::pod_ids::PodIds;
-use crate::template::digest;
+use crate::job::{self, ARCHIVES_PATH, Archives, BACKOFF_LIMIT, CONTAINER, REPORT_PATH};
+use crate::kubernetes::{FIELD_MANAGER, MANAGED_BY_LABEL};
+use crate::model::ensemble::Ensemble;
+use crate::model::metadata::inherit;
+use crate::model::names::{ADMIN_PORT, ENSEMBLE_LABEL};
+use crate::model::pod_ids::PodIds;
+use crate::pod::pod_template::{TLS_PATH, variable};
+use crate::text::digest;
 
 /// Label on Jobs and their pods: the name of their ZkBackup.
 pub const BACKUP_LABEL: &str = "zkensemble.dev/backup";

@@ -114,7 +114,7 @@ mod tests {
     use kube::runtime::{reflector, watcher};
 
     use super::*;
-    use crate::metrics::Metrics;
+    use crate::runtime::metrics::Metrics;
 
     fn backup(name: &str, phase: &str, completed: &str, bytes: u64) -> DeserializeGuard<ZkBackup> {
         let backup = serde_saphyr::from_str(&format!(

@@ -15,11 +15,11 @@ use zke_plan::backup::{
 
 use crate::backup::job::resources_of;
 use crate::backup::request::Request;
-use crate::ensemble::Ensemble;
 use crate::error::Error;
 use crate::job::{obstacle, outcome};
-use crate::pages;
-use crate::pod_ids::PodIds;
+use crate::kubernetes::pages;
+use crate::model::ensemble::Ensemble;
+use crate::model::pod_ids::PodIds;
 
 /// The observed objects, unchanged.
 pub struct Observation {

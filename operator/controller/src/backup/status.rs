@@ -13,9 +13,9 @@ use crate::backup::observe::Observation;
 use crate::backup::origin::UID_ANNOTATION;
 use crate::backup::request::Request;
 use crate::error::Error;
-use crate::events::event;
 use crate::job::CONTAINER;
 use crate::job::outcome::{self, JobFailure};
+use crate::kubernetes::events::event;
 
 const REMOVAL_BLOCKED: &str = "RemovalBlocked";
 

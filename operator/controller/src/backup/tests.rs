@@ -10,8 +10,8 @@ use zke_api::{ZkEnsemble, ZkEnsembleStatus};
 use zke_plan::backup::WaitReason;
 
 use super::*;
-use crate::ensemble::Ensemble;
-use crate::pod_ids::PodIds;
+use crate::model::ensemble::Ensemble;
+use crate::model::pod_ids::PodIds;
 
 const ENSEMBLE_ID: &str = "0000000000000000000000000000000a";
 
@@ -85,7 +85,7 @@ async fn finished_backups_of_other_ensembles_are_not_observed() {
     };
     let Ensemble { spec, status, .. } = ensemble();
     let metadata = json!({"name": "shop", "namespace": "retail", "uid": "e"});
-    let client = crate::fake_api::client(json!({
+    let client = crate::kubernetes::fake_api::client(json!({
         "retail": {"metadata": {"name": "retail"}},
         "shop": {"metadata": metadata, "spec": spec, "status": status},
         "zkbackups": [
@@ -113,7 +113,7 @@ async fn a_job_whose_pod_is_refused_is_created_again_with_changed_resources() {
         request.status = seen(&request, Some(job.clone()), Vec::new(), 50);
         let Ensemble { spec, status, .. } = with_small_jobs();
         let metadata = json!({"name": "shop", "namespace": "retail", "uid": "e"});
-        let client = crate::fake_api::client(json!({
+        let client = crate::kubernetes::fake_api::client(json!({
             "retail": {"metadata": {"name": "retail"}},
             "shop": {"metadata": metadata, "spec": spec, "status": status},
             "before-sale-backup": job,
@@ -156,7 +156,7 @@ async fn an_outdated_job_is_deleted_once_and_its_backup_stays_pending() {
     job.metadata.deletion_timestamp = Some(now.into());
     let Ensemble { spec, status, .. } = with_small_jobs();
     let metadata = json!({"name": "shop", "namespace": "retail", "uid": "e"});
-    let client = crate::fake_api::client(json!({
+    let client = crate::kubernetes::fake_api::client(json!({
         "retail": {"metadata": {"name": "retail"}},
         "shop": {"metadata": metadata, "spec": spec, "status": status},
         "before-sale-backup": job,
@@ -164,21 +164,14 @@ async fn an_outdated_job_is_deleted_once_and_its_backup_stays_pending() {
         "events": [{"metadata": {}, "involvedObject": {}, "reason": "FailedCreate", "message": "limit"}],
         "status": object,
     }));
-    let metrics = crate::metrics::Metrics::new().unwrap();
+    let metrics = crate::runtime::metrics::Metrics::new().unwrap();
     // Without the Lease, an attempt to delete the Job fails.
     let context = Context {
         client: client.clone(),
         watches: watches::Watches { client: client.clone(), failures: metrics.watch_failures.clone() },
         recorder: kube::runtime::events::Recorder::new(client.clone(), FIELD_MANAGER.into()),
         metrics,
-        held: crate::lease::LeaseValidity::default(),
-        holder: String::new(),
-        release: String::new(),
-        pods: crate::build::network_policy::OperatorPods::default(),
-        memory: Arc::new(crate::memory::Memory::new(std::time::Instant::now())),
-        update_slots: crate::update_gate::UpdateSlots::new(0),
-        backups: crate::observe::Backups::default(),
-        leadership: crate::leadership::Leadership::default(),
+        held: crate::runtime::lease::LeaseValidity::default(),
     };
     let (backups, request) = (Api::namespaced(client, "retail"), Request::resolve(object.clone()));
     let run = Run { context: &context, backups: &backups, object, request };

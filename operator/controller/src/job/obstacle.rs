@@ -5,7 +5,7 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, Client, ResourceExt};
 
-use crate::observe::warnings::{OF_CONTAINERS, OF_PODS, about, lacks_containers, newest};
+use crate::kubernetes::warnings::{OF_CONTAINERS, OF_PODS, about, lacks_containers, newest};
 
 /// Returns the problem, if there is one. `pods` are those of the Job. Best effort: a status without this text is better
 /// than none.

@@ -14,8 +14,7 @@ use zke_plan::retention::{Outcome, ScheduledBackup};
 use zke_plan::schedule::slot_of;
 
 use crate::error::Error;
-use crate::finalizers;
-use crate::pages;
+use crate::kubernetes::{finalizers, pages};
 use crate::schedule::ownership::{is_linked, is_own};
 
 /// The result of the observation.

@@ -1,5 +1,5 @@
 //! The connection between a backup and the schedule that created it: a label with the schedule's uid. The schedule is
-//! an owner only while it is being deleted: see [`crate::when_deleted`]. Pure.
+//! an owner only while it is being deleted: see [`crate::model::when_deleted`]. Pure.
 //!
 //! Everybody who creates a ZkBackup can write its labels and owners, and a copy of a manifest has them too. So the name
 //! must also fit the schedule's status, which only the operator writes. Only `whenDeleted: Delete` ignores the name.

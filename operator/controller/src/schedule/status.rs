@@ -12,7 +12,7 @@ use zke_plan::retention::Outcome;
 use zke_plan::schedule::ScheduleAction;
 
 use crate::error::Error;
-use crate::events::event;
+use crate::kubernetes::events::event;
 use crate::schedule::observe::Observation;
 use crate::schedule::rules;
 

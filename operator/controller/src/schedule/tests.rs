@@ -6,7 +6,8 @@ use serde_json::json;
 use zke_api::RetentionRule;
 
 use super::*;
-use crate::fake_api;
+use crate::kubernetes::fake_api;
+use crate::runtime::fake_context;
 
 fn at(time: &str) -> Timestamp {
     format!("2026-06-01T{time}Z").parse().unwrap()
@@ -208,7 +209,7 @@ async fn deletions_among(schedule: &mut ZkBackupSchedule, backups: &[ZkBackup]) 
     let (client, writes) =
         fake_api::recording_client(json!({"zkbackups": backups, "zkensembles": [], "status": schedule}));
     let run = Run {
-        context: &fake_api::context(client.clone()).await,
+        context: &fake_context(client.clone()).await,
         schedules: &Api::default_namespaced(client.clone()),
         backups: Api::default_namespaced(client),
         schedule: schedule.clone(),

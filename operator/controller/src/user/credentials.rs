@@ -1,72 +1,19 @@
-//! The content of a ZkUser's Secret, and the part of it that members get. Pure, apart from the randomness of the keys.
+//! The content of a ZkUser's Secret. Pure, apart from the randomness of the keys.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
-use zke_admin::users::{UsersFile, holder};
-use zke_api::{Authentication, TlsMode, ZkUser};
+use zke_api::{TlsMode, ZkUser};
 
 use crate::access::files::Files;
-use crate::access::{sources, users_ca};
-use crate::build::discovery;
-use crate::certificates::{Pair, der, join_pem, not_after};
-use crate::ensemble::Ensemble;
+use crate::access::sources;
+use crate::access::users::secret_name;
+use crate::certificates::secrets::{Data, bytes, insert, pair};
+use crate::certificates::signing::{Pair, join_pem, not_after};
+use crate::certificates::users_ca;
 use crate::error::Error;
-use crate::names::{CLIENT_PORT, SECURE_CLIENT_PORT};
-use crate::secrets::{Data, bytes, insert, pair};
-use crate::user::secret_name;
-
-/// The data with which members authenticate a user.
-pub enum Credential {
-    Password {
-        user: String,
-        password: String,
-    },
-    /// The password in the Secret is invalid. The previous password stays valid.
-    Mistyped {
-        user: String,
-    },
-    Certificate {
-        holder: String,
-    },
-}
-
-impl Credential {
-    /// Reads the credential from a ZkUser's Secret. `None` if the Secret has none for this user.
-    pub fn read(user: &ZkUser, data: &Data) -> Option<Self> {
-        match user.spec.authentication {
-            Authentication::Certificate => {
-                let certificate = der(&data.get("tls.crt")?.0)?;
-                let (_, parsed) = x509_parser::parse_x509_certificate(&certificate).ok()?;
-                let name = parsed.subject().iter_common_name().next()?.as_str().ok()?;
-                // The right to write this Secret must not be enough to admit the revoked certificate of another user.
-                if name != user.name_any() {
-                    return None;
-                }
-                Some(Self::Certificate { holder: holder(&certificate)? })
-            }
-            Authentication::Password => match sources::password(data, "password") {
-                Ok(password) => Some(Self::Password { user: user.name_any(), password }),
-                Err(_) => data.contains_key("password").then(|| Self::Mistyped { user: user.name_any() }),
-            },
-        }
-    }
-}
-
-/// Replaces the ZkUsers in the members' file.
-pub fn admit(credentials: Vec<Credential>, file: &mut UsersFile) {
-    let (mut holders, mut before) = (Vec::new(), std::mem::take(&mut file.requested));
-    for credential in credentials {
-        match credential {
-            Credential::Password { user, password } => file.requested.extend([(user, password)]),
-            Credential::Mistyped { user } => file.requested.extend(before.remove_entry(&user)),
-            Credential::Certificate { holder } => holders.push(holder),
-        }
-    }
-    if let Some(certificates) = &mut file.certificates {
-        certificates.holders = holders.into_iter().collect();
-    }
-}
+use crate::model::ensemble::{Ensemble, hosts};
+use crate::model::names::{CLIENT_PORT, SECURE_CLIENT_PORT};
 
 pub fn with_certificate(user: &ZkUser, known: &Data, ca: &Pair, now: Timestamp) -> Result<Data, Error> {
     let pair = users_ca::for_user(ca, pair(known, "tls").as_ref(), &user.name_any(), now)?;
@@ -99,7 +46,7 @@ pub fn add_address(data: &mut Data, ensemble: &Ensemble, files: &Files) {
     // An application with a password may still use plain text while TLS is optional.
     let needs_tls = tls.is_some_and(|tls| tls.mode == TlsMode::Required || data.contains_key("tls.crt"));
     let (_, port) = if needs_tls { SECURE_CLIENT_PORT } else { CLIENT_PORT };
-    data.insert("hosts".to_owned(), bytes(&discovery::hosts(ensemble, port)));
+    data.insert("hosts".to_owned(), bytes(&hosts(ensemble, port)));
     data.extend(tls.and(files.server_ca()).map(|ca| ("ca.crt".to_owned(), bytes(ca))));
 }
 
@@ -109,8 +56,11 @@ pub fn expiry(data: &Data) -> Option<Time> {
 
 #[cfg(test)]
 mod tests {
+    use zke_admin::users::holder;
+
     use super::*;
-    use crate::certificates::new_ca;
+    use crate::access::users::{Credential, admit};
+    use crate::certificates::signing::{der, new_ca};
 
     #[test]
     fn the_secret_of_a_user_cannot_admit_the_certificate_of_another() {

@@ -7,8 +7,8 @@ use zke_admin::users::UsersFile;
 use zke_api::condition::{self, AVAILABLE, READY, STALLED, condition};
 use zke_api::{Authentication, ZkEnsembleStatus, ZkUser, ZkUserStatus};
 
+use crate::access::users::{Credential, USERS_MAX, secret_name};
 use crate::error::Error;
-use crate::user::{Credential, USERS_MAX, secret_name};
 
 #[derive(Debug)]
 pub enum State {

@@ -5,7 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::Value;
 
 use super::*;
-use crate::fake_api::context;
+use crate::runtime::fake_context;
 
 /// Returns a backup of this ensemble that has succeeded and is being deleted.
 fn deleted(ensemble: &Ensemble) -> ZkBackup {
@@ -41,8 +41,8 @@ async fn step(
     for (name, object) in more {
         answers[*name] = object.clone();
     }
-    let (client, writes) = crate::fake_api::recording_client(answers);
-    let (backups, context) = (Api::namespaced(client.clone(), "retail"), context(client).await);
+    let (client, writes) = crate::kubernetes::fake_api::recording_client(answers);
+    let (backups, context) = (Api::namespaced(client.clone(), "retail"), fake_context(client).await);
     let (object, request) = (backup.clone(), Request::resolve(backup.clone()));
     let _ =
         finalizer::finalize(&Run { context: &context, backups: &backups, object, request }).await.unwrap();

@@ -1,0 +1,36 @@
+//! Delivers the settings that members apply without a restart.
+
+use futures::future::join_all;
+use k8s_openapi::api::core::v1::Pod;
+use kube::{Api, Client, ResourceExt};
+use serde_json::json;
+
+use crate::ensemble::act::resize;
+use crate::ensemble::observe::Observation;
+use crate::error::Error;
+use crate::model::ensemble::Ensemble;
+use crate::model::ownership::apply;
+use crate::pod::live::{VOLUME, config_map};
+use crate::text::digest;
+
+/// Annotation on a pod: a digest of the settings. When a pod changes, its node updates the mounted files at once
+/// instead of minutes later.
+const ANNOTATION: &str = "zkensemble.dev/live-config";
+
+/// Applies the ConfigMap, and makes the nodes update it in the pods.
+pub async fn publish(client: &Client, ensemble: &Ensemble, observation: &Observation) -> Result<(), Error> {
+    let wanted = config_map(ensemble);
+    apply(client, ensemble, &wanted).await?;
+    let digest = digest(&wanted.data);
+    let api: Api<Pod> = Api::namespaced(client.clone(), &ensemble.names.namespace);
+    let outdated = observation.pods.values().filter(|pod| {
+        let mut volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+        volumes.any(|volume| volume.name == VOLUME) && pod.annotations().get(ANNOTATION) != Some(&digest)
+    });
+    let annotated =
+        join_all(outdated.map(|pod| resize::annotate(&api, pod, json!({ANNOTATION: digest})))).await;
+    for error in annotated.into_iter().filter_map(Result::err) {
+        tracing::debug!(error = error.chain(), "cannot annotate a pod: new settings are delayed");
+    }
+    Ok(())
+}

@@ -1,0 +1,97 @@
+//! Applies the objects that need no step of the plan, because they change no pod and no member.
+
+use kube::Client;
+
+use crate::ensemble::act::live_settings;
+use crate::ensemble::build::{config_map, controller_revision, discovery, service_account, services};
+use crate::ensemble::observe::Observation;
+use crate::ensemble::plan::template::{Revisions, StoredTemplate, WantedTemplate};
+use crate::error::Error;
+use crate::kubernetes::apply::delete;
+use crate::model::ensemble::Ensemble;
+use crate::model::metadata::complete;
+use crate::model::ownership::{apply, is_owned};
+
+/// Applies the objects that pods need, but that do not change any pod or member, unless the ensemble is suspended.
+/// The plan controls the StatefulSet and the budget.
+pub async fn apply_passive(
+    client: &Client,
+    ensemble: &Ensemble,
+    template: &WantedTemplate,
+    revisions: &Revisions,
+    observation: &Observation,
+) -> Result<(), Error> {
+    if ensemble.spec.suspend {
+        return Ok(());
+    }
+    complete(client, ensemble, observation.budget.clone()).await;
+    // Unused templates are deleted first, so that their number stays small even if a later call fails.
+    delete_unused_templates(client, ensemble, template, revisions, observation).await?;
+    let live = live_settings::publish(client, ensemble, observation).await;
+    let account = service_account::service_account(ensemble);
+    let headless = services::headless(ensemble, observation);
+    // The calls run together, so that a refusal of one object does not stop the others.
+    let (account, templates, headless) = tokio::join!(
+        apply(client, ensemble, &account),
+        apply_templates(client, ensemble, template, revisions),
+        apply(client, ensemble, &headless),
+    );
+    templates.and(live).and(account.map(drop)).and(headless.map(drop))
+}
+
+/// Applies the objects that only clients need, unless the ensemble is suspended.
+pub async fn apply_for_clients(
+    client: &Client,
+    ensemble: &Ensemble,
+    observation: &Observation,
+) -> Result<(), Error> {
+    if ensemble.spec.suspend {
+        return Ok(());
+    }
+    let (service, discovery) =
+        (services::client(ensemble, observation), discovery::discovery(ensemble, observation));
+    let (service, discovery) =
+        tokio::join!(apply(client, ensemble, &service), apply(client, ensemble, &discovery));
+    service.and(discovery).map(drop)
+}
+
+/// Stores the pod templates in use, each with its configuration. They never change, so they are applied only when they
+/// are missing or have lost their owner.
+async fn apply_templates(
+    client: &Client,
+    ensemble: &Ensemble,
+    template: &WantedTemplate,
+    revisions: &Revisions,
+) -> Result<(), Error> {
+    for StoredTemplate { status, template } in &template.in_use {
+        if !is_owned(ensemble, revisions.config_maps.get(&template.zoo_cfg.hash)) {
+            apply(client, ensemble, &config_map::config_map(ensemble, &template.zoo_cfg)).await?;
+        } else {
+            complete(client, ensemble, revisions.config_maps.get(&template.zoo_cfg.hash).cloned()).await;
+        }
+        if !is_owned(ensemble, revisions.revisions.get(&status.revision)) {
+            let revision = controller_revision::controller_revision(ensemble, &status.revision, template);
+            apply(client, ensemble, &revision).await?;
+        } else {
+            complete(client, ensemble, revisions.revisions.get(&status.revision).cloned()).await;
+        }
+    }
+    Ok(())
+}
+
+async fn delete_unused_templates(
+    client: &Client,
+    ensemble: &Ensemble,
+    template: &WantedTemplate,
+    revisions: &Revisions,
+    observation: &Observation,
+) -> Result<(), Error> {
+    let (templates, config_maps) = revisions.unused(&ensemble.names, &template.in_use, observation);
+    for revision in templates {
+        delete(client, revision, "deleting a pod template that is not in use").await?;
+    }
+    for config_map in config_maps {
+        delete(client, config_map, "deleting a configuration that no pod uses").await?;
+    }
+    Ok(())
+}

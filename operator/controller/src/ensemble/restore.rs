@@ -1,0 +1,467 @@
+//! Starts a new ensemble with the data of an archive or of Apache ZooKeeper. Some Jobs check the data, and another one
+//! writes it to the first member's disk. The plan decides when each Job is created.
+
+mod import;
+mod jobs;
+mod source;
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, PostParams, Preconditions};
+use kube::{Api, Client, ResourceExt};
+use serde_json::json;
+use zke_api::{BackupPhase, Bootstrap, Restore, ServerClaim, ZkBackup, ZkEnsemble};
+use zke_plan::backup::JobState as OfJob;
+use zke_plan::{EnsembleId, JobState, MemberId};
+
+use crate::ensemble::claims::capacity;
+pub use crate::ensemble::restore::source::Source;
+use crate::error::Error;
+use crate::job::{obstacle, outcome};
+use crate::kubernetes::pages;
+use crate::model::ensemble::Ensemble;
+use crate::model::names::ENSEMBLE_LABEL;
+use crate::model::ownership::Ownership;
+
+/// Annotation on a restore Job: the result of [`target`] when the Job was created. After the spec is corrected, the
+/// member gets another pod or a larger volume, and the Job is replaced too.
+const TARGET_ANNOTATION: &str = "zkensemble.dev/target";
+/// Annotation on an import Job: the position of the newest server when the Job was created.
+const POSITION_ANNOTATION: &str = "zkensemble.dev/position";
+
+/// The data that a Job reads.
+#[derive(Clone, Debug)]
+pub struct Data {
+    files: Files,
+    /// The highest epoch (upper half of the zxid) that the ensemble of this data is known to have had.
+    epoch_above: u64,
+}
+
+#[derive(Clone, Debug)]
+enum Files {
+    Archive {
+        claim: String,
+        /// The path from the root of the claim.
+        file: String,
+        sha256: Option<String>,
+    },
+    /// The files of one Apache ZooKeeper server.
+    ZooKeeper(ServerClaim),
+}
+
+/// The state of the data and of the Jobs.
+#[derive(Clone, Debug, Default)]
+pub struct Restoration {
+    /// The initial data that the spec names. `None` if the spec names none, or after the ensemble has served clients.
+    pub source: Option<Source>,
+    /// The data that must be checked before anything is started, by Job name.
+    checks: BTreeMap<String, Data>,
+    /// Jobs whose result is no longer valid: the spec or the data may have changed since, or the report is lost.
+    outdated: Vec<Job>,
+    /// The data for the first member. `None` until everything is checked.
+    data: Option<Data>,
+    /// The epoch and zxid of `data`, if it is the data of ZooKeeper.
+    position: Option<String>,
+    pub check: JobState,
+    pub restore: JobState,
+    /// A restore Job for an earlier pod or volume size that did not succeed. It counts as absent, and is deleted before
+    /// the next one is created.
+    given_up: Option<Job>,
+    /// See [`target`].
+    target: Option<String>,
+    /// Why the checks wait or have failed.
+    pub check_message: Option<String>,
+    /// Why the restore Job waits or has failed.
+    pub restore_message: Option<String>,
+    /// Why the imported data may be outdated. `None` if there is no import Job, or if the checks confirm its data.
+    pub unconfirmed: Option<String>,
+}
+
+impl Restoration {
+    /// Observes the data and the Jobs. Does nothing unless the ensemble is to begin with data and has not served
+    /// clients.
+    pub async fn read(
+        client: &Client,
+        ensemble: &Ensemble,
+        seed: Option<MemberId>,
+        target: Option<String>,
+    ) -> Result<Self, Error> {
+        let Some(bootstrap) = &ensemble.spec.bootstrap else { return Ok(Self::default()) };
+        if ensemble.is_initialized() {
+            return Ok(Self::default());
+        }
+        let jobs = jobs_of(client, ensemble).await?;
+        for job in jobs.values() {
+            ensemble.must_own("Job", &job.metadata, None)?;
+        }
+        let backup = named_backup(client, ensemble, bootstrap).await?;
+        let source = Source::of(bootstrap, backup.as_ref());
+        let found = find(client, ensemble, bootstrap, backup).await?;
+        let created = seed.and_then(|seed| jobs.get(&ensemble.names.restore_job(seed)));
+        let given_up = created.filter(|job| is_outdated(job, target.as_ref()));
+        let restore = created.filter(|_| given_up.is_none());
+        let mut seen =
+            Self { restore: state(restore), given_up: given_up.cloned(), target, ..Self::default() };
+        match found {
+            ArchiveLookup::Data { all, revision } => {
+                let named =
+                    all.into_iter().map(|data| (check_job(ensemble, &source, &data.files, &revision), data));
+                seen.checks = named.collect();
+                seen.outdated = earlier_checks(&jobs, &ensemble.names.check_archive_job(""), &seen.checks);
+                seen.check = combined_state(seen.checks.keys().map(|name| state(jobs.get(name))));
+            }
+            ArchiveLookup::Changing(message) => {
+                let is_check = |job: &Job| job.name_any().starts_with(&ensemble.names.check_archive_job(""));
+                seen.outdated = jobs.values().filter(|job| is_check(job)).cloned().collect();
+                // Running servers are expected only before the import.
+                let blocked = if restore.is_some() { JobState::Failed } else { JobState::Running };
+                seen.check = if seen.outdated.is_empty() { blocked } else { JobState::Absent };
+                seen.check_message = Some(message);
+            }
+            ArchiveLookup::NotYet(message) => {
+                (seen.check, seen.check_message) = (JobState::Running, Some(message));
+            }
+            ArchiveLookup::Never(message) => {
+                (seen.check, seen.check_message) = (JobState::Failed, Some(message));
+            }
+        }
+        seen.source = Some(source);
+        if let Some(job) = restore {
+            seen.restore_message = explain(client, &job.name_any(), job).await?;
+        }
+        if seen.check == JobState::Succeeded {
+            seen.choose(client, &jobs).await?;
+        } else if seen.check_message.is_none() {
+            let begun = seen.checks.iter().filter_map(|(name, data)| Some((jobs.get(name)?, data)));
+            let telling: Vec<_> = begun.filter(|(job, _)| state(Some(job)) == seen.check).collect();
+            for (job, data) in telling {
+                if outcome::is_out_of_attempts(job) && are_all_deleted(&pods_of(client, job).await?) {
+                    // No report shows that the data is the cause.
+                    seen.outdated.push(job.clone());
+                    seen.check = JobState::Absent;
+                    break;
+                }
+                seen.check_message = explain(client, &data.files.read_by(job), job).await?;
+                if seen.check_message.is_some() {
+                    break;
+                }
+            }
+        }
+        seen.unconfirmed = created.and_then(|job| seen.doubt_about(job));
+        Ok(seen)
+    }
+
+    /// Returns why the data of an import Job may be outdated, and how to accept it. `None` for an archive.
+    fn doubt_about(&self, job: &Job) -> Option<String> {
+        let imported = job.annotations().get(POSITION_ANNOTATION)?;
+        let finding = match &self.position {
+            Some(position) if position == imported => return None,
+            Some(position) => format!("its claims are now at {position}"),
+            None => self.check_message.as_deref().unwrap_or("its claims cannot be checked").to_owned(),
+        };
+        let name = job.name_any();
+        Some(format!(
+            "To accept clients without later writes of ZooKeeper, stop it and delete Job {name}. The import began at \
+             {imported}, and {finding}"
+        ))
+    }
+
+    /// Chooses the data after everything was checked. Of several ZooKeeper servers, the most advanced one has every
+    /// write that was confirmed to a client.
+    async fn choose(&mut self, client: &Client, jobs: &BTreeMap<String, Job>) -> Result<(), Error> {
+        let mut servers = Vec::new();
+        for (name, data) in &self.checks {
+            let Files::ZooKeeper(_) = data.files else {
+                self.data = Some(data.clone());
+                return Ok(());
+            };
+            let pods = match jobs.get(name) {
+                Some(job) => pods_of(client, job).await?,
+                None => Vec::new(),
+            };
+            let Some(position) = outcome::position(&pods) else {
+                // The report was lost with its pod, for example because the node was removed. The claim is therefore
+                // checked again.
+                self.outdated = jobs.get(name).into_iter().cloned().collect();
+                self.check = JobState::Absent;
+                return Ok(());
+            };
+            servers.push((position, data));
+        }
+        self.data = import::newest(&servers);
+        let newest = servers.iter().map(|(position, _)| position).max();
+        self.position = newest.map(|newest| format!("epoch {} and zxid {:#x}", newest.epoch, newest.zxid));
+        Ok(())
+    }
+
+    /// Creates the Jobs that check the data. Outdated results are deleted first.
+    pub async fn check_archive(&self, client: &Client, ensemble: &Ensemble) -> Result<(), Error> {
+        if !self.outdated.is_empty() {
+            for job in &self.outdated {
+                delete(client, job).await?;
+            }
+            return Ok(());
+        }
+        for (name, data) in &self.checks {
+            create(client, ensemble, jobs::check(ensemble, name.clone(), &data.files)).await?;
+        }
+        Ok(())
+    }
+
+    /// Creates the Job that makes `member_id`, the disk of the first member, the first voter of the new ensemble.
+    pub async fn restore(
+        &self,
+        client: &Client,
+        ensemble: &Ensemble,
+        ordinal: u32,
+        member_id: MemberId,
+        ensemble_id: EnsembleId,
+    ) -> Result<(), Error> {
+        let gone = || Error::ArchiveGone { ensemble: ensemble.names.name.clone() };
+        if let Some(job) = &self.given_up {
+            return delete(client, job).await;
+        }
+        let data = self.data.as_ref().ok_or_else(gone)?;
+        let mut job = jobs::restore(ensemble, data, ordinal, member_id, ensemble_id);
+        let annotations = [(TARGET_ANNOTATION, &self.target), (POSITION_ANNOTATION, &self.position)];
+        let annotations =
+            annotations.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value.clone()?)));
+        job.metadata.annotations.get_or_insert_default().extend(annotations);
+        create(client, ensemble, job).await
+    }
+}
+
+impl Files {
+    /// Returns the subject for a message about the Job.
+    fn read_by(&self, job: &Job) -> String {
+        match self {
+            Self::Archive { .. } => job.name_any(),
+            Self::ZooKeeper(server) => format!("claim {}, read by Job {}", server.claim_name, job.name_any()),
+        }
+    }
+}
+
+/// Returns the name of the Job that checks these files. The pod of a Job never changes, so the name depends on the
+/// whole pod: a corrected spec gets another Job. So does another `revision` of the data.
+fn check_job(ensemble: &Ensemble, source: &Source, files: &Files, revision: &str) -> String {
+    let pod = json!(jobs::check(ensemble, String::new(), files).spec);
+    ensemble.names.check_archive_job(&source.digest(&format!("{pod}{revision}")))
+}
+
+/// Returns the check Jobs that `checks` no longer names. Their pods can hold the volume that the next check needs.
+/// A Job that is being deleted is left out, so that a finalizer on it does not block that check.
+fn earlier_checks(jobs: &BTreeMap<String, Job>, prefix: &str, checks: &BTreeMap<String, Data>) -> Vec<Job> {
+    let earlier = jobs.iter().filter(|(name, _)| name.starts_with(prefix) && !checks.contains_key(*name));
+    earlier.map(|(_, job)| job).filter(|job| job.metadata.deletion_timestamp.is_none()).cloned().collect()
+}
+
+fn are_all_deleted(pods: &[Pod]) -> bool {
+    pods.iter().all(|pod| pod.metadata.deletion_timestamp.is_some())
+}
+
+/// Returns the combined state of Jobs that are all needed.
+fn combined_state(states: impl Iterator<Item = JobState>) -> JobState {
+    let states: Vec<_> = states.collect();
+    let lasting = [JobState::Failed, JobState::Absent, JobState::Waiting, JobState::Running];
+    lasting.into_iter().find(|state| states.contains(state)).unwrap_or(JobState::Succeeded)
+}
+
+/// Returns why a Job has failed, or why it is blocked. `None` if there is no problem.
+async fn explain(client: &Client, subject: &str, job: &Job) -> Result<Option<String>, Error> {
+    if outcome::state(job) == OfJob::Succeeded {
+        return Ok(None);
+    }
+    let pods = pods_of(client, job).await?;
+    if outcome::state(job) == OfJob::Failed {
+        let failure = outcome::failure_of(job, &pods);
+        let again = "; correct the spec, or delete the Job to try again";
+        return Ok(Some(format!("{subject}: {}: {}{again}", failure.reason, failure.message)));
+    }
+    let told = obstacle::read(client, job, &pods).await;
+    let hindrance = outcome::blocking_problem(&pods, told.as_deref());
+    Ok(hindrance.map(|hindrance| format!("{subject}: {hindrance}")))
+}
+
+/// Deletes the Jobs of an ensemble that already has its data. They can exist even if `spec.bootstrap` was removed.
+pub async fn clean_up(client: &Client, ensemble: &Ensemble) -> Result<(), Error> {
+    for job in jobs_of(client, ensemble).await?.values() {
+        if ensemble.ownership(&job.metadata, None) == Ownership::Ours {
+            delete(client, job).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn delete(client: &Client, job: &Job) -> Result<(), Error> {
+    let api: Api<Job> = Api::namespaced(client.clone(), &job.namespace().unwrap_or_default());
+    let seen = Preconditions { uid: job.uid(), resource_version: None };
+    let name = job.name_any();
+    let deleted = api.delete(&name, &DeleteParams::background().preconditions(seen)).await;
+    deleted.map(drop).map_err(Error::kubernetes(format!("deleting Job {name}")))
+}
+
+enum ArchiveLookup {
+    /// All of this data must be checked. `revision` changes when the data may have changed.
+    Data {
+        all: Vec<Data>,
+        revision: String,
+    },
+    /// Servers may still write to the data.
+    Changing(String),
+    NotYet(String),
+    Never(String),
+}
+
+async fn named_backup(
+    client: &Client,
+    ensemble: &Ensemble,
+    bootstrap: &Bootstrap,
+) -> Result<Option<ZkBackup>, Error> {
+    let reference = bootstrap.restore.as_ref().and_then(|restore| restore.backup_ref.as_ref());
+    let Some(reference) = reference else { return Ok(None) };
+    let backups: Api<ZkBackup> = Api::namespaced(client.clone(), &ensemble.names.namespace);
+    backups.get_opt(&reference.name).await.map_err(Error::kubernetes("reading the ZkBackup to restore"))
+}
+
+async fn find(
+    client: &Client,
+    ensemble: &Ensemble,
+    bootstrap: &Bootstrap,
+    backup: Option<ZkBackup>,
+) -> Result<ArchiveLookup, Error> {
+    match (&bootstrap.restore, &bootstrap.import) {
+        (Some(restore), _) => find_archive(client, ensemble, restore, backup).await,
+        (None, Some(import)) => import::find(client, &ensemble.names.namespace, import).await,
+        (None, None) => {
+            Ok(ArchiveLookup::Never("set spec.bootstrap.restore or spec.bootstrap.import".to_owned()))
+        }
+    }
+}
+
+async fn find_archive(
+    client: &Client,
+    ensemble: &Ensemble,
+    restore: &Restore,
+    backup: Option<ZkBackup>,
+) -> Result<ArchiveLookup, Error> {
+    if let Some(source) = &restore.persistent_volume_claim {
+        let files = Files::Archive {
+            claim: source.claim_name.clone(),
+            file: source.path.clone(),
+            sha256: source.sha256.clone(),
+        };
+        return Ok(ArchiveLookup::Data {
+            all: vec![Data { files, epoch_above: 0 }],
+            revision: String::new(),
+        });
+    }
+    let name = restore.backup_ref.as_ref().map(|reference| reference.name.clone()).unwrap_or_default();
+    let Some(backup) = backup else {
+        return Ok(ArchiveLookup::NotYet(format!("there is no ZkBackup {name} yet")));
+    };
+    let status = backup.status.unwrap_or_default();
+    match (status.phase, status.artifact) {
+        (Some(BackupPhase::Succeeded), Some(artifact)) => {
+            let destination = &backup.spec.destination.persistent_volume_claim;
+            let folder = destination.sub_path.as_deref().filter(|path| !path.is_empty());
+            let epoch_above = known_epoch(client, ensemble, &artifact.ensemble_id).await?.into();
+            let files = Files::Archive {
+                claim: destination.claim_name.clone(),
+                file: folder.map_or_else(
+                    || artifact.path.clone(),
+                    |folder| format!("{}/{}", folder.trim_end_matches('/'), artifact.path),
+                ),
+                sha256: Some(artifact.sha256),
+            };
+            Ok(ArchiveLookup::Data { all: vec![Data { files, epoch_above }], revision: String::new() })
+        }
+        (Some(BackupPhase::Failed), _) => Ok(ArchiveLookup::Never(format!(
+            "ZkBackup {name} has failed: choose a backup that has succeeded"
+        ))),
+        _ => Ok(ArchiveLookup::NotYet(format!("ZkBackup {name} has not succeeded yet"))),
+    }
+}
+
+/// Returns the highest known epoch of the ensemble that was backed up. Its clients may have seen later zxids than the
+/// archive contains.
+async fn known_epoch(client: &Client, ensemble: &Ensemble, ensemble_id: &str) -> Result<u32, Error> {
+    // The objects are read without their schema, so that a ZkEnsemble that this version cannot fully parse still shows
+    // its zxid.
+    let resource = ApiResource::erase::<ZkEnsemble>(&());
+    let ensembles: Api<DynamicObject> =
+        Api::namespaced_with(client.clone(), &ensemble.names.namespace, &resource);
+    let has_epoch = |object: &DynamicObject| epoch_of(&object.data, ensemble_id).is_some();
+    let found = pages::list(&ensembles, &ListParams::default(), has_epoch)
+        .await
+        .map_err(Error::kubernetes("looking for the ensemble of the archive"))?;
+    Ok(found.iter().filter_map(|object| epoch_of(&object.data, ensemble_id)).max().unwrap_or(0))
+}
+
+fn epoch_of(ensemble: &serde_json::Value, ensemble_id: &str) -> Option<u32> {
+    let status = ensemble.get("status")?;
+    let zxid = status.get("lastZxid").filter(|_| status["ensembleID"] == ensemble_id)?.as_str()?;
+    let zxid = u64::from_str_radix(zxid.strip_prefix("0x")?, 16).ok()?;
+    u32::try_from(zxid >> 32).ok()
+}
+
+async fn jobs_of(client: &Client, ensemble: &Ensemble) -> Result<BTreeMap<String, Job>, Error> {
+    let api: Api<Job> = Api::namespaced(client.clone(), &ensemble.names.namespace);
+    let selector = format!("app.kubernetes.io/name={},{ENSEMBLE_LABEL}={}", jobs::NAME, ensemble.names.name);
+    let found = pages::read(&api, &ListParams::default().labels(&selector))
+        .await
+        .map_err(Error::kubernetes("listing the restore Jobs"))?;
+    Ok(found.items.into_iter().map(|job| (job.name_any(), job)).collect())
+}
+
+async fn pods_of(client: &Client, job: &Job) -> Result<Vec<Pod>, Error> {
+    let api: Api<Pod> = Api::namespaced(client.clone(), &job.namespace().unwrap_or_default());
+    let selector = format!("batch.kubernetes.io/job-name={}", job.name_any());
+    let found = pages::read(&api, &ListParams::default().labels(&selector))
+        .await
+        .map_err(Error::kubernetes("listing the pods of a Job"))?;
+    Ok(found.items)
+}
+
+/// Creates a Job. If a Job of this name exists, it is the wanted one, because the name contains everything that the Job
+/// depends on.
+async fn create(client: &Client, ensemble: &Ensemble, job: Job) -> Result<(), Error> {
+    let api: Api<Job> = Api::namespaced(client.clone(), &ensemble.names.namespace);
+    match api.create(&PostParams::default(), &job).await {
+        Err(kube::Error::Api(status)) if status.is_already_exists() => {
+            let found = api.get_metadata_opt(&job.name_any()).await;
+            let found = found.map_err(Error::kubernetes("reading a restore Job"))?;
+            found.map_or(Ok(()), |found| ensemble.must_own("Job", &found.metadata, None))
+        }
+        created => created.map(drop).map_err(Error::kubernetes("creating a restore Job")),
+    }
+}
+
+/// Identifies the destination of a restore: the first member's pod and the size of its volume.
+pub fn target(pod: &Pod, claim: Option<&PersistentVolumeClaim>) -> String {
+    let size = claim.and_then(capacity).map(|size| size.0).unwrap_or_default();
+    format!("{}/{size}", pod.uid().unwrap_or_default())
+}
+
+/// Whether this Job was made for an earlier pod or volume size of the member, and has failed or not started.
+fn is_outdated(job: &Job, target: Option<&String>) -> bool {
+    let is_another = target.is_some() && job.annotations().get(TARGET_ANNOTATION) != target;
+    is_another && matches!(state(Some(job)), JobState::Waiting | JobState::Failed)
+}
+
+fn state(job: Option<&Job>) -> JobState {
+    let Some(job) = job else { return JobState::Absent };
+    let status = job.status.as_ref();
+    // `ready` counts the Job's active pods that are ready.
+    let waits = status.is_some_and(|status| status.active > Some(0) && status.ready == Some(0));
+    match outcome::state(job) {
+        OfJob::Succeeded => JobState::Succeeded,
+        OfJob::Failed => JobState::Failed,
+        _ if waits => JobState::Waiting,
+        _ => JobState::Running,
+    }
+}
+
+#[cfg(test)]
+mod tests;

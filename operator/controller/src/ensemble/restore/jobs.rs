@@ -1,0 +1,222 @@
+//! Builds the Jobs that check the data, and the one that sends it to the first member. Pure.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::batch::v1::{Job, JobSpec};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaimVolumeSource, PodSpec, Volume};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use zke_api::ServerClaim;
+use zke_plan::{EnsembleId, MemberId};
+
+use crate::ensemble::restore::{Data, Files};
+use crate::job::{self, ARCHIVES_PATH, Archives, BACKOFF_LIMIT, REPORT_PATH};
+use crate::kubernetes::{FIELD_MANAGER, MANAGED_BY_LABEL, pods};
+use crate::model::ensemble::Ensemble;
+use crate::model::metadata::inherit;
+use crate::model::names::{ADMIN_PORT, ENSEMBLE_LABEL};
+use crate::pod::pod_template::{TLS_PATH, resources};
+
+/// The value of the label `app.kubernetes.io/name` on these Jobs.
+pub const NAME: &str = "zkd-restore";
+/// The time limit of a Job. Reading an archive takes seconds per gigabyte. The limit also ends a Job whose volume
+/// cannot be mounted.
+const DEADLINE_S: i64 = 3_600;
+/// The paths where the claims with a ZooKeeper server's `dataDir` and `dataLogDir` are mounted.
+const ZOOKEEPER_PATH: &str = "/zookeeper";
+const ZOOKEEPER_LOG_PATH: &str = "/zookeeper-log";
+/// The group that owns the volumes of Bitnami's chart (its `fsGroup`). Other users may not be allowed to read the
+/// files.
+const BITNAMI_GROUP: i64 = 1_001;
+
+/// Builds the Job that reads all data without changing it.
+pub fn check(ensemble: &Ensemble, name: String, files: &Files) -> Job {
+    let command = command("verify", files, Vec::new());
+    job(ensemble, name, pod(ensemble, command, files))
+}
+
+/// Builds the Job that sends the data to the first member's process, which must have exactly this disk.
+pub fn restore(
+    ensemble: &Ensemble,
+    data: &Data,
+    ordinal: u32,
+    member_id: MemberId,
+    ensemble_id: EnsembleId,
+) -> Job {
+    let names = &ensemble.names;
+    let pod_name = names.pod(ordinal);
+    let arguments = [
+        ("--member", names.uri(&pod_name)),
+        ("--address", format!("{}:{}", names.host(&pod_name), ADMIN_PORT.1)),
+        ("--tls-dir", TLS_PATH.to_owned()),
+        ("--ensemble-id", ensemble_id.to_string()),
+        ("--member-id", member_id.to_string()),
+        ("--pod", pod_name.clone()),
+        ("--peer-address", names.peer_address(&pod_name)),
+        ("--epoch-above", data.epoch_above.to_string()),
+    ];
+    let verb = match data.files {
+        Files::Archive { .. } => "restore",
+        Files::ZooKeeper(_) => "import",
+    };
+    let command = command(verb, &data.files, arguments.into_iter().collect());
+    let pod = pod(ensemble, command, &data.files);
+    job(ensemble, names.restore_job(member_id), job::with_certificate(pod, names.restore_tls_secret()))
+}
+
+fn command(verb: &str, files: &Files, arguments: Vec<(&str, String)>) -> Vec<String> {
+    let mut command = vec!["zkd".to_owned(), verb.to_owned()];
+    match files {
+        Files::Archive { file, sha256, .. } => {
+            command.push(format!("{ARCHIVES_PATH}/{file}"));
+            command.extend(sha256.iter().flat_map(|sha256| ["--sha256".to_owned(), sha256.clone()]));
+        }
+        Files::ZooKeeper(server) => {
+            let log = server.log_claim_name.as_ref().map(|_| format!(",{ZOOKEEPER_LOG_PATH}"));
+            command.extend(["--from".to_owned(), ZOOKEEPER_PATH.to_owned() + &log.unwrap_or_default()]);
+            command.extend(server.accept_loss_after.iter().map(|zxid| format!("--accept-loss={zxid}")));
+        }
+    }
+    for (flag, value) in arguments.into_iter().chain([("--report", REPORT_PATH.to_owned())]) {
+        command.extend([flag.to_owned(), value]);
+    }
+    command
+}
+
+fn pod(ensemble: &Ensemble, command: Vec<String>, files: &Files) -> PodSpec {
+    let pod = |claim: &str, path: &str| {
+        let archives = Archives { claim, path, read_only: true };
+        job::pod(Some(ensemble), ensemble.image(), command, archives, &ensemble.spec.job_resources)
+    };
+    match files {
+        Files::Archive { claim, .. } => pod(claim, ARCHIVES_PATH),
+        Files::ZooKeeper(server) => for_zookeeper(ensemble, server, pod(&server.claim_name, ZOOKEEPER_PATH)),
+    }
+}
+
+/// Makes sure that a pod can read all files of a ZooKeeper server.
+fn for_zookeeper(ensemble: &Ensemble, server: &ServerClaim, mut pod: PodSpec) -> PodSpec {
+    // Kubernetes does not change the group of a volume that is mounted read-only.
+    pod.security_context
+        .get_or_insert_default()
+        .supplemental_groups
+        .get_or_insert_default()
+        .push(BITNAMI_GROUP);
+    for container in &mut pod.containers {
+        // The whole tree is in memory, as in a member.
+        container.resources = Some(resources(&ensemble.spec.resources));
+    }
+    let Some(claim) = &server.log_claim_name else { return pod };
+    let volume = Volume {
+        name: "log".to_owned(),
+        persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
+            claim_name: claim.clone(),
+            read_only: Some(true),
+        }),
+        ..Volume::default()
+    };
+    pods::mount_read_only(&mut pod, volume, ZOOKEEPER_LOG_PATH);
+    pod
+}
+
+fn job(ensemble: &Ensemble, name: String, pod: PodSpec) -> Job {
+    let labels: BTreeMap<_, _> = [
+        ("app.kubernetes.io/name", NAME),
+        (MANAGED_BY_LABEL, FIELD_MANAGER),
+        (ENSEMBLE_LABEL, ensemble.names.name.as_str()),
+    ]
+    .map(|(key, value)| (key.to_owned(), value.to_owned()))
+    .into();
+    let metadata =
+        inherit(Some(ensemble), ObjectMeta { labels: Some(labels.clone()), ..ensemble.metadata(name) });
+    Job {
+        metadata,
+        spec: Some(JobSpec {
+            backoff_limit: Some(BACKOFF_LIMIT),
+            active_deadline_seconds: Some(DEADLINE_S),
+            template: job::template(Some(ensemble), labels, pod),
+            ..JobSpec::default()
+        }),
+        ..Job::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MANIFEST: &str = r#"
+apiVersion: zkensemble.dev/v1alpha1
+kind: ZkEnsemble
+metadata: {name: shop, namespace: retail, uid: u}
+spec: {replicas: 3, version: 9.8.7, storage: {size: 5Gi}}
+"#;
+
+    const MEMBER: &str = "--member zkensemble://retail/shop/shop-0 --address shop-0.shop-headless.retail.svc.cluster.local:2889 --tls-dir /etc/zkd-tls --ensemble-id 0000000000000000000000000000000a --member-id 0000000000000005 --pod shop-0 --peer-address shop-0.shop-headless.retail.svc.cluster.local:2888 --epoch-above 7";
+
+    /// Returns the claims of the Job's pod and their paths. All are mounted read-only.
+    fn mounted(job: Job) -> Vec<(String, String)> {
+        let pod = job.spec.unwrap().template.spec.unwrap();
+        let mounts = pod.containers[0].volume_mounts.clone().unwrap();
+        let volumes = pod.volumes.unwrap().into_iter();
+        let claims = volumes.filter_map(|volume| Some((volume.name, volume.persistent_volume_claim?)));
+        claims
+            .map(|(name, source)| {
+                let mount = mounts.iter().find(|mount| mount.name == name).unwrap();
+                assert_eq!((source.read_only, mount.read_only), (Some(true), Some(true)), "{name}");
+                (mount.mount_path.clone(), source.claim_name)
+            })
+            .collect()
+    }
+
+    fn commands(job: &Job) -> String {
+        let pod = job.spec.as_ref().and_then(|spec| spec.template.spec.as_ref()).unwrap();
+        pod.containers[0].command.as_ref().unwrap().join(" ")
+    }
+
+    #[test]
+    fn job_commands_name_the_archive_and_the_target_disk() {
+        let ensemble = Ensemble::resolve(serde_saphyr::from_str(MANIFEST).unwrap());
+        let files = Files::Archive {
+            claim: "backups".to_owned(),
+            file: "nightly/0a/b.zks".to_owned(),
+            sha256: Some("ab".repeat(32)),
+        };
+        let sha256 = format!("--sha256 {}", "ab".repeat(32));
+        assert_eq!(
+            commands(&check(&ensemble, "shop-check".to_owned(), &files)),
+            format!("zkd verify /backup/nightly/0a/b.zks {sha256} --report /dev/termination-log")
+        );
+        let data = Data { files, epoch_above: 7 };
+        let job = restore(&ensemble, &data, 0, MemberId(5), EnsembleId(10));
+        assert_eq!(job.metadata.name.as_deref(), Some("shop-fill-0000000000000005"));
+        assert_eq!(
+            commands(&job),
+            format!("zkd restore /backup/nightly/0a/b.zks {sha256} {MEMBER} --report /dev/termination-log")
+        );
+        assert_eq!(mounted(job), [("/backup".to_owned(), "backups".to_owned())]);
+    }
+
+    #[test]
+    fn jobs_read_the_claims_of_a_zookeeper_server_and_cannot_change_them() {
+        let ensemble = Ensemble::resolve(serde_saphyr::from_str(MANIFEST).unwrap());
+        let server = |log: Option<&str>| {
+            let claim_name = "data-old-0".to_owned();
+            ServerClaim { claim_name, log_claim_name: log.map(str::to_owned), accept_loss_after: None }
+        };
+        let check = |server| commands(&check(&ensemble, "shop-check".to_owned(), &Files::ZooKeeper(server)));
+        assert_eq!(check(server(None)), "zkd verify --from /zookeeper --report /dev/termination-log");
+        let accept_loss_after = Some("0x500000010".to_owned());
+        assert_eq!(
+            check(ServerClaim { accept_loss_after, ..server(None) }),
+            "zkd verify --from /zookeeper --accept-loss=0x500000010 --report /dev/termination-log"
+        );
+        let data = Data { files: Files::ZooKeeper(server(Some("data-log-old-0"))), epoch_above: 7 };
+        let job = restore(&ensemble, &data, 0, MemberId(5), EnsembleId(10));
+        assert_eq!(
+            commands(&job),
+            format!("zkd import --from /zookeeper,/zookeeper-log {MEMBER} --report /dev/termination-log")
+        );
+        let expected = [("/zookeeper", "data-old-0"), ("/zookeeper-log", "data-log-old-0")];
+        assert_eq!(mounted(job), expected.map(|(path, claim)| (path.to_owned(), claim.to_owned())));
+    }
+}

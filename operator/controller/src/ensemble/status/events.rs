@@ -1,0 +1,106 @@
+//! Events: one for each change that the conditions show, and one for each step of an operation.
+
+use kube::runtime::events::{Event, EventType};
+use zke_api::{CaPhase, ZkEnsembleStatus, condition};
+use zke_plan::{Reason, Step};
+
+use crate::kubernetes::events::event;
+use crate::text::pluralize;
+
+/// Returns the events for changed conditions.
+pub fn of_change(before: &ZkEnsembleStatus, after: &ZkEnsembleStatus) -> Vec<Event> {
+    let watched = [
+        condition::READY,
+        condition::AVAILABLE,
+        condition::STALLED,
+        condition::DEGRADED,
+        condition::BACKUP_HEALTHY,
+        condition::ACCESS_READY,
+        condition::OPERATOR_CONFLICT,
+    ];
+    let mut events = Vec::new();
+    for type_ in watched {
+        let old = before.conditions.iter().find(|condition| condition.type_ == type_);
+        let new = after.conditions.iter().find(|condition| condition.type_ == type_);
+        let abnormal =
+            [condition::STALLED, condition::DEGRADED, condition::OPERATOR_CONFLICT].contains(&type_);
+        match (old, new) {
+            (old, Some(new))
+                if old.is_none_or(|old| old.status != new.status || old.reason != new.reason) =>
+            {
+                // A new condition whose status is False is not reported.
+                if old.is_none() && !abnormal && new.status == "False" {
+                    continue;
+                }
+                let asked_for = new.reason == Reason::Hibernated.name();
+                let lost = old.is_some_and(|old| old.status == "True") && new.status == "False" && !asked_for;
+                let warn =
+                    abnormal || (lost && [condition::AVAILABLE, condition::BACKUP_HEALTHY].contains(&type_));
+                let type_of_event = if warn { EventType::Warning } else { EventType::Normal };
+                events.push(event(
+                    type_of_event,
+                    &new.reason,
+                    format!("{type_}={}: {}", new.status, new.message),
+                ));
+            }
+            (Some(_), None) => {
+                events.push(event(
+                    EventType::Normal,
+                    &format!("No{type_}"),
+                    format!("the condition {type_} no longer holds"),
+                ));
+            }
+            _ => {}
+        }
+    }
+    let phase = |status: &ZkEnsembleStatus| status.tls.as_ref().map(|tls| tls.internal.phase);
+    if let (Some(old), Some(new)) = (phase(before), phase(after))
+        && old != new
+    {
+        let note = match new {
+            CaPhase::TrustingBoth => {
+                "the CA of the members' certificates is being replaced: the members begin to trust the new CA"
+            }
+            CaPhase::IssuingNew => {
+                "every member trusts the new CA: the members now get certificates signed by it"
+            }
+            CaPhase::ForgettingOld => {
+                "every member uses a certificate of the new CA: the members now stop trusting the old CA"
+            }
+            CaPhase::Settled => "no member trusts the old CA any longer",
+        };
+        events.push(event(EventType::Normal, "ReplacingCA", note.to_owned()));
+    }
+    events
+}
+
+/// Returns the event for a step that was taken.
+pub fn of_step(step: &Step, target: Option<&str>) -> Event {
+    let note = match (step, target) {
+        (Step::Begin(operation), _) => {
+            let members = pluralize(operation.replicas as usize, "member");
+            format!("the operation {} begins: {members}", operation.kind.name())
+        }
+        (Step::Finish { replicas, .. }, _) => {
+            format!("the operation is done: {}", pluralize(*replicas as usize, "member"))
+        }
+        (step, Some(target)) => format!("{}: {target}", step.name()),
+        (step, None) => step.name().to_owned(),
+    };
+    event(EventType::Normal, step.name(), note)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_event_uses_the_singular_for_one_member() {
+        for (replicas, said) in
+            [(1, "the operation is done: 1 member"), (3, "the operation is done: 3 members")]
+        {
+            let event = of_step(&Step::Finish { replicas, config_index: 7 }, None);
+            assert_eq!(event.note.as_deref(), Some(said));
+        }
+    }
+}

@@ -1,0 +1,9 @@
+//! An ensemble as all reconcilers see it: its resolved spec, and the names, metadata and owners of its objects.
+
+pub mod ensemble;
+pub mod metadata;
+pub mod names;
+pub mod ownership;
+pub mod pod_ids;
+pub mod update_policy;
+pub mod when_deleted;

@@ -1,0 +1,6 @@
+//! Tests that concern the whole operator.
+
+mod argo_cd;
+mod fields;
+mod layers;
+mod released;
