@@ -28,7 +28,7 @@ fn is_test_name(word: &str) -> bool {
 fn every_test_named_in_the_documentation_exists() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace");
     let mut files = Vec::new();
-    for folder in ["server", "testing", "operator", "cli", "e2e", "xtask"] {
+    for folder in ["server", "testing", "operator", "cli", "client", "e2e", "xtask"] {
         sources(&root.join(folder), &mut files);
     }
     let text: String = files.iter().map(|file| fs::read_to_string(file).expect("a source")).collect();
