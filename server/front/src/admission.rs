@@ -1,9 +1,16 @@
-//! The limits that clients share: on new connections, incomplete requests, pending writes and long answers.
+//! Divides this member between its clients. `docs/internals/admission.md` explains the model.
 //!
-//! The limits on the queues of a single connection are in [`crate::connection`].
+//! Each connection belongs to an [`account`], which has a share of each [`pool`] and of the [`thread_time`].
+//! [`limits`] derives the sizes of the pools, and `eviction` chooses the connection to close when slow clients hold a
+//! pool. [`queue`] and [`throttle`] apply before a client has a session.
+//!
+//! Nothing here is replicated, and nothing blocks the apply thread.
 
-pub(crate) mod partial_request;
+pub mod account;
+pub(crate) mod eviction;
+pub mod limits;
+pub mod pool;
 pub mod queue;
-pub mod shares;
+pub mod thread_time;
 pub mod throttle;
-pub mod write_shares;
+pub(crate) mod write_cost;

@@ -16,12 +16,13 @@ use zke_consensus::runtime::clock::Instant;
 use zke_consensus::{AsyncRuntime, MemberHandle, NotServing, Serving, TokioRuntime};
 use zke_wire::FrameDecoder;
 
+use crate::admission::eviction;
 use crate::admission::queue::AdmissionQueue;
-use crate::admission::shares::Shares;
 use crate::admission::throttle::Bucket;
 use crate::auth::config::{AuthConfig, SharedCredentials};
+use crate::connection::accounting::Direction;
 use crate::connection::{CloseStage, Connection};
-use crate::endings::{Cause, Sample};
+use crate::endings::{Cause, CloseReason, Sample};
 use crate::hub::Hub;
 use crate::hub::barriers::Barriers;
 use crate::hub::relay::Relay;
@@ -33,17 +34,10 @@ use crate::telemetry::stats::Stats;
 /// The shortest time without a quorum after which a member serves reads without one. An election takes much less.
 const READ_ONLY_DELAY_MIN: Duration = Duration::from_secs(2);
 
-/// The longest time that a client may leave its answers unread while others need the memory. The socket reports
-/// progress after each 80 KiB or so that the client has read (see the daemon's listener), so a client that reads 30 KiB
-/// per second is not closed for this reason.
-const UNREAD_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time between two checks for pending verdicts and for a shortage of memory.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause between closing two connections during a shortage of memory.
-const UNREAD_CLOSE_INTERVAL: Duration = Duration::from_millis(200);
-/// Limit on the unwritten bytes of all clients. At this limit, clients that do not read are disconnected even if no
-/// long answer is pending.
-const UNREAD_MAX_BYTES: u64 = 32 << 20;
+const EVICTION_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Fills a buffer with unpredictable bytes, for session passwords and nonces.
 pub type Random = Box<dyn Fn(&mut [u8]) + Send + Sync>;
@@ -66,7 +60,6 @@ pub struct Clients<R: AsyncRuntime = TokioRuntime> {
     /// Holds clients that connect while this member does not serve.
     pub admission_queue: AdmissionQueue,
     pub(crate) random: Random,
-    pub(crate) shares: Mutex<Shares>,
     auth_config: Arc<SharedCredentials>,
     /// Limits the rate of new connections, if that is configured.
     throttle: Option<Mutex<Bucket>>,
@@ -83,7 +76,6 @@ impl<R: AsyncRuntime> Clients<R> {
         random: Random,
     ) -> Arc<Self> {
         hub.reached(&member.state().read());
-        hub.watches.lock().set_max_bytes(options.watches_max_bytes);
         let began = R::Instant::now();
         hub.clock.get_or_init(|| Box::new(move || began.elapsed()));
         let throttle = options.connection_throttle.map(|throttle| Mutex::new(Bucket::new(throttle)));
@@ -100,7 +92,6 @@ impl<R: AsyncRuntime> Clients<R> {
             busy_paths: BusyPaths::default(),
             admission_queue: AdmissionQueue::default(),
             random,
-            shares: Mutex::default(),
             auth_config,
             throttle,
             began,
@@ -131,12 +122,11 @@ impl<R: AsyncRuntime> Clients<R> {
             self.record_verdicts(now, now.saturating_sub(before + interval));
             before = now;
             interval = CHECK_INTERVAL;
-            if self.stats.answers_waiting.get() > 0 || self.stats.unwritten_bytes.get() >= UNREAD_MAX_BYTES {
-                interval = UNREAD_CLOSE_INTERVAL;
-                self.close_unread();
-                self.enforce_shares(now);
-            } else {
-                self.shares.lock().clear();
+            for direction in [Direction::Receiving, Direction::Sending] {
+                if self.is_short(direction) {
+                    interval = EVICTION_INTERVAL;
+                    self.evict(direction, now);
+                }
             }
             if let Some(changed) = self.auth_config_after(&enforced) {
                 enforced = changed;
@@ -164,6 +154,7 @@ impl<R: AsyncRuntime> Clients<R> {
     pub(crate) fn log_in<T>(&self, connection: &Connection, login: impl FnOnce(&AuthConfig) -> T) -> T {
         let used = self.auth_config();
         let outcome = login(&used);
+        connection.choose_account(&self.hub.watches);
         if let Some(changed) = self.auth_config_after(&used) {
             connection.close_if_revoked(&changed);
         }
@@ -202,38 +193,42 @@ impl<R: AsyncRuntime> Clients<R> {
         sent_away.take(count).count()
     }
 
-    /// Closes the connection whose client has not read for the longest time, because others need the memory.
-    fn close_unread(&self) {
+    /// Whether a message waits for the pool of this direction, or half of the pool is used.
+    fn is_short(&self, direction: Direction) -> bool {
+        let pool = self.hub.accounts.pool(direction.resource());
+        let is_awaited = match direction {
+            Direction::Receiving => pool.is_awaited(),
+            Direction::Sending => self.stats.answers_waiting.get() > 0,
+        };
+        is_awaited || pool.used() >= pool.size().capacity / 2
+    }
+
+    /// Closes at most one slow connection, because others need the pool of this direction.
+    fn evict(&self, direction: Direction, now: Duration) {
         let connections = self.hub.connections();
-        let since = connections.iter().filter_map(|one| Some((one.last_write_progress()?, one)));
-        let longest = since.min_by_key(|(since, _)| *since);
-        if let Some((since, connection)) = longest
-            && self.uptime().saturating_sub(since) >= UNREAD_TIMEOUT
-        {
-            tracing::warn!(
-                peer = %connection.peer(),
-                "closing a connection: its client does not read, and the memory limit for unsent replies is reached"
-            );
-            self.cut_unread(connection);
+        let usage: Vec<_> = connections.iter().map(|connection| connection.usage(direction, now)).collect();
+        let capacity = self.hub.accounts.pool(direction.resource()).size().capacity;
+        if let Some(index) = eviction::choose(&usage, capacity) {
+            self.close_for_memory(&connections[index], direction);
         }
     }
 
-    /// Frees memory for the long answers of other addresses if one address holds too much, even if its clients read.
-    fn enforce_shares(&self, now: Duration) {
-        let connections = self.hub.connections();
-        let usage: Vec<_> = connections.iter().map(|connection| connection.usage()).collect();
-        let Some(index) = self.shares.lock().update(&usage, now) else { return };
-        let connection = &connections[index];
-        tracing::warn!(
-            peer = %connection.peer(),
-            "closing a connection: the clients of its address read slowly, and others need the memory for replies"
-        );
-        self.cut_unread(connection);
-    }
-
-    fn cut_unread(&self, connection: &Connection) {
-        self.stats.unread_closed.add(1);
-        connection.record_cause(Cause::Unread);
+    pub(crate) fn close_for_memory(&self, connection: &Connection, direction: Direction) {
+        let (counter, cause, reason) = match direction {
+            Direction::Receiving => (
+                &self.stats.large_requests_rejected,
+                Cause::Member(CloseReason::PartialRequest),
+                "a long request is incomplete, and the memory limit for incomplete requests is reached",
+            ),
+            Direction::Sending => (
+                &self.stats.unread_closed,
+                Cause::Unread,
+                "its client does not read fast enough, and the memory limit for unsent replies is reached",
+            ),
+        };
+        tracing::warn!(peer = %connection.peer(), "closing a connection: {reason}");
+        counter.add(1);
+        connection.record_cause(cause);
         connection.end(CloseStage::Cut);
     }
 

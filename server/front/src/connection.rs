@@ -8,6 +8,7 @@
 //! Guarantees: replies have the order of the requests. Events of a change are queued before any reply that shows it.
 //! Nothing is queued after the connection is cut. This module never uses the socket.
 
+pub(crate) mod accounting;
 mod answers;
 mod attach;
 mod children_text;
@@ -30,16 +31,19 @@ use std::mem;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use parking_lot::Mutex;
 use zke_consensus::Busy;
 use zke_tree::WatchTable;
 use zke_wire::{ConnectRequest, Id, Response, SessionId, Zxid};
 
+use self::accounting::Transfer;
 use self::client_origin::ClientOrigin;
 use self::fifo::Fifo;
-use crate::admission::write_shares::WriteShare;
+use crate::admission::account::{Account, UserAccount};
+use crate::admission::limits::Resource;
+use crate::admission::pool::Holding;
 use crate::auth::identity::Identities;
 use crate::auth::revocation::ClientCertificate;
 use crate::auth::sasl::Exchange;
@@ -61,12 +65,6 @@ pub use unsent::LongText;
 /// Maximum number of pending requests of one connection. At this limit, the socket is not read. ZooKeeper has the same
 /// limit for a whole server (globalOutstandingLimit), so no client that worked there is slowed down here.
 pub const MAX_OUTSTANDING: usize = 1_000;
-/// Limit on the bytes of pending requests of one connection: four requests of the maximum size. Above the limit, the
-/// socket is not read. Otherwise each client could queue a gigabyte of requests while there is no leader.
-const OUTSTANDING_MAX_BYTES: usize = 4 << 20;
-/// Limit on the bytes of pending requests of all connections together. At this limit, each connection may have one
-/// request. A disk that writes half a gigabyte per second needs 60 ms for them, so more would only add latency.
-const ALL_OUTSTANDING_MAX_BYTES: u64 = 32 << 20;
 /// The outbox size above which the socket is not read. This is enough to keep any network link busy until the writer
 /// runs again. An expensive read is answered only when fewer bytes than this wait to be sent.
 const OUTBOX_PAUSE_BYTES: usize = 256 << 10;
@@ -89,7 +87,7 @@ pub struct Connection {
     encrypted: bool,
     certificate: Option<Arc<ClientCertificate>>,
     access: Access,
-    write_share: WriteShare,
+    user_account: UserAccount,
     stats: Arc<Stats>,
     pub received: Counter,
     pub sent: Counter,
@@ -118,20 +116,20 @@ struct Inner {
     /// Whether an answer was ever held back.
     has_changed_ensemble: bool,
     fifo: Fifo<ProposedWrite, PendingRead>,
+    account: Arc<Account>,
+    /// The reserved bytes and the progress of a long request that is arriving.
+    receiving: Option<Box<(usize, Transfer)>>,
     /// Size of the requests in `fifo`.
-    outstanding_bytes: usize,
+    requests: Holding,
     outbox: Unsent,
     /// Bytes in `outbox` that are for this client alone, and bytes that the writer has taken and not sent yet.
-    unwritten_bytes: usize,
-    /// When the socket last accepted bytes from the writer. `None` if the writer has no pending bytes.
-    writing_since: Option<Duration>,
+    replies: Holding,
+    sending: Transfer,
     /// Whether the writer was woken, or is about to be, and has not taken the outbox since.
     woken: bool,
     reader_waits: bool,
     /// The room that was too small for the answer to the next expensive read, or 0 if that read does not wait.
     too_small_bytes: usize,
-    /// The uptime since which the client has had unwritten bytes without interruption.
-    unwritten_since: Option<Duration>,
     activity: Activity,
     trace: Trace,
 }
@@ -194,8 +192,8 @@ struct DeferredReply {
 pub enum Blocked {
     /// The ensemble's backlog is full: wait for room, then try again.
     Busy,
-    /// The client's address has too many pending writes: [`Connection::reserve`] these bytes, then try again.
-    Share { bytes: u32 },
+    /// The account has too many pending writes: reserve these bytes, then try again.
+    Share { bytes: usize },
     /// Earlier reads must be answered first: wait for [`Connection::takes_writes`], then try again.
     Reads,
     /// The connection is closing and refuses further requests.
@@ -213,7 +211,7 @@ impl Connection {
         id: ConnectionId,
         client_origin: &ClientOrigin,
         access: Access,
-        write_share: WriteShare,
+        account: Arc<Account>,
         stats: Arc<Stats>,
     ) -> Self {
         Self {
@@ -222,7 +220,7 @@ impl Connection {
             encrypted: client_origin.encrypted,
             certificate: client_origin.certificate.clone(),
             access,
-            write_share,
+            user_account: Arc::clone(&client_origin.user_account),
             stats,
             received: Counter::default(),
             sent: Counter::default(),
@@ -239,14 +237,15 @@ impl Connection {
                 held: None,
                 has_changed_ensemble: false,
                 fifo: Fifo::default(),
-                outstanding_bytes: 0,
+                receiving: None,
+                requests: Holding::new(account.share(Resource::Requests)),
                 outbox: Unsent::default(),
-                unwritten_bytes: 0,
-                writing_since: None,
+                replies: Holding::new(account.share(Resource::Replies)),
+                sending: Transfer::default(),
                 woken: false,
                 reader_waits: false,
                 too_small_bytes: 0,
-                unwritten_since: None,
+                account,
                 activity: Activity::begin(),
                 trace: Trace::default(),
             }),
@@ -370,9 +369,9 @@ impl Inner {
         if self.ending == CloseStage::Cut {
             self.trace.has_unanswered |= !self.fifo.is_empty();
             stats.outstanding.sub(self.fifo.clear() as u64);
-            stats.outstanding_bytes.sub(mem::take(&mut self.outstanding_bytes) as u64);
+            self.requests.set(0);
             self.outbox = Unsent::default();
-            stats.unwritten_bytes.sub(mem::take(&mut self.unwritten_bytes) as u64);
+            self.replies.set(0);
             signals.raise(Signal::Cut);
         }
     }
@@ -382,15 +381,13 @@ impl Inner {
     }
 
     fn waits(&mut self, arrival: Arrival, stats: &Stats) {
-        self.outstanding_bytes += arrival.bytes;
+        self.requests.add(arrival.bytes);
         stats.outstanding.add(1);
-        stats.outstanding_bytes.add(arrival.bytes as u64);
     }
 
     fn release_outstanding(&mut self, arrival: Arrival, stats: &Stats) {
-        self.outstanding_bytes -= arrival.bytes;
+        self.requests.sub(arrival.bytes);
         stats.outstanding.sub(1);
-        stats.outstanding_bytes.sub(arrival.bytes as u64);
     }
 
     fn room_unless_closing(&self, room: bool) -> Option<bool> {
@@ -403,6 +400,16 @@ impl Inner {
             signals.raise(Signal::Progress);
         }
         !mem::replace(&mut self.woken, true)
+    }
+}
+
+#[cfg(test)]
+impl Connection {
+    /// Returns the only connection of a new process.
+    fn lone(access: Access) -> Self {
+        let origin = ClientOrigin::plain(([127, 0, 0, 1], 1).into(), Arc::default());
+        let account = Arc::<crate::admission::account::Accounts>::default().open(origin.peer.ip(), None);
+        Self::new(ConnectionId(1), &origin, access, account, Arc::default())
     }
 }
 

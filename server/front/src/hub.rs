@@ -28,7 +28,7 @@ use zke_tree::{Applied, Command, Event, LogIndex, Notices, Origin, State, Term, 
 use zke_wire::{EventKind, SessionId, WatcherEvent, Zxid, encode_event};
 
 use self::pending::Pending;
-use crate::admission::write_shares::WriteShares;
+use crate::admission::account::Accounts;
 use crate::connection::client_origin::ClientOrigin;
 use crate::connection::{Access, CloseStage, Connection, ConnectionId, SharedEvents, Watches};
 use crate::endings::{Cause, CloseReason, Endings, Evidence};
@@ -38,6 +38,7 @@ use crate::telemetry::quota_log::QuotaLog;
 use crate::telemetry::stats::Stats;
 
 pub struct Hub {
+    pub accounts: Arc<Accounts>,
     pub pending: Pending,
     pub watches: Watches,
     local: Mutex<Local>,
@@ -76,7 +77,6 @@ struct Local {
     /// The connections by id. The map is sorted, so that a simulation always closes them in the same order.
     connections: BTreeMap<ConnectionId, Arc<Connection>>,
     sessions: HashMap<SessionId, ConnectionId>,
-    write_shares: WriteShares,
 }
 
 /// Buffers that are used again for each entry.
@@ -88,8 +88,9 @@ struct Apply {
 }
 
 impl Hub {
-    pub fn new(stats: Arc<Stats>) -> Self {
+    pub fn new(stats: Arc<Stats>, accounts: Arc<Accounts>) -> Self {
         Self {
+            accounts,
             pending: Pending::default(),
             watches: Mutex::new(WatchTable::new()),
             local: Mutex::default(),
@@ -118,11 +119,12 @@ impl Hub {
         local.admitted += 1;
         let id = ConnectionId(local.admitted);
         let mode = if local.serving { Access::Full } else { Access::ReadOnly };
-        let share = local.write_shares.join(client_origin.peer.ip());
-        let connection = Arc::new(Connection::new(id, client_origin, mode, share, Arc::clone(&self.stats)));
+        let account = self.accounts.open(client_origin.peer.ip(), None);
+        let connection =
+            Arc::new(Connection::new(id, client_origin, mode, Arc::clone(&account), Arc::clone(&self.stats)));
         local.connections.insert(id, Arc::clone(&connection));
         drop(local);
-        self.watches.lock().add_watcher(id, client_origin.peer.ip());
+        self.watches.lock().set_budget(id, account);
         Some(connection)
     }
 
@@ -132,9 +134,7 @@ impl Hub {
         connection.end(CloseStage::Cut);
         let (session, evidence) = (connection.session(), self.evidence(connection));
         let mut local = self.local.lock();
-        if local.connections.remove(&connection.id()).is_some() {
-            local.write_shares.leave(connection.peer().ip());
-        }
+        local.connections.remove(&connection.id());
         if local.sessions.get(&session) == Some(&connection.id()) {
             local.sessions.remove(&session);
             // Record this under the lock, so that the end of the session finds either the connection or the record.
@@ -319,7 +319,7 @@ impl Hub {
         if notices.is_empty() {
             return;
         }
-        let shared = Arc::new(SharedEvents::new(events, &watches, &self.stats));
+        let shared = Arc::new(SharedEvents::new(events, &watches, &self.accounts));
         let local = self.local.lock();
         let connections = notices
             .into_iter()
@@ -465,6 +465,7 @@ mod tests {
     use std::time::Instant;
 
     use super::*;
+    use crate::admission::limits::Limits;
     use crate::connection::Arrival;
     use crate::requests::Read;
 
@@ -488,9 +489,9 @@ mod tests {
     #[test]
     fn one_address_gets_most_of_the_memory_for_watches_but_leaves_room_for_another() {
         const MAX_BYTES: usize = 16 << 20;
-        let hub = Hub::new(Arc::default());
+        let limits = Limits { watches_bytes: Some(MAX_BYTES), memory_bytes: None };
+        let hub = Hub::new(Arc::default(), Arc::new(Accounts::new(limits, || 0)));
         hub.serve(true);
-        hub.watches.lock().set_max_bytes(MAX_BYTES);
         let greedy: Vec<_> = (0..10).map(|_| fill_watches(&hub, 1)).collect();
         assert!(greedy[..4].iter().map(|(_, bytes)| bytes).sum::<usize>() > MAX_BYTES / 8 * 7);
         assert!(greedy[9].1 < MAX_BYTES / 8);
@@ -501,7 +502,7 @@ mod tests {
 
     #[test]
     fn a_read_only_member_queues_no_session_touches_for_the_leader() {
-        let hub = Hub::new(Arc::default());
+        let hub = Hub::new(Arc::default(), Arc::default());
         hub.serve_read_only();
         let peer = ([127, 0, 0, 1], 1).into();
         let client_origin = ClientOrigin::plain(peer, Arc::default());
@@ -514,7 +515,7 @@ mod tests {
     fn many_watches_are_not_triggered_on_the_thread_of_raft() {
         type Arm = fn(&mut WatchTable<ConnectionId>, &str, ConnectionId);
         let may_be_slow = |arm: Arm, watchers: u64| {
-            let hub = Hub::new(Arc::default());
+            let hub = Hub::new(Arc::default(), Arc::default());
             (0..watchers).for_each(|id| arm(&mut hub.watches.lock(), "/a", ConnectionId(id)));
             hub.may_be_slow(16)
         };

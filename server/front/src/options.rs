@@ -3,6 +3,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use crate::admission::limits::Limits;
 use crate::admission::throttle::ConnectionThrottle;
 use crate::auth::secret::Secret;
 
@@ -28,8 +29,7 @@ pub struct Options {
     pub read_only_mode: bool,
     /// `jute.maxbuffer`: the longest message a client may send, in bytes.
     pub max_message_len: usize,
-    /// `watchMemoryLimitInKb`, in bytes: the limit on the memory of all watches, beyond 1 MiB per connection.
-    pub watches_max_bytes: usize,
+    pub limits: Limits,
     /// A client must authenticate by one of these schemes before it sends other requests. Empty if no authentication is
     /// required.
     pub required_schemes: Vec<String>,

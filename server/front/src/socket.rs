@@ -4,6 +4,7 @@
 
 mod dispatch;
 pub mod handshake;
+mod partial_request;
 mod read_ahead;
 mod read_buffer;
 mod reader;
@@ -105,6 +106,7 @@ async fn begin<R: AsyncRuntime>(
         clients.hub.forget(&connection);
         return None;
     }
+    connection.choose_account(&clients.hub.watches);
     // The certificate may have been revoked since the TLS handshake.
     connection.close_if_revoked(&clients.auth_config());
     count_received(clients, &connection, 1);
@@ -130,8 +132,7 @@ async fn answer_expensive<R: AsyncRuntime>(clients: &Clients<R>, connection: &Co
             if !clients.may_read(connection) {
                 return;
             }
-            let share = clients.shares.lock().of(connection.peer().ip());
-            connection.answer_expensive(&state, &clients.hub.watches, share)
+            connection.answer_expensive(&state, &clients.hub.watches, clients.uptime())
         };
         connection.output_follows();
         match answered {

@@ -303,6 +303,13 @@ pub const KEYS: &[(&str, Effect)] = &[
     ("com.sun.management.", NotNeeded("there is no JMX")),
     // Keys that only zkd has. A ZkEnsemble refuses those that begin with `zke.`.
     (
+        "memoryLimitInKb",
+        Differs(
+            "only zkd has this key: the memory from which a server derives its limits for clients, by default the \
+             limit of its container; 0 means no limit",
+        ),
+    ),
+    (
         "watchMemoryLimitInKb",
         Differs(
             "only zkd has this key: the memory for all watches of a server, 512 MiB by default; 0 means no limit",

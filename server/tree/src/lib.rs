@@ -53,6 +53,6 @@ pub use tree::Join;
 pub use tree::owner::Owner;
 pub use tree::quota::{Measure, OverQuota};
 pub use tree::wide::{ChildNames, WIDE_FROM};
-pub use watch::memory::WATCHES_DEFAULT_MAX_BYTES;
+pub use watch::memory::WatchBudget;
 pub use watch::notices::{EventList, Notice, Notices};
 pub use watch::{Missed, WatchKind, WatchTable};

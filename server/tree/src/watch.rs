@@ -10,14 +10,13 @@ pub(crate) mod memory;
 pub(crate) mod notices;
 
 use std::hash::Hash;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet, HashTable};
 use zke_wire::{EventKind, Id, WatcherEvent, Zxid, perms};
 
-use self::memory::WatchMemory;
+use self::memory::{WatchBudget, WatchMemory};
 use crate::acl::Requester;
 use crate::collections::path_map::{PathKey, PathMap};
 use crate::collections::shrink::smaller_table;
@@ -79,19 +78,13 @@ impl<W: Copy + Eq + Hash> WatchTable<W> {
         }
     }
 
-    /// Sets the limit that [`has_room`](Self::has_room) checks.
-    pub fn set_max_bytes(&mut self, max_bytes: usize) {
-        self.memory.set_max_bytes(max_bytes);
+    /// Charges the present and future watches of a connection to `budget`, until [`remove_some`](Self::remove_some)
+    /// returns false.
+    pub fn set_budget(&mut self, watcher: W, budget: Arc<dyn WatchBudget>) {
+        self.memory.set_budget(watcher, budget);
     }
 
-    /// Records the address of a new connection, until [`remove_some`](Self::remove_some) returns false. Connections
-    /// without this call count as one address.
-    pub fn add_watcher(&mut self, watcher: W, address: IpAddr) {
-        self.memory.open(watcher, address);
-    }
-
-    /// Whether a connection may add watches. It may always use a small share, and at most a quarter of the limit.
-    /// Beyond these shares, its address may use three times the memory that is still free.
+    /// Whether a connection may add watches. Without a budget it always may.
     pub fn has_room(&self, watcher: W) -> bool {
         self.memory.has_room(watcher)
     }

@@ -139,7 +139,10 @@ async fn serve(
     signalled: &CancellationToken,
 ) -> anyhow::Result<StopReason> {
     let stats = Arc::new(Stats::default());
-    let hub = Arc::new(Hub::new(Arc::clone(&stats)));
+    let hub = Arc::new(Hub::new(
+        Arc::clone(&stats),
+        crate::process::memory::accounts(config.client_options.limits),
+    ));
     // Load these files before the disk is changed, because an error in them needs a manual fix.
     let access =
         Access::load(&config.security).context("cannot read the certificates and users of clients")?;

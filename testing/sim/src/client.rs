@@ -218,7 +218,7 @@ pub async fn open(
     let dialled = world.network().connect(FIRST_CLIENT + client, member);
     let (mut near, far) = SimRuntime::timeout(CONNECT_DEADLINE, dialled).await.ok()?.ok()?;
     let time = process.time.clone();
-    SimRuntime::spawn(time.run(entrance::serve(process, far)));
+    SimRuntime::spawn(time.run(entrance::serve(process, client, far)));
     let mut conversation = Conversation::begin(&asked, UNANSWERED_MAX);
     near.outgoing.send(conversation.outgoing.split().freeze()).await.ok()?;
     let granted = granted(&mut near, &mut conversation);

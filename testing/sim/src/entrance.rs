@@ -13,6 +13,7 @@ use tokio_util::io::{CopyToBytes, SinkWriter, StreamReader};
 use tokio_util::sync::PollSender;
 use zke_consensus::AsyncRuntime;
 use zke_consensus::transport::peer::FrameStream;
+use zke_front::admission::limits::Limits;
 use zke_front::clients::Random;
 use zke_front::connection::client_origin::ClientOrigin;
 use zke_front::options::{Options, SessionTimeoutBounds};
@@ -21,8 +22,8 @@ use zke_wire::{ConnectRequest, FirstBytes, FrameDecoder};
 
 use crate::world::Process;
 
-/// Serves one connection until it is closed.
-pub async fn serve(process: Process, stream: FrameStream) {
+/// Serves one connection until it is closed. Clients with even and odd numbers have different accounts.
+pub async fn serve(process: Process, client: usize, stream: FrameStream) {
     let clients = &*process.clients;
     let FrameStream { outgoing, mut incoming } = stream;
     let chunks = stream::poll_fn(move |context| incoming.poll_recv(context));
@@ -34,7 +35,7 @@ pub async fn serve(process: Process, stream: FrameStream) {
     let first = SimRuntime::timeout(clients.options.sessionless_timeout, first).await;
     let Ok(Some(FirstBytes::Frame(frame))) = first else { return };
     let Ok(request) = ConnectRequest::decode(frame) else { return };
-    let guest = ClientOrigin::plain(([127, 0, 0, 1], 1).into(), clients.relay.clone());
+    let guest = ClientOrigin::plain(([127, 0, 0, 1 + (client % 2) as u8], 1).into(), clients.relay.clone());
     socket::serve(clients, guest, request, buffer, from, to).await;
 }
 
@@ -52,7 +53,7 @@ pub fn options(session_timeout_ms_min: u64) -> Options {
         ephemeral_nodes: true,
         read_only_mode: false,
         max_message_len: FrameDecoder::DEFAULT_MAX_LEN,
-        watches_max_bytes: zke_tree::WATCHES_DEFAULT_MAX_BYTES,
+        limits: Limits::default(),
         required_schemes: Vec::new(),
         sasl: None,
     }

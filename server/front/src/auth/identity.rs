@@ -93,6 +93,14 @@ impl Identities {
         self.grants.is_some()
     }
 
+    /// Returns the first identity that needs a certificate, a token or a known password.
+    pub(crate) fn verified_user(&self) -> Option<&Id> {
+        let first =
+            |schemes: &[&str]| self.as_slice().iter().find(|id| schemes.contains(&id.scheme.as_str()));
+        // With `skipACL`, every client is `super` without a login.
+        first(&["x509", "sasl", "k8s"]).or_else(|| first(&["super"]).filter(|_| self.is_verified()))
+    }
+
     /// Whether the user of one of the logins was removed, or is no longer a super user.
     pub(crate) fn is_revoked(&self, now: &AuthConfig) -> bool {
         self.grants.as_ref().is_some_and(|grants| grants.iter().any(|grant| grant.is_revoked(now)))

@@ -6,7 +6,6 @@ use std::time::Duration;
 use zke_tree::{Applied, Event, Reply, State};
 use zke_wire::{ConnectResponse, ErrorCode, SessionId, Zxid};
 
-use super::expensive::room;
 use super::signals::Signal;
 use super::{
     Arrival, AttachedSession, CloseStage, Connection, DeferredReply, Inner, PendingRead, ProposedWrite,
@@ -138,22 +137,22 @@ impl Connection {
 
     /// Answers the requests that are next in line, up to an expensive read.
     pub(super) fn answer_ready(&self, inner: &mut Inner, state: &State, watches: &Watches) {
-        let copied_until = inner.unwritten_bytes + CHEAP_COST_MAX;
+        let copied_until = inner.replies.bytes() + CHEAP_COST_MAX;
         while let Some(mut asked) = inner.fifo.next_ready() {
             inner.release_outstanding(asked.arrival, &self.stats);
             // The data may have grown since the read was queued.
             let mut limits =
-                ReplyLimits::of(copied_until.saturating_sub(inner.unwritten_bytes).max(SMALL_ANSWER_BYTES));
+                ReplyLimits::of(copied_until.saturating_sub(inner.replies.bytes()).max(SMALL_ANSWER_BYTES));
             if inner.fifo.has_writes() {
                 // The read cannot be postponed, so the connection is closed if there is no memory for the answer.
-                limits.max_bytes = room(self.stats.unwritten_bytes.get()).max(CHEAP_COST_MAX);
+                limits.max_bytes = inner.reply_room().max(CHEAP_COST_MAX);
                 if self.answer(inner, &mut asked, state, watches, limits) == ReadOutcome::TooLong {
                     self.close_unread(inner);
                 }
                 continue;
             }
             // Further answers would close the connection before its client could read any of them.
-            let is_full = inner.outbox.ready_bytes() >= self.outbox_max_bytes();
+            let is_full = inner.outbox.ready_bytes() >= inner.outbox_max_bytes();
             if is_full || self.answer(inner, &mut asked, state, watches, limits) == ReadOutcome::TooLong {
                 inner.waits(asked.arrival, &self.stats);
                 inner.fifo.put_back(asked);
@@ -199,7 +198,7 @@ impl Connection {
         // Back-pressure limits the replies to reads. Without the exemption, the message after a long reply would close
         // the connection before its client could read anything.
         let len = inner.outbox.ready_bytes().saturating_sub(before);
-        inner.outbox.exempt(len, self.outbox_pause_bytes());
+        inner.outbox.exempt(len, inner.outbox_pause_bytes());
         match answered {
             ReadOutcome::Whole(messages) => {
                 self.count_sent(messages);
@@ -211,7 +210,7 @@ impl Connection {
             ReadOutcome::Part(messages) => self.count_sent(messages),
             ReadOutcome::TooLong => {}
             ReadOutcome::WatchesLost => {
-                tracing::warn!(peer = %self.peer, "closing a connection: its watches exceed watchMemoryLimitInKb");
+                tracing::warn!(peer = %self.peer, "closing a connection: its watches exceed watchMemoryLimitInKb, or the memory limit is nearly reached");
                 inner.trace.record_cause(Cause::Member(CloseReason::Watches));
                 inner.end(CloseStage::Cut, &self.signals, &self.stats);
                 return ReadOutcome::Whole(0);

@@ -7,7 +7,7 @@ use zke_tree::{Command, State};
 use zke_wire::{ConnectRequest, ConnectResponse, SessionId};
 
 use super::{Arrival, AttachedSession, CloseStage, Connection, Watches};
-use crate::admission::write_shares::Reservation;
+use crate::admission::pool::Reservation;
 use crate::hub::pending::Pending;
 use crate::requests::Read;
 

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use crate::admission::account::UserAccount;
 use crate::auth::revocation::ClientCertificate;
 use crate::hub::relay::Relay;
 
@@ -15,11 +16,13 @@ pub struct ClientOrigin {
     pub certificate: Option<Arc<ClientCertificate>>,
     /// The relay of the thread that serves the client.
     pub relay: Arc<Relay>,
+    /// Shared with the code that measures the time of that thread.
+    pub user_account: UserAccount,
 }
 
 impl ClientOrigin {
     /// Describes a client without TLS.
     pub fn plain(peer: SocketAddr, relay: Arc<Relay>) -> Self {
-        Self { peer, encrypted: false, subject: None, certificate: None, relay }
+        Self { peer, encrypted: false, subject: None, certificate: None, relay, user_account: Arc::default() }
     }
 }

@@ -213,26 +213,15 @@ fn fresh_nonce(random: &Random) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use zke_wire::{ConnectRequest, Id, SessionId};
 
     use super::*;
-    use crate::admission::write_shares::WriteShare;
-    use crate::connection::client_origin::ClientOrigin;
-    use crate::connection::{Access, ConnectionId};
+    use crate::connection::Access;
 
     #[test]
     fn in_read_only_mode_a_few_wrong_passwords_are_ignored_only_for_a_resumed_session() {
         for (session_id, ignored) in [(SessionId::NONE, 0), (SessionId(1), IGNORED_PASSWORDS_MAX)] {
-            let origin = ClientOrigin::plain(([127, 0, 0, 1], 1).into(), Arc::default());
-            let connection = Connection::new(
-                ConnectionId(1),
-                &origin,
-                Access::ReadOnly,
-                WriteShare::default(),
-                Arc::default(),
-            );
+            let connection = Connection::lone(Access::ReadOnly);
             let request = ConnectRequest {
                 protocol_version: 0,
                 last_zxid_seen: Zxid(0),
@@ -252,9 +241,7 @@ mod tests {
 
     #[test]
     fn credentials_are_checked_without_the_lock_that_events_need() {
-        let origin = ClientOrigin::plain(([127, 0, 0, 1], 1).into(), Arc::default());
-        let connection =
-            Connection::new(ConnectionId(1), &origin, Access::Full, WriteShare::default(), Arc::default());
+        let connection = Connection::lone(Access::Full);
         let added = connection.add_identity(1, |identities| {
             assert!(!connection.inner.is_locked());
             identities.add_super()

@@ -10,16 +10,18 @@ use bytes::BytesMut;
 use zke_tree::{AccessList, Event, EventList};
 use zke_wire::{WatcherEvent, encode_event};
 
+use crate::admission::account::Accounts;
+use crate::admission::limits::Resource;
+use crate::admission::pool::Pool;
 use crate::auth::identity::Identities;
-use crate::telemetry::stats::Stats;
 
 /// The encoded events. They count as unwritten bytes as long as a connection has to send any of them.
 pub struct SharedEvents {
     events: Vec<Shared>,
     messages: BytesMut,
     /// The memory of the events and their ACLs. The tree may no longer contain these ACLs.
-    bytes: u64,
-    stats: Arc<Stats>,
+    bytes: usize,
+    pool: Arc<Pool>,
 }
 
 struct Shared {
@@ -31,7 +33,7 @@ struct Shared {
 
 impl SharedEvents {
     /// Encodes the events that triggered a watch. `watches` is the number of watches that each event triggered.
-    pub fn new(events: &[Event], watches: &[usize], stats: &Arc<Stats>) -> Self {
+    pub fn new(events: &[Event], watches: &[usize], accounts: &Accounts) -> Self {
         let mut messages = BytesMut::new();
         let (mut acls, mut acl_bytes) = (HashSet::new(), 0);
         let encode = |(event, watches): (&Event, &usize)| {
@@ -46,9 +48,10 @@ impl SharedEvents {
             Shared { end: messages.len(), acl: Some(Arc::clone(&event.acl)) }
         };
         let events: Vec<_> = events.iter().zip(watches).map(encode).collect();
-        let bytes = (messages.capacity() + events.capacity() * size_of::<Shared>() + acl_bytes) as u64;
-        stats.unwritten_bytes.add(bytes);
-        Self { events, messages, bytes, stats: Arc::clone(stats) }
+        let bytes = messages.capacity() + events.capacity() * size_of::<Shared>() + acl_bytes;
+        let pool = Arc::clone(accounts.pool(Resource::Replies));
+        pool.change_common(0, bytes);
+        Self { events, messages, bytes, pool }
     }
 
     /// Appends the message of one event if `identities` may read its node; else returns false.
@@ -65,7 +68,7 @@ impl SharedEvents {
 
 impl Drop for SharedEvents {
     fn drop(&mut self) {
-        self.stats.unwritten_bytes.sub(self.bytes);
+        self.pool.change_common(self.bytes, 0);
     }
 }
 

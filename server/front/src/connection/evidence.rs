@@ -71,7 +71,7 @@ impl Connection {
             cause: inner.trace.cause,
             timeout: Duration::from_millis(timeout_ms.into()),
             silent: self.silence(now),
-            unread: since(inner.writing_since),
+            unread: since(inner.sending.progress_at),
             unanswered: since(waits.then_some(inner.trace.last_out)),
             latency: Duration::from_millis(inner.activity.last_latency_ms),
         };

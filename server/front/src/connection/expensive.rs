@@ -5,51 +5,55 @@
 //! take the state's lock between two expensive reads. A client that does not read holds one answer in memory, not a
 //! thousand.
 
+use std::time::Duration;
+
 use zke_tree::State;
 
 use super::signals::Signal;
-use super::{Connection, Watches};
-use crate::admission::shares::{Share, Usage};
+use super::{Connection, Inner, Watches};
 use crate::connection::reads::{ReadOutcome, ReplyLimits};
 use crate::requests::Read;
 
-/// Limit on the unwritten bytes of all clients at which the longest answers (of a multiRead, or of a huge list) are
-/// delayed. One such answer fits below this limit.
-pub(super) const LONG_ANSWERS_MAX_BYTES: u64 = 24 << 20;
-/// Limit on the unwritten bytes at which the data of one large node is delayed, too. It is higher than
-/// `LONG_ANSWERS_MAX_BYTES`, so that a few clients that request the longest answers and do not read them delay nobody
-/// else.
-const ANSWERS_MAX_BYTES: u64 = 48 << 20;
 /// The maximum data size of one node at the default of jute.maxbuffer.
-const ANSWER_BYTES: u64 = 1 << 20;
+const ANSWER_BYTES: usize = 1 << 20;
 /// An answer up to this length never waits for memory. Most answers are shorter, and a socket accepts this much at
 /// once.
-const SHORT_ANSWER_BYTES: u64 = 64 << 10;
+const SHORT_ANSWER_BYTES: usize = 64 << 10;
 
 /// The error for an answer that must wait for memory, until clients have read other answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NoRoom;
 
-impl Connection {
+impl Inner {
     /// Whether a read is answered on arrival, regardless of its cost, if no earlier request is pending. This is true
-    /// for reads of one node, as long as there is memory for a node of the maximum size and no other answer waits.
+    /// for reads of one node, as long as there is memory for a node of the maximum size.
     pub(super) fn is_cheap_here(&self, read: &Read) -> bool {
         match read {
-            Read::GetData { .. } => {
-                self.stats.unwritten_bytes.get() < LONG_ANSWERS_MAX_BYTES
-                    && self.stats.answers_waiting.get() == 0
-            }
+            Read::GetData { .. } => self.reply_room() >= ANSWER_BYTES,
             Read::Ping | Read::Exists { .. } => true,
             _ => false,
         }
     }
 
+    /// Returns the maximum length of the next answer. It leaves a part of the account's room to shorter answers and to
+    /// events. An unused pool sets no maximum, because the longest answers can be as large as the tree.
+    pub(super) fn reply_room(&self) -> usize {
+        let share = self.replies.share();
+        if share.pool().lent() < SHORT_ANSWER_BYTES {
+            return usize::MAX;
+        }
+        // A power of two, so that a waiting answer is evaluated again only a few times.
+        1 << (share.room() / 4 * 3).max(SHORT_ANSWER_BYTES).ilog2()
+    }
+}
+
+impl Connection {
     /// Returns when an expensive read is next in line and the client has read the answers before it.
     pub async fn expensive_read_due(&self) {
         loop {
             {
                 let inner = self.inner.lock();
-                if inner.fifo.is_expensive_next() && inner.unwritten_bytes < self.outbox_pause_bytes() {
+                if inner.fifo.is_expensive_next() && inner.replies.bytes() < inner.outbox_pause_bytes() {
                     return;
                 }
             }
@@ -61,12 +65,9 @@ impl Connection {
     ///
     /// # Errors
     /// [`NoRoom`]; nothing was done.
-    pub fn answer_expensive(&self, state: &State, watches: &Watches, share: Share) -> Result<(), NoRoom> {
+    pub fn answer_expensive(&self, state: &State, watches: &Watches, now: Duration) -> Result<(), NoRoom> {
         let mut inner = self.inner.lock();
-        let max_bytes = match share {
-            Share::Open => room(self.stats.unwritten_bytes.get()),
-            Share::Restricted => SHORT_ANSWER_BYTES as usize,
-        };
+        let max_bytes = inner.reply_room();
         // Finding the length of a list can take a millisecond. If thousands of waiting reads repeated that, the threads
         // would have no time to send the answers that hold the memory.
         if max_bytes <= inner.too_small_bytes {
@@ -85,35 +86,15 @@ impl Connection {
         inner.wake(&self.signals);
         let waits = answered == ReadOutcome::TooLong;
         inner.too_small_bytes = if waits { max_bytes } else { 0 };
+        inner.sending.waiting_since = waits.then_some(inner.sending.waiting_since.unwrap_or(now));
         if waits { Err(NoRoom) } else { Ok(()) }
     }
-
-    pub(crate) fn usage(&self) -> Usage {
-        let inner = self.inner.lock();
-        Usage {
-            address: self.peer.ip(),
-            unwritten_bytes: inner.unwritten_bytes,
-            unwritten_since: inner.unwritten_since,
-            waits_for_room: inner.too_small_bytes > 0,
-        }
-    }
-}
-
-/// Returns the maximum length of an answer while this many bytes are unwritten. With very few unwritten bytes there is
-/// no maximum, because the longest answers can be as large as the tree.
-pub(super) fn room(unwritten_bytes: u64) -> usize {
-    if unwritten_bytes < SHORT_ANSWER_BYTES {
-        return usize::MAX;
-    }
-    let always = if unwritten_bytes < ANSWERS_MAX_BYTES { ANSWER_BYTES } else { SHORT_ANSWER_BYTES };
-    let room = LONG_ANSWERS_MAX_BYTES.saturating_sub(unwritten_bytes).max(always);
-    usize::try_from(room).unwrap_or(usize::MAX)
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
-    use std::time::{Duration, Instant};
+    use std::time::Instant;
 
     use bytes::BytesMut;
     use futures::FutureExt as _;
@@ -122,27 +103,29 @@ mod tests {
     use zke_wire::{Acl, MultiResult, Response, SessionId};
 
     use super::*;
-    use crate::admission::write_shares::WriteShare;
-    use crate::connection::client_origin::ClientOrigin;
+    use crate::admission::eviction::Usage;
+    use crate::admission::limits::Resource;
+    use crate::connection::accounting::Direction;
     use crate::connection::fifo::CHEAP_COST_MAX;
-    use crate::connection::{
-        Access, Arrival, AttachedSession, ConnectionId, OUTBOX_PAUSE_BYTES, ProposedWrite,
-    };
+    use crate::connection::{Access, Arrival, AttachedSession, OUTBOX_PAUSE_BYTES, ProposedWrite};
     use crate::hub::Hub;
     use crate::requests::ReadOp;
-    use crate::telemetry::stats::Stats;
 
-    /// Returns a connection of a member whose other clients have this many unwritten bytes.
-    fn connection_with_others(unwritten_bytes: u64) -> Connection {
-        let stats = Arc::new(Stats::default());
-        stats.unwritten_bytes.add(unwritten_bytes);
-        let origin = ClientOrigin::plain(([127, 0, 0, 1], 1).into(), Arc::default());
-        Connection::new(ConnectionId(1), &origin, Access::Full, WriteShare::default(), stats)
+    /// Returns a connection of an account whose other connections have borrowed this many bytes for replies.
+    fn connection_with_others(bytes: usize) -> Connection {
+        let connection = Connection::lone(Access::Full);
+        let share = connection.share(Resource::Replies);
+        share.change(0, bytes + share.pool().size().allowance);
+        connection
+    }
+
+    fn usage(connection: &Connection) -> Usage {
+        connection.usage(Direction::Sending, Duration::from_secs(1))
     }
 
     #[test]
     fn a_read_that_has_grown_before_a_write_is_answered_only_if_there_is_memory() {
-        let is_answered = |unwritten_bytes: u64, reads: usize| {
+        let is_answered = |unwritten_bytes: usize, reads: usize| {
             let connection = connection_with_others(unwritten_bytes);
             let arrival = Arrival { xid: 1, received: Instant::now(), bytes: 0 };
             let ops = (0..reads).map(|_| ReadOp::GetData { path: "/".to_owned() }).collect();
@@ -155,13 +138,13 @@ mod tests {
             inner.waits(arrival, &connection.stats);
             connection.answer_ready(&mut inner, &State::new(), &Watches::new(WatchTable::new()));
             drop(inner);
-            let is_answered = connection.usage().unwritten_bytes > 0;
+            let is_answered = usage(&connection).bytes > 0;
             assert_eq!(connection.is_open(), is_answered);
             is_answered
         };
         // Each read counts as 128 bytes.
-        assert!(is_answered(8 << 20, 20_000) && !is_answered(24 << 20, 20_000));
-        assert!(is_answered(24 << 20, 5_000) && !is_answered(48 << 20, 5_000));
+        assert!(is_answered(8 << 20, 20_000) && !is_answered(46 << 20, 20_000));
+        assert!(is_answered(46 << 20, 5_000) && !is_answered(48 << 20, 5_000));
         assert!(is_answered(64 << 20, 2_000));
     }
 
@@ -208,10 +191,10 @@ mod tests {
         inner.fifo.push_write(ProposedWrite { arrival, closes: false });
         connection.answer_ready(&mut inner, &state, &watches);
         drop(inner);
-        assert_eq!(connection.usage().unwritten_bytes, expected.len());
+        assert_eq!(usage(&connection).bytes, expected.len());
 
         let mut sent = BytesMut::new();
-        while connection.usage().unwritten_bytes > 0 {
+        while usage(&connection).bytes > 0 {
             let mut out = BytesMut::new();
             connection.take_outbox(&mut out, || Duration::ZERO);
             assert!(out.len() < CHEAP_COST_MAX, "{} bytes were copied at once", out.len());
@@ -223,7 +206,8 @@ mod tests {
 
     #[test]
     fn active_sessions_are_collected_while_a_read_holds_their_connection() {
-        let (hub, connection) = (Hub::new(Arc::default()), Arc::new(connection_with_others(0)));
+        let (hub, connection) =
+            (Hub::new(Arc::default(), Arc::default()), Arc::new(connection_with_others(0)));
         let session = AttachedSession { id: SessionId(7), epoch: 0, is_resumed: false, timeout_ms: 4_000 };
         connection.inner.lock().session = Some(session);
         hub.touch(&connection);
@@ -240,17 +224,17 @@ mod tests {
 
     #[test]
     fn a_waiting_read_is_evaluated_again_only_if_there_is_more_room() {
-        let connection = connection_with_others(ANSWERS_MAX_BYTES);
+        let connection = connection_with_others(48 << 20);
         let (state, watches) = (state_with_large_node("/n"), Watches::new(WatchTable::new()));
         let arrival = Arrival { xid: 1, received: Instant::now(), bytes: 0 };
         connection.read(arrival, Read::GetData { path: "/n".to_owned(), watch: false }, &state, &watches);
-        assert_eq!(connection.answer_expensive(&state, &watches, Share::Open), Err(NoRoom));
+        assert_eq!(connection.answer_expensive(&state, &watches, Duration::ZERO), Err(NoRoom));
         // An evaluation in the empty state would give a short answer.
-        assert_eq!(connection.answer_expensive(&State::new(), &watches, Share::Open), Err(NoRoom));
-        assert!(connection.usage().waits_for_room);
-        connection.stats.unwritten_bytes.sub(1);
-        assert_eq!(connection.answer_expensive(&state, &watches, Share::Open), Ok(()));
-        assert!(!connection.usage().waits_for_room);
+        assert_eq!(connection.answer_expensive(&State::new(), &watches, Duration::ZERO), Err(NoRoom));
+        assert!(!usage(&connection).waiting.is_zero());
+        connection.share(Resource::Replies).change(2 << 20, 0);
+        assert_eq!(connection.answer_expensive(&state, &watches, Duration::ZERO), Ok(()));
+        assert!(usage(&connection).waiting.is_zero());
     }
 
     #[test]
@@ -261,12 +245,13 @@ mod tests {
         let ops = (0..5_000).map(|_| ReadOp::GetData { path: "/".to_owned() }).collect();
         connection.read(arrival, Read::MultiRead { ops }, &state, &watches);
         connection.read(arrival, Read::Ping, &state, &watches);
-        assert_eq!(connection.answer_expensive(&state, &watches, Share::Open), Ok(()));
+        assert_eq!(connection.answer_expensive(&state, &watches, Duration::ZERO), Ok(()));
         assert!(connection.is_open());
-        assert!(connection.usage().unwritten_bytes > OUTBOX_PAUSE_BYTES);
+        assert!(usage(&connection).bytes > OUTBOX_PAUSE_BYTES);
 
-        // Other messages are still limited.
-        for _ in 0..3 {
+        // Other clients fill the pool. Only the messages after the reply count against what is left.
+        connection.share(Resource::Replies).change(0, 24 << 20);
+        for _ in 0..2 {
             assert!(connection.is_open());
             connection.push(&mut connection.inner.lock(), 1, |_, out| out.resize(out.len() + (200 << 10), 0));
         }
@@ -284,10 +269,10 @@ mod tests {
         }
         while connection.outstanding() > 0 {
             assert!(connection.expensive_read_due().now_or_never().is_some());
-            assert_eq!(connection.answer_expensive(&state, &watches, Share::Open), Ok(()));
+            assert_eq!(connection.answer_expensive(&state, &watches, Duration::ZERO), Ok(()));
             assert!(connection.is_open());
             assert!(connection.expensive_read_due().now_or_never().is_none(), "the client must read first");
-            while connection.usage().unwritten_bytes > 0 {
+            while usage(&connection).bytes > 0 {
                 connection.take_outbox(&mut BytesMut::new(), || Duration::ZERO);
             }
         }
@@ -296,8 +281,9 @@ mod tests {
 
     #[test]
     fn long_answers_share_the_remaining_memory_and_short_answers_always_fit() {
+        let room = |bytes| connection_with_others(bytes).inner.lock().reply_room();
         assert_eq!((room(0), room(1_000)), (usize::MAX, usize::MAX));
-        assert_eq!((room(8 << 20), room(32 << 20)), (16 << 20, 1 << 20));
-        assert_eq!((room(48 << 20), room(u64::MAX)), (64 << 10, 64 << 10));
+        assert_eq!((room(8 << 20), room(46 << 20)), (16 << 20, 1 << 20));
+        assert_eq!((room(48 << 20), room(1 << 40)), (64 << 10, 64 << 10));
     }
 }

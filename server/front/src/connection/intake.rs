@@ -11,12 +11,12 @@ use zke_wire::Id;
 
 use super::signals::Signal;
 use super::{
-    ALL_OUTSTANDING_MAX_BYTES, Arrival, AttachedSession, Blocked, CloseStage, Connection, DeferredReply,
-    Inner, MAX_OUTSTANDING, OUTSTANDING_MAX_BYTES, ProposedWrite, Watches,
+    Arrival, AttachedSession, Blocked, CloseStage, Connection, DeferredReply, Inner, MAX_OUTSTANDING,
+    ProposedWrite, Watches,
 };
-use crate::admission::write_shares::{
-    Reservation, counted_bytes, extra_bytes_of_close, extra_bytes_of_write,
-};
+use crate::admission::limits::Resource;
+use crate::admission::pool::Reservation;
+use crate::admission::write_cost::{counted_bytes, extra_bytes_of_close, extra_bytes_of_write};
 use crate::auth::identity;
 use crate::connection::reads::{self, ReplyLimits};
 use crate::hub::pending::Pending;
@@ -42,18 +42,20 @@ impl Connection {
         if zke_tree::fault::is_on("no-back-pressure") {
             return Some(true);
         }
-        let full = self.is_server_full(outstanding_max);
         let room = inner.fifo.len() < MAX_OUTSTANDING
-            && inner.outstanding_bytes < OUTSTANDING_MAX_BYTES
-            && inner.outbox.len() < self.outbox_pause_bytes()
-            && (!full || inner.fifo.is_empty());
+            && inner.outbox.len() < inner.outbox_pause_bytes()
+            && (inner.fifo.is_empty() || !self.has_too_many_requests(inner, outstanding_max));
         inner.room_unless_closing(room)
     }
 
-    /// Whether the pending requests of all connections together have reached a limit.
-    pub(crate) fn is_server_full(&self, outstanding_max: Option<NonZeroU32>) -> bool {
+    /// Whether a further request would wait for `outstanding_max` or for the pool of requests.
+    pub(crate) fn is_throttled(&self, outstanding_max: Option<NonZeroU32>) -> bool {
+        self.has_too_many_requests(&self.inner.lock(), outstanding_max)
+    }
+
+    fn has_too_many_requests(&self, inner: &Inner, outstanding_max: Option<NonZeroU32>) -> bool {
         outstanding_max.is_some_and(|max| self.stats.outstanding.get() >= max.get().into())
-            || self.stats.outstanding_bytes.get() >= ALL_OUTSTANDING_MAX_BYTES
+            || !inner.requests.share().has_room(inner.requests.bytes())
     }
 
     /// Waits until a write may be proposed. Returns false if the connection is closing.
@@ -61,9 +63,9 @@ impl Connection {
         self.until(|inner| inner.room_unless_closing(inner.fifo.takes_writes())).await
     }
 
-    /// Waits until the share of the client's address has room for a write of `bytes`.
-    pub async fn reserve(&self, bytes: u32) -> Reservation {
-        self.write_share.reserve(bytes).await
+    /// Waits until the account has room for a write of `bytes`.
+    pub async fn reserve(&self, bytes: usize) -> Reservation {
+        self.share(Resource::Writes).reserve(bytes).await
     }
 
     /// Proposes a write, or the end of the session if `op` is `None`. `reserved` is the result of
@@ -128,10 +130,12 @@ impl Connection {
         };
         // There are at most 64 identities.
         let identified = identify.as_ref().map(|_| identities.len() as u8);
-        let bytes = counted_bytes(arrival.bytes, extra_bytes);
+        let share = inner.account.share(Resource::Writes);
+        let bytes =
+            counted_bytes(arrival.bytes, extra_bytes, inner.fifo.len(), share.pool().size().allowance);
         // A session can get more ephemeral nodes while its close waits.
-        let reserved = reserved.filter(|reserved| reserved.covers(bytes));
-        let reserved = reserved.or_else(|| self.write_share.try_reserve(bytes));
+        let reserved = Some(reserved.unwrap_or_default()).filter(|reserved| reserved.bytes() >= bytes);
+        let reserved = reserved.or_else(|| share.try_reserve(bytes));
         let reservation = reserved.ok_or(Blocked::Share { bytes })?;
         pending.propose(member, self, identify, command, reservation)?;
         if identified.is_some() {
@@ -184,7 +188,7 @@ impl Connection {
             return;
         }
         let is_first = inner.fifo.is_empty();
-        if is_first && self.is_cheap_here(&asked.read) {
+        if is_first && inner.is_cheap_here(&asked.read) {
             self.answer(&mut inner, &mut asked, state, watches, ReplyLimits::of(usize::MAX));
             return;
         }
@@ -248,15 +252,11 @@ impl Connection {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admission::write_shares::WriteShare;
-    use crate::connection::client_origin::ClientOrigin;
-    use crate::connection::{Access, ConnectionId};
+    use crate::connection::Access;
 
     #[test]
     fn acls_are_checked_without_the_lock_that_events_need() {
-        let origin = ClientOrigin::plain(([127, 0, 0, 1], 1).into(), Arc::default());
-        let connection =
-            Connection::new(ConnectionId(1), &origin, Access::Full, WriteShare::default(), Arc::default());
+        let connection = Connection::lone(Access::Full);
         connection.with_identities(|identities| {
             assert_eq!(identities, [Id::new("ip", "127.0.0.1")]);
             assert!(!connection.inner.is_locked());

@@ -1,6 +1,5 @@
 //! The bytes that wait to be written to a client, and the limits for them.
 
-use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,23 +13,9 @@ use super::{CloseStage, Connection, Inner, OUTBOX_PAUSE_BYTES};
 use crate::auth::identity::Identities;
 use crate::endings::Cause;
 
-/// Limit on the outbox of one connection. Watch events and answers to writes are queued whether or not the client
-/// reads. If the outbox is above this limit when another message is queued, the connection is closed. The limit is
-/// enough for the events of 300,000 watches at once. Bytes that the writer has already taken do not count, so a long
-/// answer may be sent slowly.
-const OUTBOX_MAX_BYTES: usize = 32 << 20;
-/// Stricter limits for each connection, as (unwritten bytes of all connections, limit). Without them, many clients that
-/// stop reading could fill the memory. A client that reads is hardly affected, because its answers are in the buffers
-/// of its socket.
-const OUTBOX_SHARES: [(u64, usize); 2] = [(64 << 20, 16 << 10), (32 << 20, 256 << 10)];
-
 /// Events of one request up to this length are copied for each connection; longer ones are shared until they are
 /// written.
 const COPIED_EVENTS_BYTES: usize = 1 << 10;
-/// Two limits: the unwritten bytes of all clients at which events are no longer shared, and the length up to which
-/// events are then copied. Longer events close the connection. Otherwise clients that do not read would keep any number
-/// of shared events in memory.
-const SHARING_MAX: (u64, usize) = (64 << 20, 16 << 10);
 
 /// Initial size of the outbox: most answers fit into it.
 const FIRST_BYTES: usize = 256;
@@ -45,6 +30,31 @@ pub enum Outbox {
     End,
 }
 
+impl Inner {
+    /// The size of the outbox above which the next message closes the connection.
+    ///
+    /// Events and the replies to writes are queued whether or not the client reads, and apply cannot wait for an
+    /// eviction. So an outbox may be as large as the free part of the pool, and the largest ones are closed first. Bytes
+    /// that the writer has already taken do not count, so a long answer may be sent slowly.
+    pub(super) fn outbox_max_bytes(&self) -> usize {
+        let share = self.replies.share();
+        share.free().max(share.pool().size().allowance)
+    }
+
+    /// The size of the outbox from which no further request is read.
+    pub(super) fn outbox_pause_bytes(&self) -> usize {
+        OUTBOX_PAUSE_BYTES.min(self.outbox_max_bytes())
+    }
+
+    fn has_too_many_events(&self) -> bool {
+        self.outbox.event_bytes() > self.replies.share().pool().size().connection_max
+    }
+
+    fn own_bytes(&self) -> usize {
+        self.outbox.own_bytes(self.replies.share().pool().size().connection_max)
+    }
+}
+
 /// Methods that queue messages.
 impl Connection {
     /// Appends the output of `encode` to the outbox, unless the connection no longer accepts new messages.
@@ -57,8 +67,7 @@ impl Connection {
         if inner.ending >= CloseStage::Flushing {
             return;
         }
-        let waiting = inner.outbox.limited_bytes();
-        if waiting > self.outbox_max_bytes() || inner.outbox.event_bytes() > OUTBOX_MAX_BYTES {
+        if inner.outbox.limited_bytes() > inner.outbox_max_bytes() || inner.has_too_many_events() {
             self.close_unread(inner);
             return;
         }
@@ -76,8 +85,7 @@ impl Connection {
             }
             return;
         }
-        inner.unwritten_bytes += len;
-        self.stats.unwritten_bytes.add(len as u64);
+        inner.replies.add(len);
         self.stats.response_bytes.record(len as u64);
         self.count_sent(messages);
     }
@@ -87,11 +95,9 @@ impl Connection {
         if inner.ending >= CloseStage::Flushing {
             return;
         }
-        let before = inner.outbox.own_bytes();
+        let before = inner.own_bytes();
         inner.outbox.push_text(text);
-        let own_bytes = inner.outbox.own_bytes() - before;
-        inner.unwritten_bytes += own_bytes;
-        self.stats.unwritten_bytes.add(own_bytes as u64);
+        inner.replies.add(inner.own_bytes() - before);
     }
 
     /// Queues events of one request, in their order and without those that this connection may not read. Returns
@@ -100,15 +106,16 @@ impl Connection {
         let mut inner = self.inner.lock();
         let mut text = EventText::new(Arc::clone(events), lists);
         let cost = text.cost();
-        let (full_bytes, copied_bytes) = SHARING_MAX;
-        let is_full = self.stats.unwritten_bytes.get() >= full_bytes;
-        if cost <= if is_full { copied_bytes } else { COPIED_EVENTS_BYTES } {
+        // Clients that do not read could keep any number of shared events in memory, so a full pool shares no more.
+        let (share, size) = (inner.replies.share(), inner.replies.share().pool().size());
+        let is_full = share.free() == 0;
+        if cost <= if is_full { size.allowance } else { COPIED_EVENTS_BYTES } {
             let mut messages = 0;
             self.push(&mut inner, 0, |identities, out| {
                 (messages, _) = text.write_some(identities, usize::MAX, out);
             });
             self.count_sent(messages);
-        } else if is_full || inner.outbox.event_bytes() > OUTBOX_MAX_BYTES {
+        } else if is_full || inner.has_too_many_events() {
             self.close_unread(&mut inner);
         } else {
             self.push_text(&mut inner, LongText::Events(text));
@@ -126,18 +133,6 @@ impl Connection {
             inner.trace.record_cause(Cause::Unread);
             inner.end(CloseStage::Cut, &self.signals, &self.stats);
         }
-    }
-
-    /// The size of the outbox above which the next message closes the connection.
-    pub(super) fn outbox_max_bytes(&self) -> usize {
-        let all = self.stats.unwritten_bytes.get();
-        let share = OUTBOX_SHARES.iter().find(|(from, _)| all >= *from);
-        share.map_or(OUTBOX_MAX_BYTES, |(_, bytes)| *bytes)
-    }
-
-    /// The size of the outbox from which no further request is read.
-    pub(super) fn outbox_pause_bytes(&self) -> usize {
-        OUTBOX_PAUSE_BYTES.min(self.outbox_max_bytes())
     }
 
     pub(super) fn count_sent(&self, messages: u64) {
@@ -159,10 +154,8 @@ impl Connection {
         if messages > 0 {
             self.count_sent(messages);
         }
-        let unwritten = inner.outbox.own_bytes() + out.len();
-        let before = mem::replace(&mut inner.unwritten_bytes, unwritten);
-        self.stats.unwritten_bytes.add(unwritten as u64);
-        self.stats.unwritten_bytes.sub(before as u64);
+        let (before, unwritten) = (inner.replies.bytes(), inner.own_bytes() + out.len());
+        inner.replies.set(unwritten);
         if unwritten < before && inner.fifo.is_expensive_next() {
             self.signals.raise(Signal::ExpensiveDue);
         }
@@ -172,11 +165,11 @@ impl Connection {
         }
         if !out.is_empty() {
             inner.trace.last_out = now();
-            inner.writing_since = Some(inner.trace.last_out);
-            inner.unwritten_since.get_or_insert(inner.trace.last_out);
+            inner.sending.progress_at = Some(inner.trace.last_out);
+            inner.sending.since.get_or_insert(inner.trace.last_out);
             return Outbox::Write;
         }
-        (inner.writing_since, inner.unwritten_since) = (None, None);
+        (inner.sending.progress_at, inner.sending.since) = (None, None);
         if !inner.outbox.is_empty() {
             return Outbox::Yield;
         }
@@ -189,12 +182,7 @@ impl Connection {
 
     /// Records that the socket has accepted some of the bytes, but not all.
     pub fn record_partial_write(&self, now: Duration) {
-        self.inner.lock().writing_since = Some(now);
-    }
-
-    /// Returns when the socket last accepted pending bytes. `None` if no bytes are pending.
-    pub fn last_write_progress(&self) -> Option<Duration> {
-        self.inner.lock().writing_since
+        self.inner.lock().sending.progress_at = Some(now);
     }
 
     /// Waits until there is output for the writer.

@@ -8,7 +8,6 @@ use bytes::BytesMut;
 use super::children_text::ChildrenText;
 use super::data_text::DataText;
 use super::event_text::EventText;
-use super::expensive::LONG_ANSWERS_MAX_BYTES;
 use crate::auth::identity::Identities;
 
 /// The number of bytes of a long text that are encoded at a time. This is enough to keep a socket busy, and is quick to
@@ -61,9 +60,9 @@ impl Unsent {
     }
 
     /// Length of the messages for this client alone. [`SharedEvents`](super::SharedEvents) are counted separately.
-    /// Lists count up to `LONG_ANSWERS_MAX_BYTES`, so that one huge list does not delay the reads of large nodes.
-    pub fn own_bytes(&self) -> usize {
-        self.ready_bytes() + self.answer_bytes.min(LONG_ANSWERS_MAX_BYTES as usize)
+    /// Lists count up to `lists_max_bytes`, so that one huge list does not delay the reads of large nodes.
+    pub fn own_bytes(&self, lists_max_bytes: usize) -> usize {
+        self.ready_bytes() + self.answer_bytes.min(lists_max_bytes)
     }
 
     /// Approximate length of everything that is to be sent.
@@ -136,10 +135,11 @@ mod tests {
 
     use super::super::SharedEvents;
     use super::*;
+    use crate::admission::account::Accounts;
 
     #[test]
     fn the_queue_does_not_keep_the_memory_of_sent_texts() {
-        let events = Arc::new(SharedEvents::new(&[], &[], &Arc::default()));
+        let events = Arc::new(SharedEvents::new(&[], &[], &Accounts::default()));
         let list = Arc::new(EventList { numbers: vec![0], cost: 1 });
         let mut unsent = Unsent::default();
         for _ in 0..1_000 {
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn events_that_are_not_sent_are_still_checked_in_pieces() {
-        let events = Arc::new(SharedEvents::new(&[], &[], &Arc::default()));
+        let events = Arc::new(SharedEvents::new(&[], &[], &Accounts::default()));
         let list = EventList { numbers: (0..100).collect(), cost: 100 * PIECE_BYTES };
         let (mut unsent, mut out) = (Unsent::default(), BytesMut::new());
         unsent.push_text(LongText::Events(EventText::new(events, vec![Arc::new(list)])));

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use zke_consensus::{AsyncRuntime, Busy, MemberHandle};
 use zke_tree::Command;
 
-use crate::admission::write_shares::Reservation;
+use crate::admission::pool::Reservation;
 use crate::connection::Connection;
 
 /// The waiting connections with the sequences of their commands, in rising order. Commands without a waiting connection

@@ -8,7 +8,7 @@ use zke_consensus::AsyncRuntime;
 use zke_tree::WriteOp;
 use zke_wire::{CreateMode, ErrorCode};
 
-use crate::admission::write_shares::Reservation;
+use crate::admission::pool::Reservation;
 use crate::auth::identity::AuthError;
 use crate::clients::Clients;
 use crate::connection::{Arrival, Blocked, CloseStage, Connection};
@@ -36,8 +36,8 @@ pub(super) enum Wait {
     Reads,
     /// There must be room in the backlog of the ensemble.
     Backlog,
-    /// There must be room for a write of this length in the share of the client's address.
-    Share { bytes: u32 },
+    /// There must be room for a write of this length in the account's share.
+    Share { bytes: usize },
     /// The ensemble change that the request has proposed must be complete.
     Ensemble,
 }
@@ -57,7 +57,7 @@ pub(super) async fn wait_and_handle<R: AsyncRuntime>(
         let mut reserved = None;
         let goes_on = match wait {
             Wait::Room => {
-                if connection.is_server_full(clients.options.outstanding_max) {
+                if connection.is_throttled(clients.options.outstanding_max) {
                     clients.stats.throttle_waits.add(1);
                 }
                 connection.has_room(clients.options.outstanding_max).await

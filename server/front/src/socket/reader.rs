@@ -16,9 +16,11 @@ use zke_admin::turn::end_turn;
 use zke_consensus::AsyncRuntime;
 
 use super::dispatch::{Stop, Wait, handle, wait_and_handle};
+use super::partial_request::PartialRequest;
 use super::{FLUSH_TIMEOUT, count_received};
-use crate::admission::partial_request::PartialRequest;
+use crate::admission::limits::Resource;
 use crate::clients::Clients;
+use crate::connection::accounting::Direction;
 use crate::connection::{CloseStage, Connection};
 use crate::endings::{Cause, CloseReason};
 use crate::socket::read_ahead::{AHEAD_MAX_BYTES, ReadAhead};
@@ -45,7 +47,7 @@ pub(super) struct Reader<'a, R: AsyncRuntime, S> {
     clients: &'a Clients<R>,
     connection: &'a Arc<Connection>,
     input: &'a mut Input<S>,
-    partial_request: PartialRequest<'a, R>,
+    partial_request: Option<Box<PartialRequest<'a>>>,
     /// An upper bound of the buffer's allocation. Its capacity does not include the frames that were taken from it.
     buffer_bytes: usize,
     /// The used part of [`TURN_BYTES`].
@@ -54,15 +56,14 @@ pub(super) struct Reader<'a, R: AsyncRuntime, S> {
 
 impl<'a, R: AsyncRuntime, S: AsyncRead + Unpin + Send> Reader<'a, R, S> {
     pub fn new(clients: &'a Clients<R>, connection: &'a Arc<Connection>, input: &'a mut Input<S>) -> Self {
-        let partial_request = PartialRequest::new(&clients.stats);
-        Self { clients, connection, input, partial_request, buffer_bytes: 0, turn_bytes: 0 }
+        Self { clients, connection, input, partial_request: None, buffer_bytes: 0, turn_bytes: 0 }
     }
 
     /// Reads requests until the connection cannot accept another one. Then returns at once if the peer has
     /// disconnected, otherwise after the writer has had time to send the last answers.
     pub async fn run(&mut self, is_attached: bool) {
         let Err(stop) = if is_attached { self.requests().await } else { Err(Stop::NoMore) };
-        self.partial_request.release();
+        self.partial_request = None;
         self.input.ahead = ReadAhead::default();
         match stop {
             Stop::HungUp => return,
@@ -87,6 +88,9 @@ impl<'a, R: AsyncRuntime, S: AsyncRead + Unpin + Send> Reader<'a, R, S> {
         let mut frames = 0;
         while let Some(frame) = self.next_frame()? {
             frames += 1;
+            if let Some(request) = &self.partial_request {
+                request.record_complete();
+            }
             self.turn_bytes += frame.len().max(REQUEST_MIN_BYTES);
             let stop =
                 match handle(self.clients, self.connection, frame.clone(), self.buffer_bytes, received, None)
@@ -103,6 +107,7 @@ impl<'a, R: AsyncRuntime, S: AsyncRead + Unpin + Send> Reader<'a, R, S> {
             }
         }
         if frames > 0 {
+            self.partial_request = None;
             count_received(self.clients, self.connection, frames);
             self.clients.hub.touch(self.connection);
             self.connection.output_follows();
@@ -111,7 +116,6 @@ impl<'a, R: AsyncRuntime, S: AsyncRead + Unpin + Send> Reader<'a, R, S> {
             // Frees the memory of earlier requests, once they are answered.
             (self.input.buffer, self.buffer_bytes) = (BytesMut::new(), 0);
         }
-        self.partial_request.set(&self.input.buffer, frames > 0);
         Ok(())
     }
 
@@ -138,8 +142,11 @@ impl<'a, R: AsyncRuntime, S: AsyncRead + Unpin + Send> Reader<'a, R, S> {
 
     /// Waits until the buffer has more bytes.
     async fn receive(&mut self) -> Result<(), Stop> {
-        if !self.partial_request.has_room().await {
-            return Err(self.too_slow());
+        if self.needs_reservation() {
+            Box::pin(self.reserve()).await?;
+        }
+        if let Some(request) = &mut self.partial_request {
+            request.record_arrived(self.input.buffer.len(), self.clients.uptime());
         }
         let received = tokio::select! {
             biased;
@@ -148,7 +155,6 @@ impl<'a, R: AsyncRuntime, S: AsyncRead + Unpin + Send> Reader<'a, R, S> {
                 self.connection.end(CloseStage::Draining);
                 return Err(Stop::NoMore);
             }
-            () = self.partial_request.overdue() => return Err(self.too_slow()),
         };
         let Ok(bytes @ 1..) = received else {
             self.connection.record_cause(Cause::Client);
@@ -159,14 +165,20 @@ impl<'a, R: AsyncRuntime, S: AsyncRead + Unpin + Send> Reader<'a, R, S> {
         Ok(())
     }
 
-    fn too_slow(&self) -> Stop {
-        self.clients.stats.large_requests_rejected.add(1);
-        self.connection.record_cause(Cause::Member(CloseReason::PartialRequest));
-        tracing::warn!(
-            peer = %self.connection.peer(),
-            "closing a connection: a long request is incomplete, and the memory limit for incomplete requests is reached"
-        );
-        Stop::HungUp
+    /// Whether the incomplete request in the buffer has outgrown the allowance, and has no reservation yet.
+    fn needs_reservation(&self) -> bool {
+        let allowance = self.clients.hub.accounts.pool(Resource::PartialRequests).size().allowance;
+        self.partial_request.is_none() && self.input.buffer.len() > allowance
+    }
+
+    async fn reserve(&mut self) -> Result<(), Stop> {
+        self.partial_request =
+            PartialRequest::reserve(self.clients, self.connection, &self.input.buffer).await;
+        if self.partial_request.is_none() {
+            self.clients.close_for_memory(self.connection, Direction::Receiving);
+            return Err(Stop::HungUp);
+        }
+        Ok(())
     }
 }
 

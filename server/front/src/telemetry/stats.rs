@@ -27,13 +27,8 @@ pub struct Stats {
     pub bytes_sent: Counter,
     /// Requests that were read from a socket and are not answered yet.
     pub outstanding: Gauge,
-    pub outstanding_bytes: Gauge,
     /// The size of the identities that open connections have stored in the replicated state.
     pub(crate) identities_bytes: Gauge,
-    /// Size of long requests that have arrived only in part.
-    pub half_sent_bytes: Gauge,
-    /// Size of answers and events that were not written to a socket yet.
-    pub unwritten_bytes: Gauge,
     /// Long answers that wait until clients have read other answers.
     pub answers_waiting: Gauge,
     /// Connections that were closed because their clients did not read while others needed the memory.
@@ -107,10 +102,7 @@ impl Default for Stats {
             bytes_received: Counter::default(),
             bytes_sent: Counter::default(),
             outstanding: Gauge::default(),
-            outstanding_bytes: Gauge::default(),
             identities_bytes: Gauge::default(),
-            half_sent_bytes: Gauge::default(),
-            unwritten_bytes: Gauge::default(),
             answers_waiting: Gauge::default(),
             unread_closed: Counter::default(),
             connection_requests: Counter::default(),

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use zke_console::Mode;
+use zke_front::admission::limits::Limits;
 use zke_front::admission::throttle::ConnectionThrottle;
 use zke_front::options::{Options, SessionTimeoutBounds};
-use zke_tree::WATCHES_DEFAULT_MAX_BYTES;
 use zke_wire::{FrameDecoder, Host, Listen, Role, Server, ServerId};
 
 use super::managed::Managed;
@@ -283,11 +283,17 @@ fn take_client_options(
         ephemeral_nodes: take_ephemeral_nodes(settings, ensemble)?,
         read_only_mode: settings.take_as("readonlymode.enabled", Setting::bool)?.unwrap_or(false),
         max_message_len: take_max_buffer(settings)?,
-        watches_max_bytes: settings
-            .take_as("watchMemoryLimitInKb", read_kib)?
-            .map_or(WATCHES_DEFAULT_MAX_BYTES, |bytes| usize::try_from(bytes).unwrap_or(usize::MAX)),
+        limits: take_limits(settings)?,
         required_schemes: security.required_schemes.clone(),
         sasl: security.sasl_options.clone(),
+    })
+}
+
+fn take_limits(settings: &mut Settings) -> Result<Limits, ConfigError> {
+    let read = |setting: &Setting| Ok(usize::try_from(read_kib(setting)?).unwrap_or(usize::MAX));
+    Ok(Limits {
+        memory_bytes: settings.take_as("memoryLimitInKb", read)?,
+        watches_bytes: settings.take_as("watchMemoryLimitInKb", read)?,
     })
 }
 

@@ -35,7 +35,6 @@ pub fn text(
     families.own(status, stats);
     families.limits(daemon, status);
     families.sessions_ended(stats);
-    families.gauge("zkd_watches_bytes", "Memory of all watches, in bytes", view.watches_bytes as f64);
     TextEncoder::new().encode_to_string(&families.0)
 }
 
@@ -118,9 +117,6 @@ impl Families {
         }
         let of_clients = [
             ("zkd_handshakes", "Connections without a first message", &stats.handshakes),
-            ("zkd_outstanding_bytes", "Bytes of requests without a reply", &stats.outstanding_bytes),
-            ("zkd_half_sent_bytes", "Bytes reserved for incomplete long requests", &stats.half_sent_bytes),
-            ("zkd_unwritten_bytes", "Bytes of replies and events not sent yet", &stats.unwritten_bytes),
             ("zkd_answers_waiting", "Long replies that wait for others to be sent", &stats.answers_waiting),
         ];
         for (name, help, gauge) in of_clients {

@@ -64,8 +64,6 @@ pub struct ServerView {
     pub zxid: Zxid,
     pub node_count: u64,
     pub watch_count: u64,
-    /// Approximate memory of the watches.
-    pub watches_bytes: u64,
     pub ephemerals_count: u64,
     /// Bytes of paths and data.
     pub approximate_data_size: u64,
@@ -163,10 +161,7 @@ pub async fn server(daemon: &Daemon) -> ServerView {
     let mode = mode(daemon, &status).await;
     let alone = matches!(daemon.config.ensemble, Ensemble::Standalone);
     let latency = clients.stats.latency();
-    let (watch_count, watches_bytes) = {
-        let watches = clients.hub.watches.lock();
-        (watches.watches() as u64, watches.bytes() as u64)
-    };
+    let watch_count = clients.hub.watches.lock().watches() as u64;
     // These system calls may be slow. Make them before locking the state, because writes wait for that lock.
     let files = daemon.findings.files.get(async {
         Files {
@@ -188,7 +183,6 @@ pub async fn server(daemon: &Daemon) -> ServerView {
         zxid: state.last_zxid(),
         node_count: state.node_count() as u64,
         watch_count,
-        watches_bytes,
         ephemerals_count: state.ephemerals_count() as u64,
         approximate_data_size: state.approximate_data_size(),
         global_sessions: state.session_count() as u64,

@@ -24,6 +24,7 @@ use zke_wire::{ConnectRequest, FirstBytes};
 
 use crate::daemon::Daemon;
 use crate::monitoring::four_letter;
+use crate::ports::fair::{Fair, Meter};
 use crate::ports::slots::ConnectionSlot;
 use crate::ports::workers::Worker;
 use crate::tls;
@@ -71,8 +72,10 @@ pub fn serve(
     protocol: PortProtocol,
     resources: ConnectionResources,
 ) -> impl Future<Output = ()> {
-    let begun = Box::pin(begin(daemon, stream, peer, protocol, resources));
-    async move {
+    let origin = ClientOrigin::plain(peer, Arc::clone(&resources.worker.relay));
+    let meter = Meter::new(&daemon.clients.hub.accounts, &origin);
+    let begun = Box::pin(begin(daemon, stream, origin, protocol, resources));
+    Fair::new(meter, async move {
         match begun.await {
             Some(AcceptedClient::Plain(client, first_message)) => serve_session(client, first_message).await,
             Some(AcceptedClient::Tls(client, first_message)) => {
@@ -80,7 +83,7 @@ pub fn serve(
             }
             None => {}
         }
-    }
+    })
 }
 
 /// The resources that a connection holds until it is closed.
@@ -113,10 +116,11 @@ enum AcceptedClient {
 async fn begin(
     daemon: Arc<Daemon>,
     stream: std::net::TcpStream,
-    peer: SocketAddr,
+    client_origin: ClientOrigin,
     protocol: PortProtocol,
     mut resources: ConnectionResources,
 ) -> Option<AcceptedClient> {
+    let peer = client_origin.peer;
     // Register the socket with the runtime of the client's thread, because that runtime must receive its events.
     let stream = TcpStream::from_std(stream)
         .map(AcceptedSocket::new)
@@ -132,17 +136,13 @@ async fn begin(
         () = daemon.clients.stop.cancelled() => return None,
     };
     let rejected = &daemon.clients.stats.connections_rejected;
-    let relay = Arc::clone(&resources.worker.relay);
     match accepted {
-        Ok(Ok(Accepted::Plain(stream))) => {
-            let client_origin = ClientOrigin::plain(peer, relay);
-            listen(daemon, stream, client_origin, until, resources)
-                .await
-                .map(|(client, first_message)| AcceptedClient::Plain(client, first_message))
-        }
+        Ok(Ok(Accepted::Plain(stream))) => listen(daemon, stream, client_origin, until, resources)
+            .await
+            .map(|(client, first_message)| AcceptedClient::Plain(client, first_message)),
         Ok(Ok(Accepted::Tls(stream))) => {
             let (subject, certificate) = tls::client_identity(&stream, &daemon.clients.auth_config());
-            let client_origin = ClientOrigin { peer, encrypted: true, subject, certificate, relay };
+            let client_origin = ClientOrigin { encrypted: true, subject, certificate, ..client_origin };
             listen(daemon, *stream, client_origin, until, resources)
                 .await
                 .map(|(client, first_message)| AcceptedClient::Tls(client, first_message))
@@ -282,7 +282,6 @@ async fn close_gracefully(stream: &mut impl Transport) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ports::fair::Fair;
 
     fn size_of_future<F: Future>(_: impl FnOnce() -> F) -> usize {
         size_of::<F>()
@@ -298,9 +297,7 @@ mod tests {
     fn a_silent_client_needs_less_than_a_kibibyte_for_its_task() {
         /// The fields that tokio adds to a future. A task above 1 KiB would get the allocator's next size, 1,280 bytes.
         const TASK_OVERHEAD_BYTES: usize = 112;
-        let size = size_of_future(|| {
-            Fair::new(any(), any(), serve(any(), any(), any(), PortProtocol::Plain, any()))
-        });
+        let size = size_of_future(|| serve(any(), any(), any(), PortProtocol::Plain, any()));
         assert!(size + TASK_OVERHEAD_BYTES <= 1 << 10, "{size}");
     }
 }

@@ -1,44 +1,59 @@
-//! Shares a thread between client addresses by the time that their connections use.
+//! Measures the steps of a connection's task, and holds the task back while its account pauses.
 //!
-//! Limits on bytes cannot cover every request that is short but costly. So after a connection has occupied its thread
-//! for long, all connections of its address wait until the thread has served the others. An address therefore delays
-//! other addresses by one long step, and by one short step for each of its connections. Its own connections continue
-//! in their order.
+//! [`ThreadTime`] decides on the pauses.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
+use parking_lot::Mutex;
 use pin_project_lite::pin_project;
 use zke_admin::turn::end_turn;
+use zke_front::admission::account::{Account, Accounts, UserAccount};
+use zke_front::admission::thread_time::ThreadTime;
+use zke_front::connection::client_origin::ClientOrigin;
 use zke_front::hub::relay::Relay;
 
-/// A longer step pauses the address. A TLS handshake, or a full turn of ordinary requests, is shorter.
-const LONG_STEP: Duration = Duration::from_millis(3);
+/// The account and the thread to which the steps of one connection are charged.
+pub(crate) struct Meter {
+    account: Arc<Account>,
+    user_account: UserAccount,
+    relay: Arc<Relay>,
+    time: Arc<Mutex<ThreadTime>>,
+}
 
-thread_local! {
-    /// The paused addresses of this thread, each with its connections that wait. A pause lasts for two turns, which
-    /// bounds these lists.
-    static PAUSED: RefCell<BTreeMap<IpAddr, Vec<Waker>>> = const { RefCell::new(BTreeMap::new()) };
+impl Meter {
+    pub(crate) fn new(accounts: &Arc<Accounts>, origin: &ClientOrigin) -> Self {
+        Self::of(accounts.open(origin.peer.ip(), None), &origin.user_account, &origin.relay)
+    }
+
+    fn of(account: Arc<Account>, user_account: &UserAccount, relay: &Arc<Relay>) -> Self {
+        // Each thread has one relay.
+        let time = account.thread_time(Arc::as_ptr(relay).addr());
+        Self { account, user_account: Arc::clone(user_account), relay: Arc::clone(relay), time }
+    }
+
+    fn follow_login(&mut self) {
+        if let Some(account) = self.user_account.get().filter(|account| !Arc::ptr_eq(account, &self.account))
+        {
+            *self = Self::of(Arc::clone(account), &self.user_account, &self.relay);
+        }
+    }
 }
 
 pin_project! {
     /// The task of a connection. It must run on a runtime with a single thread.
     pub(crate) struct Fair<F> {
-        address: IpAddr,
-        relay: Arc<Relay>,
+        meter: Meter,
         #[pin]
         connection: F,
     }
 }
 
 impl<F> Fair<F> {
-    pub(crate) fn new(address: IpAddr, relay: Arc<Relay>, connection: F) -> Self {
-        Self { address, relay, connection }
+    pub(crate) fn new(meter: Meter, connection: F) -> Self {
+        Self { meter, connection }
     }
 }
 
@@ -47,45 +62,57 @@ impl<F: Future> Future for Fair<F> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.project();
-        let wait = |waiting: &mut Vec<Waker>| waiting.push(context.waker().clone());
-        if PAUSED.with_borrow_mut(|paused| paused.get_mut(this.address).map(wait)).is_some() {
+        let Meter { account, relay, time, .. } = &*this.meter;
+        if !time.lock().may_run(context.waker()) {
             return Poll::Pending;
         }
         let start = Instant::now();
         let polled = this.connection.poll(context);
-        let duration = start.elapsed();
-        this.relay.on_step(duration);
-        if duration > LONG_STEP {
-            PAUSED.with_borrow_mut(|paused| paused.insert(*this.address, Vec::new()));
-            tokio::spawn(resume(*this.address));
+        let end = Instant::now();
+        relay.on_step(end - start);
+        if time.lock().charge(start, end, || account.is_alone()) {
+            tokio::spawn(pause(Arc::clone(time)));
         }
+        this.meter.follow_login();
         polled
     }
 }
 
-async fn resume(address: IpAddr) {
-    // In the first turn, the connection with the long step joins the end of the queue.
+async fn pause(time: Arc<Mutex<ThreadTime>>) {
+    // In this turn, the connection that began the pause joins the end of its account's queue.
     end_turn().await;
-    end_turn().await;
-    let waiting = PAUSED.with_borrow_mut(|paused| paused.remove(&address));
-    waiting.into_iter().flatten().for_each(Waker::wake);
+    loop {
+        end_turn().await;
+        if let Some(waiting) = time.lock().end_round() {
+            return waiting.into_iter().for_each(Waker::wake);
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use parking_lot::Mutex;
+    use std::time::Duration;
+
     use tokio::task::JoinSet;
+    use zke_wire::Id;
 
     use super::*;
 
+    /// The steps of the second user take no time, but each has to wait for a turn.
     #[tokio::test]
-    async fn an_address_delays_another_by_one_long_step_and_its_connections_take_turns() {
+    async fn a_user_with_many_connections_does_not_delay_another_user_of_its_address() {
+        let (accounts, relay) = (Arc::<Accounts>::default(), Arc::<Relay>::default());
         let (steps, mut tasks) = (Arc::new(Mutex::new(String::new())), JoinSet::new());
-        for (host, name) in [(1, 'a'), (1, 'b'), (1, 'c'), (1, 'd'), (2, '-')] {
+        for name in ('a'..='z').chain(['-']) {
+            let origin = ClientOrigin::plain(([10, 0, 0, 1], 1).into(), Arc::clone(&relay));
+            let mut meter = Meter::new(&accounts, &origin);
+            let (user, step_ms, count) = if name == '-' { ("quiet", 0, 3) } else { ("busy", 2, 2) };
+            origin.user_account.get_or_init(|| accounts.open(origin.peer.ip(), Some(Id::new("sasl", user))));
+            meter.follow_login();
             let steps = Arc::clone(&steps);
-            tasks.spawn(Fair::new([10, 0, 0, host].into(), Arc::default(), async move {
-                for _ in 0..3 {
-                    std::thread::sleep(LONG_STEP * 2);
+            tasks.spawn(Fair::new(meter, async move {
+                for _ in 0..count {
+                    std::thread::sleep(Duration::from_millis(step_ms));
                     steps.lock().push(name);
                     end_turn().await;
                 }
@@ -93,7 +120,7 @@ mod tests {
         }
         tasks.join_all().await;
         let steps = steps.lock();
-        assert_eq!(steps.replace('-', ""), "abcdabcdabcd");
-        assert_eq!(steps[..6].matches('-').count(), 3, "{steps}");
+        assert!(steps.starts_with("a-"), "{steps}");
+        assert!(steps.replace('-', "").starts_with(&String::from_iter('a'..='z')), "{steps}");
     }
 }

@@ -19,7 +19,6 @@ use zke_front::telemetry::refusal_log::Reason;
 use crate::config::Listen;
 use crate::daemon::Daemon;
 use crate::ports::accept::{self, ConnectionResources, PortProtocol};
-use crate::ports::fair::Fair;
 use crate::ports::workers::Workers;
 
 /// The length of the kernel's accept queue. It is large because all clients of a failed member connect at once.
@@ -186,7 +185,7 @@ fn admit(
     let worker = workers.place();
     let resources = ConnectionResources { slot, worker: Arc::clone(&worker) };
     let connection = accept::serve(Arc::clone(daemon), stream, peer, protocol, resources);
-    connections.spawn_on(Fair::new(peer.ip(), Arc::clone(&worker.relay), connection), &worker.runtime);
+    connections.spawn_on(connection, &worker.runtime);
 }
 
 fn report(ended: Result<(), tokio::task::JoinError>) {

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
+use zke_front::admission::limits::Resource;
 use zke_test_client::raw::{self, Raw};
 
 use crate::server::Server;
@@ -64,7 +65,7 @@ fn a_long_request_that_gets_no_memory_is_counted_as_rejected() {
     let server = Server::start();
     let (mut client, _) = Raw::connect(server.address);
     // As if other clients had reserved all memory for incomplete requests.
-    server.clients.stats.half_sent_bytes.add(1 << 30);
+    server.clients.hub.accounts.pool(Resource::PartialRequests).change_common(0, 1 << 30);
     client.write(&1_000_000_i32.to_be_bytes());
     client.write(&[0; 20_000]);
     assert!(client.hung_up());

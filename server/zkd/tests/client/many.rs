@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use zke_front::admission::limits::Resource;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::EventKind::{NodeChildrenChanged, NodeDataChanged};
 use zke_wire::{Acl, Id, OpCode, Request, Response, WatcherEvent, perms};
@@ -63,7 +64,7 @@ fn all_events_of_a_large_request_come_once_in_order_and_before_any_answer() {
     drop((writer, watchers));
     let all_given_back = (0..100).any(|_| {
         std::thread::sleep(std::time::Duration::from_millis(20));
-        server.clients.stats.unwritten_bytes.get() == 0
+        server.clients.hub.accounts.pool(Resource::Replies).used() == 0
     });
     assert!(all_given_back, "the memory of unwritten messages is still counted");
 }

@@ -2,6 +2,7 @@
 
 use std::thread;
 
+use zke_front::admission::limits::Resource;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::{ErrorCode, OpCode, Request, Response};
 
@@ -221,7 +222,7 @@ fn a_client_that_reads_no_answers_is_throttled_and_gets_them_later() {
     let mut most = 0;
     for _ in 0..50 {
         thread::sleep(std::time::Duration::from_millis(10));
-        most = most.max(server.clients.stats.unwritten_bytes.get());
+        most = most.max(server.clients.hub.accounts.pool(Resource::Replies).used());
     }
     println!("{most} bytes waited");
     assert!(most < 35_000_000, "{most}");

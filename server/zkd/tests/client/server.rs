@@ -51,7 +51,10 @@ impl Server {
         let runtime = Runtime::new().unwrap();
         let (daemon, listeners, address, secure) = runtime.block_on(async {
             let stats = Arc::new(Stats::default());
-            let hub = Arc::new(Hub::new(Arc::clone(&stats)));
+            let hub = Arc::new(Hub::new(
+                Arc::clone(&stats),
+                zkd::process::memory::accounts(config.client_options.limits),
+            ));
             let ensemble = ensemble::standalone(&config, Arc::clone(&hub)).await;
             ensemble.serving().until(|serving| (serving == Serving::Yes).then_some(())).await;
             let access = Access::load(&config.security).unwrap();

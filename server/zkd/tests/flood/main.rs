@@ -1,6 +1,7 @@
 //! A real process under floods: its memory stays bounded and others are served.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod accounts;
 mod costly;
 
 use std::fs;

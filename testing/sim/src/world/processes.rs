@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use zke_admin::causes::chain;
 use zke_consensus::runtime::clock::RuntimeClock;
 use zke_consensus::{AsyncRuntime, Drivers, InitialServer, Options, Setup, StartError};
+use zke_front::admission::account::Accounts;
 use zke_front::clients::Clients;
 use zke_front::hub::Hub;
 use zke_front::options::Options as FrontOptions;
@@ -176,7 +177,8 @@ impl World {
             (machine.newest_apply_level, machine.wall_ahead_ms.clone())
         };
         let stats = Arc::new(Stats::default());
-        let hub = Arc::new(Hub::new(stats.clone()));
+        let of_clients = self.inner.front_options.lock().clone();
+        let hub = Arc::new(Hub::new(stats.clone(), Arc::new(Accounts::new(of_clients.limits, || 0))));
         let (chronicle, touched) = (self.inner.chronicle.clone(), Mutex::default());
         let witness = Arc::new(Witness { member, chronicle, hub: hub.clone(), touched });
         let (fresh_member_id, options) = (self.fresh_member_id(), &self.inner.options);
@@ -196,7 +198,6 @@ impl World {
         let time = ProcessTime::default();
         let ensemble = time.run(Member::start(setup)).await?;
         let random = entrance::random(fresh_member_id);
-        let of_clients = self.inner.front_options.lock().clone();
         let clients = Clients::new(ensemble, hub, stats, of_clients, Arc::default(), random);
         let process = Process { clients, witness, failed: Arc::default(), time: time.clone() };
         self.inner.network.listen(

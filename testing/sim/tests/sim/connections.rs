@@ -9,6 +9,7 @@ use bytes::BytesMut;
 use futures::future::join_all;
 use tokio::io::{duplex, empty, sink};
 use zke_client::{new_session, same_session};
+use zke_front::admission::limits::Resource;
 use zke_front::connection::client_origin::ClientOrigin;
 use zke_front::connection::{Arrival, Blocked, CloseStage};
 use zke_front::socket::serve;
@@ -128,7 +129,7 @@ fn the_pending_writes_of_one_address_fill_the_batches_but_no_long_queue() {
         let mut most_bytes = 0;
         poll_fn(|context| {
             assert!(served.as_mut().poll(context).is_pending(), "the connections were closed");
-            most_bytes = clients.stats.outstanding_bytes.get().max(most_bytes);
+            most_bytes = clients.hub.accounts.pool(Resource::Requests).used().max(most_bytes);
             let is_done = clients.stats.writes.summary().count == CONNECTIONS * WRITES;
             if is_done { Poll::Ready(()) } else { Poll::Pending }
         })
@@ -144,18 +145,18 @@ fn requests_that_cause_much_work_count_more_in_the_share_of_their_address() {
         let member = world.start_with_session(1).await;
         let mut client =
             Connection::open(&world, 0, member, new_session(TIMEOUT_MS)).await.expect("it serves");
-        let ephemerals: Vec<_> = (0..10).map(|number| create(&format!("/{number}"), "", 1)).collect();
+        let ephemerals: Vec<_> = (0..20).map(|number| create(&format!("/{number}"), "", 1)).collect();
         client.call(&ephemerals).await;
         let clients = world.process(member).expect("it runs").clients;
         let connection = clients.hub.connections().pop().expect("the client is connected");
-        let _full = join_all((0..5).map(|_| connection.reserve(1 << 20))).await;
+        let _full = join_all((0..6).map(|_| connection.reserve(1 << 20))).await;
         let arrival = Arrival { xid: 1, received: Instant::now(), bytes: 100 };
         let propose = |op| connection.propose(arrival, op, None, &clients.hub.pending, &clients.member);
         let delete = |levels| Some(WriteOp::Delete { path: "/a".repeat(levels), version: -1 });
-        assert!(matches!(propose(None), Err(Blocked::Share { bytes: 2_660 })));
-        assert!(matches!(propose(delete(40)), Err(Blocked::Share { bytes: 740 })));
-        let ops = vec![WriteOp::Check { path: "/".to_owned(), version: -1 }; 5];
-        assert!(matches!(propose(Some(WriteOp::Multi { ops })), Err(Blocked::Share { bytes: 740 })));
+        assert!(matches!(propose(None), Err(Blocked::Share { bytes: 5_220 })));
+        assert!(matches!(propose(delete(400)), Err(Blocked::Share { bytes: 6_500 })));
+        let ops = vec![WriteOp::Check { path: "/".to_owned(), version: -1 }; 50];
+        assert!(matches!(propose(Some(WriteOp::Multi { ops })), Err(Blocked::Share { bytes: 6_500 })));
         assert!(propose(delete(4)).is_ok());
         connection.end(CloseStage::Cut);
     });
@@ -170,13 +171,13 @@ fn a_close_that_has_waited_counts_the_ephemeral_nodes_that_were_created_meanwhil
             Connection::open(&world, 0, member, new_session(TIMEOUT_MS)).await.expect("it serves");
         let clients = world.process(member).expect("it runs").clients;
         let connection = clients.hub.connections().pop().expect("the client is connected");
-        let for_one_node = Some(connection.reserve(356).await);
-        let ephemerals: Vec<_> = (0..10).map(|number| create(&format!("/{number}"), "", 1)).collect();
+        let for_one_node = Some(connection.reserve(4 << 10).await);
+        let ephemerals: Vec<_> = (0..20).map(|number| create(&format!("/{number}"), "", 1)).collect();
         client.call(&ephemerals).await;
-        let _rest = connection.reserve((5 << 20) - 356).await;
+        let _rest = connection.reserve(6 << 20).await;
         let arrival = Arrival { xid: 1, received: Instant::now(), bytes: 100 };
         let proposed = connection.propose(arrival, None, for_one_node, &clients.hub.pending, &clients.member);
-        assert!(matches!(proposed, Err(Blocked::Share { bytes: 2_660 })));
+        assert!(matches!(proposed, Err(Blocked::Share { bytes: 5_220 })));
         connection.end(CloseStage::Cut);
     });
 }

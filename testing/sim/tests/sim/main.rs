@@ -1,6 +1,7 @@
 //! The tests of the simulation. They are one program, because each program compiles its own copy of a whole member.
 
 mod access;
+mod accounts;
 mod agreement;
 mod archive;
 mod clocks;

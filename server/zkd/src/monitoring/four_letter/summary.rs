@@ -84,7 +84,6 @@ pub mod tests {
             zxid: Zxid(0x2_0000_0005),
             node_count: 9,
             watch_count: 3,
-            watches_bytes: 600,
             ephemerals_count: 1,
             approximate_data_size: 417,
             global_sessions: 4,

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use zke_consensus::MemberStatus;
+use zke_front::admission::limits::Resource;
 
 use super::Families;
 use crate::daemon::Daemon;
@@ -34,7 +35,12 @@ impl Families {
             ),
             ("zkd_volume_bytes", "Used space of the fullest volume", volume_used, volume_size),
         ];
-        for (name, help, used, max) in pairs {
+        let pools = Resource::ALL.map(|resource| {
+            let ((name, help), pool) = (gauge_of(resource), daemon.clients.hub.accounts.pool(resource));
+            let capacity = Some(pool.size().capacity).filter(|bytes| *bytes < usize::MAX);
+            (name, help, Some(pool.used() as f64), capacity.map(|bytes| bytes as f64))
+        });
+        for (name, help, used, max) in pairs.into_iter().chain(pools) {
             if let Some(used) = used {
                 self.gauge(name, help, used);
             }
@@ -42,6 +48,17 @@ impl Families {
                 self.gauge(&format!("{name}_limit"), &format!("The limit of {name}"), max);
             }
         }
+    }
+}
+
+/// Returns the name and the help text of a pool's gauge.
+fn gauge_of(resource: Resource) -> (&'static str, &'static str) {
+    match resource {
+        Resource::PartialRequests => ("zkd_half_sent_bytes", "Bytes reserved for incomplete long requests"),
+        Resource::Requests => ("zkd_outstanding_bytes", "Bytes of requests without a reply"),
+        Resource::Writes => ("zkd_pending_write_bytes", "Bytes reserved for writes that are not applied yet"),
+        Resource::Replies => ("zkd_unwritten_bytes", "Bytes of replies and events not sent yet"),
+        Resource::Watches => ("zkd_watches_bytes", "Memory of all watches, in bytes"),
     }
 }
 
