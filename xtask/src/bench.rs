@@ -30,6 +30,7 @@ use plan::{Part, Plan, Turn};
 use report::{Figure, Measurement, Record, Report};
 use shape::{Op, Shape};
 
+mod fairness;
 mod large_state;
 pub mod machine;
 mod plan;
@@ -132,6 +133,7 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
         records: Vec::new(),
         figures: Vec::new(),
         large_state: Vec::new(),
+        fairness: Vec::new(),
     };
     let turns = plan.turns();
     for (at, turn) in turns.iter().enumerate() {
@@ -142,10 +144,12 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
                 let command = servers::command(turn.product, programs, &SETTINGS)?;
                 large_state::start(&command, turn.members.into(), folder.path())?
             } else {
-                servers::start(turn.product, turn.members, programs, &SETTINGS, folder.path())?
+                let settings = if turn.part == Part::Fairness { &fairness::SETTINGS } else { &SETTINGS };
+                servers::start(turn.product, turn.members, programs, settings, folder.path())?
             };
             let measured = match turn.part {
                 Part::Workloads => workloads(&binaries, &servers, &plan, turn, step, &mut report),
+                Part::Fairness => fairness::run(&binaries, &servers, &plan, turn, step, &mut report),
                 Part::LargeTree => large_tree(&binaries, &mut servers, &plan, turn, &mut report),
                 Part::LargeState => large_state::run(&binaries, &mut servers, turn.product, &plan, step)
                     .map(|events| report.large_state.extend(events)),

@@ -1,6 +1,6 @@
 //! The command-line arguments of a run.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
@@ -35,6 +35,12 @@ pub struct Arguments {
     pub warm_up_ms: u64,
     #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub measure_ms: u64,
+    /// For `quiet`: the address of the client.
+    #[arg(long, default_value = "127.0.0.1")]
+    pub source: Ipv4Addr,
+    /// For `quiet`: credentials of the scheme `digest`.
+    #[arg(long, value_name = "USER:PASSWORD")]
+    pub login: Option<String>,
 }
 
 /// What the clients do.
@@ -52,6 +58,8 @@ pub enum Op {
     Watch,
     /// Open each connection's session once, and keep it idle. Measures until all are open.
     Open,
+    /// One client that alternates setData and getData, and pauses for 2 ms after each reply.
+    Quiet,
     /// Create a large tree, and print only the memory of the servers after that.
     Fill,
     /// setData on random nodes of the tree that `fill` created, up to 10,000 per second, until this process is killed.

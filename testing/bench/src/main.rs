@@ -10,6 +10,7 @@ mod nodes;
 mod open_files;
 mod outcome;
 mod processes;
+mod quiet;
 mod sessions;
 mod threads;
 mod watch;
@@ -37,6 +38,7 @@ async fn run(arguments: &Arguments) -> anyhow::Result<String> {
         Op::Set | Op::Get | Op::Mixed | Op::Create => serde_json::to_string(&load::run(arguments).await?),
         Op::Watch => serde_json::to_string(&watch::run(arguments).await?),
         Op::Open => serde_json::to_string(&sessions::run(arguments).await?),
+        Op::Quiet => serde_json::to_string(&quiet::run(arguments).await?),
         Op::Fill => serde_json::to_string(&nodes::fill(arguments).await?),
         Op::Overwrite => match nodes::overwrite(arguments).await? {},
     };

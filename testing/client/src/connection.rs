@@ -37,6 +37,18 @@ impl Connection {
         let connect = |source| ClientError::Connect { server, source };
         let stream = TcpStream::connect(server).await.map_err(connect)?;
         stream.set_nodelay(true).map_err(connect)?;
+        Self::over(stream, request, max_unanswered).await
+    }
+
+    /// Like [`open`](Self::open), on a connected stream.
+    ///
+    /// # Errors
+    /// [`ClientError::SessionExpired`], or any error of a connection.
+    pub async fn over(
+        stream: TcpStream,
+        request: &ConnectRequest,
+        max_unanswered: usize,
+    ) -> Result<Connection, ClientError> {
         let conversation = Conversation::begin(request, max_unanswered);
         let granted = ConnectResponse::expired(request);
         let mut connection = Connection { stream, conversation, granted };

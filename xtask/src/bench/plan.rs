@@ -67,6 +67,8 @@ pub enum Part {
     /// A snapshot, a restart and a new member with many nodes, while clients write. Runs only if it is selected, once,
     /// and not with ZooKeeper.
     LargeState,
+    /// The latency of a quiet user beside a flood. Runs only if it is selected.
+    Fairness,
 }
 
 /// One run of one part on one server.
@@ -139,7 +141,7 @@ impl Plan {
         for round in 0..self.rounds {
             for &members in &self.members {
                 let is_due = |part: &&Part| match part {
-                    Part::Workloads => true,
+                    Part::Workloads | Part::Fairness => true,
                     Part::LargeTree => round < self.large_tree_rounds,
                     Part::LeaderKill => members >= MEMBERS_FOR_LEADER_KILL,
                     Part::LargeState => round == 0,
@@ -186,6 +188,7 @@ impl fmt::Display for Turn {
             Part::LargeTree => "large tree",
             Part::LeaderKill => "kill of the leader",
             Part::LargeState => "large state",
+            Part::Fairness => "fairness",
         };
         let plural = if self.members == 1 { "" } else { "s" };
         write!(f, "{} with {} member{plural}: {part}", self.product.name(), self.members)

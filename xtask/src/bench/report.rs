@@ -7,6 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
+use super::fairness;
 use super::large_state::Event;
 use super::machine::Machine;
 use super::plan::Description;
@@ -80,6 +81,7 @@ pub struct Report {
     pub records: Vec<Record>,
     pub figures: Vec<FigureRecord>,
     pub large_state: Vec<Event>,
+    pub fairness: Vec<fairness::Run>,
 }
 
 /// A pair of columns of the table, for the two compared servers.
@@ -129,6 +131,7 @@ impl Report {
             Some(self.heading()),
             (!self.records.is_empty()).then(|| self.workloads()),
             (!self.figures.is_empty()).then(|| self.single_figures()),
+            (!self.fairness.is_empty()).then(|| fairness::table(&self.fairness, self.products())),
             profile::table(self),
             (!self.large_state.is_empty()).then(|| self.events()),
         ];
