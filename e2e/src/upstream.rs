@@ -178,6 +178,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "installs curl: cargo xtask test --only tools"]
     fn a_package_with_other_content_is_not_installed() {
         install_programs(&TOOLS, &Progress::default()).unwrap();
         let (channel, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());

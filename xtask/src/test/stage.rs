@@ -66,7 +66,7 @@ pub enum Stage {
     Disks,
     /// Long: pack a release, and push it to a registry on this machine.
     Release,
-    /// Long: test the linters and static linking.
+    /// Long: run the unit tests that need root or further programs, such as those of the linters.
     Tools,
 }
 
