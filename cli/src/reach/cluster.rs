@@ -15,9 +15,9 @@ use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
 use kube::{Api, Client, Config, Resource};
 use serde_json::{Value, from_value, json, to_value};
 use tokio::io::DuplexStream;
-use zke_admin::file_name::shown;
 use zke_api::client_error::without_secrets;
 use zke_api::{NAME_LABEL, ZkEnsemble, ZkEnsembleStatus};
+use zke_net::file_name::shown;
 
 use super::{ConnectOptions, proxy, within};
 use crate::exit::Exit;

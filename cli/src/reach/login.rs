@@ -13,9 +13,9 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
 use tokio_rustls::TlsConnector;
-use zke_admin::file_name::shown;
-use zke_admin::pem::{self, PemError};
 use zke_api::{USER_LABEL, ZkUser};
+use zke_net::file_name::shown;
+use zke_net::pem::{self, PemError};
 
 use super::cluster::Managed;
 use super::member::Stream;

@@ -5,9 +5,9 @@ use std::panic::AssertUnwindSafe;
 
 use futures::FutureExt;
 use kube::core::Status;
-use zke_admin::causes::chain;
-use zke_admin::pem::PemError;
-use zke_admin::tls::TlsError;
+use zke_net::causes::chain;
+use zke_net::pem::PemError;
+use zke_net::tls::TlsError;
 
 /// A claim may hold the only copy of the data, so its deletion is not advised.
 fn advice_for_taken_name(object: &str, ensemble: &str) -> String {

@@ -30,7 +30,7 @@ pub async fn run(args: Args, lease_runtime: &Handle) -> anyhow::Result<()> {
     let readiness = Readiness::default();
     let listener =
         bind(args.http_address).await.with_context(|| format!("listening on {}", args.http_address))?;
-    let http = tokio::spawn(zke_admin::http::serve(
+    let http = tokio::spawn(zke_net::http::serve(
         listener,
         router(metrics.clone(), readiness.clone()),
         std::future::pending(),

@@ -3,14 +3,10 @@
 //! Each source has its own field, so that the operator can keep the last content of a source that it cannot read.
 //! The types that contain passwords have no `Debug`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use rustls_pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
-
-use crate::certificate::is_signed_by;
-use crate::pem::first_certificate;
+use zke_net::certificate::UserCertificates;
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -44,15 +40,6 @@ pub enum SuperUser {
     },
 }
 
-/// The valid certificates of ZkUsers. Every other certificate of their CA is revoked.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct UserCertificates {
-    /// The certificate of the CA, in PEM.
-    pub ca: String,
-    /// The subject and key of each valid certificate, as computed by [`holder`].
-    pub holders: BTreeSet<String>,
-}
-
 /// The service account tokens that are accepted.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Tokens {
@@ -77,25 +64,11 @@ impl UsersFile {
     }
 }
 
-impl UserCertificates {
-    /// Whether this CA has signed the certificate, and no ZkUser has its subject and key.
-    pub fn is_revoked(&self, certificate: &CertificateDer<'_>) -> bool {
-        !holder(certificate).is_some_and(|holder| self.holders.contains(&holder))
-            && first_certificate(self.ca.as_bytes()).is_ok_and(|ca| is_signed_by(certificate, &ca))
-    }
-}
-
 impl SuperUser {
     pub fn name(&self) -> &str {
         let (Self::Password { name, .. } | Self::Digest { name, .. }) = self;
         name
     }
-}
-
-/// Identifies the subject and the key of a certificate: SHA-256 in hex. A renewal changes neither.
-pub fn holder(certificate: &CertificateDer<'_>) -> Option<String> {
-    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
-    Some(format!("{:x}", Sha256::digest([parsed.subject().as_raw(), parsed.public_key().raw].concat())))
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use openraft::Snapshot;
 use parking_lot::Mutex;
-use zke_admin::causes::chain;
+use zke_net::causes::chain;
 use zke_storage::{
     Disk, DiskFile, LogId, SnapshotFingerprint, SnapshotMeta, SnapshotReader, SnapshotReceiver,
     SnapshotSource, SnapshotStore, SnapshotWriter, StorageError, delete_set_aside,

@@ -34,8 +34,8 @@ use axum::routing::any;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
-use zke_admin::render_queue::RenderQueue;
 use zke_front::clients::Clients;
+use zke_net::render_queue::RenderQueue;
 
 use history::{History, Sample};
 use logins::Logins;

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
-use zke_admin::turn::end_turn;
 use zke_consensus::runtime::clock::Instant;
 use zke_consensus::{AsyncRuntime, MemberHandle, NotServing, Serving, TokioRuntime};
+use zke_net::turn::end_turn;
 use zke_wire::FrameDecoder;
 
 use crate::admission::eviction;

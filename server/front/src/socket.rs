@@ -16,8 +16,8 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncWrite};
-use zke_admin::turn::end_turn;
 use zke_consensus::{AsyncRuntime, Serving};
+use zke_net::turn::end_turn;
 use zke_wire::ConnectRequest;
 
 use crate::clients::Clients;

@@ -16,11 +16,12 @@ use std::time::{Duration, SystemTime};
 use parking_lot::Mutex;
 use serde_json::error::Category;
 use tokio::time::sleep;
-use zke_admin::file_name::shown;
-use zke_admin::users::{SuperUser, UserCertificates, UsersFile};
+use zke_admin::users::{SuperUser, UsersFile};
 use zke_front::auth::config::{Accounts, AuthConfig, SharedCredentials, Users};
 use zke_front::auth::secret::Secret;
 use zke_front::auth::token::Tokens;
+use zke_net::certificate::UserCertificates;
+use zke_net::file_name::shown;
 
 use self::jaas::JaasError;
 use crate::config::{Sasl, Security, is_digest};
@@ -351,7 +352,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let message = |path: &Path| {
             let security = Security { users_file: Some(path.to_owned()), ..Security::default() };
-            zke_admin::causes::chain(&Access::load(&security).err().unwrap())
+            zke_net::causes::chain(&Access::load(&security).err().unwrap())
         };
         for (content, cause) in [
             (&b"{\r\"listed\": \"sesame\"}"[..], "line 2 has a field"),

@@ -19,14 +19,14 @@ use tokio_stream::wrappers::{ReceiverStream, UnixListenerStream};
 use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status, Streaming};
-use zke_admin::causes::chain;
-use zke_admin::incoming::{IdentityLimit, tls_incoming};
 use zke_admin::roles::Method;
-use zke_admin::tls::PeerInfo;
 use zke_admin::v1::admin_server::{Admin, AdminServer};
 use zke_admin::v1::{self as api};
 use zke_consensus::transport::grpc::Credentials;
 use zke_consensus::{AdminError, MemberHandle, MemberStatus, PeerNode, Role, Serving};
+use zke_net::causes::chain;
+use zke_net::incoming::{IdentityLimit, tls_incoming};
+use zke_net::tls::PeerInfo;
 use zke_storage::DiskState;
 use zke_tree::{EnsembleId, LogIndex, MemberId, Term};
 

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use zke_admin::http::Unsent;
-use zke_admin::render_queue::RenderQueue;
 use zke_consensus::MemberHandle;
 use zke_front::clients::Clients;
 use zke_front::hub::Hub;
 use zke_front::telemetry::stats::Stats;
+use zke_net::http::Unsent;
+use zke_net::render_queue::RenderQueue;
 use zke_tree::Term;
 
 use crate::access::Access;

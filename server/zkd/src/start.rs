@@ -17,7 +17,6 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use zke_admin::causes::chain;
 use zke_admin::roles::Identities;
 use zke_consensus::runtime::clock::SystemClock;
 use zke_consensus::transport::grpc::{self, Credentials, GrpcTransport, PemFiles, Security, SharedTransport};
@@ -28,6 +27,7 @@ use zke_front::clients::Clients;
 use zke_front::hub::Hub;
 use zke_front::telemetry::audit::Audit;
 use zke_front::telemetry::stats::Stats;
+use zke_net::causes::chain;
 use zke_storage::{DiskState, Identity, RealDisk, StorageError};
 use zke_tree::{EnsembleId, MemberId, newest_apply_level};
 

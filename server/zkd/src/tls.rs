@@ -46,12 +46,12 @@ use tokio::time::timeout;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
-use zke_admin::accepted::AcceptedSocket;
-use zke_admin::file_name::shown;
-use zke_admin::pem;
-use zke_admin::users::UserCertificates;
 use zke_front::auth::config::AuthConfig;
 use zke_front::auth::revocation::ClientCertificate;
+use zke_net::accepted::AcceptedSocket;
+use zke_net::certificate::UserCertificates;
+use zke_net::file_name::shown;
+use zke_net::pem;
 
 use crate::config::{ClientAuth, HostNames, Store, StoreKind, Tls, Versions};
 use crate::files::followed_files::FollowedFiles;

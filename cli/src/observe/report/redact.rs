@@ -4,9 +4,11 @@ use serde_json::{Map, Value};
 
 const REMOVED: &str = "[removed]";
 /// The modules whose messages are kept: they never quote a path, an identity or data. A new module is not trusted.
-const TRUSTED: [&str; 8] = [
+const TRUSTED: [&str; 9] = [
     "zke_consensus",
     "zke_storage",
+    "zke_net",
+    // Earlier releases log the messages of `zke_net` under this name.
     "zke_admin",
     "zke_front::endings",
     "zke_front::hub",

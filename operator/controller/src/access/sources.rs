@@ -8,9 +8,9 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
-use zke_admin::pem::{self, PemError};
 use zke_admin::users::SuperUser;
 use zke_api::USER_LABEL;
+use zke_net::pem::{self, PemError};
 
 use crate::access::files::ServerCertificate;
 use crate::certificates::secrets::{Data, text};

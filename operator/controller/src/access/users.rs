@@ -5,8 +5,9 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ListParams, ObjectMeta};
 use kube::core::DeserializeGuard;
 use kube::{Api, Client, Resource, ResourceExt};
-use zke_admin::users::{UsersFile, holder};
+use zke_admin::users::UsersFile;
 use zke_api::{Authentication, USER_LABEL, ZkUser};
+use zke_net::certificate::holder;
 
 use crate::access::sources;
 use crate::certificates::secrets::{self, Data};

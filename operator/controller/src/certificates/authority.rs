@@ -7,8 +7,8 @@
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client, ResourceExt};
-use zke_admin::pem::{self, PemError};
 use zke_api::CA_ROTATED_AT_ANNOTATION;
+use zke_net::pem::{self, PemError};
 use zke_plan::Certificates;
 
 use crate::certificates::secrets::{bytes, secret};

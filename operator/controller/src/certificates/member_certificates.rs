@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use zke_admin::certificate::{LOWEST_ISSUE_FILE, digest_of_cas, issue_of_pem};
 use zke_admin::v1::StatusResponse;
 use zke_api::{CaPhase, InternalTlsStatus, TlsStatus};
+use zke_net::certificate::{LOWEST_ISSUE_FILE, digest_of_cas, issue_of_pem};
 use zke_plan::{Certificates, InUse, Phase, Renewal, TRUSTED_MAX};
 
 use crate::certificates::secrets::{Data, bytes, insert, insert_cas, is_missing, text, when_to_renew};

@@ -10,8 +10,8 @@ use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client, ResourceExt};
-use zke_admin::tls::ClientIdentity;
 use zke_admin::v1::StatusResponse;
+use zke_net::tls::ClientIdentity;
 use zke_plan::{Authority, Certificates};
 
 use crate::certificates::authority::{self, NoCa};

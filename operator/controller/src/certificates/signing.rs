@@ -13,9 +13,9 @@ use rcgen::{
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
-use zke_admin::certificate::{is_signed_by, issue_name};
-use zke_admin::pem;
-use zke_admin::tls::is_accepted;
+use zke_net::certificate::{is_signed_by, issue_name};
+use zke_net::pem;
+use zke_net::tls::is_accepted;
 use zke_plan::Authority;
 
 use crate::model::names::Names;
@@ -134,7 +134,7 @@ pub fn ca_with_key(common_name: &str, key: &KeyPair, now: Timestamp) -> Result<P
     Ok(Pair { certificate: params.self_signed(key)?.pem(), key: key.serialize_pem() })
 }
 
-/// Creates a certificate for both sides of mutual TLS. [`zke_admin::certificate`] explains the issue number.
+/// Creates a certificate for both sides of mutual TLS. [`zke_net::certificate`] explains the issue number.
 pub fn new_leaf(
     ca: &Pair,
     uri: &str,
@@ -234,9 +234,9 @@ mod tests {
         let uri = "zkensemble://default/quickstart/quickstart-0";
         let leaf = new_leaf(&ca, uri, &["quickstart-0".to_owned()], 3, now).unwrap();
         let pem = [&ca.certificate, &leaf.certificate, &leaf.key].map(|pem| pem.as_bytes());
-        zke_admin::tls::ClientIdentity::load(pem[0], pem[1], pem[2]).unwrap();
-        zke_admin::tls::server_config(pem[0], pem[1], pem[2]).unwrap();
-        assert_eq!(zke_admin::certificate::issue_of_pem(pem[1]), Some(3));
+        zke_net::tls::ClientIdentity::load(pem[0], pem[1], pem[2]).unwrap();
+        zke_net::tls::server_config(pem[0], pem[1], pem[2]).unwrap();
+        assert_eq!(zke_net::certificate::issue_of_pem(pem[1]), Some(3));
     }
 
     #[test]
@@ -268,7 +268,7 @@ mod tests {
         assert_eq!(signer_of(leaf.certificate.as_bytes(), known[..1].iter()), None);
         // Members accept the certificate if they trust both CAs.
         let pem = [&bundle, &leaf.certificate, &leaf.key].map(|pem| pem.as_bytes());
-        zke_admin::tls::server_config(pem[0], pem[1], pem[2]).unwrap();
+        zke_net::tls::server_config(pem[0], pem[1], pem[2]).unwrap();
     }
 
     #[test]

@@ -75,7 +75,7 @@ fn names_in(pair: &Pair) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use zke_admin::users::{UserCertificates, holder};
+    use zke_net::certificate::{UserCertificates, holder};
 
     use super::*;
 

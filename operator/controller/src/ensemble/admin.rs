@@ -7,9 +7,9 @@
 use std::time::Duration;
 
 use tonic::transport::Channel;
-use zke_admin::tls::{self, ClientIdentity};
 use zke_admin::v1::admin_client::AdminClient;
 use zke_admin::v1::{LeaderStatusRequest, LeaderStatusResponse, StatusRequest, StatusResponse};
+use zke_net::tls::{self, ClientIdentity};
 
 use crate::error::Error;
 use crate::model::names::{ADMIN_PORT, Names};

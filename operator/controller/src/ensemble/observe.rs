@@ -22,9 +22,9 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::ListParams;
 use kube::{Api, Client, Resource, ResourceExt};
-use zke_admin::tls::ClientIdentity;
 use zke_admin::v1::{self, LeaderStatusResponse, StatusResponse};
 use zke_api::{NAME_LABEL, ZkBackup};
+use zke_net::tls::ClientIdentity;
 use zke_plan::{Consent, ORDINALS_MAX, Resize};
 
 use crate::ensemble::admin::Member;

@@ -12,8 +12,8 @@ use kube::client::{ClientBuilder, DynBody};
 use kube::{Client, Config};
 use tower::BoxError;
 use tower::util::{MapErrLayer, MapResponseLayer};
-use zke_admin::file_name::shown;
 use zke_api::client_error::without_secrets;
+use zke_net::file_name::shown;
 
 use crate::kubernetes::oversized::Filter;
 
@@ -133,7 +133,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
         let router = axum::Router::new().fallback(move || std::future::ready(list.clone()));
-        let server = tokio::spawn(zke_admin::http::serve(listener, router, std::future::pending()));
+        let server = tokio::spawn(zke_net::http::serve(listener, router, std::future::pending()));
         let ensembles: Api<ZkEnsemble> = Api::all(client(Config::new(url), ANSWER_TIMEOUT).unwrap());
         let listed = ensembles.list(&ListParams::default()).await.unwrap().items;
         server.abort();

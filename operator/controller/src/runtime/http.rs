@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
 use tokio::net::TcpListener;
-use zke_admin::render_queue::RenderQueue;
+use zke_net::render_queue::RenderQueue;
 
 use crate::runtime::metrics::Metrics;
 

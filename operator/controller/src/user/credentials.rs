@@ -56,7 +56,7 @@ pub fn expiry(data: &Data) -> Option<Time> {
 
 #[cfg(test)]
 mod tests {
-    use zke_admin::users::holder;
+    use zke_net::certificate::holder;
 
     use super::*;
     use crate::access::users::{Credential, admit};

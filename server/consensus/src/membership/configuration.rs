@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use openraft::{AsyncRuntime, ChangeMembers};
-use zke_admin::causes::chain;
+use zke_net::causes::chain;
 use zke_tree::{Command, MemberId, State};
 use zke_wire::{Address, Listen, Role, Server, ServerId, Zxid};
 

@@ -14,7 +14,7 @@ use openraft::impls::EntryPayload;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{AsyncRuntime, LogState, OptionalSend, RaftLogReader};
 use tokio::sync::oneshot;
-use zke_admin::causes::chain;
+use zke_net::causes::chain;
 use zke_storage::{Done, Entry, LogDriver, LogId, LogReader, Payload, StorageError, Vote};
 
 use crate::leadership::monitors::flush_watch::Flushes;

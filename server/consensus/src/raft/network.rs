@@ -18,7 +18,7 @@ use openraft::raft::{
 use openraft::{AsyncRuntime, Instant as _};
 use openraft::{OptionalSend, RaftNetworkFactory, Snapshot};
 use parking_lot::Mutex;
-use zke_admin::causes::chain;
+use zke_net::causes::chain;
 use zke_tree::MemberId;
 
 use self::appends::Idle;

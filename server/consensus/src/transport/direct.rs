@@ -16,8 +16,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, Wr
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tonic::{Code, Status};
-pub(crate) use zke_admin::dial::probe_when_idle;
-use zke_admin::incoming::FRAMES;
+pub(crate) use zke_net::dial::probe_when_idle;
+use zke_net::incoming::FRAMES;
 use zke_wire::FrameDecoder;
 
 use crate::transport::grpc::FRAME_BYTES_MAX;

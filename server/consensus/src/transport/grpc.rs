@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 use tonic::{Code, Status, Streaming};
-use zke_admin::incoming::CallerCheck;
+use zke_net::incoming::CallerCheck;
 
 pub use credentials::{Credentials, PemFiles};
 pub use service::serve;

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use zke_admin::users::UserCertificates;
+use zke_net::certificate::UserCertificates;
 
 use crate::auth::digest_algorithm::DigestAlgorithm;
 use crate::auth::secret::Secret;

@@ -4,7 +4,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use zke_admin::users::holder;
+use zke_net::certificate::holder;
 
 use crate::auth::config::AuthConfig;
 

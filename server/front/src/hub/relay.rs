@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use zke_admin::turn::end_turn;
+use zke_net::turn::end_turn;
 
 /// The longest average step with which wake-ups are combined. A single request takes 10 to 30 µs. Beside longer steps, a
 /// system call costs little, and waiting for them made writes two to three times slower.

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt as _, ReadBuf};
-use zke_admin::turn::end_turn;
 use zke_consensus::AsyncRuntime;
+use zke_net::turn::end_turn;
 
 use super::dispatch::{Stop, Wait, handle, wait_and_handle};
 use super::partial_request::PartialRequest;

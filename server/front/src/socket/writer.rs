@@ -2,8 +2,8 @@
 
 use bytes::BytesMut;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
-use zke_admin::turn::end_turn;
 use zke_consensus::AsyncRuntime;
+use zke_net::turn::end_turn;
 
 use crate::clients::Clients;
 use crate::connection::{Connection, Outbox};

@@ -13,11 +13,11 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
-use zke_admin::causes::chain;
 use zke_admin::v1 as api;
 use zke_admin::v1::restore_chunk::Part as RestorePart;
 use zke_admin::v1::snapshot_chunk::Part as SnapshotPart;
 use zke_consensus::{AdminError, Capture, MemberHandle, OldSessions, Restoration};
+use zke_net::causes::chain;
 use zke_tree::MemberId;
 
 use super::{ensemble_id, refused};

@@ -8,10 +8,10 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::time::{sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
-use zke_admin::causes::chain;
-use zke_admin::tls::{self, ClientIdentity, TlsError};
 use zke_admin::v1::admin_client::AdminClient;
 use zke_admin::v1::{StatusRequest, StatusResponse};
+use zke_net::causes::chain;
+use zke_net::tls::{self, ClientIdentity, TlsError};
 
 use super::report::{Failure, Outcome, Reason};
 

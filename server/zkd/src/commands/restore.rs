@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use zke_admin::causes::chain;
 use zke_consensus::{AdminError, OldSessions, Restoration, restore_offline};
+use zke_net::causes::chain;
 use zke_storage::RealDisk;
 
 use super::ReportTo;

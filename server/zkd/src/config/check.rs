@@ -4,8 +4,8 @@ use std::fmt;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use zke_admin::causes::chain;
 use zke_keys::{self as keys, Effect};
+use zke_net::causes::chain;
 
 use super::properties::Property;
 use super::settings::{Origin, Settings, flaw_of_key};

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use zke_admin::certificate::LOWEST_ISSUE_FILE;
+use zke_net::certificate::LOWEST_ISSUE_FILE;
 use zke_wire::Address;
 
 use super::ConfigError;

@@ -5,11 +5,11 @@
 
 use std::path::{Path, PathBuf};
 
-use zke_admin::file_name::shown;
 use zke_front::auth::config::Switch;
 use zke_front::auth::digest_algorithm::DigestAlgorithm;
 use zke_front::auth::secret::Secret;
 use zke_front::options::SaslOptions;
+use zke_net::file_name::shown;
 use zke_wire::Listen;
 
 use super::ConfigError;

@@ -6,7 +6,7 @@
 use std::error::Error;
 
 use parking_lot::Mutex;
-use zke_admin::causes::chain;
+use zke_net::causes::chain;
 
 /// The contents `C` of some files at their last read.
 pub struct FollowedFiles<C> {

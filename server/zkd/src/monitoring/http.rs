@@ -71,7 +71,7 @@ pub async fn serve_corrupt(listen: Option<&Listen>, reason: String, metrics: Str
 async fn serve(listen: Option<&Listen>, router: Router, stop: &CancellationToken) {
     let Some(listen) = listen else { return };
     match listener::bind(listen).await {
-        Ok(socket) => zke_admin::http::serve(socket, router, stop.cancelled()).await,
+        Ok(socket) => zke_net::http::serve(socket, router, stop.cancelled()).await,
         Err(error) => {
             tracing::warn!(port = listen.port, %error, "cannot serve HTTP: probes, metrics and admin commands are \
                  not available on this port");

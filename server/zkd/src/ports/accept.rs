@@ -14,12 +14,12 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::server::TlsStream;
-use zke_admin::accepted::AcceptedSocket;
-use zke_admin::http::Unsent;
 use zke_front::connection::client_origin::ClientOrigin;
 use zke_front::socket::handshake;
 use zke_front::socket::{self, FLUSH_TIMEOUT};
 use zke_front::telemetry::refusal_log::Reason;
+use zke_net::accepted::AcceptedSocket;
+use zke_net::http::Unsent;
 use zke_wire::{ConnectRequest, FirstBytes};
 
 use crate::daemon::Daemon;

@@ -13,8 +13,8 @@ use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use zke_admin::sockets::Postponed;
 use zke_front::telemetry::refusal_log::Reason;
+use zke_net::sockets::Postponed;
 
 use crate::config::Listen;
 use crate::daemon::Daemon;

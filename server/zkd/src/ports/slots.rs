@@ -19,10 +19,10 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
-use zke_admin::handshakes::{Handshake, Handshakes};
-use zke_admin::sockets::CLOSING_MAX;
 use zke_front::telemetry::refusal_log::Reason;
 use zke_front::telemetry::stats::Stats;
+use zke_net::handshakes::{Handshake, Handshakes};
+use zke_net::sockets::CLOSING_MAX;
 
 /// Maximum number of unfinished connections in each [`Stage`]: all clients of a failed member may connect at once. Each
 /// holds about 20 KiB of buffers for TLS and its first message, 80 MiB for each stage. With the longest TLS hello, it

@@ -5,9 +5,9 @@ use std::io::stderr;
 
 use rustix::io::fcntl_dupfd_cloexec;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use zke_admin::http::CONNECTIONS_MAX;
-use zke_admin::incoming::HANDSHAKES_MAX;
-use zke_admin::sockets::CLOSING_MAX;
+use zke_net::http::CONNECTIONS_MAX;
+use zke_net::incoming::HANDSHAKES_MAX;
+use zke_net::sockets::CLOSING_MAX;
 
 use crate::config::{Config, Ensemble};
 use crate::ports::workers;

@@ -14,8 +14,8 @@ use rustls_pki_types::CertificateDer;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
-use zke_admin::incoming::CallerCheck;
 use zke_consensus::transport::grpc::KnownHosts;
+use zke_net::incoming::CallerCheck;
 
 use super::host_name::is_named;
 

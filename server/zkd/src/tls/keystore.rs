@@ -3,8 +3,8 @@
 use rustls::crypto::CryptoProvider;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
-use zke_admin::pem::{self, PemError};
 use zke_front::auth::secret::Secret;
+use zke_net::pem::{self, PemError};
 
 use super::jks::{self, JksError, KeyEntry, KeyStore};
 use super::pkcs12::{self, Pkcs12Error};

@@ -9,8 +9,8 @@ use std::task::{Context, Poll, ready};
 
 use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use zke_admin::accepted::AcceptedSocket;
-use zke_admin::turn::end_turn;
+use zke_net::accepted::AcceptedSocket;
+use zke_net::turn::end_turn;
 
 /// The encrypted bytes after which the other clients of the thread get a turn: at most 4 ms of work. tokio alone would
 /// allow 2 MiB.

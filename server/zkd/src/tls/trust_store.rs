@@ -25,7 +25,7 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
 use webpki::EndEntityCert;
 use x509_parser::prelude::{FromDer as _, X509Certificate, X509Version};
-use zke_admin::tls::usable_intermediates_with;
+use zke_net::tls::usable_intermediates_with;
 
 use super::TlsError;
 use super::ca_leaf::CaLeaf;

@@ -10,13 +10,13 @@ use rcgen::{
 };
 use tempfile::TempDir;
 use tonic::transport::Channel;
-use zke_admin::tls::{ClientIdentity, connect};
 use zke_admin::v1::admin_client::AdminClient;
 use zke_admin::v1::{
     DiskState, SetAsideRequest, SetServingRequest, StatusRequest, StatusResponse, TakeControlRequest,
 };
 use zke_kit::ports::free_ports;
 use zke_kit::server::Server;
+use zke_net::tls::{ClientIdentity, connect};
 use zke_test_client::raw::{self, Raw};
 
 use crate::fetch::get;

@@ -13,15 +13,15 @@ use tokio_rustls::client::TlsStream;
 use tonic::client::Grpc;
 use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
-use zke_admin::certificate::{LOWEST_ISSUE_FILE, digest_of_cas, issue_name};
 use zke_admin::roles::{Identities, Method, Role, StreamKind};
-use zke_admin::tls::{ClientIdentity, Target, connect};
 use zke_admin::v1::admin_client::AdminClient;
 use zke_admin::v1::{self as api, BootstrapRequest};
 use zke_consensus::PeerNode;
 use zke_consensus::transport::grpc::{Credentials, GrpcTransport, PemFiles, Security, SharedTransport};
 use zke_consensus::transport::peer::{FrameStream, Hello, Transport as _};
 use zke_kit::server::Server;
+use zke_net::certificate::{LOWEST_ISSUE_FILE, digest_of_cas, issue_name};
+use zke_net::tls::{ClientIdentity, Target, connect};
 use zke_tree::{EnsembleId, MemberId};
 
 use crate::managed::{Certificates, MEMBER, Operator, launch};

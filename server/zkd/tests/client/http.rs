@@ -164,7 +164,7 @@ fn a_flood_of_requests_for_metrics_does_not_delay_probes() {
         let socket = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
         let address = socket.local_addr().unwrap();
         let router = http::admin(Arc::clone(&server.daemon));
-        runtime.spawn(zke_admin::http::serve(socket, router, std::future::pending()));
+        runtime.spawn(zke_net::http::serve(socket, router, std::future::pending()));
         let requests = format!("HEAD {path} HTTP/1.1\r\nHost: zkd\r\n\r\n").repeat(64);
         let mut flood: Vec<_> = (0..100).map(|_| TcpStream::connect(address).unwrap()).collect();
         flood[0].write_all(requests.as_bytes()).unwrap();

@@ -88,7 +88,7 @@ impl Server {
         self.runtime.block_on(async {
             let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let address = socket.local_addr().unwrap();
-            tokio::spawn(zke_admin::http::serve(socket, router, std::future::pending()));
+            tokio::spawn(zke_net::http::serve(socket, router, std::future::pending()));
             address
         })
     }

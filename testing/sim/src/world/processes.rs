@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use futures::future::BoxFuture;
 use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
-use zke_admin::causes::chain;
 use zke_consensus::runtime::clock::RuntimeClock;
 use zke_consensus::{AsyncRuntime, Drivers, InitialServer, Options, Setup, StartError};
 use zke_front::admission::account::Accounts;
@@ -14,6 +13,7 @@ use zke_front::clients::Clients;
 use zke_front::hub::Hub;
 use zke_front::options::Options as FrontOptions;
 use zke_front::telemetry::stats::Stats;
+use zke_net::causes::chain;
 use zke_storage::{Disk, SimDisk};
 use zke_tree::EnsembleId;
 

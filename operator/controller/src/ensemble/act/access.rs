@@ -12,8 +12,9 @@ use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod};
 use kube::api::Patch;
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;
-use zke_admin::users::{Tokens, UserCertificates};
+use zke_admin::users::Tokens;
 use zke_api::{Auth, ClientTls, SecretRef, ServiceAccounts, USER_LABEL};
+use zke_net::certificate::UserCertificates;
 
 pub use report::Report;
 

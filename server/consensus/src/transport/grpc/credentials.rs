@@ -5,9 +5,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use zke_admin::certificate::{digest_of_cas, issue_of_pem};
 use zke_admin::roles::Identities;
-use zke_admin::tls::{self, ClientIdentity, PeerInfo, TlsError};
+use zke_net::certificate::{digest_of_cas, issue_of_pem};
+use zke_net::tls::{self, ClientIdentity, PeerInfo, TlsError};
 
 /// The time between two checks whether the certificate with which a stream was opened is still accepted.
 const ISSUE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -17,7 +17,7 @@ pub struct PemFiles {
     pub ca: Vec<u8>,
     pub certificate: Vec<u8>,
     pub key: Vec<u8>,
-    /// Members whose certificate has a lower issue number are refused; see [`zke_admin::certificate`].
+    /// Members whose certificate has a lower issue number are refused; see [`zke_net::certificate`].
     pub lowest_issue: u64,
 }
 

@@ -16,10 +16,10 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 use tonic::transport::server::Connected as _;
 use tonic::{Request, Response, Status, Streaming};
-use zke_admin::incoming::{
+use zke_net::incoming::{
     Connection, MemberAddresses, only_pods, plain_incoming, private_incoming, tls_incoming,
 };
-use zke_admin::tls::{PeerInfo, TlsError};
+use zke_net::tls::{PeerInfo, TlsError};
 
 use super::v1::peer_server::{Peer, PeerServer};
 use super::v1::{Frame, Nothing};
@@ -73,7 +73,8 @@ pub async fn serve(
             server.serve_with_incoming(ReceiverStream::new(incoming)).await
         }
         Security::Tls(credentials) => {
-            let callers = Some(only_pods(credentials.identities.clone()));
+            let identities = credentials.identities.clone();
+            let callers = Some(only_pods(move |uri| identities.pod(uri).is_some()));
             let config = move || credentials.server();
             let incoming =
                 tls_incoming(listener, config, callers, Some(members), Some(direct.serve_direct()));

@@ -2,7 +2,7 @@
 //!
 //! For every new connection, the address is resolved and the certificates are read again, because pods change
 //! their addresses and certificates are renewed while the process runs. A failed connection is dropped, so
-//! the next stream opens a new one. While DNS fails, the last address is used: see [`zke_admin::resolver`].
+//! the next stream opens a new one. While DNS fails, the last address is used: see [`zke_net::resolver`].
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -18,9 +18,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
-use zke_admin::dial::{connect_plain, dial_plain};
-use zke_admin::resolver::Resolver;
-use zke_admin::tls::Target;
+use zke_net::dial::{connect_plain, dial_plain};
+use zke_net::resolver::Resolver;
+use zke_net::tls::Target;
 
 use super::credentials::PublicFiles;
 use super::v1::peer_client::PeerClient;
@@ -271,7 +271,7 @@ mod tests {
     use tokio::net::TcpListener;
     use tonic::transport::Server;
     use tonic::{Response, Status, Streaming};
-    use zke_admin::incoming::plain_incoming;
+    use zke_net::incoming::plain_incoming;
     use zke_tree::{EnsembleId, MemberId};
 
     use super::*;

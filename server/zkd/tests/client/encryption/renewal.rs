@@ -62,7 +62,7 @@ fn a_revoked_certificate_stays_refused_while_its_ca_is_replaced() {
     fs::write(&users, "{}").unwrap();
     let secure = Secure::start(&[("zookeeper.zke.usersFile", users.path().to_str().unwrap())]);
     let reload = |ca: &Authority, valid: &str| {
-        let holder = zke_admin::users::holder(&CertificateDer::from_pem_slice(valid.as_bytes()).unwrap());
+        let holder = zke_net::certificate::holder(&CertificateDer::from_pem_slice(valid.as_bytes()).unwrap());
         let file = serde_json::json!({"certificates": {"ca": ca.pem(), "holders": [holder]}});
         fs::write(&users, file.to_string()).unwrap();
         secure.server.daemon.access.reload();
@@ -107,8 +107,9 @@ fn a_revoked_certificate_is_disconnected_also_after_its_ca_was_replaced() {
     ]);
     let (other, own) = (Authority::new(), &secure.authority);
     let reload = |ca: &Authority, valid: &[String]| {
-        let holder =
-            |pem: &String| zke_admin::users::holder(&CertificateDer::from_pem_slice(pem.as_bytes()).unwrap());
+        let holder = |pem: &String| {
+            zke_net::certificate::holder(&CertificateDer::from_pem_slice(pem.as_bytes()).unwrap())
+        };
         let holders: Vec<_> = valid.iter().map(holder).collect();
         let file = serde_json::json!({"certificates": {"ca": ca.pem(), "holders": holders}});
         fs::write(&users, file.to_string()).unwrap();

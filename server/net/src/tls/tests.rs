@@ -1,21 +1,20 @@
 //! Tests with a real TLS server and client on loopback, and new certificates for each test.
 
 use std::error::Error;
-use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 
+use axum::{Extension, Router};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair, SanType,
 };
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status};
+use tonic::service::Routes;
+use tower::ServiceExt as _;
 
 use super::*;
 use crate::certificate::issue_name;
 use crate::incoming::tls_incoming;
-use crate::v1::admin_client::AdminClient;
-use crate::v1::admin_server::{Admin, AdminServer};
-use crate::v1::*;
 
 pub(crate) const POD_0: &str = "zkensemble://default/quickstart/quickstart-0";
 const POD_1: &str = "zkensemble://default/quickstart/quickstart-1";
@@ -59,105 +58,13 @@ impl Ca {
     }
 }
 
-/// Answers Status with the caller's identity in `pod`, and refuses all other calls.
-struct EchoIdentity(Mutex<u64>);
-
-#[tonic::async_trait]
-impl Admin for EchoIdentity {
-    async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
-        let uri = request.extensions().get::<PeerInfo>().and_then(|peer| peer.uri.clone());
-        let mut calls = self.0.lock().unwrap();
-        *calls += 1;
-        let pod = uri.ok_or_else(|| Status::unauthenticated("no identity"))?;
-        Ok(Response::new(StatusResponse { pod, term: *calls, ..Default::default() }))
-    }
-
-    async fn leader_status(
-        &self,
-        _: Request<LeaderStatusRequest>,
-    ) -> Result<Response<LeaderStatusResponse>, Status> {
-        Err(Status::permission_denied("not part of this test"))
-    }
-
-    async fn bootstrap(&self, _: Request<BootstrapRequest>) -> Result<Response<BootstrapResponse>, Status> {
-        Err(Status::permission_denied("not part of this test"))
-    }
-
-    async fn join(&self, _: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
-        Err(Status::permission_denied("not part of this test"))
-    }
-
-    async fn take_control(
-        &self,
-        _: Request<TakeControlRequest>,
-    ) -> Result<Response<TakeControlResponse>, Status> {
-        Err(Status::permission_denied("not part of this test"))
-    }
-
-    async fn add_learner(
-        &self,
-        _: Request<AddLearnerRequest>,
-    ) -> Result<Response<MembershipResponse>, Status> {
-        Err(Status::permission_denied("not part of this test"))
-    }
-
-    async fn change_voters(
-        &self,
-        _: Request<ChangeVotersRequest>,
-    ) -> Result<Response<MembershipResponse>, Status> {
-        Err(Status::permission_denied("not part of this test"))
-    }
-
-    async fn transfer_leadership(
-        &self,
-        _: Request<TransferLeadershipRequest>,
-    ) -> Result<Response<TransferLeadershipResponse>, Status> {
-        Err(Status::permission_denied("not part of this test"))
-    }
-
-    type SnapshotStream = tokio_stream::Empty<Result<SnapshotChunk, Status>>;
-
-    async fn snapshot(&self, _: Request<SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
-        Err(Status::permission_denied("not part of this test"))
-    }
-
-    async fn restore(
-        &self,
-        _: Request<tonic::Streaming<RestoreChunk>>,
-    ) -> Result<Response<RestoreResponse>, Status> {
-        Err(Status::permission_denied("not part of this test"))
-    }
-
-    async fn set_serving(
-        &self,
-        _: Request<SetServingRequest>,
-    ) -> Result<Response<SetServingResponse>, Status> {
-        Err(Status::permission_denied("not part of this test"))
-    }
-    async fn raise_apply_level(
-        &self,
-        _: Request<RaiseApplyLevelRequest>,
-    ) -> Result<Response<RaiseApplyLevelResponse>, Status> {
-        Err(Status::permission_denied("not part of this test"))
-    }
-    async fn close_connections(
-        &self,
-        _: Request<CloseConnectionsRequest>,
-    ) -> Result<Response<CloseConnectionsResponse>, Status> {
-        Err(Status::permission_denied("not part of this test"))
-    }
-    async fn inspect(&self, _: Request<InspectRequest>) -> Result<Response<InspectResponse>, Status> {
-        Err(Status::permission_denied("not part of this test"))
-    }
-    async fn restart(&self, _: Request<RestartRequest>) -> Result<Response<RestartResponse>, Status> {
-        Err(Status::permission_denied("not part of this test"))
-    }
-    async fn set_aside(&self, _: Request<SetAsideRequest>) -> Result<Response<SetAsideResponse>, Status> {
-        Err(Status::permission_denied("not part of this test"))
-    }
-    async fn recover(&self, _: Request<RecoverRequest>) -> Result<Response<RecoverResponse>, Status> {
-        Err(Status::permission_denied("not part of this test"))
-    }
+/// Answers each call with its number and the caller's identity.
+fn echo_identity() -> Routes {
+    let calls = Arc::new(AtomicU64::new(1));
+    let echo = async move |Extension(peer): Extension<PeerInfo>| {
+        [("echo", format!("{} {}", calls.fetch_add(1, Ordering::Relaxed), peer.uri.unwrap()))]
+    };
+    Router::new().fallback(echo).into()
 }
 
 async fn serve(config: Arc<ServerConfig>) -> String {
@@ -166,7 +73,7 @@ async fn serve(config: Arc<ServerConfig>) -> String {
     let incoming = tls_incoming(listener, move || Ok(config.clone()), None, None, None);
     tokio::spawn(
         tonic::transport::Server::builder()
-            .add_service(AdminServer::new(EchoIdentity(Mutex::new(0))))
+            .add_routes(echo_identity())
             .serve_with_incoming(ReceiverStream::new(incoming)),
     );
     address
@@ -176,9 +83,10 @@ pub(crate) async fn serve_as(ca: &Ca, uris: &[&str]) -> String {
     serve(ca.server(uris)).await
 }
 
-/// Sends one call. Any reply is a success.
-pub(crate) async fn ask(channel: Channel) -> Result<(), Status> {
-    AdminClient::new(channel).status(StatusRequest {}).await.map(drop)
+/// Sends one call, and returns the answer of [`echo_identity`].
+pub(crate) async fn ask(channel: Channel) -> Result<String, tonic::transport::Error> {
+    let response = channel.oneshot(http::Request::new(tonic::body::Body::empty())).await?;
+    Ok(response.headers()["echo"].to_str().unwrap().to_owned())
 }
 
 fn chain(error: &dyn Error) -> String {
@@ -195,10 +103,9 @@ fn chain(error: &dyn Error) -> String {
 async fn both_sides_get_the_identity_of_the_other() {
     let ca = Ca::new();
     let address = serve_as(&ca, &[POD_0]).await;
-    let mut client = AdminClient::new(connect(&address, POD_0, &ca.identity(OPERATOR)).await.unwrap());
+    let channel = connect(&address, POD_0, &ca.identity(OPERATOR)).await.unwrap();
     for calls in 1..=2 {
-        let answer = client.status(StatusRequest {}).await.unwrap().into_inner();
-        assert_eq!((answer.pod.as_str(), answer.term), (OPERATOR, calls));
+        assert_eq!(ask(channel.clone()).await.unwrap(), format!("{calls} {OPERATOR}"));
     }
 }
 
@@ -248,7 +155,7 @@ async fn a_caller_of_another_ca_gets_no_answer() {
     let identity = ClientIdentity::load(&ours.pem(), leaf.cert.as_bytes(), leaf.key.as_bytes()).unwrap();
     // In TLS 1.3, the caller sees the refusal only after its own handshake is complete.
     if let Ok(channel) = connect(&address, POD_0, &identity).await {
-        AdminClient::new(channel).status(StatusRequest {}).await.unwrap_err();
+        ask(channel).await.unwrap_err();
     }
 }
 

@@ -1,11 +1,14 @@
-//! Reads the identity and the issue number from a certificate, and finds the CA that signed it.
+//! Reads the identity and the issue number from a certificate, finds the CA that signed it, and checks its revocation.
 //!
 //! All pods mount the keys of all members, so a pod that was removed by scaling down could pretend
 //! to be any of them. The remaining members therefore get certificates of the next issue. Earlier
 //! issues are refused once every member uses its new certificate. A certificate from a release
 //! without issue numbers has the issue 0.
 
+use std::collections::BTreeSet;
+
 use rustls_pki_types::CertificateDer;
+use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use x509_parser::extensions::GeneralName;
 
@@ -44,6 +47,29 @@ pub fn is_signed_by(certificate: &CertificateDer<'_>, ca: &CertificateDer<'_>) -
 /// operator can detect when all of them trust a new CA.
 pub fn digest_of_cas(pem: &[u8]) -> String {
     format!("{:x}", Sha256::digest(pem))
+}
+
+/// The valid certificates of ZkUsers. Every other certificate of their CA is revoked.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct UserCertificates {
+    /// The certificate of the CA, in PEM.
+    pub ca: String,
+    /// The subject and key of each valid certificate, as computed by [`holder`].
+    pub holders: BTreeSet<String>,
+}
+
+impl UserCertificates {
+    /// Whether this CA has signed the certificate, and no ZkUser has its subject and key.
+    pub fn is_revoked(&self, certificate: &CertificateDer<'_>) -> bool {
+        !holder(certificate).is_some_and(|holder| self.holders.contains(&holder))
+            && first_certificate(self.ca.as_bytes()).is_ok_and(|ca| is_signed_by(certificate, &ca))
+    }
+}
+
+/// Identifies the subject and the key of a certificate: SHA-256 in hex. A renewal changes neither.
+pub fn holder(certificate: &CertificateDer<'_>) -> Option<String> {
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    Some(format!("{:x}", Sha256::digest([parsed.subject().as_raw(), parsed.public_key().raw].concat())))
 }
 
 /// The `zkensemble://…` name of the certificate. `None` if there is none or more than one, because

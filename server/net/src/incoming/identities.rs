@@ -9,7 +9,6 @@ use rustls_pki_types::CertificateDer;
 
 use super::{CallerCheck, Connection, ConnectionSlots};
 use crate::certificate;
-use crate::roles::Identities;
 
 /// Maximum number of connections of one identity. The operator has one or two, and each waiting backup has one.
 const CONNECTIONS_PER_IDENTITY_MAX: usize = 32;
@@ -29,11 +28,11 @@ impl IdentityLimit {
     }
 }
 
-/// Accepts only the pods of an ensemble. Refusing each call would not be enough: frames without a call cost CPU too.
-pub fn only_pods(identities: Identities) -> CallerCheck {
+/// Accepts only the identities of pods. Refusing each call would not be enough: frames without a call cost CPU too.
+pub fn only_pods(is_pod: impl Fn(&str) -> bool + Send + Sync + 'static) -> CallerCheck {
     Arc::new(move |_: IpAddr, leaf: CertificateDer<'static>| {
         let verdict = match certificate::identity(&leaf) {
-            Some(uri) if identities.pod(&uri).is_some() => Ok(()),
+            Some(uri) if is_pod(&uri) => Ok(()),
             uri => {
                 let caller = uri.as_deref().unwrap_or("a certificate without an identity");
                 let why = format!("{caller} is not a member: this port is for members");
