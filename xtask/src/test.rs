@@ -23,6 +23,8 @@ use needs::Machine;
 use selection::{Request, Selection};
 use stage::{Stage, Use};
 
+#[cfg(test)]
+mod dependencies;
 mod links;
 mod linters;
 mod long;
