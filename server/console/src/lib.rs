@@ -35,7 +35,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use zke_front::clients::Clients;
-use zke_net::render_queue::RenderQueue;
+use zke_net::work_limiter::WorkLimiter;
 
 use history::{History, Sample};
 use logins::Logins;
@@ -69,13 +69,13 @@ pub struct Console {
     settings: Settings,
     logins: Mutex<Logins>,
     history: Mutex<History>,
-    render_queue: RenderQueue,
+    render_queue: WorkLimiter,
     large_forms: Arc<Semaphore>,
 }
 
 impl Console {
     pub fn new(clients: Arc<Clients>, settings: Settings) -> Arc<Self> {
-        let render_queue = RenderQueue::default();
+        let render_queue = WorkLimiter::for_pages();
         Arc::new(Self {
             clients,
             settings,

@@ -13,7 +13,6 @@ use std::time::Duration;
 use axum::extract::{ConnectInfo, Request};
 use axum::middleware::{map_request, map_response};
 use axum::response::Response;
-use axum::serve::Listener;
 use axum::{Extension, Router};
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -21,12 +20,12 @@ use hyper_util::server::graceful::GracefulShutdown;
 use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::Notify;
 use tower::Layer as _;
 
 use crate::accepted::AcceptedSocket;
-use crate::handshakes::Handshakes;
-use crate::sockets::{Postponed, Sockets};
+use crate::listener::{Admitted, Listener};
+use crate::slots::ConnectionSlots;
 use crate::turn::end_turn;
 pub use unsent::Unsent;
 
@@ -48,22 +47,16 @@ pub async fn serve(socket: TcpListener, router: Router, stop: impl Future<Output
     let _ = tokio::time::timeout(STOP_TIMEOUT, connections.shutdown()).await;
 }
 
-async fn accept(mut socket: TcpListener, router: Router, connections: &GracefulShutdown) {
-    // Callers never authenticate, so each connection counts as an unfinished handshake.
-    let open = Arc::new(Mutex::new(Handshakes::new(CONNECTIONS_MAX)));
-    let (sockets, mut postponed) = (Sockets::new(CONNECTIONS_MAX), Postponed::default());
+async fn accept(socket: TcpListener, router: Router, connections: &GracefulShutdown) {
+    let mut listener = Listener::new(socket, Arc::new(ConnectionSlots::with_capacity(CONNECTIONS_MAX)));
     let responses = Arc::new(Mutex::new(Unsent::default()));
     // hyper alone would handle many pipelined requests of one caller before the next probe is read.
     let router = router.layer(map_request(async |request: Request| {
         end_turn().await;
         request
     }));
-    // This `accept` never fails: it retries after operating system errors.
-    while let Ok((stream, peer)) = postponed.or(async { Ok(Listener::accept(&mut socket).await) }).await {
-        let Some(permit) = sockets.admit(peer.ip()) else {
-            postponed.keep(stream, peer);
-            continue;
-        };
+    loop {
+        let Admitted { stream, peer, slot } = listener.accept().await;
         let close = Arc::new(Notify::new());
         let count = {
             let (responses, close) = (Arc::clone(&responses), Arc::clone(&close));
@@ -77,19 +70,13 @@ async fn accept(mut socket: TcpListener, router: Router, connections: &GracefulS
             .max_buf_size(HEADER_BYTES_MAX)
             .serve_connection(TokioIo::new(AcceptedSocket::new(stream)), service);
         let connection = connections.watch(connection);
-        // Dropping the sender evicts a connection.
-        let (sender, evicted) = oneshot::channel::<()>();
-        let (place, _oldest) = open.lock().begin(peer.ip(), sender);
-        let open = Arc::clone(&open);
         tokio::spawn(async move {
             tokio::select! {
                 biased;
-                _ = evicted => {}
+                () = slot.closed() => {}
                 () = close.notified() => {}
                 _ = connection => {}
             }
-            open.lock().end(place);
-            drop(permit);
         });
     }
 }

@@ -1,7 +1,7 @@
 //! Accepts connections for a tonic server, with or without TLS, and limits their number.
 //!
 //! A new connection never waits for a free place, so open connections cannot block others. At the
-//! limit, [`Handshakes`] selects a connection to close. There is one limit for connections that
+//! limit, [`ConnectionSlots`] selects a connection to close. There is one limit for connections that
 //! have not started HTTP/2 yet, and another one for those that have.
 //!
 //! Handshakes from known addresses have their own limit and their own thread, so that a flood from any number of other
@@ -21,21 +21,21 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
+use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::transport::server::Connected;
 
 use crate::causes::chain;
 use crate::dial::probe_when_idle;
-use crate::handshakes::{Handshake, Handshakes};
+use crate::listener::{Admitted, Listener, Policy};
 use crate::log_limiter::LogLimiter;
-use crate::sockets::{Postponed, SocketPermit, Sockets};
+use crate::slots::{ConnectionSlot, ConnectionSlots, NoSlot};
 use crate::tls::{self, HANDSHAKE_TIMEOUT, PeerInfo, TlsError};
 use handshake_thread::HandshakeThread;
 use known::{KnownAddresses, Origin};
@@ -51,9 +51,6 @@ pub const HANDSHAKES_MAX: usize = 128;
 const CONNECTIONS_MAX: usize = 256;
 /// Maximum number of accepted connections that the server has not taken yet. The server normally takes them at once.
 const READY_MAX: usize = 16;
-/// Pause after a failed accept, which means that the process has no file descriptors or memory
-/// left.
-const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The time for which new connections use a TLS configuration before the files are read again. Anybody can connect, and
 /// reading the files is the slowest step before the handshake.
 const CONFIG_INTERVAL: Duration = Duration::from_secs(1);
@@ -87,11 +84,11 @@ pub fn tls_incoming(
 ) -> mpsc::Receiver<io::Result<Connection<TlsStream<TcpStream>>>> {
     let mut config = kept(config);
     let (for_known, for_unknown) = (HandshakeThread::start(), HandshakeThread::start());
-    let greet = move |tcp, origin: Origin, permit: Arc<SocketPermit>| {
+    let greet = move |tcp, origin: Origin, slot: Arc<ConnectionSlot>| {
         let thread = if origin == Origin::Known { &for_known } else { &for_unknown };
         let (config, check) = (config(Instant::now()), check.clone());
         let mut handshake = thread.spawn(async move {
-            let _permit = permit;
+            let _slot = slot;
             accept_checked(tcp, config?, check).await
         });
         async move {
@@ -173,7 +170,7 @@ fn is_private(address: IpAddr) -> bool {
 
 fn incoming<S, F>(
     listener: TcpListener,
-    mut greet: impl FnMut(TcpStream, Origin, Arc<SocketPermit>) -> F + Send + 'static,
+    mut greet: impl FnMut(TcpStream, Origin, Arc<ConnectionSlot>) -> F + Send + 'static,
     members: Option<MemberAddresses>,
     frames: Frames<S>,
 ) -> mpsc::Receiver<io::Result<Connection<S>>>
@@ -183,33 +180,17 @@ where
 {
     let (ready, incoming) = mpsc::channel(READY_MAX);
     tokio::spawn(async move {
-        let [for_known, for_unknown] =
-            [HANDSHAKES_MAX / 2; 2].map(|max| (ConnectionSlots::new(max), Sockets::new(max)));
-        let connections = ConnectionSlots::new(CONNECTIONS_MAX);
         let known = Arc::new(KnownAddresses::new(members));
+        let [for_known, for_unknown] = [HANDSHAKES_MAX / 2; 2].map(slots);
+        let mut listener = Listener::new(listener, ByOrigin { known: known.clone(), for_known, for_unknown });
+        let connections = slots(CONNECTIONS_MAX);
         let refusals = Arc::new(LogLimiter::default());
-        let mut postponed = Postponed::default();
         loop {
-            let accepted = tokio::select! {
-                accepted = postponed.or(listener.accept()) => accepted,
+            let Admitted { stream: tcp, peer, slot: (origin, slot) } = tokio::select! {
+                admitted = listener.accept() => admitted,
                 () = ready.closed() => return,
             };
-            let (tcp, peer) = match accepted {
-                Ok(accepted) => accepted,
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_RETRY_INTERVAL).await;
-                    continue;
-                }
-            };
             let address = peer.ip();
-            let origin = known.origin(address);
-            let (handshakes, sockets) = if origin == Origin::Known { &for_known } else { &for_unknown };
-            // Each task that may own the socket keeps the permit, until the server has the connection.
-            let Some(permit) = sockets.admit(address).map(Arc::new) else {
-                postponed.keep(tcp, peer);
-                continue;
-            };
             if let Err(error) = tcp.set_nodelay(true) {
                 // Without this option, a reply may wait for the acknowledgement of the previous
                 // one, which delayed every fourth write by 40 ms.
@@ -224,29 +205,28 @@ where
                 tracing::debug!(%address, %error, "closed a connection: cannot set its keepalive");
                 continue;
             }
-            let mut place = handshakes.take(address);
+            // Each task that may own the socket keeps the slot, until the server has the connection.
+            let slot = Arc::new(slot);
             let (ready, connections, greeting) =
-                (ready.clone(), connections.clone(), greet(tcp, origin, permit.clone()));
+                (ready.clone(), connections.clone(), greet(tcp, origin, slot.clone()));
             let (refusals, frames, known) = (refusals.clone(), frames.clone(), known.clone());
             tokio::spawn(async move {
-                let _permit = permit;
                 let greeted = tokio::select! {
-                    () = place.lost() => return,
+                    () = slot.closed() => return,
                     greeted = timeout(HANDSHAKE_TIMEOUT, read_preface(greeting, frames.is_some())) => greeted,
                 };
-                drop(place);
                 match greeted.unwrap_or_else(|_| Err(TlsError::Accept(io::ErrorKind::TimedOut.into()))) {
                     Ok((stream, info, start)) => {
                         known.remember(address);
-                        let place = connections.take(address);
+                        let connection = Connection::new(stream, info, connections.take_over(address));
                         // Sending fails only if the server has stopped in the meantime.
                         match (start, frames) {
                             (Start::Frames, Some(frames)) => {
                                 let replayed = PREFACE.len();
-                                let _ = frames.send(Connection { stream, info, replayed, place }).await;
+                                let _ = frames.send(Connection { replayed, ..connection }).await;
                             }
                             _ => {
-                                let _ = ready.send(Ok(Connection { stream, info, replayed: 0, place })).await;
+                                let _ = ready.send(Ok(connection)).await;
                             }
                         }
                     }
@@ -289,73 +269,25 @@ async fn read_preface<S: AsyncRead + Unpin>(
     Err(TlsError::Accept(io::Error::new(io::ErrorKind::InvalidData, "the caller does not use HTTP/2")))
 }
 
-/// A limited set of connections. At the limit, a new connection closes an existing one.
-#[derive(Clone)]
-struct ConnectionSlots(Arc<SlotState>);
-
-struct SlotState {
-    connections: Mutex<Handshakes<oneshot::Sender<()>>>,
-    full: LogLimiter,
+/// The policy of these ports: known and unknown addresses have separate slots for their handshakes.
+struct ByOrigin {
+    known: Arc<KnownAddresses>,
+    for_known: Arc<ConnectionSlots>,
+    for_unknown: Arc<ConnectionSlots>,
 }
 
-/// The permission of one connection to stay open, until it is dropped.
-struct ConnectionSlot {
-    places: ConnectionSlots,
-    address: IpAddr,
-    name: Handshake,
-    /// `None` after the slot was given to another connection.
-    held: Option<oneshot::Receiver<()>>,
-}
+impl Policy for ByOrigin {
+    type Slot = (Origin, ConnectionSlot);
 
-impl ConnectionSlots {
-    fn new(max: usize) -> ConnectionSlots {
-        ConnectionSlots(Arc::new(SlotState {
-            connections: Mutex::new(Handshakes::new(max)),
-            full: LogLimiter::default(),
-        }))
-    }
-
-    fn take(&self, address: IpAddr) -> ConnectionSlot {
-        let (handle, held) = oneshot::channel();
-        let mut connections = self.0.connections.lock();
-        // Dropping the handle notifies the task of that connection.
-        let (name, closed) = connections.begin(address, handle);
-        let open = connections.len();
-        drop(connections);
-        if closed.is_some()
-            && let Some(more) = self.0.full.is_due(Instant::now())
-        {
-            tracing::warn!(
-                open,
-                newest = %address,
-                closed_since_the_last_line = more,
-                "too many connections to this port: closing the oldest connection of the network with the most connections"
-            );
-        }
-        ConnectionSlot { places: self.clone(), address, name, held: Some(held) }
+    fn admit(&self, address: IpAddr) -> Result<Self::Slot, NoSlot> {
+        let origin = self.known.origin(address);
+        let slots = if origin == Origin::Known { &self.for_known } else { &self.for_unknown };
+        Ok((origin, slots.take(address)?))
     }
 }
 
-impl ConnectionSlot {
-    /// Whether another connection has taken this slot. Wakes the caller when that happens.
-    fn poll_lost(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let Some(held) = &mut self.held else { return Poll::Ready(()) };
-        let lost = Pin::new(held).poll(cx).map(|_| ());
-        if lost.is_ready() {
-            self.held = None;
-        }
-        lost
-    }
-
-    async fn lost(&mut self) {
-        std::future::poll_fn(|cx| self.poll_lost(cx)).await;
-    }
-}
-
-impl Drop for ConnectionSlot {
-    fn drop(&mut self) {
-        self.places.0.connections.lock().end(self.name);
-    }
+fn slots(max: usize) -> Arc<ConnectionSlots> {
+    Arc::new(ConnectionSlots::with_capacity(max).with_warnings())
 }
 
 /// An accepted connection. It fails when another connection takes its slot. Handlers find [`PeerInfo`] in the
@@ -366,14 +298,19 @@ pub struct Connection<S> {
     /// The number of bytes of [`PREFACE`] that were replayed to the server. The real preface was already read from the
     /// stream.
     replayed: usize,
-    place: ConnectionSlot,
+    slot: ConnectionSlot,
+    evicted: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
 impl<S> Connection<S> {
+    fn new(stream: S, info: PeerInfo, slot: ConnectionSlot) -> Self {
+        Self { stream, info, replayed: 0, evicted: Box::pin(slot.closed()), slot }
+    }
+
     /// Fails a blocked write if the slot is lost. HTTP/2 does not read while it cannot write, so a caller that does not
     /// read could otherwise keep any number of connections open.
     fn unless_lost<T>(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
-        if written.is_pending() && self.place.poll_lost(cx).is_ready() {
+        if written.is_pending() && self.evicted.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
         written
@@ -394,7 +331,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Connection<S> {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.place.poll_lost(cx).is_ready() {
+        if self.evicted.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
         let preface = &PREFACE[self.replayed..];

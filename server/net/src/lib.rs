@@ -1,18 +1,22 @@
 //! The network code that the server, the operator and the command line share: accepting and opening connections,
 //! mutual TLS, and the limits on anonymous callers. It depends on no other crate of this workspace.
+//!
+//! Every port has a [`listener`] and its own [`slots`]. [`http`] and [`incoming`] build the ports for HTTP and gRPC on
+//! them.
 
 pub mod accepted;
 pub mod causes;
 pub mod certificate;
 pub mod dial;
+mod eviction_queue;
 pub mod file_name;
-pub mod handshakes;
 pub mod http;
 pub mod incoming;
-mod log_limiter;
+pub mod listener;
+pub mod log_limiter;
 pub mod pem;
-pub mod render_queue;
 pub mod resolver;
-pub mod sockets;
+pub mod slots;
 pub mod tls;
 pub mod turn;
+pub mod work_limiter;

@@ -11,16 +11,15 @@ use zke_front::clients::Clients;
 use zke_front::hub::Hub;
 use zke_front::telemetry::stats::Stats;
 use zke_net::http::Unsent;
-use zke_net::render_queue::RenderQueue;
+use zke_net::slots::ConnectionSlots;
+use zke_net::work_limiter::WorkLimiter;
 use zke_tree::Term;
 
 use crate::access::Access;
 use crate::config::{Config, Listen, Live};
 use crate::files::followed_files::FollowedFiles;
 use crate::monitoring::insight::Insight;
-use crate::monitoring::list_limiter::ListLimiter;
 use crate::monitoring::view::CachedStats;
-use crate::ports::slots::ConnectionSlots;
 use crate::process::{logging, open_files};
 
 /// ZooKeeper's initial trace mask: client requests, server packets, sessions and warnings.
@@ -38,10 +37,10 @@ pub struct Daemon {
     pub access: Arc<Access>,
     pub slots: Arc<ConnectionSlots>,
     /// Limits requests for long lists.
-    pub list_limiter: ListLimiter,
+    pub list_limiter: WorkLimiter,
     /// The large answers to four-letter words that clients have not read yet.
     pub(crate) unsent_answers: Mutex<Unsent>,
-    render_queue: RenderQueue,
+    render_queue: WorkLimiter,
     pub findings: CachedStats,
     pub(crate) insight: Insight,
     /// Notified when an administrator asks for a restart.
@@ -61,13 +60,8 @@ impl Daemon {
     ) -> Arc<Self> {
         let files_max = open_files::raise();
         let reserved = open_files::reserved(&config, files_max);
-        let slots = ConnectionSlots::new(
-            files_max - reserved,
-            reserved,
-            config.max_cnxns,
-            config.max_client_cnxns,
-            Arc::clone(&stats),
-        );
+        let slots =
+            ConnectionSlots::new(files_max - reserved, reserved, config.max_cnxns, config.max_client_cnxns);
         let random = Box::new(rand::fill::<[u8]>);
         let options = config.client_options.clone();
         let clients = Clients::new(member, hub, stats, options, Arc::clone(&access.known), random);
@@ -77,10 +71,10 @@ impl Daemon {
             live: Mutex::new(Live::at_start(&config)),
             config,
             access: Arc::new(access),
-            slots,
-            list_limiter: ListLimiter::default(),
+            slots: Arc::new(slots),
+            list_limiter: WorkLimiter::for_lists(),
             unsent_answers: Mutex::default(),
-            render_queue: RenderQueue::default(),
+            render_queue: WorkLimiter::for_pages(),
             findings: CachedStats::default(),
             insight: Insight::default(),
             restart: Notify::new(),
@@ -116,7 +110,7 @@ impl Daemon {
         }
     }
 
-    /// Runs expensive `work` for an anonymous caller in the [`RenderQueue`]. The error is the text for the caller.
+    /// Runs expensive `work` for an anonymous caller in the [`WorkLimiter`]. The error is the text for the caller.
     pub(crate) async fn render<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Daemon) -> T + Send + 'static,

@@ -4,6 +4,5 @@ pub mod figures;
 pub mod four_letter;
 pub mod http;
 pub(crate) mod insight;
-pub mod list_limiter;
 pub mod metrics;
 pub mod view;

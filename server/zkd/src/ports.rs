@@ -5,5 +5,4 @@ mod fair;
 pub mod listener;
 pub(crate) mod peer_port;
 pub(crate) mod reconfig_ports;
-pub mod slots;
 pub mod workers;

@@ -70,7 +70,7 @@ const HANDSHAKE: u8 = 0x16;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest time that a handshake counts against the limit on simultaneous handshakes. With that limit, the first of
 /// many clients finish early instead of all finishing late. One handshake needs about a millisecond of CPU time. A
-/// client that is slower than this constant costs only memory, which [`crate::ports::slots`] bounds, and must not delay
+/// client that is slower than this constant costs only memory, which [`zke_net::slots`] bounds, and must not delay
 /// others.
 const TURN: Duration = Duration::from_millis(100);
 

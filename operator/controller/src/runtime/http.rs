@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
 use tokio::net::TcpListener;
-use zke_net::render_queue::RenderQueue;
+use zke_net::work_limiter::WorkLimiter;
 
 use crate::runtime::metrics::Metrics;
 
@@ -45,10 +45,10 @@ pub fn router(metrics: Metrics, readiness: Readiness) -> Router {
         .route("/metrics", get(metrics_page))
         .route("/livez", get(async || "ok\n"))
         .route("/readyz", get(readyz))
-        .with_state((metrics, RenderQueue::default()))
+        .with_state((metrics, WorkLimiter::for_pages()))
 }
 
-async fn metrics_page(State((metrics, queue)): State<(Metrics, RenderQueue)>) -> (StatusCode, String) {
+async fn metrics_page(State((metrics, queue)): State<(Metrics, WorkLimiter)>) -> (StatusCode, String) {
     match queue.run(move || metrics.render()).await {
         Ok(Ok(text)) => (StatusCode::OK, text),
         Ok(Err(error)) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use zke_net::log_limiter::LogLimiter;
 use zke_tree::OverQuota;
 
 use crate::telemetry::stats::Stats;
@@ -14,9 +14,15 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The number of characters of a path that a line shows.
 const SHOWN_CHARS_MAX: usize = 1_000;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct QuotaLog {
-    last_line: Mutex<Option<Instant>>,
+    lines: LogLimiter,
+}
+
+impl Default for QuotaLog {
+    fn default() -> Self {
+        Self { lines: LogLimiter::new(INTERVAL) }
+    }
 }
 
 impl QuotaLog {
@@ -29,22 +35,12 @@ impl QuotaLog {
         for OverQuota { path, measure, usage, limit, refused } in over_quota {
             let counter = if *refused { &stats.quota_refused } else { &stats.quota_exceeded };
             counter.add(1);
-            if self.may_log() {
+            if self.lines.is_due(Instant::now()).is_some() {
                 // The debug format escapes control characters in the path.
                 let path: String = path.chars().take(SHOWN_CHARS_MAX).collect();
                 tracing::warn!(?path, ?measure, usage, limit, refused, "a write exceeds a quota");
             }
         }
-    }
-
-    fn may_log(&self) -> bool {
-        let now = Instant::now();
-        let mut last_line = self.last_line.lock();
-        let may = last_line.is_none_or(|last| now - last >= INTERVAL);
-        if may {
-            *last_line = Some(now);
-        }
-        may
     }
 }
 

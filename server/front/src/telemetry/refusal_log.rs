@@ -3,16 +3,16 @@
 //! Refused clients try again at once, and anybody can connect. There is therefore one line a minute for each reason and
 //! address, with the number of omitted lines.
 
-use std::collections::hash_map::Entry;
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::io;
-use std::mem::{Discriminant, discriminant, take};
+use std::mem::{Discriminant, discriminant};
 use std::net::IpAddr;
 use std::num::NonZeroU32;
 use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
 use zke_consensus::NotServing;
+use zke_net::log_limiter::LogLimiter;
 use zke_wire::{FrameError, Zxid};
 
 use crate::auth::identity::AuthError;
@@ -20,9 +20,8 @@ use crate::auth::sasl::SaslError;
 use crate::endings::keep;
 
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Maximum number of tracked pairs of reason and address, which take about 60 KiB. Beyond it, all other addresses share
-/// one line a minute for each reason.
-const LINES_MAX: usize = 1_000;
+/// Maximum number of logged refusals that are kept for display.
+const RECENT_MAX: usize = 1_000;
 /// Maximum length of a logged reason, which may quote the client's input.
 const TEXT_MAX_CHARS: usize = 300;
 
@@ -79,10 +78,9 @@ pub enum Reason {
     Foreign,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct RefusalLog {
-    /// The lines of the last minute.
-    lines: Mutex<HashMap<Key, Line>>,
+    lines: LogLimiter<Discriminant<Reason>>,
     recent: Mutex<VecDeque<Refusal>>,
 }
 
@@ -94,13 +92,10 @@ pub struct Refusal {
     pub text: String,
 }
 
-/// The reason and the address: each pair has a line of its own.
-type Key = (Discriminant<Reason>, Option<IpAddr>);
-
-#[derive(Debug)]
-struct Line {
-    written: Instant,
-    left_out: u64,
+impl Default for RefusalLog {
+    fn default() -> Self {
+        Self { lines: LogLimiter::new(INTERVAL), recent: Mutex::default() }
+    }
 }
 
 impl RefusalLog {
@@ -109,7 +104,7 @@ impl RefusalLog {
         let due = self.is_due(address, reason, Instant::now());
         if due.is_some() && !matches!(reason, Reason::NonFatalSasl(_) | Reason::IgnoredPassword) {
             let text = reason.to_string().chars().take(TEXT_MAX_CHARS).collect();
-            keep(&mut self.recent.lock(), Refusal { time: SystemTime::now(), address, text }, LINES_MAX);
+            keep(&mut self.recent.lock(), Refusal { time: SystemTime::now(), address, text }, RECENT_MAX);
         }
         let address = address.map(tracing::field::display);
         let outcome = match reason {
@@ -129,29 +124,7 @@ impl RefusalLog {
 
     /// Returns the number of lines that were omitted since the last one, or `None` if no line is due at `now`.
     fn is_due(&self, address: Option<IpAddr>, reason: &Reason, now: Instant) -> Option<u64> {
-        let is_recent = |line: &Line| now.saturating_duration_since(line.written) < INTERVAL;
-        let mut key = (discriminant(reason), address);
-        let mut lines = self.lines.lock();
-        if lines.len() >= LINES_MAX && !lines.contains_key(&key) {
-            lines.retain(|_, line| is_recent(line));
-            if lines.len() >= LINES_MAX {
-                key.1 = None;
-            }
-        }
-        match lines.entry(key) {
-            Entry::Occupied(mut line) if is_recent(line.get()) => {
-                line.get_mut().left_out += 1;
-                None
-            }
-            Entry::Occupied(mut line) => {
-                line.get_mut().written = now;
-                Some(take(&mut line.get_mut().left_out))
-            }
-            Entry::Vacant(line) => {
-                line.insert(Line { written: now, left_out: 0 });
-                Some(0)
-            }
-        }
+        self.lines.is_due_for(discriminant(reason), address, now)
     }
 }
 
@@ -177,17 +150,6 @@ mod tests {
         assert_eq!(lines.is_due(address(1), &frame(11), begun), Some(0));
         assert_eq!(lines.is_due(address(1), &frame(12), begun), None);
         assert_eq!(lines.is_due(address(1), &too_many(), begun + INTERVAL), Some(1));
-    }
-
-    #[test]
-    fn a_flood_from_many_addresses_fills_neither_the_memory_nor_the_log() {
-        let (lines, begun) = (RefusalLog::default(), Instant::now());
-        let written = |now| (0..5_000).filter_map(|n| lines.is_due(address(n), &too_many(), now)).count();
-        assert_eq!(written(begun), LINES_MAX + 1);
-        assert_eq!(written(begun), 0);
-        assert_eq!(lines.lines.lock().len(), LINES_MAX + 1);
-        assert_eq!(lines.is_due(address(9_999), &too_many(), begun + INTERVAL), Some(0));
-        assert_eq!(lines.lines.lock().len(), 1);
     }
 
     #[test]

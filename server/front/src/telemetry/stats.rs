@@ -39,10 +39,6 @@ pub struct Stats {
     pub connections_rejected: Counter,
     /// Connections that this server closed on its own initiative.
     pub connections_dropped: Counter,
-    /// Connections that have not sent their first message yet.
-    pub handshakes: Gauge,
-    /// Connections that were closed before their first message, to make room for others.
-    pub handshakes_closed: Counter,
     /// Connect requests for an existing session.
     pub revalidations: Counter,
     pub auth_failures: Counter,
@@ -108,8 +104,6 @@ impl Default for Stats {
             connection_requests: Counter::default(),
             connections_rejected: Counter::default(),
             connections_dropped: Counter::default(),
-            handshakes: Gauge::default(),
-            handshakes_closed: Counter::default(),
             revalidations: Counter::default(),
             auth_failures: Counter::default(),
             ensemble_auth_failures: Counter::default(),

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
-use crate::handshakes::{Handshake, Handshakes};
+use crate::eviction_queue::{EvictionQueue, Ticket};
 
 /// Responses up to this size are not counted, so that they never close the connection of a probe. The limit on
 /// connections bounds their memory.
@@ -27,13 +27,13 @@ const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// The large responses of one port.
 pub struct Unsent {
     /// The size of each response, and a sender that closes its connection when it is dropped.
-    responses: Handshakes<(usize, oneshot::Sender<()>)>,
+    responses: EvictionQueue<(usize, oneshot::Sender<()>)>,
     total_bytes: usize,
 }
 
 impl Default for Unsent {
     fn default() -> Self {
-        Self { responses: Handshakes::new(usize::MAX), total_bytes: 0 }
+        Self { responses: EvictionQueue::new(usize::MAX), total_bytes: 0 }
     }
 }
 
@@ -54,18 +54,18 @@ impl Unsent {
         unsent.lock().remove(place);
     }
 
-    fn add(&mut self, peer: IpAddr, bytes: usize, evict: oneshot::Sender<()>) -> Handshake {
+    fn add(&mut self, peer: IpAddr, bytes: usize, evict: oneshot::Sender<()>) -> Ticket {
         self.total_bytes += bytes;
         while self.total_bytes > TOTAL_MAX_BYTES
             && let Some((freed, _)) = self.responses.take_oldest()
         {
             self.total_bytes -= freed;
         }
-        self.responses.begin(peer, (bytes, evict)).0
+        self.responses.push(peer, (bytes, evict)).0
     }
 
-    fn remove(&mut self, place: Handshake) {
-        self.total_bytes -= self.responses.end(place).map_or(0, |(bytes, _)| bytes);
+    fn remove(&mut self, place: Ticket) {
+        self.total_bytes -= self.responses.remove(place).map_or(0, |(bytes, _)| bytes);
     }
 }
 

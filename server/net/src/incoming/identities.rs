@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use rustls_pki_types::CertificateDer;
 
-use super::{CallerCheck, Connection, ConnectionSlots};
+use super::{CallerCheck, Connection, slots};
 use crate::certificate;
+use crate::slots::ConnectionSlots;
 
 /// Maximum number of connections of one identity. The operator has one or two, and each waiting backup has one.
 const CONNECTIONS_PER_IDENTITY_MAX: usize = 32;
@@ -16,15 +17,15 @@ const CONNECTIONS_PER_IDENTITY_MAX: usize = 32;
 /// A separate limit of connections for each identity, so that one certificate can neither evict the connections of
 /// another nor use much memory. Only the CA can create identities, which bounds their number.
 #[derive(Default)]
-pub struct IdentityLimit(HashMap<Option<String>, ConnectionSlots>);
+pub struct IdentityLimit(HashMap<Option<String>, Arc<ConnectionSlots>>);
 
 impl IdentityLimit {
     /// Moves a connection from the limit of its port to that of its identity, which may close an older connection.
-    pub fn admit<S>(&mut self, mut connection: Connection<S>) -> Connection<S> {
-        let slots = self.0.entry(connection.info.uri.clone());
-        let slots = slots.or_insert_with(|| ConnectionSlots::new(CONNECTIONS_PER_IDENTITY_MAX));
-        connection.place = slots.take(connection.place.address);
-        connection
+    pub fn admit<S>(&mut self, connection: Connection<S>) -> Connection<S> {
+        let own = self.0.entry(connection.info.uri.clone());
+        let own = own.or_insert_with(|| slots(CONNECTIONS_PER_IDENTITY_MAX));
+        let slot = own.take_over(connection.slot.address());
+        Connection { evicted: Box::pin(slot.closed()), slot, ..connection }
     }
 }
 

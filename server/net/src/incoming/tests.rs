@@ -170,13 +170,25 @@ async fn a_member_connection_has_tcp_keepalive_and_a_user_timeout() {
 
 #[tokio::test]
 async fn an_evicted_connection_fails_although_its_caller_does_not_read() {
-    let (slots, address) = (ConnectionSlots::new(1), IpAddr::from([10, 0, 0, 1]));
+    let (slots, address) = (slots(1), IpAddr::from([10, 0, 0, 1]));
     let (stream, _caller) = tokio::io::duplex(1);
-    let mut connection =
-        Connection { stream, info: PeerInfo::default(), replayed: 0, place: slots.take(address) };
-    let _next = slots.take(address);
+    let mut connection = Connection::new(stream, PeerInfo::default(), slots.take_over(address));
+    let _next = slots.take_over(address);
     let written = connection.write_all(b"more than the buffer").now_or_never();
     assert!(matches!(written, Some(Err(_))), "{written:?}");
+}
+
+#[test]
+fn an_identity_evicts_only_its_own_connections() {
+    let (port, mut limit) = (slots(1), IdentityLimit::default());
+    let connect = |uri: &str| {
+        let mut info = PeerInfo::default();
+        info.uri = Some(uri.to_owned());
+        limit.admit(Connection::new(tokio::io::empty(), info, port.take_over([10, 0, 0, 1].into())))
+    };
+    let mut all: Vec<_> = [OPERATOR].into_iter().chain([POD_0; 33]).map(connect).collect();
+    let is_open = all[..3].iter_mut().map(|one| one.read_u8().now_or_never().unwrap().is_ok());
+    assert_eq!(is_open.collect::<Vec<_>>(), [true, false, true]);
 }
 
 #[test]

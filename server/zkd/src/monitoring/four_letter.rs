@@ -2,7 +2,7 @@
 //!
 //! The words and the texts are exactly those of ZooKeeper 3.9: clients, probes and dashboards parse them. The whitelist
 //! alone decides which words are answered, in any state of the server. Long lists are built one at a time and truncated
-//! (see [`super::list_limiter`] and [`super::view::lists`]), so that a flood of words cannot slow down writes.
+//! (see [`zke_net::work_limiter`] and [`super::view::lists`]), so that a flood of words cannot slow down writes.
 //!
 //! Three additional words serve the queries of `zke`: see [`super::insight`].
 
@@ -131,8 +131,8 @@ pub fn reset_connections(clients: &Clients) {
 }
 
 async fn run_limited(word: &str, daemon: &Daemon, make: impl FnOnce() -> String) -> String {
-    let made = daemon.list_limiter.take(make).await;
-    made.unwrap_or_else(|| {
+    let made = daemon.list_limiter.run_here(make).await;
+    made.unwrap_or_else(|_| {
         format!(
             "{word} is not executed because too many requests for long lists are in progress: try again.\n"
         )

@@ -79,9 +79,9 @@ pub async fn answer(daemon: &Daemon, question: InsightQuery, caller: Caller) -> 
             return "cons is not executed because it is not in the whitelist.\n".to_owned();
         }
         InsightQuery::Sessions => {
-            match daemon.list_limiter.take(|| to_string(&sessions(&daemon.clients))).await {
-                Some(json) => json,
-                None => return "too many requests for long lists are in progress: try again\n".to_owned(),
+            match daemon.list_limiter.run_here(|| to_string(&sessions(&daemon.clients))).await {
+                Ok(json) => json,
+                Err(_) => return "too many requests for long lists are in progress: try again\n".to_owned(),
             }
         }
         InsightQuery::Load => {

@@ -35,6 +35,9 @@ pub fn text(
     families.own(status, stats);
     families.limits(daemon, status);
     families.sessions_ended(stats);
+    let slots = daemon.slots.usage();
+    families.gauge("zkd_handshakes", "Connections without a first message", slots.unfinished as f64);
+    families.counter("zkd_handshakes_closed", "Silent connections closed to make room", slots.evicted);
     TextEncoder::new().encode_to_string(&families.0)
 }
 
@@ -115,17 +118,11 @@ impl Families {
         for (name, help, value) in gauges {
             self.gauge(name, help, value as f64);
         }
-        let of_clients = [
-            ("zkd_handshakes", "Connections without a first message", &stats.handshakes),
-            ("zkd_answers_waiting", "Long replies that wait for others to be sent", &stats.answers_waiting),
-        ];
-        for (name, help, gauge) in of_clients {
-            self.gauge(name, help, gauge.get() as f64);
-        }
+        let waiting = stats.answers_waiting.get() as f64;
+        self.gauge("zkd_answers_waiting", "Long replies that wait for others to be sent", waiting);
         let counters = [
             ("zkd_quota_refused", "Writes that a hard quota refused", &stats.quota_refused),
             ("zkd_quota_exceeded", "Writes above a quota that is not enforced", &stats.quota_exceeded),
-            ("zkd_handshakes_closed", "Silent connections closed to make room", &stats.handshakes_closed),
             ("zkd_unread_closed", "Connections closed because clients did not read", &stats.unread_closed),
             ("zkd_audit_lost", "Lines of the audit log that were not written", &stats.audit_lost),
         ];

@@ -20,12 +20,12 @@ use zke_front::socket::{self, FLUSH_TIMEOUT};
 use zke_front::telemetry::refusal_log::Reason;
 use zke_net::accepted::AcceptedSocket;
 use zke_net::http::Unsent;
+use zke_net::slots::ConnectionSlot;
 use zke_wire::{ConnectRequest, FirstBytes};
 
 use crate::daemon::Daemon;
 use crate::monitoring::four_letter;
 use crate::ports::fair::{Fair, Meter};
-use crate::ports::slots::ConnectionSlot;
 use crate::ports::workers::Worker;
 use crate::tls;
 use crate::tls::{MessageRecords, PacedSocket};

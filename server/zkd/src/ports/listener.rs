@@ -5,16 +5,16 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use socket2::{Domain, Protocol, Socket, Type};
-use tokio::net::{TcpListener, TcpStream, lookup_host};
+use tokio::net::{TcpListener, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use zke_front::telemetry::refusal_log::Reason;
-use zke_net::sockets::Postponed;
+use zke_net::listener::{Admitted, Listener, Policy};
+use zke_net::slots::{ConnectionSlot, NoSlot};
 
 use crate::config::Listen;
 use crate::daemon::Daemon;
@@ -23,9 +23,6 @@ use crate::ports::workers::Workers;
 
 /// The length of the kernel's accept queue. It is large because all clients of a failed member connect at once.
 const BACKLOG: i32 = 4_096;
-/// Pause after a failed accept. The process or the system is out of file descriptors or memory, so only waiting helps.
-/// The timeouts of clients are longer.
-const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 /// Pause before a port that `reconfig` has chosen is tried again.
 const BIND_RETRY: Duration = Duration::from_secs(1);
 /// The system's errors for `::` if IPv6 is switched off.
@@ -79,8 +76,7 @@ pub fn bind_address(address: SocketAddr) -> io::Result<TcpListener> {
 pub async fn run(socket: TcpListener, protocol: PortProtocol, daemon: Arc<Daemon>, workers: Arc<Workers>) {
     let clients = &daemon.clients;
     let mut connections = JoinSet::new();
-    let mut postponed = Postponed::default();
-    let mut port = Port::Open(socket);
+    let mut listener = Listener::new(socket, ClientPolicy(&daemon));
     let mut address = daemon.client_address.subscribe();
     if *address.borrow() != daemon.config.clients {
         address.mark_changed();
@@ -92,20 +88,13 @@ pub async fn run(socket: TcpListener, protocol: PortProtocol, daemon: Arc<Daemon
             Some(ended) = connections.join_next() => report(ended),
             Ok(()) = address.changed(), if protocol != PortProtocol::Tls => {
                 if let Some(address) = address.borrow_and_update().clone() {
-                    // The old socket is closed first, because the new address may have the same port.
-                    port = Port::Opening(Box::pin(bind_when_free(address)));
+                    listener.move_to(bind_when_free(address));
                 }
             }
-            accepted = postponed.or(port.accept()) => match accepted {
-                Ok((stream, peer)) => admit(&mut connections, &mut postponed, &daemon, &workers, protocol, stream, peer),
-                Err(error) => {
-                    clients.refusal_log.log(None, &Reason::System(error));
-                    sleep(ACCEPT_RETRY).await;
-                }
-            },
+            admitted = listener.accept() => start(&mut connections, &daemon, &workers, protocol, admitted),
         }
     }
-    drop(port);
+    drop(listener);
     clients.hub.drain();
     let drained = timeout(DRAIN_TIMEOUT, async {
         while let Some(ended) = connections.join_next().await {
@@ -118,21 +107,29 @@ pub async fn run(socket: TcpListener, protocol: PortProtocol, daemon: Arc<Daemon
     }
 }
 
-/// The socket of a listener, which `reconfig` can move.
-enum Port {
-    Open(TcpListener),
-    Opening(Pin<Box<dyn Future<Output = TcpListener> + Send>>),
-}
+/// The policy of the ports for clients: they share their slots, and refusals are counted and logged.
+struct ClientPolicy<'a>(&'a Daemon);
 
-impl Port {
-    /// Waits for the next connection. Nothing is lost if the call is cancelled.
-    async fn accept(&mut self) -> io::Result<(TcpStream, SocketAddr)> {
-        loop {
-            match self {
-                Port::Open(socket) => return socket.accept().await,
-                Port::Opening(opening) => *self = Port::Open(opening.await),
-            }
-        }
+impl Policy for ClientPolicy<'_> {
+    type Slot = ConnectionSlot;
+
+    fn admit(&self, address: IpAddr) -> Result<ConnectionSlot, NoSlot> {
+        self.0.slots.take(address)
+    }
+
+    fn report_refusal(&self, address: IpAddr, reason: NoSlot) {
+        let reason = match reason {
+            NoSlot::ConnectionsOfAddress { max } => Reason::ConnectionsOfAddress { max },
+            NoSlot::Connections { max } => Reason::Connections { max },
+            NoSlot::OpenFiles { connections, reserved } => Reason::OpenFiles { connections, reserved },
+            NoSlot::Flood => Reason::Flood,
+        };
+        self.0.clients.stats.connections_rejected.add(1);
+        self.0.clients.refusal_log.log(Some(address), &reason);
+    }
+
+    fn report_failure(&self, error: io::Error) {
+        self.0.clients.refusal_log.log(None, &Reason::System(error));
     }
 }
 
@@ -155,27 +152,14 @@ async fn bind_when_free(address: Listen) -> TcpListener {
     }
 }
 
-fn admit(
+/// Starts the task of a connection on a worker thread.
+fn start(
     connections: &mut JoinSet<()>,
-    postponed: &mut Postponed,
     daemon: &Arc<Daemon>,
     workers: &Workers,
     protocol: PortProtocol,
-    stream: TcpStream,
-    peer: SocketAddr,
+    Admitted { stream, peer, slot }: Admitted<ConnectionSlot>,
 ) {
-    // On a dual-stack socket, an IPv4 client is shown, counted and identified by its IPv4 address.
-    let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-    let slot = match daemon.slots.take(peer.ip()) {
-        Ok(slot) => slot,
-        Err(reason) => {
-            let refused =
-                if matches!(reason, Reason::Flood) { postponed.keep(stream, peer) } else { Some(peer) };
-            let Some(peer) = refused else { return };
-            daemon.clients.stats.connections_rejected.add(1);
-            return daemon.clients.refusal_log.log(Some(peer.ip()), &reason);
-        }
-    };
     let stream = match stream.into_std() {
         Ok(stream) => stream,
         Err(error) => {

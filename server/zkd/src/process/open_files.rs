@@ -7,7 +7,7 @@ use rustix::io::fcntl_dupfd_cloexec;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use zke_net::http::CONNECTIONS_MAX;
 use zke_net::incoming::HANDSHAKES_MAX;
-use zke_net::sockets::CLOSING_MAX;
+use zke_net::slots::CLOSING_MAX;
 
 use crate::config::{Config, Ensemble};
 use crate::ports::workers;

@@ -155,17 +155,18 @@ async fn answer(
     name: &str,
     query: &HashMap<String, String>,
 ) -> Result<Map<String, Value>, String> {
-    let too_many = || TOO_MANY.to_owned();
+    let too_many = |_| TOO_MANY.to_owned();
     let clients = &*daemon.clients;
     let list_limiter = &daemon.list_limiter;
     Ok(match name {
         "configuration" => answers::configuration(&daemon.current_config()),
-        "connections" => {
-            list_limiter.take(|| answers::connections(&lists::clients(clients))).await.ok_or_else(too_many)?
-        }
+        "connections" => list_limiter
+            .run_here(|| answers::connections(&lists::clients(clients)))
+            .await
+            .map_err(too_many)?,
         "dirs" => answers::dirs(&view::server(daemon).await),
         "dump" => {
-            list_limiter.take(|| answers::dump(&lists::sessions(clients))).await.ok_or_else(too_many)?
+            list_limiter.run_here(|| answers::dump(&lists::sessions(clients))).await.map_err(too_many)?
         }
         "environment" => daemon.render(|_| answers::environment()).await?,
         "get_trace_mask" => answers::trace_mask(daemon.trace_mask.load(Relaxed)),
@@ -195,7 +196,7 @@ async fn answer(
         "server_stats" => answers::server_stats(&view::server(daemon).await, &clients.stats),
         "stats" => {
             let mut answer = answers::server_stats(&view::server(daemon).await, &clients.stats);
-            let listed = list_limiter.take(|| lists::clients(clients)).await.ok_or_else(too_many)?;
+            let listed = list_limiter.run_here(|| lists::clients(clients)).await.map_err(too_many)?;
             answer.extend(answers::brief_connections(&listed));
             answer
         }
@@ -205,16 +206,16 @@ async fn answer(
             answers::voting_view(&daemon.config, &clients.member.status(), configuration.as_ref())
         }
         "watch_summary" => list_limiter
-            .take(|| answers::watch_summary(lists::watch_summary(clients)))
+            .run_here(|| answers::watch_summary(lists::watch_summary(clients)))
             .await
-            .ok_or_else(too_many)?,
+            .map_err(too_many)?,
         "watches" => list_limiter
-            .take(|| answers::watches(&lists::watches_by_session(clients)))
+            .run_here(|| answers::watches(&lists::watches_by_session(clients)))
             .await
-            .ok_or_else(too_many)?,
+            .map_err(too_many)?,
         "watches_by_path" => {
-            let made = list_limiter.take(|| answers::watches_by_path(&lists::watches_by_path(clients)));
-            made.await.ok_or_else(too_many)?
+            let made = list_limiter.run_here(|| answers::watches_by_path(&lists::watches_by_path(clients)));
+            made.await.map_err(too_many)?
         }
         "zabstate" => answers::zabstate(&daemon.current_config(), &clients.member.status()),
         "connection_stat_reset" => {

@@ -1,5 +1,5 @@
 //! The long lists: every client, every watch, every session. Make them one at a time (see
-//! [`crate::monitoring::list_limiter`]).
+//! [`zke_net::work_limiter`]).
 //!
 //! Each is truncated at [`MAX_ENTRIES`] and [`MAX_BYTES`]. A lock that writes need is held only during that bounded
 //! copy.
