@@ -4,6 +4,7 @@
 //! key that PBKDF2 derives from the password. Older algorithms (RC2 and triple DES) are refused. The checksum of the
 //! whole file is not checked: anyone who can change the file can also replace it.
 
+use std::iter::successors;
 use std::num::NonZeroU32;
 
 use aws_lc_rs::cipher::{
@@ -38,6 +39,8 @@ const AES_256_CBC: &[u8] = &[0x60, 0x86, 0x48, 0x01, 0x65, 0x03, 0x04, 0x01, 0x2
 
 /// The maximum number of rounds for deriving a key, as in Java. This many rounds take seconds.
 const ROUNDS_MAX: u32 = 5_000_000;
+/// Keys can share certificates, so their chains can be far larger than the file. A real chain has a few KiB.
+const CHAINS_MAX_BYTES: usize = 16 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Pkcs12Error {
@@ -48,9 +51,11 @@ pub enum Pkcs12Error {
     /// An unsupported encryption algorithm. The caller's error message explains how to convert the file.
     #[error("it is encrypted by an old algorithm")]
     Algorithm,
+    #[error("the certificate chains of its keys exceed {} MiB: remove the unused keys", CHAINS_MAX_BYTES >> 20)]
+    TooLarge,
 }
 
-use Pkcs12Error::{Algorithm, Malformed, Password};
+use Pkcs12Error::{Algorithm, Malformed, Password, TooLarge};
 
 /// Reads a store.
 ///
@@ -74,7 +79,7 @@ pub fn read(bytes: &[u8], password: &str) -> Result<KeyStore, Pkcs12Error> {
             bags.add(bag, password)?;
         }
     }
-    Ok(bags.into_store())
+    bags.into_store()
 }
 
 /// Decrypts an EncryptedPrivateKeyInfo of PKCS#8.
@@ -121,6 +126,8 @@ struct BagContents {
 
 struct Certificate {
     der: Vec<u8>,
+    /// `None` if the certificate is invalid.
+    names: Option<Names>,
     key: Option<Vec<u8>>,
     is_trusted: bool,
 }
@@ -132,7 +139,7 @@ impl BagContents {
         match kind {
             CERTIFICATE => {
                 let der = certificate(content).ok_or(Malformed)?.to_vec();
-                self.certificates.push(Certificate { der, key: id, is_trusted });
+                self.certificates.push(Certificate { names: Names::of(&der), der, key: id, is_trusted });
             }
             KEY => self.keys.push((content.to_vec(), id)),
             ENCRYPTED_KEY => match decrypt_key(content, password) {
@@ -146,14 +153,19 @@ impl BagContents {
         Ok(())
     }
 
-    fn into_store(self) -> KeyStore {
-        let Self { keys, certificates } = self;
-        let keys = keys
-            .into_iter()
-            .map(|(key, id)| (PrivatePkcs8KeyDer::from(key), chain(&certificates, id.as_deref())))
-            .collect();
+    fn into_store(self) -> Result<KeyStore, Pkcs12Error> {
+        let certificates = self.certificates;
+        let (mut keys, mut chain_bytes) = (Vec::new(), 0);
+        for (key, id) in self.keys {
+            let chain = chain(&certificates, id.as_deref());
+            chain_bytes += chain.iter().map(Vec::len).sum::<usize>();
+            if chain_bytes > CHAINS_MAX_BYTES {
+                return Err(TooLarge);
+            }
+            keys.push((PrivatePkcs8KeyDer::from(key), chain));
+        }
         let trusted = certificates.into_iter().filter(|certificate| certificate.is_trusted);
-        KeyStore { keys, trusted: trusted.map(|certificate| certificate.der).collect() }
+        Ok(KeyStore { keys, trusted: trusted.map(|certificate| certificate.der).collect() })
     }
 }
 
@@ -187,29 +199,42 @@ fn chain(certificates: &[Certificate], key: Option<&[u8]>) -> Vec<Vec<u8>> {
     let Some(leaf) = leaf else { return Vec::new() };
     // keytool writes each chain in order. An earlier entry can have an older issuer with the same name.
     let (earlier, own) = certificates.split_at(leaf);
-    let mut chain = vec![&own[0].der];
-    // No certificate is added twice, so the loop ends even if issuers form a cycle.
-    while let Some(issuer) = own
-        .iter()
-        .chain(earlier)
-        .map(|certificate| &certificate.der)
-        .find(|der| !chain.contains(der) && chain.last().is_some_and(|last| has_issued(der, last)))
-    {
-        chain.push(issuer);
-    }
-    chain.into_iter().cloned().collect()
+    let mut unused: Vec<_> = own.iter().chain(earlier).collect();
+    let chain = successors(own.first(), |last| {
+        // No certificate is added twice, so the chain ends even if issuers form a cycle.
+        unused.retain(|other| other.der != last.der);
+        let last = last.names.as_ref()?;
+        unused.iter().copied().find(|other| other.names.as_ref().is_some_and(|other| other.has_issued(last)))
+    });
+    chain.map(|certificate| certificate.der.clone()).collect()
 }
 
-/// Compares names and key ids, as Java does. A self-signed certificate has no other issuer.
-fn has_issued(issuer: &[u8], certificate: &[u8]) -> bool {
-    let parsed = X509Certificate::from_der(issuer).ok().zip(X509Certificate::from_der(certificate).ok());
-    parsed.is_some_and(|((_, issuer), (_, certificate))| {
-        let (name, id) = (certificate.issuer().as_raw(), authority_key_id(&certificate));
-        let is_self_signed =
-            certificate.subject().as_raw() == name && (id.is_none() || id == key_id(&certificate));
-        let has_key = id.zip(key_id(&issuer)).is_none_or(|(named, own)| named == own);
-        !is_self_signed && issuer.subject().as_raw() == name && has_key
-    })
+/// The fields that link a certificate to its issuer. They are parsed once, because each link searches the whole store.
+struct Names {
+    subject: Vec<u8>,
+    key_id: Option<Vec<u8>>,
+    issuer: Vec<u8>,
+    authority_key_id: Option<Vec<u8>>,
+}
+
+impl Names {
+    fn of(der: &[u8]) -> Option<Self> {
+        let (_, certificate) = X509Certificate::from_der(der).ok()?;
+        Some(Self {
+            subject: certificate.subject().as_raw().to_vec(),
+            key_id: key_id(&certificate).map(<[u8]>::to_vec),
+            issuer: certificate.issuer().as_raw().to_vec(),
+            authority_key_id: authority_key_id(&certificate).map(<[u8]>::to_vec),
+        })
+    }
+
+    /// Compares names and key ids, as Java does. A self-signed certificate has no other issuer.
+    fn has_issued(&self, other: &Self) -> bool {
+        let id = other.authority_key_id.as_ref();
+        let is_self_signed = other.subject == other.issuer && (id.is_none() || id == other.key_id.as_ref());
+        let has_key = id.zip(self.key_id.as_ref()).is_none_or(|(named, own)| named == own);
+        !is_self_signed && self.subject == other.issuer && has_key
+    }
 }
 
 fn key_id<'c>(certificate: &X509Certificate<'c>) -> Option<&'c [u8]> {
@@ -321,10 +346,22 @@ mod tests {
         let leaf = CertifiedIssuer::signed_by(params, key(), &new).unwrap();
         let stored = [&leaf, &old, &root, &new].map(|it| Certificate {
             der: it.der().to_vec(),
+            names: Names::of(it.der()),
             key: None,
             is_trusted: false,
         });
         assert_eq!(chain(&stored, None), [&leaf, &new, &root].map(|it| it.der().to_vec()));
+    }
+
+    #[test]
+    fn keys_that_share_a_certificate_cannot_fill_the_memory() {
+        let keys_read = |keys| {
+            let der = vec![0; CHAINS_MAX_BYTES / 16];
+            let certificates = vec![Certificate { der, names: None, key: None, is_trusted: false }];
+            let bags = BagContents { keys: vec![(Vec::new(), None); keys], certificates };
+            bags.into_store().map(|store| store.keys.len())
+        };
+        assert_eq!([16, 17].map(keys_read), [Ok(16), Err(TooLarge)]);
     }
 
     #[test]
