@@ -17,6 +17,7 @@ use zke_wire::{FrameDecoder, Id, SessionId};
 
 use crate::access::jaas;
 use crate::config;
+pub use crate::tls::hostile::{change_der, pkcs12, x509};
 use crate::tls::jks;
 
 /// Reads a `zoo.cfg` of a data directory with `myid` 1. Looks up no names and reads no file.

@@ -15,6 +15,8 @@ mod ca_leaf;
 mod callers;
 mod der;
 mod host_name;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod hostile;
 pub(crate) mod jks;
 mod keystore;
 pub(crate) mod member;

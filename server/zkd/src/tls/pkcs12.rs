@@ -38,7 +38,8 @@ const AES_128_CBC: &[u8] = &[0x60, 0x86, 0x48, 0x01, 0x65, 0x03, 0x04, 0x01, 0x0
 const AES_256_CBC: &[u8] = &[0x60, 0x86, 0x48, 0x01, 0x65, 0x03, 0x04, 0x01, 0x2a];
 
 /// The maximum number of rounds for deriving a key, as in Java. This many rounds take seconds.
-const ROUNDS_MAX: u32 = 5_000_000;
+/// A fuzzer would spend all its time on them.
+const ROUNDS_MAX: u32 = if cfg!(fuzzing) { 100 } else { 5_000_000 };
 /// Keys can share certificates, so their chains can be far larger than the file. A real chain has a few KiB.
 const CHAINS_MAX_BYTES: usize = 16 << 20;
 
