@@ -157,6 +157,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "filters packets, as root: cargo xtask test --only tools"]
     async fn a_shutdown_waits_for_a_caller_that_does_not_acknowledge() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let caller = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();

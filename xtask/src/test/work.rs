@@ -111,7 +111,9 @@ pub fn run(stage: Stage, checkout: &Checkout, progress: &Progress) -> Result<()>
             cargo_test_ignored(checkout, "--test=members", 1)
         }
         Stage::Release => cargo_test_ignored(checkout, "--test=release", 1),
-        Stage::Tools => cargo_test(checkout, &["--bin=xtask", "--lib", "--", "--ignored", "--test-threads=1"]),
+        Stage::Tools => {
+            cargo_test(checkout, &["--bin=xtask", "--lib", "--", "--ignored", "--test-threads=1"])
+        }
     }
 }
 

@@ -10,8 +10,8 @@ use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::internal::msgs::codec::Codec as _;
 use rustls_pki_types::{CertificateDer, UnixTime};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
-use zke_admin::{certificate, pem};
 use zke_front::auth::secret::Secret;
+use zke_net::{certificate, pem};
 
 use super::der::Der;
 use super::trust_store::TrustStore;
