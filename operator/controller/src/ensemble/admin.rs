@@ -4,13 +4,20 @@
 //! Each round of observation opens new connections. There are few of them, and in this way renewed certificates need no
 //! special handling.
 
+#[cfg(test)]
+pub mod fake_members;
+
 use std::time::Duration;
 
 use tonic::transport::Channel;
 use zke_admin::v1::admin_client::AdminClient;
 use zke_admin::v1::{LeaderStatusRequest, LeaderStatusResponse, StatusRequest, StatusResponse};
-use zke_net::tls::{self, ClientIdentity};
+use zke_net::tls::ClientIdentity;
+#[cfg(not(test))]
+use zke_net::tls::connect;
 
+#[cfg(test)]
+use crate::ensemble::admin::fake_members::connect;
 use crate::error::Error;
 use crate::model::names::{ADMIN_PORT, Names};
 
@@ -55,7 +62,7 @@ impl Member {
         };
         let silent = |source| Error::Silent { call: "Status", pod: pod.to_owned(), source };
         let asking = async {
-            let channel = tls::connect(&address, &names.uri(pod), identity).await;
+            let channel = connect(&address, &names.uri(pod), identity).await;
             let channel = channel.map_err(|error| silent(error.into()))?;
             let mut member = Self::new(pod, channel);
             let status = member.status().await?;

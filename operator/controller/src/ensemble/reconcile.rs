@@ -9,6 +9,8 @@ mod failures;
 pub mod memory;
 mod requeue;
 mod round;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
