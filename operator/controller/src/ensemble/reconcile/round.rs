@@ -132,9 +132,12 @@ impl Run<'_> {
             .access
             .as_ref()
             .is_err_and(|error| !error.is_transient() && !matches!(error, Error::NoCertificate(_)));
-        let (access, prepared) = match results.access {
-            Ok(report) => (report, prepared),
-            Err(error) => (None, prepared.and(Err(error))),
+        let latched = status::latched(&ensemble.names, &ensemble.status);
+        let is_repair = round.step().is_some_and(|step| step.is_repair(latched.as_ref()));
+        let (access, prepared, other) = match results.access {
+            Ok(report) => (report, prepared, Ok(())),
+            Err(error @ Error::NoCertificate(_)) if is_repair => (None, Err(error), prepared.map(drop)),
+            Err(error) => (None, prepared.and(Err(error)), Ok(())),
         };
         // If the API server refuses the pod template, everything else continues.
         let applied = match decision {
@@ -145,11 +148,9 @@ impl Run<'_> {
         };
         // An object that the API server refuses, such as a new ConfigMap, must not block the replacement of a lost
         // disk.
-        let latched = status::latched(&ensemble.names, &ensemble.status);
-        let is_repair = round.step().is_some_and(|step| step.is_repair(latched.as_ref()));
         let (certificates, applied) = match prepared {
             Err(error) if is_repair && !matches!(error, Error::NoCertificate(_)) => (Ok(None), Err(error)),
-            prepared => (prepared, applied),
+            prepared => (prepared, other.and(applied)),
         };
         let windows = update_policy::check(&ensemble.spec.update_policy, *now);
         let problem = [results.spec, applied, offered, results.renewable, adjusted, windows]
