@@ -68,6 +68,10 @@ async fn compare(file: &str, situations: Vec<(&str, Cluster)>) {
     let mut text = String::new();
     for (name, cluster) in situations {
         text += &format!("# {name}\n{}", record(&cluster).await);
+        // This doubles the time for a situation. These three have all orders, and a secured ensemble has all parts.
+        if file == "secured" && ["creation", "steady state", "repair"].contains(&name) {
+            text += &order_of_reports(&cluster).await;
+        }
     }
     let path = format!("{}/src/ensemble/reconcile/tests/{file}.txt", env!("CARGO_MANIFEST_DIR"));
     if std::env::var_os("ZKE_BLESS").is_some() {
@@ -82,8 +86,7 @@ async fn compare(file: &str, situations: Vec<(&str, Cluster)>) {
 async fn record(cluster: &Cluster) -> String {
     let normal = cluster.round(&[], 0).await;
     let mut text = format!("status: {}\n", summary(normal.status()));
-    let writes = || normal.store.writes.iter().filter(|write| !write.starts_with("event"));
-    for write in writes() {
+    for write in normal.store.writes.iter().filter(|write| !write.starts_with("event")) {
         text += &format!("{write}\n");
         // Only for these objects does the round distinguish a conflict from a refusal.
         let may_conflict = write.ends_with("-access") || write.contains("statefulsets");
@@ -94,8 +97,14 @@ async fn record(cluster: &Cluster) -> String {
             text += &difference("adds", &failed, &normal);
         }
     }
-    text += "if all are refused, and each is allowed once the status names it:\n";
-    let mut refused: Vec<_> = writes().filter(|write| !write.contains("/status")).collect();
+    text
+}
+
+/// Lists the order in which the status names simultaneous refusals.
+async fn order_of_reports(cluster: &Cluster) -> String {
+    let mut text = "if all are refused, and each is allowed once the status names it:\n".to_owned();
+    let writes = cluster.round(&[], 0).await.store.writes;
+    let mut refused: Vec<_> = writes.iter().filter(|write| !write.contains("/status")).collect();
     while let Some(named) = named_write(cluster.round(&refused, 403).await.status()) {
         refused.remove(refused.iter().position(|write| **write == named).unwrap());
         text += &format!("    {named}\n");
