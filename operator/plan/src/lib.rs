@@ -20,6 +20,7 @@
 //! Requirements for the controller:
 //! - observe *after* reading the latched operation, and read claims from the API server, not from a cache;
 //! - write the latched operation, guarded by resourceVersion, *before* it takes a step, and take the step at most once;
+//! - take a step only if the [`Outcomes`] of the round's other parts allow it;
 //! - use each step's expectation as a precondition (uid, resourceVersion, member id, config index, term).
 //!
 //! Backups have pure decisions of their own: [`backup`], [`removal`], [`retention`] and [`schedule`].
@@ -37,6 +38,7 @@ mod ids;
 mod leaderless;
 mod observed;
 mod operation;
+mod parts;
 mod reason;
 mod recover;
 pub mod removal;
@@ -58,4 +60,5 @@ pub use observed::{
     NodeState, ORDINALS_MAX, Observed, Pod, PodState, ReplacePolicy, Resize,
 };
 pub use operation::{ClaimMark, Decision, Discard, Operation, OperationKind, Removal, RemovalBy, Step};
+pub use parts::{Outcomes, Part, Stage, Work};
 pub use reason::Reason;

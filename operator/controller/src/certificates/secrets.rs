@@ -35,8 +35,7 @@ pub struct Keys {
 
 /// Creates what is missing or due for renewal, except the members' certificates.
 ///
-/// Also returns whether the certificates of the operator and of the Jobs were stored. A repair needs none of these
-/// Secrets, so a failed write is an error only for an ensemble that has not begun.
+/// Also returns whether the certificates of the operator and of the Jobs were stored.
 pub async fn ensure(
     client: &Client,
     ensemble: &Ensemble,
@@ -74,10 +73,7 @@ pub async fn ensure(
         leaf(names.restore_tls_secret(), names.restore_uri()),
         leaf(names.operator_tls_secret(), names.operator_uri()),
     )?;
-    let stored = match backup.and(restore).and(operator) {
-        Err(error) if !ensemble.has_begun() => return Err(error),
-        stored => stored,
-    };
+    let stored = backup.and(restore).and(operator);
     let pem = |key| {
         let missing = || match &ca {
             Err(no_ca) => no_ca.error(),
@@ -211,6 +207,7 @@ pub fn text(data: &Data, key: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use zke_plan::{Outcomes, Part, Stage};
 
     use super::*;
     use crate::certificates::signing::new_ca;
@@ -229,11 +226,11 @@ mod tests {
             "metadata": {"name": "shop", "namespace": "retail", "uid": "u"},
             "spec": {"replicas": 3, "storage": {"size": "1Gi"}, "tls": tls},
         });
-        let mut ensemble = Ensemble::resolve(serde_json::from_value(object).unwrap());
-        assert!(ensure(&client, &ensemble, now).await.is_err());
-        ensemble.status.ensemble_id = Some("0a".to_owned());
+        let ensemble = Ensemble::resolve(serde_json::from_value(object).unwrap());
         let (_, stored) = ensure(&client, &ensemble, now).await.unwrap();
-        assert_eq!(stored.unwrap_err().reason(), "NameTaken");
+        assert_eq!(stored.as_ref().unwrap_err().reason(), "NameTaken");
+        let stops = |stage| Outcomes::new(stage).note(Part::CallerCertificates, stored.as_ref()).is_err();
+        assert!(stops(Stage::New) && !stops(Stage::Begun));
     }
 
     #[test]

@@ -15,6 +15,7 @@ use serde_json::json;
 use zke_admin::users::Tokens;
 use zke_api::{Auth, ClientTls, SecretRef, ServiceAccounts, USER_LABEL};
 use zke_net::certificate::UserCertificates;
+use zke_plan::Part;
 
 pub use report::Report;
 
@@ -90,6 +91,11 @@ pub async fn follow(
     let report = Report::new(&files, problems, ensemble, observation);
     notify_kubelets(client, ensemble, observation, &report).await;
     Ok(ensemble.has_access().then_some(report))
+}
+
+/// Returns the part that an outcome of [`follow`] belongs to. A missing certificate is found after the Secret was updated.
+pub fn part(outcome: &Result<Option<Report>, Error>) -> Part {
+    if matches!(outcome, Err(Error::NoCertificate(_))) { Part::ServerCertificate } else { Part::Access }
 }
 
 struct Reader<'a> {

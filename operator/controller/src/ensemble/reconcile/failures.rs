@@ -27,14 +27,14 @@ impl Run<'_> {
     }
 
     /// Remembers a problem that does not stop any step.
-    pub(super) fn record_problem(&self, error: Option<Error>, now: Timestamp) -> Option<Failure> {
-        if let Some(error) = &error {
+    pub(super) fn record_problem(&self, error: Option<&Error>, now: Timestamp) -> Option<Failure> {
+        if let Some(error) = error {
             self.context.metrics.errors.with_label_values(&[error.reason()]).inc();
             let name = &self.ensemble.names.name;
             tracing::info!(ensemble = name, error = error.chain(), "a part of the spec cannot be applied");
         }
         self.ensembles.memory.of(&self.ensemble.uid, |known| {
-            let new = |error| self.failure(known.problem.as_ref(), &error, None, now);
+            let new = |error| self.failure(known.problem.as_ref(), error, None, now);
             known.problem = error.map(new);
             known.problem.clone()
         })

@@ -1,6 +1,7 @@
 //! The phases of one reconciliation: plan a step, prepare the objects that it needs, then take it or wait.
 //!
-//! An error either blocks the step, or is a *problem*: it is reported, and everything else continues.
+//! This file decides the order of the writes. It notes the outcome of each [`Part`], and [`Outcomes`] decides what a
+//! failure blocks. Apart from that, a round ends early only without keys, an observation or any pod template.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -8,10 +9,11 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use zke_api::ZkEnsembleStatus;
-use zke_plan::{Decision, Desired, EnsembleId, Step, plan};
+use zke_plan::{Decision, Desired, EnsembleId, Outcomes, Part, Stage, Step, Work, plan};
 
 use super::{AFTER_STEP, Ensembles, OBSERVATION_AGE_MAX, Run};
-use crate::certificates::{member_certificates, secrets};
+use crate::certificates::member_certificates::Progress;
+use crate::certificates::secrets;
 use crate::ensemble::act::balance::close_connections;
 use crate::ensemble::act::passive::{apply_for_clients, apply_passive};
 use crate::ensemble::act::storage::{self, patch_claim_owners};
@@ -42,28 +44,8 @@ struct Round {
     just_silent: Vec<u32>,
     template: WantedTemplate,
     decision: Decision,
-}
-
-/// The results of the calls before the decision.
-struct Results {
-    access: Result<Option<access::Report>, Error>,
-    /// The objects that pods need.
-    passive: Result<(), Error>,
-    /// The pod template of the spec, the finalizer, the owners of claims, the NetworkPolicy, and the Secrets of
-    /// the operator and of the Jobs.
-    spec: Result<(), Error>,
-    /// The dry run of a new StatefulSet.
-    renewable: Result<(), Error>,
-}
-
-/// The state of the objects that the step needs.
-struct Preparation {
     access: Option<access::Report>,
-    /// Whether the members' Secret could not be updated, for another reason than a conflict.
-    is_access_outdated: bool,
-    /// The progress of the members' certificates. An error blocks the step.
-    certificates: Result<Option<member_certificates::Progress>, Error>,
-    problem: Option<Error>,
+    outcomes: Outcomes<Error>,
 }
 
 impl Round {
@@ -76,105 +58,82 @@ impl Round {
 }
 
 impl Run<'_> {
-    /// Returns when to reconcile again. A failure to write the finalizer is reported, and does not block the step.
+    /// Returns when to reconcile again. `finalizer` is the outcome of [`Part::Finalizer`].
     pub(super) async fn once(&self, finalizer: Result<(), Error>) -> Result<Duration, Error> {
-        let (round, mut results) = self.plan().await?;
-        results.spec = results.spec.and(finalizer);
-        let preparation = self.prepare(&round, results).await;
-        self.conclude(round, preparation).await
+        let mut outcomes = Outcomes::new(if self.ensemble.has_begun() { Stage::Begun } else { Stage::New });
+        outcomes.note(Part::Finalizer, finalizer)?;
+        let mut round = self.plan(outcomes).await?;
+        let certificates = self.prepare(&mut round).await?;
+        self.conclude(round, certificates).await
     }
 
-    async fn plan(&self) -> Result<(Round, Results), Error> {
+    async fn plan(&self, mut outcomes: Outcomes<Error>) -> Result<Round, Error> {
         let (client, ensemble) = (&self.context.client, &self.ensemble);
         let (now, begun) = (Timestamp::now(), Instant::now());
         let (keys, stored) = secrets::ensure(client, ensemble, now).await?;
+        outcomes.note(Part::CallerCertificates, stored)?;
         let (mut observation, just_silent) = self.observe(&keys).await?;
         let revisions = Revisions::list(client, ensemble, observation.stateful_set.as_ref()).await?;
-        let mut access = access::follow(client, ensemble, &observation, now).await;
-        let access_report = access.as_mut().ok().and_then(Option::as_mut);
-        let (template, accepted) = self.choose_template(&observation, &revisions, access_report)?;
+        let access = access::follow(client, ensemble, &observation, now).await;
+        let mut access = outcomes.note(access::part(&access), access)?.flatten();
+        let (template, accepted) = self.choose_template(&observation, &revisions, access.as_mut())?;
+        outcomes.note(Part::PodTemplate, accepted)?;
         observation.resizes = resize::examine(client, ensemble, &observation, &template).await;
-        let guarded = match self.guard_ports(&template, &mut observation).await {
-            // A new ensemble must not start with ports open that its spec closes. A running one must still be repaired.
-            Err(error) if !ensemble.has_begun() => return Err(error),
-            guarded => guarded,
-        };
-        // Removing the owners of claims protects data, so it must not depend on the other calls. If the API server
-        // refuses it, the other calls are still made.
-        let owners = patch_claim_owners(client, ensemble, &observation).await;
+        outcomes.note(Part::NetworkPolicy, self.guard_ports(&template, &mut observation).await)?;
+        // Removing the owners of claims protects data, so it must not depend on the other calls.
+        outcomes.note(Part::ClaimOwners, patch_claim_owners(client, ensemble, &observation).await)?;
         observation.lowering_failure = storage::lower_requests(client, ensemble, &observation).await;
         let passive = apply_passive(client, ensemble, &template, &revisions, &observation).await;
-        let renewable = set_renewal::check(client, ensemble, &template, &observation).await;
+        outcomes.note(Part::PodObjects, passive)?;
+        outcomes.note(Part::NextSet, set_renewal::check(client, ensemble, &template, &observation).await)?;
         observation.is_next_set_refused = set_renewal::is_due(ensemble, &observation)
-            && (access.is_err() || passive.is_err() || renewable.is_err() || !observation.taken.is_empty());
+            && (!outcomes.allows(Work::SetRenewal) || !observation.taken.is_empty());
         let decision = self.decide(&observation, &template, begun, now);
-        let spec = accepted.and(owners).and(guarded).and(stored);
-        let results = Results { access, passive, spec, renewable };
-        Ok((Round { now, begun, keys, observation, just_silent, template, decision }, results))
+        Ok(Round { now, begun, keys, observation, just_silent, template, decision, access, outcomes })
     }
 
-    async fn prepare(&self, round: &Round, results: Results) -> Preparation {
+    /// Runs the parts after the decision. Returns the progress of the members' certificates, unless changes are blocked.
+    async fn prepare(&self, round: &mut Round) -> Result<Option<Progress>, Error> {
         let (client, ensemble) = (&self.context.client, &self.ensemble);
-        let Round { now, keys, observation, template, decision, .. } = round;
-        let adjusted = storage::adjust(client, ensemble, observation).await;
+        let Round { now, keys, observation, template, decision, outcomes, .. } = round;
+        outcomes.note(Part::ClaimSizes, storage::adjust(client, ensemble, observation).await)?;
         let certificates = match pods_needing_certificates(observation, decision) {
             Some(pods) => keys.follow_members(client, ensemble, &pods, &observation.answers, *now).await,
             None => Ok(None),
         };
-        let prepared = certificates.and_then(|certificates| results.passive.map(|()| certificates));
-        let (prepared, offered) = match apply_for_clients(client, ensemble, observation).await {
-            // A new ensemble waits until clients can find it. An existing one must still wake up and be updated.
-            Err(error) if !ensemble.has_begun() => (prepared.and(Err(error)), Ok(())),
-            offered => (prepared, offered),
-        };
-        // A missing certificate is reported after the Secret was updated.
-        let is_access_outdated = results
-            .access
-            .as_ref()
-            .is_err_and(|error| !error.is_transient() && !matches!(error, Error::NoCertificate(_)));
-        let latched = status::latched(&ensemble.names, &ensemble.status);
-        let is_repair = round.step().is_some_and(|step| step.is_repair(latched.as_ref()));
-        let (access, prepared, other) = match results.access {
-            Ok(report) => (report, prepared, Ok(())),
-            Err(error @ Error::NoCertificate(_)) if is_repair => (None, Err(error), prepared.map(drop)),
-            Err(error) => (None, prepared.and(Err(error)), Ok(())),
-        };
-        // If the API server refuses the pod template, everything else continues.
+        let certificates = outcomes.note(Part::MemberCertificates, certificates)?.flatten();
+        outcomes.note(Part::ClientObjects, apply_for_clients(client, ensemble, observation).await)?;
+        outcomes.note(Part::MaintenanceWindows, update_policy::check(&ensemble.spec.update_policy, *now))?;
+        outcomes.note(Part::Authority, keys.blocking_error().map_or(Ok(()), Err))?;
+        outcomes.note(Part::ClaimsInUse, observation.foreign_claim_error(ensemble).map_or(Ok(()), Err))?;
+        if !outcomes.allows(Work::Change) {
+            return Ok(None);
+        }
         let applied = match decision {
             Decision::Act(Step::SetReplicas { .. }) => Ok(()),
-            _ if prepared.is_err() || ensemble.spec.suspend => Ok(()),
+            _ if ensemble.spec.suspend => Ok(()),
             Decision::Done => self.clean_up(template, observation).await,
             _ => self.apply_template(template, observation).await,
         };
-        // An object that the API server refuses, such as a new ConfigMap, must not block the replacement of a lost
-        // disk.
-        let (certificates, applied) = match prepared {
-            Err(error) if is_repair && !matches!(error, Error::NoCertificate(_)) => (Ok(None), Err(error)),
-            prepared => (prepared, other.and(applied)),
-        };
-        let windows = update_policy::check(&ensemble.spec.update_policy, *now);
-        let problem = [results.spec, applied, offered, results.renewable, adjusted, windows]
-            .into_iter()
-            .find_map(Result::err)
-            .or_else(|| keys.blocking_error())
-            .or_else(|| observation.foreign_claim_error(ensemble));
-        Preparation { access, is_access_outdated, certificates, problem }
+        outcomes.note(Part::StatefulSet, applied)?;
+        Ok(certificates)
     }
 
     /// Takes the step, or writes the status without one. Returns when to reconcile again.
-    async fn conclude(&self, mut round: Round, mut preparation: Preparation) -> Result<Duration, Error> {
+    async fn conclude(&self, mut round: Round, certificates: Option<Progress>) -> Result<Duration, Error> {
         let (ensemble, now, begun) = (&self.ensemble, round.now, round.begun);
-        let failure = match &preparation.certificates {
-            Ok(_) => self.previous_failure(round.step()),
-            Err(error) => Some(self.remember(error, None, now)),
+        let work = Work::of(&round.decision, status::latched(&ensemble.names, &ensemble.status).as_ref());
+        let failure = match round.outcomes.blocker(work) {
+            None => self.previous_failure(round.step()),
+            Some(error) => Some(self.remember(error, None, now)),
         };
-        let problem = self.record_problem(preparation.problem.take(), now);
+        let problem = self.record_problem(round.outcomes.problem(work), now);
         let failures: Vec<_> = problem.into_iter().chain(failure.clone()).collect();
         let is_due = failure.is_none_or(|failure| failure.wait(now).is_zero());
         let is_recent = begun.elapsed() < OBSERVATION_AGE_MAX;
-        let may_act = preparation.certificates.is_ok() && is_due && is_recent;
+        let may_act = round.outcomes.allows(work) && is_due && is_recent;
         let outcome = if may_act { StepOutcome::Taken } else { StepOutcome::HeldBack };
-        let next = self.next_status(&round, &preparation, outcome, &failures).await;
+        let next = self.next_status(&round, certificates.as_ref(), outcome, &failures).await;
         self.ensembles.memory.of(&ensemble.uid, |known| known.unobserved_since = None);
         let unchanged = self
             .ensembles
@@ -189,19 +148,19 @@ impl Run<'_> {
         if status::has_relevant_change(&ensemble.status, &next) && !doubtful {
             self.write(&next).await?;
         }
-        let arriving = matches!(&preparation.certificates, Ok(Some(certificates)) if certificates.is_pending);
+        let arriving = certificates.is_some_and(|certificates| certificates.is_pending);
         let interval = requeue::after(&round.decision, &next, unchanged, arriving, rand::random(), now);
         let attempts = failures.iter().map(|failure| failure.wait(now).max(AFTER_STEP));
         let outdated = (round.step().is_some() && !is_recent).then_some(AFTER_STEP);
         let again = doubtful.then_some(AFTER_MISSED_ANSWER);
-        let sources = preparation.access.and_then(|_| access::Report::requeue_after(&next, now));
+        let sources = round.access.and_then(|_| access::Report::requeue_after(&next, now));
         Ok(attempts.chain(sources).chain(outdated).chain(again).fold(interval, Duration::min))
     }
 
     async fn next_status(
         &self,
         round: &Round,
-        preparation: &Preparation,
+        certificates: Option<&Progress>,
         outcome: StepOutcome,
         failures: &[Failure],
     ) -> ZkEnsembleStatus {
@@ -209,17 +168,12 @@ impl Run<'_> {
         let Ensembles { memory, release, .. } = self.ensembles;
         let Round { now, begun, ref observation, ref template, ref decision, .. } = *round;
         let mut next = status::next(ensemble, observation, template, decision, outcome, failures, now);
-        if let Ok(Some(certificates)) = &preparation.certificates {
+        if let Some(certificates) = certificates {
             next.tls = Some(certificates.status.clone());
         }
         monitoring::follow(client, ensemble, &mut next.conditions, now).await;
-        access::Report::write(
-            preparation.access.as_ref(),
-            preparation.is_access_outdated,
-            &mut next,
-            ensemble,
-            now,
-        );
+        let is_outdated = round.outcomes.failure(Part::Access).is_some_and(|error| !error.is_transient());
+        access::Report::write(round.access.as_ref(), is_outdated, &mut next, ensemble, now);
         let fields = self.object.managed_fields();
         memory.of(&ensemble.uid, |known| known.writers.report(fields, release, &mut next, (now, begun)));
         next
