@@ -10,6 +10,7 @@ mod losses;
 mod mutant;
 mod operator;
 mod outcome;
+mod parts;
 mod pods;
 mod raft;
 mod random;
@@ -36,10 +37,14 @@ fn run(seed: u64) -> World {
 }
 
 fn run_with(seed: u64, mutant: Option<Mutant>) -> World {
-    // The test runner shows this only if the test fails.
-    println!("seed {seed}");
     let mut world = World::new(seed);
     world.mutant = mutant;
+    run_world(world, seed)
+}
+
+fn run_world(mut world: World, seed: u64) -> World {
+    // The test runner shows this only if the test fails.
+    println!("seed {seed}");
     let mut people = Random::new(seed ^ 0x5eed);
     let mut servers = Random::new(seed ^ 0x2181);
     let mut nights = Random::new(seed ^ 0x21e9);

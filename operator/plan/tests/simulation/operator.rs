@@ -1,6 +1,6 @@
 //! The controller's duties around the plan, with every way in which they can be interrupted.
 
-use zke_plan::{Decision, Observed, OperationKind, Step, plan};
+use zke_plan::{Decision, Observed, OperationKind, Step, Work, plan};
 
 use crate::api_server::Request;
 use crate::world::World;
@@ -9,6 +9,8 @@ use crate::world::World;
 pub fn reconcile(world: &mut World) -> Decision {
     let latched = world.status();
     let (mut observed, seen) = world.observe();
+    world.parts.inject_faults();
+    world.hide_blocked_renewal(&mut observed);
     let (mut desired, mut operation) = (world.desired, latched.operation.clone());
     let mutant = world.mutant.filter(|mutant| world.is_faulty() || mutant.is_about_progress());
     if let Some(mutant) = mutant {
@@ -23,10 +25,18 @@ pub fn reconcile(world: &mut World) -> Decision {
     {
         assert_leader_goes_last(&observed, step);
     }
-    if !world.operator_crashes() {
+    if !world.allows(Work::Round) {
+        return decision;
+    }
+    if !world.operator_crashes() && world.allows(Work::Change) {
+        world.parts.assert_pods_can_start();
         world.apply_template();
     }
     let Decision::Act(step) = &decision else { return decision };
+    if !world.allows(Work::of(&decision, latched.operation.as_ref())) {
+        return decision;
+    }
+    world.assert_prepared(step);
 
     // The world may change between observation and write.
     world.maybe_tick();

@@ -10,6 +10,7 @@ use zke_plan::{
 
 use crate::api_server::{Request, StatefulSet};
 use crate::mutant::Mutant;
+use crate::parts::Parts;
 use crate::raft::Ensemble;
 use crate::random::Random;
 use crate::template::Template;
@@ -67,6 +68,7 @@ pub struct World {
     pub leader_stops_half_way: bool,
     /// The rule of the plan that is broken in this run.
     pub mutant: Option<Mutant>,
+    pub(crate) parts: Parts,
     /// A counter that changes whenever a pod or process ends for a reason other than the operator. Earlier observations
     /// may then be outdated.
     pub(crate) endings: u64,
@@ -151,6 +153,7 @@ impl World {
             restart_asked_after: 0,
             leader_stops_half_way: false,
             mutant: None,
+            parts: Parts::default(),
             endings: 0,
             out_by_us: None,
             looks: 0,
@@ -167,6 +170,7 @@ impl World {
         self.source_runs = false;
         self.wrong_domain = false;
         self.late.clear();
+        self.parts = Parts::default();
         (self.desired.hold, self.desired.has_update_slot) = (None, true);
     }
 
