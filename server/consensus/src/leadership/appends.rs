@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::AsyncRuntime;
+use openraft::async_runtime::Instant as _;
 use openraft::raft::ClientWriteResult;
 use tokio::sync::{mpsc, oneshot};
 use zke_tree::{Origin, Proposal};
@@ -15,6 +16,7 @@ use super::{Leadership, TermState};
 use crate::core::detach;
 use crate::leadership::sequencer::Verdict;
 use crate::link::frame::FromLeader;
+use crate::options::LEADER_LEASE_MS;
 use crate::proposals::batch_check;
 use crate::types::{CommittedLeaderId, Completion, Payload, TypeConfig};
 
@@ -26,6 +28,10 @@ pub(super) const APPENDS_UNRESOLVED_MAX: usize = 1_024;
 pub(super) const REFUSAL_PAUSE: Duration = Duration::from_millis(10);
 /// The pause before a link is closed because its member sent a batch that must not be in the log.
 const WRONG_BATCH_PAUSE: Duration = Duration::from_millis(500);
+/// The time between two checks of an expired lease. It is short, because a renewal counts from the last check.
+const LEASE_POLL: Duration = Duration::from_millis(4);
+/// The time between two checks for a near quorum, which can be missing for hours.
+const NEAR_POLL: Duration = Duration::from_millis(20);
 
 /// An append whose result is not known yet.
 pub(super) struct Unresolved<R: AsyncRuntime> {
@@ -87,6 +93,36 @@ impl<R: AsyncRuntime> Leadership<R> {
         let write = write.with_leader(CommittedLeaderId::new(term)).responder(completion);
         write.await.map_err(io::Error::other)?;
         Ok(None)
+    }
+
+    /// Waits until a quorum answers quickly, or the term ends. Long entries and slow flushes delay answers, too, so only a
+    /// pause of the writes shows whether the network is slow.
+    async fn wait_for_near_quorum(&self, term: u64) {
+        while self.in_term(term, |state| state.is_distant) == Some(true) && !self.core.is_quorum(&self.near())
+        {
+            R::sleep(NEAR_POLL).await;
+        }
+    }
+
+    /// Waits until Raft accepts writes, for at most two leases. A refused write would need another round trip from its
+    /// origin, and could miss the lease each time.
+    async fn wait_for_lease(&self, term: u64) {
+        let deadline = R::Instant::now() + Duration::from_millis(2 * LEADER_LEASE_MS);
+        while self.has_expired_lease(term) && R::Instant::now() < deadline {
+            // openraft counts the lease from the time of a trigger, so the next heartbeat needs a recent one.
+            // Without a quorum, heartbeats must pause, so that another leader can be elected.
+            if !self.core.has_recent_quorum() || self.core.raft.trigger().heartbeat().await.is_err() {
+                return;
+            }
+            R::sleep(LEASE_POLL).await;
+        }
+    }
+
+    fn has_expired_lease(&self, term: u64) -> bool {
+        let leader = self.core.raft.as_leader().ok().filter(|leader| leader.term() == term);
+        let acked = leader.and_then(|leader| leader.last_quorum_acked());
+        acked.is_some_and(|at| at.elapsed() >= Duration::from_millis(LEADER_LEASE_MS))
+            && !self.core.is_its_own_quorum()
     }
 
     /// Waits for the result of each append, in the order of the log. If Raft refused one, asks its origin to resend.
