@@ -145,8 +145,12 @@ impl<R: AsyncRuntime, L: LogDriver> RaftLogReader<TypeConfig<R>> for LogView<L> 
         read(&self.reader, indexes(range), usize::MAX)
     }
 
+    /// Returns nothing if the entry at `start` is purged. openraft would send the later entries without a check, and the
+    /// gap would stop the follower.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<RaftEntry>> {
-        self.first_of::<R>(start..end).await
+        let entries = self.first_of::<R>(start..end).await?;
+        let has_gap = entries.first().is_some_and(|first| first.log_id.index != start);
+        Ok(if has_gap { Vec::new() } else { entries })
     }
 
     /// Reads the entries to apply in parts, because after a start they can take gigabytes. None of them is purged
@@ -257,5 +261,21 @@ mod tests {
         // If the stream had read everything in advance, it would miss these entries.
         append(5..9);
         assert_eq!(indexes.try_collect::<Vec<_>>().await.unwrap(), [2, 3, 4, 5, 6, 7]);
+    }
+
+    #[tokio::test]
+    async fn replication_gets_no_entries_after_a_gap() {
+        let options = LogOptions { segment_bytes: 64 << 10, ..LogOptions::new(MemberId(1)) };
+        let (mut log, _) = Log::open(SimDisk::new(1), options).unwrap();
+        let id = |index| LogId { term: 1, index };
+        log.append(&[0, 1, 2, 3, 4].map(|index| Entry { id: id(index), payload: Payload::Blank }));
+        log.purge(id(2));
+        log.flush().unwrap();
+        let mut view = LogView::<LogThread<SimDisk>> { reader: log.reader() };
+        for (start, count) in [(2, 0), (3, 2)] {
+            let read =
+                RaftLogReader::<TypeConfig<TokioRuntime>>::limited_get_log_entries(&mut view, start, 5);
+            assert_eq!(read.await.unwrap().len(), count, "from {start}");
+        }
     }
 }
