@@ -10,6 +10,7 @@ use std::time::Duration;
 use openraft::async_runtime::Instant;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{AsyncRuntime, LinearizerOption, Raft};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::leadership::sync_tracker::SILENCE;
@@ -18,6 +19,7 @@ use crate::options::Options;
 use crate::proposals::Proposals;
 use crate::raft::elections::QUORUM_SILENCE_MS_MAX;
 use crate::raft::message_batching::SharedFollowers;
+use crate::raft::round_trip::RoundTrip;
 use crate::raft::state_machine::StateMachine;
 use crate::replica::Replica;
 use crate::runtime::checks::Checks;
@@ -35,6 +37,8 @@ pub(crate) struct Core<R: AsyncRuntime> {
     pub(crate) replica: Arc<Replica>,
     pub(crate) proposals: Arc<Proposals>,
     pub(crate) followers: SharedFollowers<R>,
+    /// The round trip to the last leader other than this member. Elections assume that all voters are that far away.
+    pub(crate) leader_round_trip: Mutex<RoundTrip>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) checks: Checks<R>,
     pub(crate) options: Options,
@@ -59,6 +63,7 @@ impl<R: AsyncRuntime> Core<R> {
             replica,
             proposals,
             followers,
+            leader_round_trip: Mutex::default(),
             clock,
             checks: Checks::from_now(),
             options,

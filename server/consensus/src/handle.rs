@@ -29,7 +29,7 @@ use self::start::{MemberParts, Setup, StartError};
 use crate::core::{Core, detach};
 use crate::leadership::Leadership;
 use crate::leadership::leader;
-use crate::leadership::monitors::flush_watch::{self, Stalls};
+use crate::leadership::monitors::{self, flush_watch::Stalls};
 use crate::link::LeaderLink;
 use crate::link::barriers::Barriers;
 use crate::link::serving::{NotServing, Serving, ServingState};
@@ -138,8 +138,8 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                     leader::run(core, leadership, &reconciler),
                     link.run_leases(),
                     serving.run(),
-                    flush_watch::run(core, leadership, &log_room, stalls, is_full),
-                    volume_watch.run(core, leadership),
+                    volume_watch.run(core),
+                    monitors::run(leadership, stalls, is_full),
                     addresses.run(core),
                 )
             };

@@ -3,7 +3,8 @@
 //! It begins when the leader's own blank entry is applied here: from then on, the replicated marks and sessions include
 //! everything of earlier terms. It ends with the term. Only this module and those below it can access it.
 //!
-//! The folder has the duties of a leader, which [`leader`] runs, and the [`monitors`] that end its leadership.
+//! The folder has the duties of a leader, which [`leader`] runs, the [`monitors`], and the decision to give up the
+//! leadership ([`succession`]).
 
 mod appends;
 mod apply_level;
@@ -18,6 +19,7 @@ mod namesakes;
 mod reaper;
 mod sequencer;
 mod session_clock;
+mod succession;
 pub(crate) mod sync_tracker;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,6 +66,8 @@ pub(crate) struct Leadership<R: AsyncRuntime> {
     changed: Notify,
     /// The number of comparisons in which members had different states while this member led.
     disagreements: AtomicU64,
+    /// When this process last handed over to each voter because of a fault. Expired entries are removed with each new one.
+    tried: Mutex<BTreeMap<u64, R::Instant>>,
 }
 
 struct TermState<R: AsyncRuntime> {
@@ -83,8 +87,6 @@ struct TermState<R: AsyncRuntime> {
     holding: bool,
     /// Whether this leader had no near quorum at the last check.
     is_distant: bool,
-    /// The time for which this leader has been too far from a quorum, in milliseconds.
-    distant_ms: u64,
     /// Members that have reported little room on their volumes.
     low_on_space: BTreeSet<MemberId>,
     /// The apply levels that members have reported with their links in this term.
@@ -137,6 +139,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             growth_queue: GrowthQueue::new(),
             changed: Notify::new(),
             disagreements: AtomicU64::new(0),
+            tried: Mutex::default(),
         }
     }
 
@@ -154,7 +157,6 @@ impl<R: AsyncRuntime> Leadership<R> {
             sync: SyncTracker::default(),
             holding: false,
             is_distant: false,
-            distant_ms: 0,
             low_on_space: BTreeSet::new(),
             apply_levels: BTreeMap::from([(self.core.member.id(), self.core.options.newest_apply_level)]),
             level_proposal: None,
@@ -184,16 +186,6 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// Returns which members are in sync. `None` if this member does not lead.
     pub(crate) fn sync(&self) -> Option<SyncTracker> {
         self.state.lock().as_ref().map(|state| state.sync.clone())
-    }
-
-    /// Returns the other voters that are linked to this leader now and have not reported a volume without room.
-    pub(crate) fn voters_with_room(&self) -> BTreeSet<MemberId> {
-        let state = self.state.lock();
-        let Some(state) = &*state else { return BTreeSet::new() };
-        let linked = state.all_links().filter(|(_, link)| !link.is_closed()).map(|(origin, _)| origin.member);
-        let voters: BTreeSet<MemberId> = self.core.raft.voter_ids().map(MemberId).collect();
-        let me = self.core.member.id();
-        linked.filter(|id| *id != me && voters.contains(id) && !state.low_on_space.contains(id)).collect()
     }
 
     /// Returns the number of comparisons in which members had different states while this member led.

@@ -51,7 +51,7 @@ const ELECTION_HINT_INTERVAL: Duration = Duration::from_millis(25);
 /// The extra wait before requesting votes. The other voters may have received the leader's last message a moment later
 /// than this member, and refuse their votes for that much longer.
 const ELECTION_MARGIN: Duration = Duration::from_millis(2);
-/// The time between the turns of two voters, so that they rarely ask at the same moment and split the votes.
+/// The shortest time between the turns of two voters, so that they rarely ask at the same moment and split the votes.
 const ELECTION_STAGGER: Duration = Duration::from_millis(8);
 
 /// The member's end of the link to its leader, with the pending requests.
@@ -178,7 +178,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
             let frame = tokio::select! {
                 biased;
                 frame = incoming.recv() => match frame {
-                    Some(frame) => { self.on_leader_message(frame, &mut in_flight); None }
+                    Some(frame) => { self.on_leader_message(leader, frame, &mut in_flight); None }
                     None => return in_flight,
                 },
                 changed = metrics.changed() => {
@@ -226,7 +226,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         ToLeader::Lease { sent_ms, touched: in_flight.touches.report(sent_ms, touched) }
     }
 
-    fn on_leader_message(&self, frame: Bytes, in_flight: &mut InFlight) {
+    fn on_leader_message(&self, leader: MemberId, frame: Bytes, in_flight: &mut InFlight) {
         match FromLeader::decode(frame) {
             Ok(FromLeader::Resume { next_sequence }) => self.core.proposals.resume(next_sequence),
             Ok(FromLeader::BarrierAt { id, index }) => {
@@ -237,6 +237,12 @@ impl<R: AsyncRuntime> LeaderLink<R> {
             }
             Ok(FromLeader::Applied { index }) => in_flight.leader_applied = index,
             Ok(FromLeader::LeaseGranted { sent_ms }) => {
+                if leader != self.core.member.id() {
+                    self.core
+                        .leader_round_trip
+                        .lock()
+                        .record(self.core.clock.boot_ms().saturating_sub(sent_ms));
+                }
                 in_flight.touches.on_granted(sent_ms);
                 self.serving.extend_lease(sent_ms, in_flight.leader_applied);
             }
@@ -271,6 +277,8 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         let voters: Vec<MemberId> =
             self.core.raft.voter_ids().map(MemberId).filter(|voter| *voter != lost).collect();
         let Some(turn) = voters.iter().position(|voter| *voter == me) else { return };
+        let stagger =
+            ELECTION_STAGGER.max(Duration::from_millis(self.core.leader_round_trip.lock().call_ms()));
         let mut is_gone = false;
         loop {
             match self.probe_leader(lost).await {
@@ -287,8 +295,8 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                 ProbeResult::Silent | ProbeResult::Gone => {}
             }
             // If another candidate has requested votes meanwhile, wait as long for it as for a leader.
-            while let Some(left) = self.lease_left().await {
-                R::sleep(left + ELECTION_MARGIN + ELECTION_STAGGER * turn as u32).await;
+            while let Some(left) = self.wait_left().await {
+                R::sleep(left + ELECTION_MARGIN + stagger * turn as u32).await;
             }
             if self.core.raft.trigger().elect(true).await.is_err() {
                 return;
@@ -297,11 +305,13 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         }
     }
 
-    /// Returns how much longer this member refuses to vote, after its last message from a leader or a candidate.
-    async fn lease_left(&self) -> Option<Duration> {
+    /// Returns how much longer this member waits after its last message from a leader or a candidate: until the voters
+    /// stop refusing their votes, and until a distant candidate has had the time to win.
+    async fn wait_left(&self) -> Option<Duration> {
         let last_contact =
             self.core.raft.with_raft_state(|state| state.vote_last_modified()).await.ok()??;
-        Duration::from_millis(LEADER_LEASE_MS).checked_sub(last_contact.elapsed())
+        let wait_ms = LEADER_LEASE_MS.max(self.core.leader_round_trip.lock().election_ms());
+        Duration::from_millis(wait_ms).checked_sub(last_contact.elapsed())
     }
 
     /// Checks whether the leader still answers. It may have closed only one stream.

@@ -5,5 +5,6 @@ pub(crate) mod followers;
 pub(crate) mod log_store;
 pub(crate) mod message_batching;
 pub(crate) mod network;
+pub(crate) mod round_trip;
 pub(crate) mod sole_member;
 pub(crate) mod state_machine;

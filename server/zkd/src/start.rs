@@ -68,8 +68,6 @@ pub(crate) const ALONE_NAME: &str = "server";
 const ADMIN_SOCKET: &str = "admin.sock";
 /// The accept queue of that socket. Only local commands connect to it.
 const ADMIN_BACKLOG: u32 = 128;
-/// Time limit for the handover of leadership during a shutdown. It takes a few milliseconds, or fails.
-const HAND_OVER_DEADLINE: Duration = Duration::from_millis(1_500);
 /// Time limit for stopping Raft, whose last flush never ends on a disk that hangs. Unacknowledged writes may be lost.
 const SHUTDOWN_DEADLINE: Duration = Duration::from_secs(1);
 /// Time limit for writing the rest of the audit log at shutdown. Its queue holds at most one second of writes.
@@ -301,10 +299,8 @@ async fn client_ports(config: &Config) -> anyhow::Result<Vec<(TcpListener, PortP
 
 /// Hands over leadership before the sockets close, while this member still takes part in Raft.
 async fn leave(member: &MemberHandle, clients: &Clients) {
-    match tokio::time::timeout(HAND_OVER_DEADLINE, member.hand_over()).await {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::warn!(%error, "stopping without a transfer of leadership"),
-        Err(_) => tracing::warn!("stopping without a transfer of leadership: the transfer timed out"),
+    if let Err(error) = member.hand_over().await {
+        tracing::warn!(%error, "stopping without a transfer of leadership");
     }
     clients.stop.cancel();
 }

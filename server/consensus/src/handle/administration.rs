@@ -126,7 +126,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         self.parts.core.change_voters(control_epoch, expect_config, voters, retire).await
     }
 
-    /// Moves the leadership to `to`, or else to the most advanced other voter, after that voter has all
+    /// Moves the leadership to `to`, or else to the best other voter, after that voter has all
     /// entries.
     pub async fn transfer_leadership(
         &self,
@@ -143,7 +143,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     }
 
     /// Moves the leadership away before this process stops. Does nothing if this member does not lead, or is
-    /// the only voter.
+    /// the only voter. The time limit depends on the round trip: 1.2 s in one data centre, and at most 7.6 s.
     pub async fn hand_over(&self) -> Result<(), AdminError> {
         if !self.parts.core.raft.is_leader() || self.parts.core.raft.voter_ids().count() < 2 {
             return Ok(());

@@ -1,74 +1,129 @@
-//! Hands the leadership to another voter.
+//! Hands the leadership to the voter that [`succession`] chooses. Every transfer takes this way, and has a time limit.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
+use openraft::async_runtime::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 use zke_tree::MemberId;
 
 use super::Leadership;
-use crate::leadership::sync_tracker::SILENCE;
+use super::succession::{self, Reason, TRIED_MS, View, Voter};
 use crate::membership::admin_error::{AdminError, failed, precondition};
-use crate::raft::elections::QUORUM_SILENCE_MS_MAX;
+use crate::raft::round_trip::RoundTrip;
 use crate::runtime::checks::CHECK_INTERVAL_MS;
+use crate::runtime::clock::to_ms;
 
 /// The longest time for which proposals are held back before a hand-over, so that a voter can receive the leader's last
-/// entry.
-const MATCH_WAIT: Duration = Duration::from_millis(200);
+/// entry, in milliseconds. Two round trips are added.
+const MATCH_WAIT_MS: u64 = 200;
 const MATCH_POLL: Duration = Duration::from_millis(1);
-/// Time limit for the new leader to take over. openraft needs one round trip and one fdatasync.
-const TRANSFER_DEADLINE: Duration = Duration::from_secs(1);
-/// Time limit for the hand-over by a leader whose state differs from the majority's. After that, the others elect a new
-/// leader.
-const HAND_OVER_DEADLINE: Duration = Duration::from_secs(1);
+/// Time limit for the flushes with which the new leader takes over, in milliseconds. The time on the network is added.
+const TRANSFER_WAIT_MS: u64 = 1_000;
 
 impl<R: AsyncRuntime> Leadership<R> {
-    /// Hands over to `to`, or else to the most advanced other voter, after that voter has all entries.
+    /// Hands over to `to`, or else to the best other voter, after that voter has all entries.
     pub(crate) async fn hand_over(&self, to: Option<MemberId>) -> Result<(), AdminError> {
-        let me = self.core.member.id().0;
-        let candidates: Vec<u64> =
-            self.core.raft.voter_ids().filter(|id| *id != me && to.is_none_or(|to| to.0 == *id)).collect();
-        if candidates.is_empty() {
-            return Err(precondition("no other voter could take over"));
-        }
-        self.hand_over_to(&candidates).await
+        self.transfer(Reason::Requested(to.map(|to| to.0))).await
     }
 
-    /// Hands over to the first of these other voters that has all entries.
-    pub(crate) async fn hand_over_to(&self, candidates: &[u64]) -> Result<(), AdminError> {
+    /// Holds back proposals until a successor has all entries, and waits until another member leads.
+    pub(super) async fn transfer(&self, reason: Reason) -> Result<(), AdminError> {
         self.hold(true);
         let _holding = Holding(self);
-        let matching = R::timeout(MATCH_WAIT, async {
-            loop {
-                // A running voter that has received the last entry has also answered in this term, so it is not silent
-                // after an election.
-                let matched = self.core.matched_unless_silent();
-                let last = matched.get(&self.core.member.id().0).copied();
-                let complete = candidates.iter().filter(|id| matched.get(*id).copied() == last);
-                // A voter that stopped a moment ago is not silent yet.
-                let recent = self.core.heard_within(Duration::from_millis(CHECK_INTERVAL_MS));
-                if let Some(ready) = complete.min_by_key(|id| !recent.contains(*id)) {
-                    return *ready;
-                }
-                R::sleep(MATCH_POLL).await;
-            }
+        let (to, round_trip) = self.wait_for_successor(reason).await?;
+        self.note_transfer(reason, MemberId(to));
+        // As a follower, this member must give the successor the time for its election.
+        *self.core.leader_round_trip.lock() = round_trip;
+        let (me, mut metrics) = (self.core.member.id().0, self.core.raft.server_metrics());
+        let moved = R::timeout(Duration::from_millis(TRANSFER_WAIT_MS + round_trip.transfer_ms()), async {
+            self.core.raft.trigger().transfer_leader(to).await.map_err(failed)?;
+            // This fails if Raft has stopped, which also ends the leadership.
+            let _ = metrics.wait_until(move |now| now.current_leader.is_some_and(|id| id != me)).await;
+            Ok(())
         });
-        let Ok(to) = matching.await else {
-            return Err(precondition("no voter has caught up with this leader"));
+        moved.await.map_err(|_| AdminError::Timeout)?
+    }
+
+    /// Returns the successor, and the round trip that is expected in its election.
+    async fn wait_for_successor(&self, reason: Reason) -> Result<(u64, RoundTrip), AdminError> {
+        let begun = R::Instant::now();
+        loop {
+            let view = self.view().ok_or_else(|| self.core.not_leader())?;
+            let ranked = succession::rank(reason, &view);
+            let best = ranked.first().ok_or_else(|| precondition("no other voter could take over"))?;
+            if best.has_caught_up() || to_ms(begun.elapsed()) >= MATCH_WAIT_MS + 2 * best.round_trip_ms {
+                let to = succession::choose(reason, &ranked)
+                    .ok_or_else(|| precondition("no voter has caught up with this leader"))?;
+                return Ok((to.id, RoundTrip::of_ms(to.round_trip_ms.max(view.quorum_round_trip_ms()))));
+            }
+            R::sleep(MATCH_POLL).await;
+        }
+    }
+
+    /// Logs a hand-over that a fault has caused, and records that its successor was tried.
+    fn note_transfer(&self, reason: Reason, to: MemberId) {
+        match reason {
+            Reason::Requested(_) => return,
+            Reason::LowOnSpace => {
+                tracing::info!(%to, "handing leadership to a member that has room on its volume")
+            }
+            Reason::Distant => tracing::warn!(
+                %to,
+                "handing leadership over because a majority needs {} ms or more to answer this \
+                 member, which stops all writes: check its network", self.core.options.near_round_trip().as_millis()
+            ),
+            Reason::Stalled => {
+                tracing::warn!(%to, "handing leadership over because writes or disk flushes are stalled")
+            }
+            Reason::HungDisk => {
+                tracing::error!(%to, "a disk flush is taking too long; trying to hand over leadership")
+            }
+        }
+        let mut tried = self.tried.lock();
+        tried.retain(|_, at| to_ms(at.elapsed()) < TRIED_MS);
+        tried.insert(to.0, R::Instant::now());
+    }
+
+    /// Collects the input of [`succession`]. Returns `None` if this member does not lead.
+    pub(super) fn view(&self) -> Option<View> {
+        let core = &self.core;
+        if !core.raft.is_leader() {
+            return None;
+        }
+        let (leader, membership, matched) = (core.member.id().0, core.membership(), core.matched());
+        let last_index = *matched.get(&leader)?;
+        let answered = core.raft.metrics().borrow_watched().heartbeat.clone().unwrap_or_default();
+        let (near, with_room) = (self.near(), self.members_with_room());
+        let prompt = core.followers.lock().near(Duration::from_millis(CHECK_INTERVAL_MS), R::Instant::now());
+        let tried = self.tried.lock().clone();
+        let voter = |id: u64| Voter {
+            id,
+            silent_ms: answered.get(&id).and_then(Option::as_ref).map_or(u64::MAX, |at| to_ms(at.elapsed())),
+            is_near: near.contains(&id),
+            is_prompt: prompt.contains(&id),
+            round_trip_ms: core.followers.lock().round_trip_ms(MemberId(id)),
+            has_room: with_room.contains(&MemberId(id)),
+            missing_entries: last_index.saturating_sub(matched.get(&id).copied().unwrap_or(0)),
+            untried_ms: tried.get(&id).map_or(TRIED_MS, |at| to_ms(at.elapsed()).min(TRIED_MS)),
         };
-        self.core.raft.trigger().transfer_leader(to).await.map_err(failed)?;
-        let mut metrics = self.core.raft.server_metrics();
-        let moved = R::timeout(TRANSFER_DEADLINE, async {
-            loop {
-                let leader = metrics.borrow_watched().current_leader;
-                if leader.is_some_and(|leader| leader != self.core.member.id().0)
-                    || metrics.changed().await.is_err()
-                {
-                    return;
-                }
-            }
-        });
-        moved.await.map_err(|_| AdminError::Timeout)
+        Some(View {
+            leader,
+            voter_sets: membership.get_joint_config().clone(),
+            others: membership.voter_ids().filter(|id| *id != leader).map(voter).collect(),
+            has_recent_quorum: core.has_recent_quorum(),
+            has_uncommitted: core.has_uncommitted(),
+            is_short_of_space: self.is_short_of_space(),
+        })
+    }
+
+    /// Returns the members that are linked to this leader now and have not reported a volume without room.
+    fn members_with_room(&self) -> BTreeSet<MemberId> {
+        let state = self.state.lock();
+        let Some(state) = &*state else { return BTreeSet::new() };
+        let linked = state.all_links().filter(|(_, link)| !link.is_closed()).map(|(origin, _)| origin.member);
+        linked.filter(|id| !state.low_on_space.contains(id)).collect()
     }
 
     /// Holds back new proposals, or accepts them again. When they are accepted again, every origin is asked to resend
@@ -94,59 +149,8 @@ impl<R: AsyncRuntime> Leadership<R> {
         }
         if self.core.raft.is_leader() {
             // If the hand-over fails, the others elect a new leader as soon as this process has ended.
-            let _ = R::timeout(HAND_OVER_DEADLINE, self.hand_over(None)).await;
+            let _ = self.hand_over(None).await;
         }
-    }
-
-    /// If this member leads, asks the most advanced voter to take over, preferably one with room on its volume. The
-    /// next checks show whether it has done so.
-    pub(crate) async fn request_transfer(&self) {
-        if !self.core.raft.is_leader() {
-            return;
-        }
-        let Some(to) = self.successor() else {
-            tracing::warn!("cannot hand over leadership: no other voter is available");
-            return;
-        };
-        tracing::warn!(to = %MemberId(to), "handing leadership over because writes or disk flushes are stalled");
-        self.transfer_to(to).await;
-    }
-
-    pub(super) async fn transfer_to(&self, to: u64) {
-        let raft = self.core.raft.trigger();
-        let asked = R::timeout(Duration::from_millis(CHECK_INTERVAL_MS), raft.transfer_leader(to));
-        if !matches!(asked.await, Ok(Ok(()))) {
-            tracing::warn!("Raft refused the request to transfer leadership");
-        }
-    }
-
-    /// Whether another member could be elected now, and commit. After a hand-over, this leader sends no heartbeats and
-    /// grants no leases, even if the hand-over fails.
-    pub(crate) fn can_be_succeeded(&self) -> bool {
-        // The followers may have no room for these entries, and a successor needs them to commit its first one.
-        let lacks_room = self.core.has_uncommitted() && self.is_short_of_space();
-        self.core.has_recent_quorum() && !lacks_room && self.has_quorum_for_successor()
-    }
-
-    /// Whether the other voters that answer are a quorum, or a quorum has the whole log. This member votes only for a
-    /// member with the whole log, and the successor needs a quorum with it to commit.
-    fn has_quorum_for_successor(&self) -> bool {
-        let (me, matched) = (self.core.member.id().0, self.core.matched());
-        let heard = self.core.heard_within(Duration::from_millis(QUORUM_SILENCE_MS_MAX));
-        let are_quorum = |counts: &dyn Fn(u64) -> bool| {
-            self.core.is_quorum(&heard.iter().copied().filter(|id| counts(*id)).collect())
-        };
-        are_quorum(&|id| id != me) || are_quorum(&|id| matched.get(&id) == matched.get(&me))
-    }
-
-    fn successor(&self) -> Option<u64> {
-        let me = self.core.member.id().0;
-        let (matched, with_room) = (self.core.matched(), self.voters_with_room());
-        let heard = self.core.heard_within(SILENCE);
-        let others = self.core.raft.voter_ids().filter(|id| *id != me);
-        others.max_by_key(|id| {
-            (heard.contains(id), with_room.contains(&MemberId(*id)), matched.get(id).copied())
-        })
     }
 }
 

@@ -8,6 +8,8 @@
 //! This module only decides when an election begins. Raft decides whether it can succeed: members ask for a pre-vote
 //! first, and refuse it as long as their lease to the leader lasts.
 //!
+//! The constants suit one data centre. Between distant members, the longer times of [`RoundTrip`] replace them.
+//!
 //! [`Timer`] is pure: the caller supplies what was received and how long this process slept.
 
 mod backoff;
@@ -20,7 +22,9 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{AsyncRuntime, ServerState};
 
 use crate::core::Core;
+use crate::raft::round_trip::RoundTrip;
 use crate::runtime::checks::{CHECK_INTERVAL_MS, CHECK_INTERVAL_MS_MAX, HEARTBEAT_INTERVAL_MS};
+use crate::runtime::clock::to_ms;
 
 use backoff::Backoff;
 
@@ -90,6 +94,7 @@ struct Timer {
     silent_ms: u64,
     /// The silence after which votes are requested again.
     ask_again_ms: u64,
+    round_trip: RoundTrip,
 }
 
 impl Timer {
@@ -97,7 +102,7 @@ impl Timer {
     /// the result of [`Backoff::factor`].
     fn check(&mut self, slept_ms: u64, slowdown: u64, seen: RaftObservation) -> (Advice, u64) {
         if std::mem::discriminant(&self.role) != std::mem::discriminant(&seen.role) {
-            *self = Timer { role: seen.role, ..Timer::default() };
+            *self = Timer { role: seen.role, round_trip: self.round_trip, ..Timer::default() };
         }
         self.silent_ms = (self.silent_ms + slept_ms).min(seen.heard_ms_ago.unwrap_or(u64::MAX));
         match seen.role {
@@ -108,8 +113,16 @@ impl Timer {
             }
             Role::Alone => (Advice::AskForVotes, CHECK_INTERVAL_MS),
             Role::Follower { leader_known, turn } => {
-                let (vote_ms, turn_ms) = (slowdown * VOTE_SILENCE_MS_MAX, slowdown * turn * TURN_MS);
-                let silence_ms = if leader_known { LEADER_SILENCE_MS_MAX.max(vote_ms) } else { vote_ms };
+                // The request of a successor, or of the voter before this one, must arrive first.
+                let call_ms = self.round_trip.call_ms();
+                let turn_ms = turn * call_ms.max(slowdown * TURN_MS);
+                let vote_ms = slowdown * VOTE_SILENCE_MS_MAX;
+                let expected_ms = if leader_known {
+                    LEADER_SILENCE_MS_MAX.max(call_ms)
+                } else {
+                    self.round_trip.election_ms()
+                };
+                let silence_ms = expected_ms.max(vote_ms);
                 self.ask_again_ms = if self.silent_ms < silence_ms + turn_ms {
                     silence_ms + turn_ms
                 } else {
@@ -161,6 +174,7 @@ impl<R: AsyncRuntime> Core<R> {
                 let seen = self.read_raft().await?;
                 let term = self.raft.server_metrics().borrow_watched().vote.leader_id.term;
                 let slowdown = backoff.factor(slept_ms, term, seen.has_leader());
+                timer.round_trip = *self.leader_round_trip.lock();
                 let (advice, sleep_ms) = timer.check(slept_ms, slowdown, seen);
                 let raft = self.raft.trigger();
                 let done = match advice {
@@ -249,10 +263,6 @@ impl<R: AsyncRuntime> Core<R> {
             None => Role::Other,
         }
     }
-}
-
-fn to_ms(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

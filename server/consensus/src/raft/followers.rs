@@ -4,10 +4,13 @@
 //! A wrong decision to pause a member (see `raft/message_batching.rs`) only delays a request by one pause.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Add;
+use std::ops::{Add, Sub};
 use std::time::Duration;
 
 use zke_tree::MemberId;
+
+use crate::raft::round_trip::RoundTrip;
+use crate::runtime::clock::to_ms;
 
 /// The time for which a member gets every message at once after it has sent a write or a sync. Its client waits for
 /// that request, and often sends the next one soon.
@@ -25,11 +28,12 @@ struct Follower<I> {
     confirmed: Option<I>,
     /// When the member last answered within `near_round_trip`.
     near: Option<I>,
+    round_trip: RoundTrip,
     client_waits_until: Option<I>,
     paused_until: Option<I>,
 }
 
-impl<I: Copy + Ord + Add<Duration, Output = I>> Followers<I> {
+impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<I, Output = Duration>> Followers<I> {
     pub(crate) fn new(near_round_trip: Duration) -> Followers<I> {
         Followers { members: BTreeMap::new(), near_round_trip }
     }
@@ -44,9 +48,14 @@ impl<I: Copy + Ord + Add<Duration, Output = I>> Followers<I> {
         let is_near = now < sent + self.near_round_trip;
         let follower = self.get(member);
         follower.confirmed = follower.confirmed.max(Some(sent));
+        follower.round_trip.record(to_ms(now - sent));
         if is_near {
             follower.near = Some(now);
         }
+    }
+
+    pub(crate) fn round_trip_ms(&self, member: MemberId) -> u64 {
+        self.members.get(&member).map_or(0, |follower| follower.round_trip.ms())
     }
 
     /// Returns the members that have answered quickly at least once `within` this time.
@@ -110,6 +119,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I>> Followers<I> {
             acknowledged: None,
             confirmed: None,
             near: None,
+            round_trip: RoundTrip::default(),
             client_waits_until: None,
             paused_until: None,
         };

@@ -55,3 +55,7 @@ impl<R: AsyncRuntime> Clock for RuntimeClock<R> {
         elapsed_ms.saturating_add(self.wall_ahead_ms.load(Relaxed))
     }
 }
+
+pub(crate) fn to_ms(duration: std::time::Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}

@@ -25,5 +25,6 @@ mod short_intervals;
 mod simulation;
 mod slow_disks;
 mod small_volumes;
+mod succession;
 mod transfer;
 mod verdicts;

@@ -1,10 +1,7 @@
-//! Detects that the disk of a leader hangs, or that writes do not complete ([`super::stall`]). In both cases the leader
-//! hands leadership over.
+//! Detects that the disk of a leader hangs.
 //!
 //! The other members commit without the leader's own disk, so nothing else would end the term. But this member could no
-//! longer save a vote, and its disk may never recover. So it hands leadership to the most advanced voter. If no other
-//! leader appears, it asks the process to end, so that the others elect one. The only voter of an ensemble waits for
-//! its disk, because a restart would not help it. A follower with a slow disk does nothing.
+//! longer save a vote, and its disk may never recover. The slow disk of a follower is not reported.
 //!
 //! [`Flushes`] measures how long a flush hangs, even while the disk blocks the thread that Raft and this watch run on.
 //! [`FlushWatch`] is pure. It counts at most two intervals for each check, so that a process that was suspended for a
@@ -13,18 +10,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use openraft::AsyncRuntime;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::core::Core;
-use crate::leadership::Leadership;
-use crate::leadership::monitors::stall::{
-    CommitWatch, StallObservation, StallWatch, Stalled, UNDER_WAY_MS_MAX, count_ms,
-};
-use crate::runtime::checks::CHECK_INTERVAL_MS;
+use crate::leadership::monitors::stall::{Stalled, UNDER_WAY_MS_MAX, count_ms};
+use crate::leadership::succession::Hang;
 use crate::runtime::clock::Clock;
-use crate::space::log_room::LogRoom;
 
 /// The longest flush that a leader tolerates, in milliseconds. Ordinary disks stall for a few hundred milliseconds
 /// under load.
@@ -90,46 +81,39 @@ impl Flushes {
 /// Whether the log waits for space on its volume.
 pub(crate) type IsFull = Box<dyn Fn() -> bool + Send + Sync>;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Advice {
-    GoOn,
-    HandOver,
-    End,
-}
-
 /// Measures how long the disk hangs while this member leads.
 #[derive(Debug, Default)]
-struct FlushWatch {
+pub(super) struct FlushWatch {
     hung_ms: u64,
 }
 
 impl FlushWatch {
     /// Does one check, `elapsed_ms` after the last one. `flush_ms` is [`Flushes::without_progress_ms`]. If
-    /// `restart_helps` is false, the advice is never [`Advice::End`].
-    fn check(&mut self, elapsed_ms: u64, flush_ms: u64, leads: bool, restart_helps: bool) -> Advice {
+    /// the log waits for room, the result is never [`Hang::Lasting`].
+    pub(super) fn check(&mut self, elapsed_ms: u64, flush_ms: u64, leads: bool, has_room: bool) -> Hang {
         let before_ms = self.hung_ms;
         self.hung_ms = if leads { count_ms(before_ms, elapsed_ms, flush_ms) } else { 0 };
-        if !restart_helps {
+        if !has_room {
             self.hung_ms = self.hung_ms.min(HANG_MS_MAX + 1);
         }
         if self.hung_ms > HANG_MS_MAX + SUCCESSOR_WAIT_MS {
-            Advice::End
+            Hang::Lasting
         } else if before_ms <= HANG_MS_MAX && self.hung_ms > HANG_MS_MAX {
-            Advice::HandOver
+            Hang::Begun
         } else {
-            Advice::GoOn
+            Hang::None
         }
     }
 }
 
 /// The stalls that the watch has found, shared with the other parts of the process.
 pub(crate) struct Stalls {
-    flushes: Arc<Flushes>,
+    pub(super) flushes: Arc<Flushes>,
     /// The reason for the stall at the last check, if any.
     reason: Mutex<Option<Stalled>>,
     /// Notified when the disk does not respond while this member leads and there is no other known leader. Raft cannot
     /// learn of another leader while it waits for the disk to save a vote.
-    hung: Notify,
+    pub(super) hung: Notify,
 }
 
 impl Stalls {
@@ -156,7 +140,7 @@ impl Stalls {
     }
 
     /// Records the reason. Returns true if writes are stalled now and were not before.
-    fn note(&self, stalled: Option<Stalled>) -> bool {
+    pub(super) fn note(&self, stalled: Option<Stalled>) -> bool {
         let before = std::mem::replace(&mut *self.reason.lock(), stalled);
         match (before, stalled) {
             (None, Some(reason)) => tracing::error!("{reason}"),
@@ -167,92 +151,51 @@ impl Stalls {
     }
 }
 
-/// Checks the disk and the writes until the process ends.
-pub(crate) async fn run<R: AsyncRuntime>(
-    core: &Core<R>,
-    leadership: &Leadership<R>,
-    log_room: &LogRoom,
-    stalls: &Stalls,
-    is_full: IsFull,
-) {
-    let (mut watch, mut stall_watch) = (FlushWatch::default(), StallWatch::default());
-    let mut commit_watch = CommitWatch::default();
-    let mut before_ms = core.clock.boot_ms();
-    while !core.is_stopping() {
-        core.checks.next(CHECK_INTERVAL_MS).await;
-        let now_ms = core.clock.boot_ms();
-        let elapsed_ms = now_ms.saturating_sub(before_ms);
-        before_ms = now_ms;
-        let flush_ms = stalls.flushes.without_progress_ms();
-        let full = is_full();
-        let lacks_room = full || log_room.is_wanted();
-        let seen = StallObservation { writes: core.proposals.outstanding(), lacks_room, flush_ms };
-        let writes_stalled = stalls.note(stall_watch.check(elapsed_ms, &seen));
-        let log_stalled = commit_watch.is_newly_stalled(elapsed_ms, core.first_uncommitted());
-        // A restart does not help if the volume is full, or if no other voter can lead.
-        let restart_helps = !full && !core.is_its_own_quorum();
-        let disk_hangs = !full && flush_ms > HANG_MS_MAX;
-        match watch.check(elapsed_ms, flush_ms, core.raft.is_leader(), restart_helps) {
-            Advice::GoOn if !writes_stalled && !log_stalled => {}
-            Advice::GoOn | Advice::HandOver if !disk_hangs && !leadership.can_be_succeeded() => {}
-            Advice::GoOn => leadership.request_transfer().await,
-            Advice::HandOver => {
-                tracing::error!("a disk flush is taking too long; trying to hand over leadership");
-                leadership.request_transfer().await;
-            }
-            Advice::End => {
-                stalls.hung.notify_one();
-                return;
-            }
-        }
-        leadership.check_distance(elapsed_ms).await;
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::runtime::checks::CHECK_INTERVAL_MS;
 
-    /// Returns the advice of a series of checks as (milliseconds, advice), without [`Advice::GoOn`]. `checks` returns
+    /// Returns the reports of a series of checks as (milliseconds, report), without [`Hang::None`]. `checks` returns
     /// `flush_ms` and whether this member leads at that time.
-    fn advice(checks: impl Fn(u64) -> (u64, bool)) -> Vec<(u64, Advice)> {
+    fn reports(checks: impl Fn(u64) -> (u64, bool)) -> Vec<(u64, Hang)> {
         let mut watch = FlushWatch::default();
         let times = (0..50).map(|check| check * CHECK_INTERVAL_MS);
-        let advised = times.map(|now_ms| {
+        let reported = times.map(|now_ms| {
             let (flush_ms, leads) = checks(now_ms);
             (now_ms, watch.check(CHECK_INTERVAL_MS, flush_ms, leads, true))
         });
-        advised.filter(|(_, advice)| *advice != Advice::GoOn).collect()
+        reported.filter(|(_, hang)| *hang != Hang::None).collect()
     }
 
     #[test]
     fn a_leader_with_a_hung_disk_tries_one_leadership_transfer_and_then_shuts_down() {
-        let hung = advice(|now_ms| (now_ms, now_ms <= 3_200));
-        assert_eq!(hung, [(1_280, Advice::HandOver), (3_200, Advice::End)]);
+        let hung = reports(|now_ms| (now_ms, now_ms <= 3_200));
+        assert_eq!(hung, [(1_280, Hang::Begun), (3_200, Hang::Lasting)]);
     }
 
     #[test]
     fn a_follower_waits_for_its_disk() {
-        assert_eq!(advice(|now_ms| (now_ms, false)), []);
+        assert_eq!(reports(|now_ms| (now_ms, false)), []);
         // A member that becomes leader during the hang gets as much time as any leader.
-        assert_eq!(advice(|now_ms| (now_ms, (5_000..6_400).contains(&now_ms))), [(6_080, Advice::HandOver)]);
+        assert_eq!(reports(|now_ms| (now_ms, (5_000..6_400).contains(&now_ms))), [(6_080, Hang::Begun)]);
     }
 
     #[test]
     fn a_leader_with_a_hung_disk_does_not_shut_down_after_it_is_replaced() {
-        assert_eq!(advice(|now_ms| (now_ms, now_ms < 1_500)), [(1_280, Advice::HandOver)]);
+        assert_eq!(reports(|now_ms| (now_ms, now_ms < 1_500)), [(1_280, Hang::Begun)]);
     }
 
     #[test]
     fn a_slow_disk_that_makes_progress_is_not_hung() {
-        assert_eq!(advice(|now_ms| (now_ms % 1_000, true)), []);
+        assert_eq!(reports(|now_ms| (now_ms % 1_000, true)), []);
     }
 
     #[test]
     fn a_pause_of_the_process_does_not_count_as_a_hung_disk() {
         let mut watch = FlushWatch::default();
-        assert_eq!(watch.check(CHECK_INTERVAL_MS, 100, true, true), Advice::GoOn);
-        assert_eq!(watch.check(60_000, 60_100, true, true), Advice::GoOn);
+        assert_eq!(watch.check(CHECK_INTERVAL_MS, 100, true, true), Hang::None);
+        assert_eq!(watch.check(60_000, 60_100, true, true), Hang::None);
     }
 
     #[test]
@@ -260,8 +203,8 @@ mod tests {
         let mut watch = FlushWatch::default();
         let checks =
             (0..100).map(|check| watch.check(CHECK_INTERVAL_MS, check * CHECK_INTERVAL_MS, true, false));
-        let advised: Vec<_> = checks.filter(|advice| *advice != Advice::GoOn).collect();
-        assert_eq!(advised, [Advice::HandOver]);
+        let reported: Vec<_> = checks.filter(|hang| *hang != Hang::None).collect();
+        assert_eq!(reported, [Hang::Begun]);
     }
 
     #[test]

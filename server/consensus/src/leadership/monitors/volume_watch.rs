@@ -1,4 +1,4 @@
-//! Checks the free space on this member's volumes, and hands leadership over if there is little.
+//! Checks the free space on this member's volumes, and records it in [`Space`].
 
 use std::sync::Arc;
 
@@ -6,7 +6,6 @@ use openraft::AsyncRuntime;
 use zke_storage::{Disk, Reserve, StorageError, delete_set_aside};
 
 use crate::core::Core;
-use crate::leadership::Leadership;
 use crate::leadership::monitors::flush_watch::Flushes;
 use crate::runtime::checks::CHECK_INTERVAL_MS;
 use crate::runtime::worker::Worker;
@@ -17,9 +16,6 @@ use crate::space::volume_budget::{self, Shares};
 /// The number of intervals between two checks of the volumes while nothing is written. The checks continue because
 /// other programs may fill the volumes.
 const CHECKS_WHILE_IDLE: u32 = 6;
-/// The number of checks between two hand-over attempts of a leader that is short of space: ten seconds. Writes are held
-/// back during an attempt.
-const CHECKS_PER_HAND_OVER: u32 = 32;
 
 /// Checks the volumes for a tree of this many bytes, and restores the reserve of the log.
 pub(crate) type Measure = Arc<dyn Fn(u64) -> Result<Shares, StorageError> + Send + Sync>;
@@ -76,8 +72,8 @@ pub(crate) struct VolumeWatch {
 
 impl VolumeWatch {
     /// Checks the volumes until the process ends.
-    pub(crate) async fn run<R: AsyncRuntime>(&self, core: &Core<R>, leadership: &Leadership<R>) {
-        let (mut failed, mut paused_checks) = (false, 0_u32);
+    pub(crate) async fn run<R: AsyncRuntime>(&self, core: &Core<R>) {
+        let mut failed = false;
         while !core.is_stopping() {
             let written = self.flushes.begun();
             let measure = self.measure.clone();
@@ -88,11 +84,6 @@ impl VolumeWatch {
                     failed = false;
                     if self.space.note(shares, bytes) {
                         log_low_space(self.space.is_low(), shares, bytes);
-                    }
-                    let is_low = self.space.is_low();
-                    paused_checks = if is_low { paused_checks.saturating_sub(1) } else { 0 };
-                    if is_low && paused_checks == 0 && leave_low_volume(leadership).await {
-                        paused_checks = CHECKS_PER_HAND_OVER;
                     }
                 }
                 Ok(Err(error)) if !failed => {
@@ -128,19 +119,6 @@ impl VolumeWatch {
             }
         }
     }
-}
-
-/// If this member leads, hands over the leadership to a voter with enough space. Returns whether it has tried.
-async fn leave_low_volume<R: AsyncRuntime>(leadership: &Leadership<R>) -> bool {
-    let candidates: Vec<u64> = leadership.voters_with_room().iter().map(|id| id.0).collect();
-    if candidates.is_empty() {
-        return false;
-    }
-    tracing::info!("handing leadership to a member that has room on its volume");
-    if let Err(error) = leadership.hand_over_to(&candidates).await {
-        tracing::info!(%error, "cannot transfer leadership now");
-    }
-    true
 }
 
 fn log_low_space(low: bool, shares: Shares, tree_bytes: u64) {
