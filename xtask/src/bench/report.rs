@@ -339,7 +339,15 @@ mod tests {
             fdatasyncs_per_s: 9_000.0,
         };
         let plan = plan::of(&Options { nodes: 1_000_000, node_bytes: 100, ..Options::default() }).describe();
-        Report { machine, plan, warm_ups: Vec::new(), records, figures: Vec::new(), large_state: Vec::new() }
+        Report {
+            fairness: Vec::new(),
+            machine,
+            plan,
+            warm_ups: Vec::new(),
+            records,
+            figures: Vec::new(),
+            large_state: Vec::new(),
+        }
     }
 
     fn record(product: Product, ops_per_s: f64) -> Record {
