@@ -112,7 +112,7 @@ pub fn run(stage: Stage, checkout: &Checkout, progress: &Progress) -> Result<()>
         }
         Stage::Release => cargo_test_ignored(checkout, "--test=release", 1),
         Stage::Tools => {
-            cargo_test(checkout, &["--bin=xtask", "--lib", "--", "--ignored", "--test-threads=1"])
+            cargo_test(checkout, &["--tests", "--", "--ignored", "--test-threads=1", "::tests::"])
         }
     }
 }
