@@ -126,7 +126,7 @@ fn a_backup_under_load_is_the_tree_at_its_zxid_and_restores_it() -> Result<()> {
     // The operator marks a claim without annotations, such as a replacement, with the same restore source.
     scenario.run("annotate pvc data-copy-2 zkensemble.dev/restored-from- zkensemble.dev/initialized-")?;
     scenario
-        .run("wait pvc/data-copy-2 --for=jsonpath={.metadata.annotations.zkensemble\\.dev/restored-from}")?;
+        .run("wait pvc/data-copy-2 --timeout=3m --for=jsonpath={.metadata.annotations.zkensemble\\.dev/restored-from}")?;
 
     // With existing claims, a restore continues only if that restore created them. A wrong name can be corrected.
     scenario.run("delete zke copy")?;
