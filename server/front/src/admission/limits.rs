@@ -26,7 +26,7 @@ pub struct Size {
     pub capacity: usize,
     /// What each connection may always hold.
     pub allowance: usize,
-    /// A connection that holds this much gets no more.
+    /// The limit for one connection.
     pub connection_max: usize,
 }
 

@@ -106,7 +106,7 @@ impl Connection {
         let mut inner = self.inner.lock();
         let mut text = EventText::new(Arc::clone(events), lists);
         let cost = text.cost();
-        // Clients that do not read could keep any number of shared events in memory, so a full pool shares no more.
+        // Events are not shared while the pool is full, because clients that do not read would keep them in memory.
         let (share, size) = (inner.replies.share(), inner.replies.share().pool().size());
         let is_full = share.free() == 0;
         if cost <= if is_full { size.allowance } else { COPIED_EVENTS_BYTES } {
