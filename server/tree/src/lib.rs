@@ -42,6 +42,7 @@ pub use migration::new_ensemble::{EPOCH_MARGIN, FIRST_INDEX, NewEnsembleError};
 pub use migration::stored::StoredNode;
 pub use snapshot::Snapshot;
 pub use snapshot::check::{NodeLink, SnapshotCheck};
+pub use snapshot::nodes::{NodeReader, Pass, SnapshotNode};
 pub use snapshot::restore::{CorruptSnapshot, SnapshotReader};
 pub use state::State;
 pub use state::event::{Applied, Event, Reply, Table};

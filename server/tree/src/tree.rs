@@ -211,24 +211,8 @@ impl Tree {
 
     pub fn stat(&self, place: Place) -> Stat {
         let node = self.node(place);
-        let Stamps { czxid, mzxid, ctime_ms, mtime_ms, version } = node.stamps();
-        let extra = self.extra_since(node, czxid);
-        let (created, present) = (extra.cversion as i32, extra.num_children as i32);
-        Stat {
-            czxid: Zxid(czxid),
-            mzxid: Zxid(mzxid),
-            ctime_ms,
-            mtime_ms,
-            version,
-            // The number of creations plus the number of deletions.
-            cversion: created.wrapping_mul(2).wrapping_sub(present),
-            aversion: extra.aversion,
-            // Clients do not see containers and TTLs as owners.
-            ephemeral_owner: extra.owner().session().map_or(0, |session| session.0),
-            data_length: node.data_len() as i32,
-            num_children: present,
-            pzxid: Zxid(extra.pzxid),
-        }
+        let stamps = node.stamps();
+        stat_of(&stamps, &self.extra_since(node, stamps.czxid), node.data_len())
     }
 
     /// The children of a node, newest first until a snapshot is restored. ZooKeeper does not define an order.
@@ -482,5 +466,26 @@ impl Tree {
             let image = Image::of(slot, &self.nodes[slot], self.extra(slot));
             self.capture.keep(slot, image);
         }
+    }
+}
+
+/// The Stat that clients see of a node with these fields.
+pub(crate) fn stat_of(stamps: &Stamps, extra: &Extra, data_len: usize) -> Stat {
+    let Stamps { czxid, mzxid, ctime_ms, mtime_ms, version } = *stamps;
+    let (created, present) = (extra.cversion as i32, extra.num_children as i32);
+    Stat {
+        czxid: Zxid(czxid),
+        mzxid: Zxid(mzxid),
+        ctime_ms,
+        mtime_ms,
+        version,
+        // The number of creations plus the number of deletions.
+        cversion: created.wrapping_mul(2).wrapping_sub(present),
+        aversion: extra.aversion,
+        // Clients do not see containers and TTLs as owners.
+        ephemeral_owner: extra.owner().session().map_or(0, |session| session.0),
+        data_length: data_len as i32,
+        num_children: present,
+        pzxid: Zxid(extra.pzxid),
     }
 }

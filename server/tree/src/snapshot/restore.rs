@@ -156,7 +156,7 @@ impl FrameReader {
     }
 
     /// The content of the first and the last frame of a complete snapshot.
-    fn end(&self) -> Result<(&Facts, (u64, u64)), CorruptSnapshot> {
+    pub fn end(&self) -> Result<(&Facts, (u64, u64)), CorruptSnapshot> {
         let is_whole = self.unread.is_empty() && self.written_out.is_none();
         let both = self.facts.as_ref().zip(self.promised).filter(|_| is_whole);
         both.ok_or_else(|| self.wrong("end (the snapshot is truncated)"))

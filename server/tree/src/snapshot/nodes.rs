@@ -1,0 +1,228 @@
+//! Reads the nodes of one subtree from a snapshot, without building the tree.
+//!
+//! A snapshot can have a node before its parent, so it is read in passes. The first pass finds the names of the nodes
+//! with children. Each later pass visits the nodes whose parent was visited before. That usually takes one pass, and at
+//! most one for each level of the tree.
+//!
+//! The order of the visits depends only on the snapshot and the path. It must never change, because the progress of a
+//! restore is a position in this order. The digest is not checked: the caller checks the checksums of the file.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::{iter, mem};
+
+use bytes::Bytes;
+use zke_wire::Stat;
+
+use crate::acl::access_list::AccessList;
+use crate::snapshot::restore::{CorruptSnapshot, FrameReader, NodeSink};
+use crate::tree::node::Extra;
+use crate::tree::owner::Owner;
+use crate::tree::record::Record;
+use crate::tree::stat_of;
+
+/// A node of a snapshot.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SnapshotNode {
+    pub path: String,
+    pub data: Option<Bytes>,
+    pub acl: Arc<AccessList>,
+    pub stat: Stat,
+    pub owner: Owner,
+    /// The number in the name of the next sequential child.
+    pub next_sequence: i64,
+}
+
+/// The result of a pass.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Pass {
+    /// The same snapshot must be fed again from its start.
+    Again,
+    Done,
+    /// The snapshot has no node with the path. No node was visited.
+    NoSuchPath,
+}
+
+/// Visits the node at a path, its ancestors and its descendants: each once, and parents first.
+///
+/// It holds one frame, the sessions, the access control lists, and about 60 bytes plus the name for each node that has
+/// had children. It keeps no data.
+pub struct NodeReader {
+    frames: FrameReader,
+    outline: Outline,
+    pass: PassState,
+}
+
+#[derive(Default)]
+struct PassState {
+    /// The number of earlier passes that visited nodes. `None` while the outline is incomplete.
+    round: Option<u32>,
+    /// The number of the last node.
+    last: Option<u32>,
+    lists: BTreeMap<u32, Arc<AccessList>>,
+    /// The children that were counted in this pass, by the number of their parent.
+    children: BTreeMap<u32, u32>,
+    has_later_nodes: bool,
+}
+
+impl NodeReader {
+    pub fn new(path: &str) -> Self {
+        let wanted = path.split('/').filter(|name| !name.is_empty()).map(str::to_owned).collect();
+        let outline = Outline { wanted, ..Outline::default() };
+        Self { frames: FrameReader::new(), outline, pass: PassState::default() }
+    }
+
+    /// Reads the next bytes of the snapshot. The first pass visits nothing.
+    ///
+    /// # Errors
+    /// [`CorruptSnapshot`]. Do not use the reader after an error.
+    pub fn feed(&mut self, chunk: &[u8], visit: &mut dyn FnMut(SnapshotNode)) -> Result<(), CorruptSnapshot> {
+        self.frames.feed(chunk, &mut Sink { outline: &mut self.outline, pass: &mut self.pass, visit })
+    }
+
+    /// Ends a pass after the last byte of the snapshot.
+    ///
+    /// # Errors
+    /// [`CorruptSnapshot`] if bytes or parents are missing.
+    pub fn end_pass(&mut self) -> Result<Pass, CorruptSnapshot> {
+        let frames = mem::replace(&mut self.frames, FrameReader::new());
+        frames.end()?;
+        let ended = mem::take(&mut self.pass);
+        if let Some(round) = ended.round {
+            self.pass.round = Some(round + 1);
+            return Ok(if ended.has_later_nodes { Pass::Again } else { Pass::Done });
+        }
+        let outline = &mut self.outline;
+        let was_first = mem::replace(&mut outline.children, ended.children).is_empty();
+        if outline.children.keys().all(|parent| outline.branch(*parent).is_some()) {
+            self.pass.round = Some(0);
+            return Ok(if outline.select() { Pass::Again } else { Pass::NoSuchPath });
+        }
+        // An imported node can have children although its counter is 0. The next pass has the numbers of all parents.
+        outline.branches.clear();
+        outline.names.clear();
+        if was_first { Ok(Pass::Again) } else { Err(frames.wrong("parent of a node")) }
+    }
+}
+
+/// The nodes that may have children, or may be the wanted node.
+#[derive(Default)]
+struct Outline {
+    /// The names in the wanted path.
+    wanted: Vec<String>,
+    /// In ascending order of their numbers, so the root is the first.
+    branches: Vec<Branch>,
+    names: String,
+    /// The number of children, by the number of their parent.
+    children: BTreeMap<u32, u32>,
+}
+
+struct Branch {
+    index: u32,
+    parent: Option<u32>,
+    name: Range<usize>,
+    /// `None` for a node that is not visited.
+    visit: Option<Visit>,
+}
+
+/// The depth of a visited node, and the round that visits it. Both are 0 for the root.
+#[derive(Clone, Copy, Default)]
+struct Visit {
+    depth: u32,
+    round: u32,
+}
+
+impl Outline {
+    fn add(&mut self, record: &Record, name: &str) {
+        // The nodes of a new server have zxid 0, and did not count their first children.
+        let may_be_parent =
+            record.cversion != 0 || record.stamps.czxid == 0 || self.children.contains_key(&record.index);
+        if may_be_parent || self.wanted.last().is_some_and(|last| last == name) {
+            let start = self.names.len();
+            self.names.push_str(name);
+            let name = start..self.names.len();
+            self.branches.push(Branch { index: record.index, parent: record.parent, name, visit: None });
+        }
+    }
+
+    fn branch(&self, index: u32) -> Option<&Branch> {
+        self.branches.get(self.branches.binary_search_by_key(&index, |branch| branch.index).ok()?)
+    }
+
+    /// Marks the branches that are visited. Returns whether the wanted node exists.
+    fn select(&mut self) -> bool {
+        let mut by_parent: Vec<usize> = (0..self.branches.len()).collect();
+        by_parent.sort_unstable_by_key(|at| self.branches[*at].parent);
+        let (mut parents, mut is_found) = (vec![None], false);
+        while let Some(parent) = parents.pop() {
+            let start = by_parent.partition_point(|at| self.branches[*at].parent < parent);
+            let end = by_parent.partition_point(|at| self.branches[*at].parent <= parent);
+            for &at in &by_parent[start..end] {
+                let Branch { index, ref name, .. } = self.branches[at];
+                let Some(visit) = self.visit(index, parent, &self.names[name.clone()]) else { continue };
+                self.branches[at].visit = Some(visit);
+                is_found |= visit.depth as usize == self.wanted.len();
+                parents.push(Some(index));
+            }
+        }
+        is_found
+    }
+
+    fn visit(&self, index: u32, parent: Option<u32>, name: &str) -> Option<Visit> {
+        let Some(parent) = parent else { return Some(Visit::default()) };
+        let Visit { depth, round } = self.branch(parent)?.visit?;
+        let is_wanted = self.wanted.get(depth as usize).is_none_or(|wanted| wanted == name);
+        is_wanted.then_some(Visit { depth: depth + 1, round: round + u32::from(index < parent) })
+    }
+
+    /// The path of a visited node. Its ancestors were reached from the root, so they form no cycle.
+    fn path(&self, parent: Option<u32>, name: &str) -> String {
+        let Some(parent) = parent else { return "/".to_owned() };
+        let ancestors = iter::successors(self.branch(parent), |branch| self.branch(branch.parent?));
+        let mut names: Vec<&str> = ancestors.map(|branch| &self.names[branch.name.clone()]).collect();
+        names.reverse();
+        names.push(name);
+        names.join("/")
+    }
+}
+
+struct Sink<'a> {
+    outline: &'a mut Outline,
+    pass: &'a mut PassState,
+    visit: &'a mut dyn FnMut(SnapshotNode),
+}
+
+impl NodeSink for Sink<'_> {
+    fn push_list(&mut self, index: u32, list: AccessList) -> Result<(), &'static str> {
+        self.pass.lists.insert(index, Arc::new(list)).map_or(Ok(()), |_| Err("acl (duplicate number)"))
+    }
+
+    fn push(&mut self, record: Record) -> Result<(), &'static str> {
+        let name = record.checked_name(self.pass.last.replace(record.index))?;
+        let acl = self.pass.lists.get(&record.acl).ok_or("acl of a node")?;
+        let Some(round) = self.pass.round else {
+            self.outline.add(&record, name);
+            if let Some(parent) = record.parent {
+                *self.pass.children.entry(parent).or_default() += 1;
+            }
+            return Ok(());
+        };
+        let Some(visit) = self.outline.visit(record.index, record.parent, name) else { return Ok(()) };
+        self.pass.has_later_nodes |= visit.round > round;
+        if visit.round == round {
+            let num_children = self.outline.children.get(&record.index).copied().unwrap_or(0);
+            let extra = Extra { num_children, ..record.extra() };
+            (self.visit)(SnapshotNode {
+                path: self.outline.path(record.parent, name),
+                // A slice would keep its whole frame in memory.
+                data: record.data.as_deref().map(Bytes::copy_from_slice),
+                acl: Arc::clone(acl),
+                stat: stat_of(&record.stamps, &extra, record.data.as_ref().map_or(0, Bytes::len)),
+                owner: extra.owner(),
+                next_sequence: record.cversion,
+            });
+        }
+        Ok(())
+    }
+}
