@@ -107,6 +107,15 @@ groups:
       summary: "{{ $labels.namespace }}/{{ or $labels.ensemble `(unknown ensemble)` }} has no good backup from {{ $value | humanizeTimestamp }} or later, although one was scheduled."
       runbook_url: https://github.com/zkensemble/zkensemble/blob/main/docs/runbook.md#zkebackuptooold
 
+  - alert: ZkeBackupVerificationFailed
+    expr: |
+      min by (namespace, ensemble, schedule) (zke_operator_backup_verified) == 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "The ZkBackupSchedule {{ $labels.namespace }}/{{ $labels.schedule }} could not load its newest backup, so a restore may fail."
+      runbook_url: https://github.com/zkensemble/zkensemble/blob/main/docs/runbook.md#zkebackupverificationfailed
+
   - alert: ZkeBackupDeletionPending
     expr: |
       max by (namespace, ensemble, schedule) (zke_operator_backup_deletion_pending) == 1

@@ -1,4 +1,4 @@
-//! ZkBackup: one consistent snapshot of an ensemble, as a file on a claim. Only its deletion policy can change.
+//! ZkBackup: one consistent snapshot of an ensemble, on a claim or in a bucket. Only its deletion policy can change.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,9 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Quantity, name};
+use crate::{Destination, Quantity, name};
 
-/// A consistent snapshot of an ensemble, written to a claim and read back.
+/// A consistent snapshot of an ensemble, written to a claim or a bucket and read back.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "zkensemble.dev",
@@ -20,7 +20,7 @@ use crate::{Quantity, name};
     namespaced,
     status = "ZkBackupStatus",
     derive = "PartialEq",
-    doc = "A consistent snapshot of an ensemble, written to a claim and read back.",
+    doc = "A consistent snapshot of an ensemble, written to a claim or a bucket and read back.",
     validation = Rule::new("size(self.metadata.name) <= 55 && self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')")
         .message("metadata.name becomes part of a Job's name: use at most 55 lower-case letters, digits and '-'"),
     validation = Rule::new("self.spec.ensembleRef == oldSelf.spec.ensembleRef && self.spec.destination == oldSelf.spec.destination && self.spec.deadlineSeconds == oldSelf.spec.deadlineSeconds && self.spec.source == oldSelf.spec.source")
@@ -60,6 +60,19 @@ pub struct ZkBackupSpec {
     pub source: BackupSource,
 }
 
+impl ZkBackupSpec {
+    /// Returns a spec with all defaults. Its archive is retained.
+    pub fn new(ensemble: &str, destination: Destination) -> Self {
+        Self {
+            ensemble_ref: EnsembleRef { name: ensemble.to_owned() },
+            destination,
+            deadline_seconds: deadline_seconds(),
+            deletion_policy: DeletionPolicy::default(),
+            source: BackupSource::default(),
+        }
+    }
+}
+
 /// A ZkEnsemble in the same namespace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
@@ -67,29 +80,6 @@ pub struct EnsembleRef {
     /// Name of the ZkEnsemble.
     #[schemars(schema_with = "name::of_ensemble")]
     pub name: String,
-}
-
-/// Location where the archive file is stored.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Destination {
-    pub persistent_volume_claim: ClaimDestination,
-}
-
-/// A PersistentVolumeClaim in the same namespace. Backups that use the same claim run one at a time.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct ClaimDestination {
-    /// Name of a PersistentVolumeClaim in the same namespace.
-    #[schemars(schema_with = "name::of_claim")]
-    pub claim_name: String,
-
-    /// Directory on the volume. It is created if it does not exist. Defaults to the root of the volume.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 200))]
-    #[x_kube(validation = Rule::new("self.matches('^([A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*)?$') && !self.matches('(^|/)[.]{1,2}(/|$)')")
-        .message("subPath must stay within the volume: names of letters, digits, '.', '_' and '-' with '/' between them, and none of them . or .."))]
-    pub sub_path: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -145,6 +135,10 @@ pub struct ZkBackupStatus {
     /// The user and the groups of the backup Job. The Job that later deletes the file uses them too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job_user: Option<JobUser>,
+
+    /// Name, namespace and spec of the ensemble as JSON, without values that may be secret. The archive has them too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ensemble_spec: Option<String>,
 
     /// Time at which the Job started.
     #[serde(default, skip_serializing_if = "Option::is_none")]

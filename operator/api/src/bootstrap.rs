@@ -2,9 +2,10 @@
 
 use k8s_openapi::api::core::v1::LocalObjectReference;
 use kube::KubeSchema;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
-use crate::name;
+use crate::{AzureStore, Encryption, Image, S3Store, name, store};
 
 /// Initial data of a new ensemble. It never overwrites volumes that were retained from an earlier ensemble.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
@@ -20,13 +21,13 @@ pub struct Bootstrap {
     pub import: Option<Import>,
 }
 
-/// Archive to restore: either a ZkBackup or a file on a volume claim. Its sessions and their ephemeral nodes are
-/// dropped.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
+/// Archive to restore: a ZkBackup, or a file on a volume claim or in a bucket. Its sessions and their ephemeral nodes
+/// are dropped.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("has(self.backupRef) != has(self.persistentVolumeClaim)")
-        .message("restore from one source: set either backupRef or persistentVolumeClaim"),
+    validation = Rule::new("[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)")
+        .message("restore from one source: set one of backupRef, persistentVolumeClaim, s3 and azure"),
     validation = Rule::new(format!("!has(self.backupRef) || (size(self.backupRef.name) <= 55 && self.backupRef.name.matches('{}'))", name::PATTERN))
         .message("backupRef.name must be the name of a ZkBackup: at most 55 lower-case letters, digits and '-'"),
 )]
@@ -38,6 +39,16 @@ pub struct Restore {
     /// An archive on a volume, for which no ZkBackup exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub persistent_volume_claim: Option<ArchiveOnClaim>,
+
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub s3: Option<ArchiveInS3>,
+
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub azure: Option<ArchiveInAzure>,
+
+    /// The key of an encrypted archive. With backupRef, it defaults to the key of that backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<Encryption>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
@@ -56,10 +67,50 @@ pub struct ArchiveOnClaim {
     /// Expected SHA-256 checksum of the file, as 64 hex digits. When absent, only the archive's own checksums are
     /// verified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 64))]
-    #[x_kube(validation = Rule::new("self.matches('^[0-9a-fA-F]{64}$')")
-        .message("sha256 must be 64 hex digits, as sha256sum prints them"))]
+    #[schemars(schema_with = "sha256")]
     pub sha256: Option<String>,
+}
+
+/// An archive in an S3 bucket, for which no ZkBackup exists.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ArchiveInS3 {
+    #[serde(flatten)]
+    pub store: S3Store,
+
+    /// The whole key of the archive, including the prefix.
+    #[schemars(schema_with = "store::path")]
+    pub path: String,
+
+    /// Expected SHA-256 checksum of the stored bytes, as 64 hex digits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "sha256")]
+    pub sha256: Option<String>,
+}
+
+/// An archive in Azure Blob Storage, for which no ZkBackup exists.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ArchiveInAzure {
+    #[serde(flatten)]
+    pub store: AzureStore,
+
+    /// The whole key of the archive, including the prefix.
+    #[schemars(schema_with = "store::path")]
+    pub path: String,
+
+    /// Expected SHA-256 checksum of the stored bytes, as 64 hex digits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "sha256")]
+    pub sha256: Option<String>,
+}
+
+/// The image of the ensemble from whose ZkBackup this one was restored. It applies while no field of spec.image is set.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct RestoredImage {
+    #[serde(flatten)]
+    pub image: Image,
+
+    /// Version of the image. The digest applies only to this version.
+    pub version: String,
 }
 
 /// Data to import from the volume claims of Apache ZooKeeper. The claims are only read, never changed. Clients that
@@ -99,4 +150,8 @@ pub struct ServerClaim {
     #[x_kube(validation = Rule::new("self.matches('^0x[0-9a-f]{1,16}$')")
         .message("acceptLossAfter must be the zxid that the condition Stalled names, for example 0x500000010"))]
     pub accept_loss_after: Option<String>,
+}
+
+fn sha256(_: &mut SchemaGenerator) -> Schema {
+    name::schema(64, "^[0-9a-fA-F]{64}$", "sha256 must be 64 hex digits, as sha256sum prints them")
 }

@@ -32,6 +32,8 @@ pub const OPERATOR_CONFLICT: &str = "OperatorConflict";
 pub const FAILING: &str = "Failing";
 /// On a schedule: some backups are kept only by the settings from before a recent change of the spec.
 pub const DELETION_PENDING: &str = "DeletionPending";
+/// On a schedule with `spec.verify`: the tree of the last verified backup could be loaded.
+pub const VERIFIED: &str = "Verified";
 
 /// On a backup that is being deleted: a restore still needs its file. Exists only if the deletion had to wait.
 pub const IN_USE: &str = "InUse";

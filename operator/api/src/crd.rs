@@ -94,7 +94,7 @@ mod tests {
 
     use super::*;
 
-    /// The maximum size of a definition. `kubectl apply` keeps the last applied object in an annotation, and
+    /// The maximum size of a definition as JSON. `kubectl apply` keeps it in this form in an annotation, and
     /// annotations are limited to 256 KiB.
     const LARGEST: usize = 128 * 1024;
 
@@ -103,10 +103,11 @@ mod tests {
         for folder in ["crds", "charts/zke-operator/files"] {
             let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(folder);
             assert!(!path.is_symlink(), "{folder} is a symbolic link, which Flux leaves out of the chart");
-            for (name, yaml) in render() {
+            for ((name, yaml), crd) in render().into_iter().zip(crds()) {
                 let file = std::fs::read_to_string(path.join(&name)).unwrap_or_default();
                 assert!(file == yaml, "{folder}/{name} is stale: run cargo xtask crds");
-                assert!(yaml.len() < LARGEST, "{folder}/{name} has {} bytes", yaml.len());
+                let bytes = json!(crd).to_string().len();
+                assert!(bytes < LARGEST, "{folder}/{name} has {bytes} bytes");
             }
             let files = std::fs::read_dir(path).unwrap().count();
             assert_eq!(files, render().len(), "{folder} has a file of no kind");

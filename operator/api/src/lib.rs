@@ -5,6 +5,7 @@
 //! (Secrets, live state) and reports it in a condition. Defaults that will never change are in the schema; the operator
 //! resolves the others in memory. This crate makes no decisions and no calls.
 
+mod archive;
 mod auth;
 mod backup;
 mod bootstrap;
@@ -12,6 +13,7 @@ pub mod client_error;
 mod client_tls;
 pub mod condition;
 mod crd;
+mod destination;
 mod duration;
 mod ensemble;
 mod extra_config;
@@ -21,6 +23,7 @@ mod name;
 mod network_policy;
 mod policy;
 mod quantity;
+mod recorded;
 mod recovery;
 mod reference;
 pub mod request;
@@ -28,17 +31,24 @@ mod schedule;
 mod server;
 mod status;
 mod storage;
+mod store;
 mod tls;
 mod user;
 
+pub use archive::{StoredArchive, Unresolved};
 pub use auth::{AccessStatus, Auth, ServiceAccounts};
 pub use backup::{
-    Artifact, BackupPhase, BackupSource, ClaimDestination, DeletionPolicy, Destination, EnsembleRef, JobUser,
-    ZkBackup, ZkBackupSpec, ZkBackupStatus,
+    Artifact, BackupPhase, BackupSource, DeletionPolicy, EnsembleRef, JobUser, ZkBackup, ZkBackupSpec,
+    ZkBackupStatus,
 };
-pub use bootstrap::{ArchiveOnClaim, Bootstrap, Import, Restore, ServerClaim};
+pub use bootstrap::{
+    ArchiveInAzure, ArchiveInS3, ArchiveOnClaim, Bootstrap, Import, Restore, RestoredImage, ServerClaim,
+};
 pub use client_tls::{CertManager, ClientTls, IssuerRef, TlsMode};
 pub use crd::{crds, render};
+pub use destination::{
+    AzureDestination, ClaimDestination, Destination, ENCRYPTION_KEY, Encryption, S3Destination,
+};
 pub use duration::Duration;
 pub use ensemble::{
     AntiAffinity, ClientService, ClientServiceType, ExtraMetadata, Image, PodDisruptionBudget, PullPolicy,
@@ -47,15 +57,18 @@ pub use ensemble::{
 pub use extra_config::is_reserved_key;
 pub use monitoring::{Monitoring, PodMonitor};
 pub use network_policy::NetworkPolicy;
-pub use policy::{MaintenanceWindow, OperatorTemplate, PolicyType, ReplacePolicy, UpdatePolicy};
+pub use policy::{
+    MaintenanceWindow, OperatorTemplate, PolicyType, ReplacePolicy, SnapshotBefore, UpdatePolicy,
+};
 pub use quantity::Quantity;
+pub use recorded::RecordedSpec;
 pub use recovery::{
     Candidate, LogEnd, Recovered, RecoveryPhase, ZkRecovery, ZkRecoverySpec, ZkRecoveryStatus,
 };
 pub use reference::reference;
 pub use schedule::{
-    ActiveBackup, BackupRetention, BackupTemplate, RetentionRule, ZkBackupSchedule, ZkBackupScheduleSpec,
-    ZkBackupScheduleStatus,
+    ActiveBackup, BackupRetention, BackupTemplate, RetentionRule, Verification, Verify, ZkBackupSchedule,
+    ZkBackupScheduleSpec, ZkBackupScheduleStatus,
 };
 pub use server::{Console, FourLetterWord, Limits, LogFormat, LogLevel, Logging, Server, Session};
 pub use status::{
@@ -63,6 +76,7 @@ pub use status::{
     RejectedTemplate, RemovalStatus, TemplateStatus, UpgradeStatus, ZkEnsembleStatus,
 };
 pub use storage::{Retention, RetentionPolicy, Storage};
+pub use store::{AzureStore, S3Store, STORE_CA_KEY, StoreAccess};
 pub use tls::{CaPhase, InternalTls, InternalTlsStatus, SecretRef, Tls, TlsStatus};
 pub use user::{Authentication, ZkUser, ZkUserSpec, ZkUserStatus};
 
@@ -97,6 +111,9 @@ pub const REPLACE_ANNOTATION: &str = "zkensemble.dev/replace";
 
 /// On a claim: the archive that its ensemble began with, if it was restored.
 pub const RESTORED_FROM_ANNOTATION: &str = "zkensemble.dev/restored-from";
+
+/// On the Jobs and the safety backup of a ZkRestore: its name. Such a backup runs while the ensemble does not serve.
+pub const RESTORE_LABEL: &str = "zkensemble.dev/restore";
 
 /// On a ZkBackup of a schedule: the schedule's name.
 pub const SCHEDULE_LABEL: &str = "zkensemble.dev/schedule";

@@ -23,11 +23,15 @@ pub(crate) fn of_secret(_: &mut SchemaGenerator) -> Schema {
     schema(253, DOMAIN, message)
 }
 
-fn schema(longest: u32, pattern: &str, message: &str) -> Schema {
+pub(crate) fn of_service_account(_: &mut SchemaGenerator) -> Schema {
+    schema(253, DOMAIN, "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'")
+}
+
+pub(crate) fn schema(longest: u32, pattern: &str, message: &str) -> Schema {
     json_schema!({
         "type": "string",
         // This limits the cost of the rule.
-        "maxLength": 253,
+        "maxLength": longest.max(253),
         "x-kubernetes-validations": [{
             "rule": format!("size(self) <= {longest} && self.matches('{pattern}')"),
             "message": message,

@@ -5,7 +5,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
 use crate::schedule::{CRON, IS_CRON, time_zone};
-use crate::{Duration, duration};
+use crate::{Destination, Duration, duration};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -34,6 +34,14 @@ pub struct UpdatePolicy {
     /// server settings.
     #[serde(default)]
     pub operator_template: OperatorTemplate,
+
+    /// With VersionChange, the members keep their version until a backup has succeeded. Defaults to Never.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot_before: Option<SnapshotBefore>,
+
+    /// Destination of the backup before an upgrade. Defaults to that of a ZkBackupSchedule of this ensemble.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot_destination: Option<Destination>,
 }
 
 impl Default for UpdatePolicy {
@@ -44,8 +52,16 @@ impl Default for UpdatePolicy {
             finalize_after: finalize_after(),
             min_ready_seconds: min_ready_seconds(),
             operator_template: OperatorTemplate::default(),
+            snapshot_before: None,
+            snapshot_destination: None,
         }
     }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum SnapshotBefore {
+    Never,
+    VersionChange,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

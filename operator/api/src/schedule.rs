@@ -78,6 +78,38 @@ pub struct ZkBackupScheduleSpec {
     pub retention: BackupRetention,
 
     pub template: BackupTemplate,
+
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verify: Option<Verify>,
+}
+
+/// Regular verification of the newest successful backup. A Job with the resources of a member loads its tree, as a
+/// restore would. The condition Verified has the result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Verify {
+    /// Time from the end of one verification to the start of the next. At least 10s.
+    #[serde(default = "verify_interval")]
+    #[schemars(schema_with = "verify_interval_schema")]
+    pub interval: Duration,
+}
+
+/// The last verification that has ended.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Verification {
+    /// Name of the ZkBackup.
+    pub backup: String,
+
+    /// Time at which the result was recorded.
+    pub completion_time: Time,
+
+    /// Seconds for reading the archive and loading its tree, rounded up. Absent after a failure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seconds: Option<u32>,
+
+    /// Number of nodes in the tree. Absent after a failure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nodes: Option<u64>,
 }
 
 /// Retention of the backups of this schedule. keepLast and keepWithin apply only to successful backups; when neither is
@@ -176,6 +208,9 @@ pub struct ZkBackupScheduleStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub active: Option<ActiveBackup>,
 
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_verification: Option<Verification>,
+
     /// The present settings for the retention, and up to seven earlier ones. A backup is deleted
     /// only if none of them keeps it. Remove this field to apply a change at once.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -237,6 +272,14 @@ fn keep_within_schema(_: &mut SchemaGenerator) -> Schema {
     let message =
         "keepWithin must be at least 1s, for example 168h; leave it out to keep backups whatever their age";
     duration::schema_between("1s", "99999h", message)
+}
+
+fn verify_interval_schema(_: &mut SchemaGenerator) -> Schema {
+    duration::schema_between("10s", "99999h", "verify.interval must be at least 10s, for example 24h")
+}
+
+const fn verify_interval() -> Duration {
+    Duration::from_ms(24 * 60 * 60_000)
 }
 
 pub(crate) fn time_zone() -> String {

@@ -74,6 +74,9 @@ pub struct ZkEnsembleStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settled_version: Option<String>,
 
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_image: Option<crate::RestoredImage>,
+
     /// Apply level in use: the version of the rules by which members execute writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub apply_level: Option<u32>,

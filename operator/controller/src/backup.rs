@@ -11,6 +11,7 @@ pub mod metrics;
 mod observe;
 mod origin;
 mod request;
+mod retry;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ use k8s_openapi::api::batch::v1::Job;
 use kube::api::{Patch, PostParams, PropagationPolicy};
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::{Action, Controller};
+use kube::runtime::events::EventType;
 use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Client, ResourceExt};
 use zke_api::{BackupPhase, DeletionPolicy, ZkBackup, ZkBackupStatus};
@@ -32,9 +34,9 @@ use crate::backup::metrics::EnsembleBackups;
 use crate::backup::observe::Observation;
 use crate::backup::request::Request;
 use crate::error::Error;
-use crate::job::outcome;
+use crate::job::{objects, outcome};
 use crate::kubernetes::apply::patch_params;
-use crate::kubernetes::events::publish;
+use crate::kubernetes::events::{event, publish};
 use crate::kubernetes::{FIELD_MANAGER, MANAGED_BY_LABEL};
 use crate::runtime::Context;
 use crate::runtime::driver::{self, Reconciler};
@@ -123,11 +125,7 @@ impl Run<'_> {
     async fn once(&self) -> Result<Action, Error> {
         let (client, request) = (&self.context.client, &self.request);
         if let Some(patch) = origin::correction(&self.object) {
-            self.backups
-                .patch_metadata(&request.name, &patch_params(), &Patch::Merge(patch))
-                .await
-                .map_err(Error::kubernetes("annotating the backup"))?;
-            return Ok(Action::requeue(AT_ONCE));
+            return self.annotate(patch).await;
         }
         if let Some(policy) = finalizer::changed_policy(&self.object) {
             match policy {
@@ -142,7 +140,12 @@ impl Run<'_> {
         }
         let now = Timestamp::now();
         let observation = Observation::take(client, request).await?;
-        let sources = observation.sources();
+        if let Some((patch, failure)) = retry::note(request, &observation) {
+            let news = event(EventType::Warning, &failure.reason, failure.message);
+            publish(&self.context.recorder, &self.object, vec![news]).await;
+            return self.annotate(patch).await;
+        }
+        let sources = observation.sources(request);
         let verdict = judge(&observation.attempt(request, &sources), now);
         match verdict {
             Verdict::Start(member) => {
@@ -156,7 +159,7 @@ impl Run<'_> {
                 // The status is written first, because a backup is lost if its status names a Job that does not exist.
                 self.write(&status::next(request, &observation, &Verdict::Restart, now)).await?;
                 if let Some(job) = observation.own_job(request) {
-                    finalizer::delete_job(client, job, PropagationPolicy::Background).await?;
+                    objects::delete(client, job, PropagationPolicy::Background).await?;
                 }
                 Ok(Action::requeue(AT_ONCE))
             }
@@ -169,6 +172,14 @@ impl Run<'_> {
         }
     }
 
+    async fn annotate(&self, patch: serde_json::Value) -> Result<Action, Error> {
+        self.backups
+            .patch_metadata(&self.request.name, &patch_params(), &Patch::Merge(patch))
+            .await
+            .map_err(Error::kubernetes("annotating the backup"))?;
+        Ok(Action::requeue(AT_ONCE))
+    }
+
     async fn start(&self, observation: &Observation, member: &str, now: Timestamp) -> Result<(), Error> {
         let (client, request) = (&self.context.client, &self.request);
         let Some(ensemble) = &observation.ensemble else { return Ok(()) };
@@ -179,11 +190,12 @@ impl Run<'_> {
             finalizer::add_finalizer(client, &self.object).await?;
         }
         let mut job = job::backup(request, ensemble, member, now);
-        if let Some(pod) = observe::member(client, ensemble, member).await? {
-            job::copy_image_and_placement(&mut job, &pod);
+        if let Some(pod) = objects::member(client, ensemble, member).await? {
+            job::copy_image_and_placement(&mut job, request, &pod);
         }
+        job::record_spec(&mut job, ensemble);
         let jobs: Api<Job> = Api::namespaced(client.clone(), &request.namespace);
-        finalizer::create(&jobs, &job, "creating the backup's Job").await?;
+        objects::create(&jobs, &job, "creating the backup's Job").await?;
         tracing::info!(backup = request.name, member, "created the Job of a backup");
         Ok(())
     }
@@ -192,12 +204,12 @@ impl Run<'_> {
     /// would prevent the deletion of their claim.
     async fn clean_up(&self) -> Result<Action, Error> {
         let (client, request) = (&self.context.client, &self.request);
-        let job = observe::job(client, &request.namespace, &request.job()).await?;
+        let job = objects::job(client, &request.namespace, &request.job()).await?;
         let job = job.filter(|job| job.owner_references().iter().any(|owner| owner.uid == request.uid));
         let useless =
             |job: &Job| request.phase() == BackupPhase::Succeeded || outcome::state(job) == JobState::Active;
         if let Some(job) = job.filter(useless) {
-            finalizer::delete_job(client, &job, PropagationPolicy::Background).await?;
+            objects::delete(client, &job, PropagationPolicy::Background).await?;
         }
         Ok(Action::await_change())
     }

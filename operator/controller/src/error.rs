@@ -69,6 +69,10 @@ pub enum Error {
     /// The spec has a value that cannot work, although the API server has accepted it.
     #[error("{0}")]
     Spec(String),
+    #[error("the upgrade waits for the backup of updatePolicy.snapshotBefore: {0}")]
+    UpgradeWaits(String),
+    #[error("the upgrade needs a backup, unless you set updatePolicy.snapshotBefore to Never: {0}")]
+    UpgradeHeld(String),
     #[error("creating a certificate")]
     Certificate(#[from] rcgen::Error),
     #[error("using the operator's own certificate")]
@@ -131,6 +135,8 @@ impl Error {
             Self::Kubernetes { .. } => "KubernetesRefused",
             Self::Invalid(_) => "Invalid",
             Self::Spec(_) => "SpecUnusable",
+            Self::UpgradeWaits(_) => "WaitingForUpgradeBackup",
+            Self::UpgradeHeld(_) => "UpgradeBackupFailed",
             Self::Predecessor { .. } => "WaitingForDeletion",
             Self::OwnerDeleted { .. } => "OwnerDeleted",
             Self::NameTaken { .. } | Self::ForeignClaim { .. } | Self::SecretTaken { .. } => "NameTaken",
@@ -158,6 +164,7 @@ impl Error {
             | Self::Refused { .. }
             | Self::Silent { .. }
             | Self::NoCertificate(_)
+            | Self::UpgradeWaits(_)
             | Self::Budget { .. }
             | Self::ArchiveGone { .. }
             | Self::ObservationOutdated { .. }
@@ -171,6 +178,7 @@ impl Error {
             | Self::TemplateOverridden { .. }
             | Self::Certificate(_)
             | Self::Identity(_)
+            | Self::UpgradeHeld(_)
             | Self::Panic(_) => Kind::NeedsHelp,
         }
     }
@@ -181,7 +189,12 @@ impl Error {
         matches!(
             self,
             Self::Predecessor { .. } | Self::Budget { .. } | Self::Secret { .. } | Self::NoCertificate(_)
-        )
+        ) || self.holds_upgrade()
+    }
+
+    /// Whether the members keep another version than that of the spec.
+    pub fn holds_upgrade(&self) -> bool {
+        matches!(self, Self::UpgradeWaits(_) | Self::UpgradeHeld(_))
     }
 
     /// Whether the next attempt should succeed: an object changed after it was read, or is being deleted.

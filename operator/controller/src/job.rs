@@ -3,14 +3,19 @@
 //! These pods have none of the labels that select members. So no Service sends clients to them, no budget counts them,
 //! and the StatefulSet does not adopt them.
 
+pub mod archive;
+pub mod destination;
+pub mod objects;
 pub mod obstacle;
 pub mod outcome;
+pub mod restores;
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::api::batch::v1::JobSpec;
 use k8s_openapi::api::core::v1::{
     Affinity, Capabilities, Container, PersistentVolumeClaimVolumeSource, PodSecurityContext, PodSpec,
-    PodTemplateSpec, ResourceRequirements, SecretVolumeSource, SecurityContext, Volume, VolumeMount,
+    PodTemplateSpec, ResourceRequirements, SecurityContext, Volume, VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::api::ObjectMeta;
@@ -19,7 +24,7 @@ use crate::kubernetes::pods::mount_read_only;
 use crate::model::ensemble::Ensemble;
 use crate::model::pod_ids::PodIds;
 use crate::pod::Template;
-use crate::pod::pod_template::{TLS_PATH, variable};
+use crate::pod::pod_template::{TLS_PATH, secret_volume, variable};
 
 pub const CONTAINER: &str = "zkd";
 /// The path where the claim with the archives is mounted.
@@ -32,35 +37,27 @@ pub const BACKOFF_LIMIT: i32 = 2;
 const NO_SIDECAR: [(&str, &str); 2] =
     [("sidecar.istio.io/inject", "false"), ("linkerd.io/inject", "disabled")];
 
-/// The claim that a Job reads archives from, or writes them to.
-#[derive(Clone, Copy, Debug)]
-pub struct Archives<'a> {
-    pub claim: &'a str,
-    /// The path where it is mounted.
-    pub path: &'a str,
-    pub read_only: bool,
+/// The label for which Azure's webhook gives a pod the identity of its ServiceAccount.
+const AZURE_IDENTITY_LABEL: &str = "azure.workload.identity/use";
+
+/// The access of a Job to its claim.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mount {
+    ReadOnly,
+    Writable,
 }
 
-/// Builds the pod of a Job that runs one of `zkd`'s own commands on the archives of a claim. It may run on the same
+/// Builds the pod of a Job that runs one of `zkd`'s own commands. It may run on the same
 /// nodes as the members, even together with a member: with three members on three nodes there is no other place.
 /// `asked` are the amounts of `spec.jobResources`.
 pub fn pod(
     ensemble: Option<&Ensemble>,
     image: String,
     command: Vec<String>,
-    archives: Archives<'_>,
     asked: &BTreeMap<String, zke_api::Quantity>,
 ) -> PodSpec {
     let mut pod = PodSpec {
-        containers: vec![container(ensemble, image, command, archives, asked)],
-        volumes: Some(vec![Volume {
-            name: "backup".to_owned(),
-            persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
-                claim_name: archives.claim.to_owned(),
-                read_only: archives.read_only.then_some(true),
-            }),
-            ..Volume::default()
-        }]),
+        containers: vec![container(ensemble, image, command, asked)],
         // Each attempt has its own pod, so the report of an earlier attempt can still be read.
         restart_policy: Some("Never".to_owned()),
         automount_service_account_token: Some(false),
@@ -72,6 +69,29 @@ pub fn pod(
         inherit(&mut pod, &members);
     }
     pod
+}
+
+/// Mounts the claim that the command of the pod reads or writes.
+pub fn mount_claim(pod: &mut PodSpec, claim: &str, path: &str, mount: Mount) {
+    let (name, read_only) = ("backup".to_owned(), (mount == Mount::ReadOnly).then_some(true));
+    let source = PersistentVolumeClaimVolumeSource { claim_name: claim.to_owned(), read_only };
+    let volume = Volume { name: name.clone(), persistent_volume_claim: Some(source), ..Volume::default() };
+    pod.volumes.get_or_insert_default().push(volume);
+    let container = &mut pod.containers[0];
+    let mount = VolumeMount { name, mount_path: path.to_owned(), read_only, ..VolumeMount::default() };
+    container.volume_mounts.get_or_insert_default().push(mount);
+    // Others may be able to create symbolic links on the claim.
+    // Newer settings are variables, because older servers refuse a flag that they do not know.
+    container.env.get_or_insert_default().push(variable("ZKD_BACKUP_VOLUME", path));
+}
+
+/// Builds the spec of a Job, without a time limit.
+pub fn spec(ensemble: Option<&Ensemble>, labels: BTreeMap<String, String>, pod: PodSpec) -> JobSpec {
+    JobSpec {
+        backoff_limit: Some(BACKOFF_LIMIT),
+        template: template(ensemble, labels, pod),
+        ..JobSpec::default()
+    }
 }
 
 /// Builds the pod template of a Job. If the members opt out of a service mesh, the Job does too, because a sidecar that
@@ -86,6 +106,9 @@ pub fn template(
         all.into_iter().flatten().filter(|(key, value)| NO_SIDECAR.contains(&(key, value)))
     };
     labels.extend(switches(members.labels));
+    if archive::needs_azure_identity(&pod) {
+        labels.insert(AZURE_IDENTITY_LABEL.to_owned(), "true".to_owned());
+    }
     let annotations =
         Some(switches(members.annotations).collect()).filter(|all: &BTreeMap<_, _>| !all.is_empty());
     let metadata = ObjectMeta { labels: Some(labels), annotations, ..ObjectMeta::default() };
@@ -129,7 +152,6 @@ fn container(
     ensemble: Option<&Ensemble>,
     image: String,
     command: Vec<String>,
-    archives: Archives<'_>,
     asked: &BTreeMap<String, zke_api::Quantity>,
 ) -> Container {
     Container {
@@ -139,9 +161,6 @@ fn container(
             .and_then(|ensemble| ensemble.spec.image.pull_policy)
             .map(|policy| format!("{policy:?}")),
         command: Some(command),
-        // Others may be able to create symbolic links on the claim.
-        // Newer settings are variables, because older servers refuse a flag that they do not know.
-        env: Some(vec![variable("ZKD_BACKUP_VOLUME", archives.path)]),
         termination_message_path: Some(REPORT_PATH.to_owned()),
         // If the process ends without a report, its last log lines are used instead.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
@@ -155,12 +174,6 @@ fn container(
             }),
             ..SecurityContext::default()
         }),
-        volume_mounts: Some(vec![VolumeMount {
-            name: "backup".to_owned(),
-            mount_path: archives.path.to_owned(),
-            read_only: archives.read_only.then_some(true),
-            ..VolumeMount::default()
-        }]),
         ..Container::default()
     }
 }
@@ -184,15 +197,6 @@ fn resources(asked: &BTreeMap<String, zke_api::Quantity>) -> ResourceRequirement
 
 /// Adds the certificate with which a pod calls members.
 pub fn with_certificate(mut pod: PodSpec, secret: String) -> PodSpec {
-    let volume = Volume {
-        name: "tls".to_owned(),
-        secret: Some(SecretVolumeSource {
-            secret_name: Some(secret),
-            default_mode: Some(0o440),
-            ..SecretVolumeSource::default()
-        }),
-        ..Volume::default()
-    };
-    mount_read_only(&mut pod, volume, TLS_PATH);
+    mount_read_only(&mut pod, secret_volume("tls", secret), TLS_PATH);
     pod
 }

@@ -1,6 +1,7 @@
 //! An ensemble as all reconcilers see it: its resolved spec, and the names, metadata and owners of its objects.
 
 pub mod ensemble;
+pub mod image;
 pub mod metadata;
 pub mod names;
 pub mod ownership;

@@ -12,6 +12,7 @@ mod rules;
 mod status;
 #[cfg(test)]
 mod tests;
+mod verify;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -51,9 +52,10 @@ use crate::schedule::ownership::{follows_template, is_linked};
 const SCHEDULED_AT_ANNOTATION: &str = "zkensemble.dev/scheduled-at";
 /// The pause after another client has changed the object first.
 const AT_ONCE: Duration = Duration::from_millis(200);
-/// The longest pause. Longer timers are not reliable, because the clock may be adjusted, and backups could exceed their
-/// retention time.
-const LONGEST_REST: Duration = Duration::from_secs(600);
+/// The longest pause. No watch reports that the ensemble, the claim or a Secret was deleted.
+const LONGEST_REST: Duration = Duration::from_secs(60);
+/// The longest pause while one of these objects is missing.
+const WHILE_MISSING: Duration = Duration::from_secs(10);
 /// The pause while a slot waits for the previous backup. A watch reports the end of that backup, but not that the
 /// slot's deadline has passed.
 const WHILE_HELD: Duration = Duration::from_secs(10);
@@ -181,13 +183,17 @@ impl Run<'_> {
         }
         let next = next_slot(&timetable, now);
         let mut status = status::next(schedule, &observation, turn, next, finalizer_error, now);
+        let verification =
+            verify::State::advance(&self.context.client, schedule, observation.newest_success(), now).await;
+        verification.report(schedule, &mut status, now);
         let mut expired = backups_to_delete(schedule, &timetable, &observation, now);
         let delayed = rules::delay(&mut status.retention_rules, &expired, schedule, &observation, now);
-        expired.retain(|name| !delayed.contains_key(name));
+        expired.retain(|name| !delayed.contains_key(name) && !verification.reads(name));
         status::report_delayed(&mut status, &delayed, now);
         self.write(&status).await?;
         self.prune(observation.removable(&expired, now)).await?;
-        let pause = requeue_after(&timetable, turn, &observation, now, Timestamp::now());
+        let pause =
+            requeue_after(&timetable, turn, &observation, now, Timestamp::now()).min(verification.pause());
         Ok(Action::requeue(delayed.values().map(|deletion| until(*deletion, now)).fold(pause, Duration::min)))
     }
 
@@ -394,7 +400,13 @@ fn requeue_after(
     started: Timestamp,
     now: Timestamp,
 ) -> Duration {
-    let longest = if observation.hibernates { WHILE_HIBERNATING } else { LONGEST_REST };
+    let longest = if observation.missing.is_some() {
+        WHILE_MISSING
+    } else if observation.hibernates {
+        WHILE_HIBERNATING
+    } else {
+        LONGEST_REST
+    };
     match turn {
         ScheduleAction::Hold(_) => WHILE_HELD,
         _ => timetable

@@ -2,7 +2,7 @@
 //!
 //! A Job does the work. If the Job disappears before it ends, the backup has failed. It is not started again: the user
 //! must create another backup. No backup waits for ever, because the deadline counts from the creation of the backup.
-//! A Job is replaced only if its pod is refused and its resources are outdated.
+//! A Job is replaced only if its pod is refused and its resources are outdated, or if another member takes over.
 
 use std::fmt;
 
@@ -20,8 +20,12 @@ pub struct Attempt<'a> {
     pub started: bool,
     /// Whether the backup was created from an export of another one.
     pub is_copy: bool,
+    /// Whether a restore has stopped the clients for this backup. It waits neither for its destination nor for its turn.
+    pub is_safety: bool,
+    /// Whether an object that the destination names is missing.
+    pub is_destination_missing: bool,
     pub job: JobState,
-    /// Whether the API server refuses the pod of the Job, and a new Job would have other resources.
+    /// Whether a new Job would use another member, or would have other resources than the refused pod of this one.
     pub is_job_outdated: bool,
     /// Whether a pod of the Job cannot start, and no other one runs or has succeeded.
     pub is_pod_blocked: bool,
@@ -65,6 +69,8 @@ pub struct Source<'a> {
     pub low_on_space: bool,
     /// Whether the previous backup of the ensemble used this member and failed.
     pub failed_last: bool,
+    /// Whether an attempt of this backup used this member and failed.
+    pub tried: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,6 +94,7 @@ pub enum WaitReason<'a> {
     NotAvailable,
     Unreachable,
     NoSource,
+    DestinationMissing,
     Turn { ahead: &'a str },
     JobNameTaken,
 }
@@ -99,6 +106,7 @@ pub enum Failure {
     DeadlineExceeded,
     /// The destination is the claim of a member, whose disk the archive could fill.
     MemberClaim,
+    DestinationMissing,
     /// The backup is a copy of another one. It would store later data under the old name.
     Copied,
     /// The pod needs a Secret of the deleted ensemble. It would block the claim until the deadline.
@@ -135,6 +143,11 @@ pub fn judge<'a>(attempt: &Attempt<'a>, now: Timestamp) -> Verdict<'a> {
     if now >= attempt.deadline {
         return Verdict::Failed(Failure::DeadlineExceeded);
     }
+    match (attempt.is_destination_missing, attempt.is_safety) {
+        (true, true) => return Verdict::Failed(Failure::DestinationMissing),
+        (true, false) => return Verdict::Wait(WaitReason::DestinationMissing),
+        (false, _) => {}
+    }
     let sources = match attempt.ensemble {
         EnsembleState::Missing => return Verdict::Wait(WaitReason::EnsembleMissing),
         EnsembleState::NotInitialized => return Verdict::Wait(WaitReason::NotInitialized),
@@ -143,7 +156,7 @@ pub fn judge<'a>(attempt: &Attempt<'a>, now: Timestamp) -> Verdict<'a> {
         EnsembleState::Available(sources) => sources,
     };
     let Some(source) = best_source(sources) else { return Verdict::Wait(WaitReason::NoSource) };
-    match attempt.ahead {
+    match attempt.ahead.filter(|_| !attempt.is_safety) {
         Some(ahead) => Verdict::Wait(WaitReason::Turn { ahead }),
         None if attempt.job == JobState::Foreign => Verdict::Wait(WaitReason::JobNameTaken),
         None => Verdict::Start(source),
@@ -154,7 +167,8 @@ pub fn judge<'a>(attempt: &Attempt<'a>, now: Timestamp) -> Verdict<'a> {
 /// leader, which has more work.
 fn best_source<'a>(sources: &[Source<'a>]) -> Option<&'a str> {
     let in_sync = sources.iter().filter(|source| source.in_sync);
-    let best = in_sync.max_by_key(|source| (!source.low_on_space, !source.failed_last, !source.leads));
+    let best = in_sync
+        .max_by_key(|source| (!source.tried, !source.low_on_space, !source.failed_last, !source.leads));
     best.map(|source| source.pod)
 }
 
@@ -168,7 +182,7 @@ pub struct OtherBackup<'a> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QueueState {
-    /// The backup waits for its ensemble, and does not block other backups.
+    /// The backup waits for its ensemble or its destination, and does not block other backups.
     Aside,
     InLine,
     Running,
@@ -196,6 +210,7 @@ impl WaitReason<'_> {
             Self::NotAvailable => "EnsembleNotAvailable",
             Self::Unreachable => "EnsembleUnreachable",
             Self::NoSource => "NoMemberInSync",
+            Self::DestinationMissing => "SecretMissing",
             Self::Turn { .. } => "WaitingForTurn",
             Self::JobNameTaken => "JobNameTaken",
         }
@@ -209,6 +224,7 @@ impl WaitReason<'_> {
             Self::NotAvailable,
             Self::Unreachable,
             Self::NoSource,
+            Self::DestinationMissing,
         ];
         let aside = ensemble.iter().any(|waiting| waiting.name() == name);
         if aside { QueueState::Aside } else { QueueState::InLine }
@@ -225,6 +241,7 @@ impl fmt::Display for WaitReason<'_> {
                 "the operator cannot reach the ensemble's members, so it cannot choose one to back up: see the condition Available of the ZkEnsemble",
             ),
             Self::NoSource => formatter.write_str("no member of the ensemble is in sync"),
+            Self::DestinationMissing => formatter.write_str("a Secret of the destination is missing"),
             Self::Turn { ahead } => write!(formatter, "waiting for backup {ahead}, which uses the same claim"),
             Self::JobNameTaken => formatter
                 .write_str("a Job of the same name has another owner: waiting until it is deleted"),
@@ -236,8 +253,14 @@ impl fmt::Display for WaitReason<'_> {
 mod tests {
     use super::*;
 
-    const FOLLOWER: Source<'static> =
-        Source { pod: "a-0", in_sync: true, leads: false, low_on_space: false, failed_last: false };
+    const FOLLOWER: Source<'static> = Source {
+        pod: "a-0",
+        in_sync: true,
+        leads: false,
+        low_on_space: false,
+        failed_last: false,
+        tried: false,
+    };
     const SOURCES: &[Source<'_>] = &[
         FOLLOWER,
         Source { pod: "a-1", leads: true, ..FOLLOWER },
@@ -254,6 +277,8 @@ mod tests {
             deadline: at(1000),
             started,
             is_copy: false,
+            is_safety: false,
+            is_destination_missing: false,
             job,
             is_job_outdated: false,
             is_pod_blocked: false,

@@ -1,6 +1,6 @@
 //! Decides how the archive is removed when its backup is deleted.
 //!
-//! The archive is removed if possible; the backup is deleted in any case. If the claim no longer exists, the Job cannot
+//! The archive is removed if possible; the backup is deleted in any case. If the destination is gone, the Job cannot
 //! remove the file, or the removal takes too long, the file is left behind and its path is reported. The removal
 //! does not start while a restore needs the file.
 
@@ -22,14 +22,14 @@ pub struct DeletingBackup {
     pub backup_job: bool,
     /// Whether an archive may exist. A backup that never started has none.
     pub archive: bool,
-    pub claim: ClaimState,
+    pub destination: DestinationState,
     pub removal: RemovalJob,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClaimState {
+pub enum DestinationState {
     There,
-    /// The claim is deleted or being deleted. If its volume is deleted too, the archive is deleted with it.
+    /// The claim, the keys of the bucket or the namespace are deleted or being deleted.
     Gone,
 }
 
@@ -65,7 +65,7 @@ pub enum RemovalOutcome {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OrphanReason {
-    ClaimGone,
+    DestinationGone,
     JobFailed,
     TooLong,
 }
@@ -87,8 +87,8 @@ pub fn removal(deleting: &DeletingBackup, now: Timestamp) -> Removal {
         RemovalJob::Failed => return Removal::Done(RemovalOutcome::LeftBehind(OrphanReason::JobFailed)),
         RemovalJob::Absent | RemovalJob::Active => {}
     }
-    if deleting.claim == ClaimState::Gone {
-        return Removal::Done(RemovalOutcome::LeftBehind(OrphanReason::ClaimGone));
+    if deleting.destination == DestinationState::Gone {
+        return Removal::Done(RemovalOutcome::LeftBehind(OrphanReason::DestinationGone));
     }
     match (deleting.removal, late) {
         (RemovalJob::Absent, _) if deleting.in_use => Removal::Wait,
@@ -103,7 +103,7 @@ impl OrphanReason {
     /// Returns the cause, as the end of a sentence.
     pub const fn explain(self) -> &'static str {
         match self {
-            Self::ClaimGone => "the claim is gone",
+            Self::DestinationGone => "no Job can reach it",
             Self::JobFailed => "the removal Job failed",
             Self::TooLong => "the removal did not finish within 30 minutes",
         }
@@ -124,7 +124,7 @@ mod tests {
         retained: false,
         backup_job: false,
         archive: true,
-        claim: ClaimState::There,
+        destination: DestinationState::There,
         removal: RemovalJob::Absent,
     };
 
@@ -155,13 +155,13 @@ mod tests {
         for second in [1, REMOVAL_LIMIT_S + 1] {
             assert_eq!(removal(&in_use, at(second)), Removal::Wait);
         }
-        let namespace_deleted = DeletingBackup { claim: ClaimState::Gone, ..in_use };
+        let namespace_deleted = DeletingBackup { destination: DestinationState::Gone, ..in_use };
         assert!(matches!(removal(&namespace_deleted, at(1)), Removal::Done(_)));
     }
 
     #[test]
     fn a_backup_that_never_started_has_nothing_to_remove() {
-        let fresh = DeletingBackup { archive: false, claim: ClaimState::Gone, ..DELETING };
+        let fresh = DeletingBackup { archive: false, destination: DestinationState::Gone, ..DELETING };
         assert_eq!(removal(&fresh, at(1)), Removal::Done(RemovalOutcome::NothingToRemove));
     }
 
@@ -169,12 +169,12 @@ mod tests {
     fn a_removal_finishes_after_its_time_limit_in_every_state() {
         for backup_job in [false, true] {
             for archive in [false, true] {
-                for claim in [ClaimState::There, ClaimState::Gone] {
+                for destination in [DestinationState::There, DestinationState::Gone] {
                     for job in
                         [RemovalJob::Absent, RemovalJob::Active, RemovalJob::Succeeded, RemovalJob::Failed]
                     {
                         let deleting =
-                            DeletingBackup { backup_job, archive, claim, removal: job, ..DELETING };
+                            DeletingBackup { backup_job, archive, destination, removal: job, ..DELETING };
                         let end = removal(&deleting, at(REMOVAL_LIMIT_S + 1));
                         assert!(matches!(end, Removal::Done(_)), "{deleting:?}");
                     }
@@ -185,7 +185,11 @@ mod tests {
 
     #[test]
     fn a_removal_does_not_wait_for_a_deleted_claim() {
-        let gone = DeletingBackup { claim: ClaimState::Gone, removal: RemovalJob::Active, ..DELETING };
-        assert_eq!(removal(&gone, at(1)), Removal::Done(RemovalOutcome::LeftBehind(OrphanReason::ClaimGone)));
+        let gone =
+            DeletingBackup { destination: DestinationState::Gone, removal: RemovalJob::Active, ..DELETING };
+        assert_eq!(
+            removal(&gone, at(1)),
+            Removal::Done(RemovalOutcome::LeftBehind(OrphanReason::DestinationGone))
+        );
     }
 }

@@ -2,22 +2,22 @@
 
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
-use kube::api::{DeleteParams, Preconditions, PropagationPolicy};
+use k8s_openapi::api::core::v1::Namespace;
+use kube::api::PropagationPolicy;
 use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
 use kube::{Api, Client, ResourceExt};
 use zke_api::{ARTIFACT_FINALIZER, DeletionPolicy, ENSEMBLE_ID_ANNOTATION, ZkBackup};
 use zke_plan::backup::JobState;
 use zke_plan::removal::{
-    ClaimState, DeletingBackup, OrphanReason, Removal, RemovalJob, RemovalOutcome, removal,
+    DeletingBackup, DestinationState, OrphanReason, Removal, RemovalJob, RemovalOutcome, removal,
 };
 
 use crate::backup::request::Request;
-use crate::backup::{AGAIN, AT_ONCE, Run, in_use, job, observe, status};
+use crate::backup::{AGAIN, AT_ONCE, Run, in_use, job, status};
 use crate::error::Error;
-use crate::job::obstacle;
 use crate::job::outcome::{self, JobFailure};
-use crate::kubernetes::apply::post_params;
+use crate::job::{destination, objects, obstacle};
 use crate::kubernetes::events::{event, publish};
 use crate::kubernetes::finalizers::{self, Finalized};
 use crate::model::pod_ids::PodIds;
@@ -31,13 +31,13 @@ pub(super) async fn finalize(run: &Run<'_>) -> Result<Action, Error> {
     }
     let client = &context.client;
     let request = Request::resolve(object.clone());
-    let remover = observe::job(client, &request.namespace, &request.removal_job()).await?;
-    let own = observe::job(client, &request.namespace, &request.job()).await?;
+    let remover = objects::job(client, &request.namespace, &request.removal_job()).await?;
+    let own = objects::job(client, &request.namespace, &request.job()).await?;
     let own = own.filter(|job| job.owner_references().iter().any(|owner| owner.uid == request.uid));
     let archive = archive(&request, own.as_ref());
     let retained = object.spec.deletion_policy == DeletionPolicy::Retain;
     let may_wait = !retained && archive.is_some() && remover.is_none();
-    let restoring = if may_wait { in_use::restoring_ensemble(client, &request).await? } else { None };
+    let restoring = if may_wait { in_use::reader(client, &request).await? } else { None };
     let problem = blocking_problem(client, remover.as_ref()).await?;
     let next = status::of_deleted(&request, restoring.as_deref(), problem.as_deref(), Timestamp::now());
     if next != request.status {
@@ -45,13 +45,14 @@ pub(super) async fn finalize(run: &Run<'_>) -> Result<Action, Error> {
         return Ok(Action::requeue(AT_ONCE));
     }
     let since = status::in_use_changed(&next).or(object.metadata.deletion_timestamp.as_ref());
+    let gone = unreachable(client, &request).await?;
     let deleting = DeletingBackup {
         since: since.map_or(Timestamp::UNIX_EPOCH, |time| time.0),
         in_use: restoring.is_some(),
         retained,
         backup_job: own.is_some(),
         archive: archive.is_some(),
-        claim: claim(client, &request).await?,
+        destination: if gone.is_some() { DestinationState::Gone } else { DestinationState::There },
         removal: remover.as_ref().map_or(RemovalJob::Absent, |job| match outcome::state(job) {
             JobState::Succeeded => RemovalJob::Succeeded,
             JobState::Failed => RemovalJob::Failed,
@@ -71,7 +72,7 @@ pub(super) async fn finalize(run: &Run<'_>) -> Result<Action, Error> {
                 && problem.is_some()
                 && job::is_outdated(job, &wanted_job(client, &request, path).await?)
             {
-                delete_job(client, job, PropagationPolicy::Background).await?;
+                objects::delete(client, job, PropagationPolicy::Background).await?;
             }
             return Ok(Action::requeue(AGAIN));
         }
@@ -81,28 +82,28 @@ pub(super) async fn finalize(run: &Run<'_>) -> Result<Action, Error> {
                 return Ok(Action::requeue(AGAIN));
             };
             // The pods are deleted first, so that nothing writes to the archive after the Job is gone.
-            delete_job(client, job, PropagationPolicy::Foreground).await?;
+            objects::delete(client, job, PropagationPolicy::Foreground).await?;
         }
         Removal::Cancel => {
             if let Some(job) = &remover {
-                delete_job(client, job, PropagationPolicy::Background).await?;
+                objects::delete(client, job, PropagationPolicy::Background).await?;
             }
             remove_finalizer(client, object).await?;
         }
         Removal::Start => {
             let jobs: Api<Job> = Api::namespaced(client.clone(), &request.namespace);
             let job = wanted_job(client, &request, path).await?;
-            create(&jobs, &job, "creating the Job that removes the archive").await?;
+            objects::create(&jobs, &job, "creating the Job that removes the archive").await?;
         }
         Removal::Done(outcome_of_removal) => {
             let cause = match (&remover, outcome_of_removal) {
                 (Some(job), RemovalOutcome::LeftBehind(OrphanReason::JobFailed)) => {
                     let uid = job.uid().unwrap_or_default();
-                    let pods = observe::pods(client, &request.namespace, &uid).await?;
+                    let pods = objects::pods(client, &request.namespace, &uid).await?;
                     let JobFailure { reason, message } = outcome::failure_of(job, &pods);
                     Some(format!("{reason}: {message}"))
                 }
-                _ => problem,
+                _ => gone.or(problem),
             };
             report_removal(context, object, archive.as_deref(), outcome_of_removal, cause).await;
             remove_finalizer(client, object).await?;
@@ -110,7 +111,7 @@ pub(super) async fn finalize(run: &Run<'_>) -> Result<Action, Error> {
             // The Job's pod would prevent the deletion of the claim. A failed Job is kept for a while, so that its log
             // can be read.
             if let Some(job) = remover.filter(|job| outcome::state(job) != JobState::Failed) {
-                delete_job(client, &job, PropagationPolicy::Background).await?;
+                objects::delete(client, &job, PropagationPolicy::Background).await?;
             }
             return Ok(Action::await_change());
         }
@@ -141,19 +142,6 @@ pub async fn remove_finalizer<K: Finalized>(client: &Client, object: &K) -> Resu
     finalizers::remove(client, object, ARTIFACT_FINALIZER).await.map(drop)
 }
 
-pub async fn delete_job(client: &Client, job: &Job, propagation: PropagationPolicy) -> Result<(), Error> {
-    let jobs: Api<Job> = Api::namespaced(client.clone(), &job.namespace().unwrap_or_default());
-    let params = DeleteParams {
-        propagation_policy: Some(propagation),
-        preconditions: Some(Preconditions { uid: job.uid(), resource_version: None }),
-        ..DeleteParams::default()
-    };
-    match jobs.delete(&job.name_any(), &params).await {
-        Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
-        deleted => deleted.map(drop).map_err(Error::kubernetes("deleting a Job")),
-    }
-}
-
 /// Returns the path of the archive, or its expected path if the Job may have written it. A copy has no archive: its
 /// status may describe the archive of the original.
 pub fn archive(request: &Request, job: Option<&Job>) -> Option<String> {
@@ -168,41 +156,40 @@ pub fn archive(request: &Request, job: Option<&Job>) -> Option<String> {
     made.or_else(begun)
 }
 
-async fn claim(client: &Client, request: &Request) -> Result<ClaimState, Error> {
-    let claim = observe::claim(client, request).await?;
-    let stays = claim.is_some_and(|claim| claim.metadata.deletion_timestamp.is_none());
-    Ok(if stays { ClaimState::There } else { ClaimState::Gone })
+/// Returns why no Job may or can remove the archive.
+async fn unreachable(client: &Client, request: &Request) -> Result<Option<String>, Error> {
+    match Api::<Namespace>::all(client.clone()).get_metadata(&request.namespace).await {
+        Ok(namespace) if namespace.metadata.deletion_timestamp.is_some() => {
+            return Ok(Some("the namespace is being deleted".to_owned()));
+        }
+        // This permission is optional. A namespace that is being deleted accepts no Job, and soon has no keys.
+        Err(kube::Error::Api(status)) if status.code == 403 => {}
+        read => drop(read.map_err(Error::kubernetes("reading the namespace"))?),
+    }
+    let missing = destination::missing(client, &request.namespace, &request.destination_of_removal()).await?;
+    Ok(missing.map(|missing| missing.message))
 }
 
 /// Returns what prevents the progress of a Job that has not ended.
 async fn blocking_problem(client: &Client, job: Option<&Job>) -> Result<Option<String>, Error> {
     let Some(job) = job.filter(|job| outcome::state(job) == JobState::Active) else { return Ok(None) };
     let pods =
-        observe::pods(client, &job.namespace().unwrap_or_default(), &job.uid().unwrap_or_default()).await?;
+        objects::pods(client, &job.namespace().unwrap_or_default(), &job.uid().unwrap_or_default()).await?;
     let obstacle = obstacle::read(client, job, &pods).await;
     Ok(outcome::blocking_problem(&pods, obstacle.as_deref()))
 }
 
 /// Builds the Job that removes the archive, from the current spec of the ensemble.
 async fn wanted_job(client: &Client, request: &Request, path: &str) -> Result<Job, Error> {
-    let ensemble = observe::ensemble(client, request).await?;
-    let leader = match ensemble.as_ref().and_then(|it| Some((it, it.status.leader.as_ref()?))) {
-        Some((ensemble, leader)) => observe::member(client, ensemble, leader).await?,
+    let ensemble = objects::ensemble(client, &request.namespace, &request.spec.ensemble_ref.name).await?;
+    // The image of the backup may have left its registry.
+    let image = match &ensemble {
+        Some(ensemble) => objects::image_of_leader(client, ensemble).await?,
         None => None,
     };
-    // The leader's image works. That of the backup may have left its registry, and that of the spec may be misspelt.
-    let image = leader.as_ref().and_then(|pod| job::zkd_of(pod)?.image.clone());
     let image = image.or_else(|| request.status.image.clone()).or_else(|| Some(ensemble.as_ref()?.image()));
     let ids = PodIds::read(client, &request.namespace).await?;
     Ok(job::with_digest(job::removal(request, ensemble.as_ref(), ids, image.unwrap_or_default(), path)))
-}
-
-/// Creates a Job that may exist already. The next round checks whether the existing one is ours.
-pub async fn create(jobs: &Api<Job>, job: &Job, what: &'static str) -> Result<(), Error> {
-    match jobs.create(&post_params(), job).await {
-        Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(()),
-        created => created.map(drop).map_err(Error::kubernetes(what)),
-    }
 }
 
 async fn report_removal(
@@ -214,24 +201,23 @@ async fn report_removal(
 ) {
     let Some(archive) = archive else { return };
     let request = Request::resolve(object.clone());
-    let claim = request.claim();
+    let place = request.spec.destination.to_string();
     let news = match outcome_of_removal {
         RemovalOutcome::NothingToRemove => return,
         RemovalOutcome::Removed => {
             event(EventType::Normal, "ArchiveRemoved", format!("{archive} was removed"))
         }
         RemovalOutcome::LeftBehind(why) => {
-            let file = format!("{}/{archive}", request.folder(""));
-            let file = file.trim_start_matches('/');
+            let file = request.spec.destination.path_of(archive);
             let doubt = if request.status.artifact.is_some() { "" } else { ", if it was written," };
             let detail = cause.map(|cause| format!(" ({cause})")).unwrap_or_default();
             let why = format!("{}{detail}", why.explain());
-            let note = format!("{file}{doubt} stays on claim {claim}: {why}; remove it by hand");
+            let note = format!("{file}{doubt} stays on {place}: {why}; remove it by hand");
             // The event is also logged, because a namespace that is being deleted accepts no events.
             tracing::warn!(
                 backup = request.name,
                 file,
-                claim,
+                place,
                 why,
                 "cannot delete the archive of a deleted ZkBackup"
             );

@@ -4,16 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::{Job, JobSpec};
-use k8s_openapi::api::core::v1::{Container, Pod, PodSecurityContext, PodSpec};
+use k8s_openapi::api::core::v1::{Container, Pod, PodSecurityContext};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 use serde_json::json;
-use zke_api::{ENSEMBLE_ID_ANNOTATION, JobUser, Quantity};
+use zke_api::{ENSEMBLE_ID_ANNOTATION, JobUser, Quantity, RecordedSpec};
 
-use crate::backup::request::Request;
-use crate::job::{self, ARCHIVES_PATH, Archives, BACKOFF_LIMIT, CONTAINER, REPORT_PATH};
+use crate::backup::request::{FAILED_MEMBERS_ANNOTATION, Request};
+use crate::job::objects::server;
+use crate::job::{self, Mount, REPORT_PATH, archive};
 use crate::kubernetes::{FIELD_MANAGER, MANAGED_BY_LABEL};
 use crate::model::ensemble::Ensemble;
+use crate::model::image;
 use crate::model::metadata::inherit;
 use crate::model::names::{ADMIN_PORT, ENSEMBLE_LABEL};
 use crate::model::pod_ids::PodIds;
@@ -31,6 +33,8 @@ const RESOURCES_ANNOTATION: &str = "zkensemble.dev/job-resources";
 /// Annotation on removal Jobs: the digest of their pod template before the API server and webhooks changed it.
 const TEMPLATE_ANNOTATION: &str = "zkensemble.dev/job-template";
 
+const SPEC_VARIABLE: &str = "ZKD_BACKUP_SPEC";
+
 /// The time limit of the removal Job. It equals the time for which the deletion of a backup waits for this Job.
 const REMOVAL_DEADLINE_S: i64 = 30 * 60;
 /// The time for which a finished Job is kept, so that the log of a failed removal can be read. Its backup no longer
@@ -47,22 +51,19 @@ pub fn backup(request: &Request, ensemble: &Ensemble, member: &str, now: Timesta
         ("--address", format!("{}:{}", names.host(member), ADMIN_PORT.1)),
         ("--tls-dir", TLS_PATH.to_owned()),
         ("--name", request.archive()),
-        ("--to", request.folder(ARCHIVES_PATH)),
+        ("--to", archive::location(&request.spec.destination)),
         ("--report", REPORT_PATH.to_owned()),
     ];
     let command = ["zkd", "backup"].map(str::to_owned).into_iter();
     let command = command.chain(arguments.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]));
     let mut annotations = BTreeMap::from([(MEMBER_ANNOTATION.to_owned(), member.to_owned())]);
+    annotations
+        .extend(request.annotation_of_failures().map(|list| (FAILED_MEMBERS_ANNOTATION.to_owned(), list)));
     if !ensemble.spec.job_resources.is_empty() {
         annotations.insert(RESOURCES_ANNOTATION.to_owned(), json!(ensemble.spec.job_resources).to_string());
     }
-    let mut pod = job::pod(
-        Some(ensemble),
-        ensemble.image(),
-        command.collect(),
-        archives(request),
-        &ensemble.spec.job_resources,
-    );
+    let mut pod = job::pod(Some(ensemble), ensemble.image(), command.collect(), &ensemble.spec.job_resources);
+    archive::attach(&mut pod, &request.spec.destination, Mount::Writable);
     let variables = pod.containers[0].env.get_or_insert_default();
     // A retry must report the archive of an earlier attempt. Older servers always do.
     variables.insert(0, variable("ZKD_BACKUP_REUSE", "true"));
@@ -81,7 +82,8 @@ pub fn backup(request: &Request, ensemble: &Ensemble, member: &str, now: Timesta
         metadata: inherit(Some(ensemble), own),
         spec: Some(JobSpec {
             active_deadline_seconds: Some(remaining_s),
-            ..spec(request, Some(ensemble), pod)
+            backoff_limit: Some(request.retries_left()),
+            ..job::spec(Some(ensemble), labels(request), pod)
         }),
         ..Job::default()
     }
@@ -104,19 +106,36 @@ pub fn user_of(context: &PodSecurityContext) -> JobUser {
 
 /// Gives the Job the image and the nodes of a member that works. After a failed update, the spec still has the image
 /// and the nodes that do not work.
-pub fn copy_image_and_placement(job: &mut Job, member: &Pod) {
+pub fn copy_image_and_placement(job: &mut Job, request: &Request, member: &Pod) {
     let own = job.spec.as_mut().and_then(|spec| spec.template.spec.as_mut());
     let Some((own, theirs)) = own.zip(member.spec.as_ref()) else { return };
     job::inherit(own, theirs);
-    if let Some((own, zkd)) = own.containers.first_mut().zip(zkd_of(member)) {
+    archive::set_account(own, &request.spec.destination);
+    if let Some((own, zkd)) = own.containers.first_mut().zip(server(theirs)) {
         own.image.clone_from(&zkd.image);
         own.image_pull_policy.clone_from(&zkd.image_pull_policy);
     }
 }
 
-/// Returns the container of a member that runs the server.
-pub fn zkd_of(member: &Pod) -> Option<&Container> {
-    member.spec.as_ref()?.containers.iter().find(|container| container.name == CONTAINER)
+/// Gives the Job the spec for its archive. The image is that of the Job: before an upgrade, the spec has the next one.
+pub fn record_spec(job: &mut Job, ensemble: &Ensemble) {
+    let pod = job.spec.as_mut().and_then(|spec| spec.template.spec.as_mut());
+    let Some(container) = pod.and_then(|pod| pod.containers.first_mut()) else { return };
+    let mut spec = ensemble.spec.clone();
+    let tag = container.image.as_ref().and_then(|reference| image::adopt(&mut spec.image, reference));
+    spec.version =
+        Some(tag.or(ensemble.status.settled_version.as_deref()).unwrap_or(&ensemble.version).to_owned());
+    match RecordedSpec::new(&ensemble.names.name, &ensemble.names.namespace, &spec).to_json() {
+        Some(record) => container.env.get_or_insert_default().push(variable(SPEC_VARIABLE, &record)),
+        None => {
+            tracing::warn!(ensemble = ensemble.names.name, "the spec is too large to be recorded in a backup")
+        }
+    }
+}
+
+/// Returns the spec that [`record_spec`] has given to the container of a Job.
+pub fn recorded_spec(container: &Container) -> Option<String> {
+    container.env.as_ref()?.iter().find(|variable| variable.name == SPEC_VARIABLE)?.value.clone()
 }
 
 /// Builds the Job that removes the archive. It has no owner: while the ZkBackup is being deleted, the garbage collector
@@ -128,19 +147,23 @@ pub fn removal(
     image: String,
     path: &str,
 ) -> Job {
-    let command = ["zkd", "prune", "--dir", &request.folder(ARCHIVES_PATH), "--report", REPORT_PATH, path];
+    let destination = request.destination_of_removal();
+    let command = ["zkd", "prune", "--dir", &archive::location(&destination), "--report", REPORT_PATH, path];
     let resources = ensemble.map_or(&request.status.job_resources, |ensemble| &ensemble.spec.job_resources);
-    let mut pod =
-        job::pod(ensemble, image, command.map(str::to_owned).to_vec(), archives(request), resources);
+    let mut pod = job::pod(ensemble, image, command.map(str::to_owned).to_vec(), resources);
+    archive::attach(&mut pod, &destination, Mount::Writable);
     let of_members = ensemble.and(pod.security_context.take());
     let context = of_members.unwrap_or_else(|| ids.security_context());
-    pod.security_context = Some(removal_context(context, request.status.job_user.as_ref()));
+    pod.security_context = Some(match destination.claim() {
+        Some(_) => removal_context(context, request.status.job_user.as_ref()),
+        None => context,
+    });
     Job {
         metadata: inherit(ensemble, metadata(request, request.removal_job())),
         spec: Some(JobSpec {
             active_deadline_seconds: Some(REMOVAL_DEADLINE_S),
             ttl_seconds_after_finished: Some(REMOVAL_KEPT_S),
-            ..spec(request, ensemble, pod)
+            ..job::spec(ensemble, labels(request), pod)
         }),
         ..Job::default()
     }
@@ -174,18 +197,6 @@ fn removal_context(context: PodSecurityContext, writer: Option<&JobUser>) -> Pod
         fs_group_change_policy: None,
         ..context
     }
-}
-
-fn spec(request: &Request, ensemble: Option<&Ensemble>, pod: PodSpec) -> JobSpec {
-    JobSpec {
-        backoff_limit: Some(BACKOFF_LIMIT),
-        template: job::template(ensemble, labels(request), pod),
-        ..JobSpec::default()
-    }
-}
-
-fn archives(request: &Request) -> Archives<'_> {
-    Archives { claim: request.claim(), path: ARCHIVES_PATH, read_only: false }
 }
 
 fn metadata(request: &Request, name: String) -> ObjectMeta {

@@ -6,9 +6,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::ListParams;
 use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
-use zke_api::{
-    BackupPhase, MemberRole, MemberState, MemberStatus, NAME_LABEL, ZkBackup, ZkEnsemble, condition,
-};
+use zke_api::{BackupPhase, MemberRole, MemberState, MemberStatus, NAME_LABEL, ZkBackup, condition};
 use zke_plan::backup::{
     Attempt, EnsembleState, JobState, OtherBackup, QueueState, Source, WaitReason, ahead_of,
 };
@@ -16,10 +14,11 @@ use zke_plan::backup::{
 use crate::backup::job::resources_of;
 use crate::backup::request::Request;
 use crate::error::Error;
-use crate::job::{obstacle, outcome};
+use crate::job::objects::{ensemble, job, pods};
+use crate::job::outcome::{self, JobFailure};
+use crate::job::{destination, obstacle};
 use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
-use crate::model::pod_ids::PodIds;
 
 /// The observed objects, unchanged.
 pub struct Observation {
@@ -33,6 +32,8 @@ pub struct Observation {
     pub others: Vec<ZkBackup>,
     /// The destination.
     pub claim: Option<PersistentVolumeClaim>,
+    /// The object of the destination without which no Job is created.
+    pub missing: Option<JobFailure>,
 }
 
 impl Observation {
@@ -44,13 +45,22 @@ impl Observation {
             if outcome::state(&job) == JobState::Active {
                 observation.obstacle = obstacle::read(client, &job, &observation.pods).await;
             }
-            if observation.is_pod_refused() || observation.is_pod_blocked() {
-                observation.ensemble = ensemble(client, request).await?;
+            let has_failed = outcome::last_failure(&observation.pods).is_some();
+            if has_failed || observation.is_pod_refused() || observation.is_pod_blocked() {
+                observation.ensemble =
+                    ensemble(client, &request.namespace, &request.spec.ensemble_ref.name).await?;
             }
             return Ok(observation);
         }
+        let (namespace, place) = (&request.namespace, &request.spec.destination);
+        observation.missing = if request.is_safety {
+            destination::missing(client, namespace, place).await?
+        } else {
+            // The scheduler reports a missing claim, and starts the pod when it exists.
+            destination::keys_revision(client, namespace, place).await?.err()
+        };
         observation.claim = claim(client, request).await?;
-        observation.ensemble = ensemble(client, request).await?;
+        observation.ensemble = ensemble(client, &request.namespace, &request.spec.ensemble_ref.name).await?;
         if let Some(ensemble) = &observation.ensemble {
             observation.others = other_backups(client, request, ensemble).await?;
         }
@@ -58,7 +68,7 @@ impl Observation {
     }
 
     pub fn of(job: Option<Job>, pods: Vec<Pod>) -> Self {
-        Self { job, pods, obstacle: None, ensemble: None, claim: None, others: Vec::new() }
+        Self { job, pods, obstacle: None, ensemble: None, claim: None, missing: None, others: Vec::new() }
     }
 
     /// Returns the Job if it belongs to exactly this backup.
@@ -73,14 +83,23 @@ impl Observation {
 
     pub fn job_state(&self, request: &Request) -> JobState {
         match (self.own_job(request), &self.job) {
+            (Some(_), _) if self.is_hopeless(request) => JobState::Failed,
             (Some(job), _) => outcome::state(job),
             (None, Some(_)) => JobState::Foreign,
             (None, None) => JobState::Absent,
         }
     }
 
+    /// Whether no further attempt is awaited. Clients wait for a safety backup, so it does not wait for its destination.
+    fn is_hopeless(&self, request: &Request) -> bool {
+        let of_destination =
+            |failure: JobFailure| ["StoreUnreachable", "NoSpace"].contains(&failure.reason.as_str());
+        outcome::lasting_failure(&self.pods).is_some()
+            || request.is_safety && outcome::last_failure(&self.pods).is_some_and(of_destination)
+    }
+
     /// Returns the members of the backup's ensemble, for [`Self::attempt`].
-    pub fn sources(&self) -> Vec<Source<'_>> {
+    pub fn sources(&self, request: &Request) -> Vec<Source<'_>> {
         let Some(ensemble) = &self.ensemble else { return Vec::new() };
         let leader = ensemble.status.leader.as_deref();
         let failed = self.member_of_failed_backup(ensemble);
@@ -93,7 +112,13 @@ impl Observation {
         members
             .map(|member| Source {
                 pod: &member.name,
-                in_sync: votes_in_sync(member),
+                // No member serves during a safety backup, and the leader has every acknowledged write.
+                in_sync: if request.is_safety {
+                    leader == Some(member.name.as_str())
+                } else {
+                    votes_in_sync(member)
+                },
+                tried: request.failed_members.contains(&member.name),
                 leads: leader == Some(member.name.as_str()),
                 low_on_space: member.low_on_space == Some(true),
                 failed_last: failed == Some(member.name.as_str()),
@@ -118,9 +143,12 @@ impl Observation {
             started: request.status.job.is_some(),
             is_copy: request.original.is_some(),
             job: self.job_state(request),
-            is_job_outdated: self.is_job_outdated(request),
+            is_job_outdated: self.is_job_outdated(request)
+                || self.job.as_ref().is_some_and(|job| request.has_given_up(job)),
             is_pod_blocked: self.is_pod_blocked(),
-            ensemble: self.ensemble_state(sources),
+            ensemble: self.ensemble_state(request, sources),
+            is_safety: request.is_safety,
+            is_destination_missing: self.missing.is_some(),
             to_member_claim: self.is_member_claim(request),
             ahead: ahead_of(request.created, &request.name, &rivals),
         }
@@ -153,14 +181,16 @@ impl Observation {
                 && labels.get("app.kubernetes.io/name").is_some_and(|name| name == "zkd")
         });
         let ordinal =
-            self.ensemble.as_ref().and_then(|ensemble| ensemble.names.claim_ordinal(request.claim()));
+            self.ensemble.as_ref().and_then(|ensemble| ensemble.names.claim_ordinal(request.claim()?));
         is_labelled || ordinal.is_some()
     }
 
-    fn ensemble_state<'a>(&self, sources: &'a [Source<'a>]) -> EnsembleState<'a> {
+    fn ensemble_state<'a>(&self, request: &Request, sources: &'a [Source<'a>]) -> EnsembleState<'a> {
         let Some(ensemble) = &self.ensemble else { return EnsembleState::Missing };
         let conditions = &ensemble.status.conditions;
-        if !condition::is_true(conditions, condition::INITIALIZED) {
+        if request.is_safety && ensemble.status.leader.is_some() {
+            EnsembleState::Available(sources)
+        } else if !condition::is_true(conditions, condition::INITIALIZED) {
             EnsembleState::NotInitialized
         } else if conditions
             .iter()
@@ -175,44 +205,10 @@ impl Observation {
     }
 }
 
-pub async fn job(client: &Client, namespace: &str, name: &str) -> Result<Option<Job>, Error> {
-    let jobs: Api<Job> = Api::namespaced(client.clone(), namespace);
-    jobs.get_opt(name).await.map_err(Error::kubernetes("reading the Job"))
-}
-
-pub async fn pods(client: &Client, namespace: &str, job_uid: &str) -> Result<Vec<Pod>, Error> {
-    let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
-    let of_job = ListParams::default().labels(&format!("batch.kubernetes.io/controller-uid={job_uid}"));
-    Ok(pods.list(&of_job).await.map_err(Error::kubernetes("listing the Job's pods"))?.items)
-}
-
-pub async fn claim(client: &Client, request: &Request) -> Result<Option<PersistentVolumeClaim>, Error> {
+async fn claim(client: &Client, request: &Request) -> Result<Option<PersistentVolumeClaim>, Error> {
+    let Some(name) = request.claim() else { return Ok(None) };
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &request.namespace);
-    claims.get_opt(request.claim()).await.map_err(Error::kubernetes("reading the claim"))
-}
-
-/// The pod of a member.
-pub async fn member(client: &Client, ensemble: &Ensemble, name: &str) -> Result<Option<Pod>, Error> {
-    let pods: Api<Pod> = Api::namespaced(client.clone(), &ensemble.names.namespace);
-    // The operator may list pods but not get a single one.
-    let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
-    let found = pods.list(&by_name).await.map_err(Error::kubernetes("reading the pod of a member"))?;
-    Ok(found.items.into_iter().next())
-}
-
-/// The ensemble, unless it is being deleted.
-pub async fn ensemble(client: &Client, request: &Request) -> Result<Option<Ensemble>, Error> {
-    let ensembles: Api<ZkEnsemble> = Api::namespaced(client.clone(), &request.namespace);
-    let found = ensembles
-        .get_opt(&request.spec.ensemble_ref.name)
-        .await
-        .map_err(Error::kubernetes("reading the ensemble"))?;
-    let mut found =
-        found.filter(|object| object.metadata.deletion_timestamp.is_none()).map(Ensemble::resolve);
-    if let Some(ensemble) = &mut found {
-        ensemble.pod_ids = PodIds::read(client, &request.namespace).await?;
-    }
-    Ok(found)
+    claims.get_opt(name).await.map_err(Error::kubernetes("reading the claim"))
 }
 
 /// Returns [`Observation::others`]. A backup that cannot be read does not count.
@@ -238,7 +234,8 @@ fn competes(backup: &ZkBackup, request: &Request) -> bool {
     let phase = backup.status.as_ref().and_then(|status| status.phase);
     !phase.is_some_and(BackupPhase::is_final)
         && backup.metadata.deletion_timestamp.is_none()
-        && backup.spec.destination.persistent_volume_claim.claim_name == request.claim()
+        && request.claim().is_some()
+        && backup.spec.destination.claim() == request.claim()
 }
 
 fn other_backup(backup: &ZkBackup) -> OtherBackup<'_> {

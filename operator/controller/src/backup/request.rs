@@ -1,11 +1,18 @@
 //! A ZkBackup and the names and paths derived from it. The other files of this folder use it.
 
 use jiff::Timestamp;
+use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use kube::Resource;
-use zke_api::{BackupPhase, ZkBackup, ZkBackupSpec, ZkBackupStatus};
+use kube::{Resource, ResourceExt};
+use zke_api::{
+    BackupPhase, Destination, RESTORE_LABEL, StoredArchive, ZkBackup, ZkBackupSpec, ZkBackupStatus,
+};
 
 use crate::backup::origin::{self, Original};
+use crate::job::BACKOFF_LIMIT;
+
+/// Annotation on a ZkBackup and its Job: the members from which earlier Jobs have failed, separated by commas.
+pub const FAILED_MEMBERS_ANNOTATION: &str = "zkensemble.dev/failed-members";
 
 /// A ZkBackup as it was read.
 #[derive(Clone, Debug)]
@@ -20,12 +27,18 @@ pub struct Request {
     pub owner: OwnerReference,
     /// Set if this ZkBackup is a copy of another one.
     pub original: Option<Original>,
+    /// Whether a restore has stopped the clients, and waits for this backup.
+    pub is_safety: bool,
+    pub failed_members: Vec<String>,
 }
 
 impl Request {
     pub fn resolve(object: ZkBackup) -> Self {
         let owner = object.controller_owner_ref(&()).unwrap_or_default();
         let original = origin::original(&object);
+        let is_safety = object.labels().contains_key(RESTORE_LABEL);
+        let failed = object.annotations().get(FAILED_MEMBERS_ANNOTATION).into_iter();
+        let failed_members = failed.flat_map(|list| list.split(',')).map(str::to_owned).collect();
         let ZkBackup { metadata, spec, status } = object;
         Self {
             namespace: metadata.namespace.unwrap_or_default(),
@@ -37,6 +50,8 @@ impl Request {
             status: status.unwrap_or_default(),
             owner,
             original,
+            is_safety,
+            failed_members,
         }
     }
 
@@ -59,19 +74,42 @@ impl Request {
 
     /// Returns the path below the destination, as `zkd backup` writes it.
     pub fn archive_path(&self, ensemble_id: &str) -> String {
-        format!("{ensemble_id}/{}.zks", self.archive())
+        let suffix = if self.spec.destination.encryption.is_some() { ".age" } else { "" };
+        format!("{ensemble_id}/{}.zks{suffix}", self.archive())
     }
 
-    pub fn claim(&self) -> &str {
-        &self.spec.destination.persistent_volume_claim.claim_name
-    }
-
-    /// Returns the folder of the destination inside a Job's container.
-    pub fn folder(&self, mount: &str) -> String {
-        match self.spec.destination.persistent_volume_claim.sub_path.as_deref() {
-            None | Some("") => mount.to_owned(),
-            Some(path) => format!("{mount}/{path}"),
+    /// Returns the archive with this path below the destination.
+    pub fn stored(&self, path: &str) -> StoredArchive {
+        StoredArchive {
+            destination: self.spec.destination.clone(),
+            path: path.to_owned(),
+            sha256: None,
+            writer: None,
         }
+    }
+
+    /// Returns the destination without its encryption, because a removal must work without that key.
+    pub fn destination_of_removal(&self) -> Destination {
+        Destination { encryption: None, ..self.spec.destination.clone() }
+    }
+
+    pub fn claim(&self) -> Option<&str> {
+        self.spec.destination.claim()
+    }
+
+    /// Returns the `backoffLimit` of the next Job.
+    pub fn retries_left(&self) -> i32 {
+        i32::try_from(self.failed_members.len()).map_or(0, |used| (BACKOFF_LIMIT - used).max(0))
+    }
+
+    /// Returns the value of [`FAILED_MEMBERS_ANNOTATION`].
+    pub fn annotation_of_failures(&self) -> Option<String> {
+        (!self.failed_members.is_empty()).then(|| self.failed_members.join(","))
+    }
+
+    /// Whether a member was noted as failed after this Job was created.
+    pub fn has_given_up(&self, job: &Job) -> bool {
+        self.annotation_of_failures().as_ref() != job.annotations().get(FAILED_MEMBERS_ANNOTATION)
     }
 
     pub fn deadline(&self) -> Timestamp {

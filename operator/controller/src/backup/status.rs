@@ -8,12 +8,12 @@ use zke_api::condition::{self, condition};
 use zke_api::{BackupPhase, ENSEMBLE_ID_ANNOTATION, ZkBackupStatus};
 use zke_plan::backup::{Failure, Verdict};
 
-use crate::backup::job::{MEMBER_ANNOTATION, resources_of, user_of};
+use crate::backup::job::{MEMBER_ANNOTATION, recorded_spec, resources_of, user_of};
 use crate::backup::observe::Observation;
 use crate::backup::origin::UID_ANNOTATION;
 use crate::backup::request::Request;
 use crate::error::Error;
-use crate::job::CONTAINER;
+use crate::job::objects::server;
 use crate::job::outcome::{self, JobFailure};
 use crate::kubernetes::events::event;
 
@@ -33,14 +33,22 @@ pub fn next(
     let mut report = Report { request, status, now };
     match verdict {
         Verdict::Wait(waiting) => {
-            report.set_active_phase(BackupPhase::Pending, waiting.name(), waiting.to_string())
+            let why = observation
+                .missing
+                .clone()
+                .unwrap_or_else(|| outcome::job_failure(waiting.name(), waiting.to_string()));
+            report.set_active_phase(BackupPhase::Pending, &why.reason, why.message);
         }
         // The start is reported later, when the Job has been observed.
         Verdict::Start(_) => {}
         Verdict::Restart => {
             report.status.job = None;
-            let message = "spec.jobResources of the ensemble has changed: the Job is created again";
-            report.set_active_phase(BackupPhase::Pending, "JobOutdated", message.to_owned());
+            let (reason, message) = if observation.job.as_ref().is_some_and(|job| request.has_given_up(job)) {
+                ("Retrying", "an attempt has failed: the Job is created again for another member")
+            } else {
+                ("JobOutdated", "spec.jobResources of the ensemble has changed: the Job is created again")
+            };
+            report.set_active_phase(BackupPhase::Pending, reason, message.to_owned());
         }
         // Kubernetes deletes the pod at the deadline, so only the last message still names the cause.
         Verdict::Running if now >= request.deadline() && request.phase() == BackupPhase::Running => {}
@@ -75,7 +83,7 @@ pub fn of_ended(request: &Request) -> ZkBackupStatus {
     status
 }
 
-/// Returns the status of a backup that is being deleted. `restoring` is an ensemble that still needs its archive.
+/// Returns the status of a backup that is being deleted. `restoring` names the object that still needs its archive.
 /// `problem` blocks the Job that removes the archive.
 pub fn of_deleted(
     request: &Request,
@@ -85,9 +93,7 @@ pub fn of_deleted(
 ) -> ZkBackupStatus {
     let mut report = Report { request, status: request.status.clone(), now };
     if let Some(name) = restoring {
-        let message = format!(
-            "the deletion waits until ZkEnsemble {name} is restored from this backup; to stop waiting, delete that ZkEnsemble"
-        );
+        let message = format!("the deletion waits until the restore of {name} from this backup has ended");
         report.set(condition::IN_USE, true, "WaitingForRestore", message);
     } else if condition::is_true(&request.status.conditions, condition::IN_USE) {
         report.set(condition::IN_USE, false, "NoRestore", "no restore needs the file any more".to_owned());
@@ -142,8 +148,9 @@ fn recall_job(status: &mut ZkBackupStatus, request: &Request, observation: &Obse
     status.start_time = job.metadata.creation_timestamp.clone();
     let template = job.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
     status.job_user = template.and_then(|pod| pod.security_context.as_ref()).map(user_of);
-    let mut containers = template.into_iter().flat_map(|pod| &pod.containers);
-    status.image = containers.find(|container| container.name == CONTAINER).and_then(|it| it.image.clone());
+    let container = template.and_then(server);
+    status.image = container.and_then(|container| container.image.clone());
+    status.ensemble_spec = container.and_then(recorded_spec);
 }
 
 fn job_failure(request: &Request, observation: &Observation, failure: Failure) -> JobFailure {
@@ -157,9 +164,10 @@ fn job_failure(request: &Request, observation: &Observation, failure: Failure) -
             reason: "DestinationIsMemberClaim".to_owned(),
             message: format!(
                 "{} is the claim of a member, and a backup could fill its disk: back up to another claim",
-                request.claim()
+                request.claim().unwrap_or_default()
             ),
         }),
+        Failure::DestinationMissing => observation.missing.clone(),
         Failure::Copied => Some(JobFailure { reason: "Copied".to_owned(), message: copy_message(request) }),
         Failure::EnsembleDeleted => Some(JobFailure {
             reason: "EnsembleDeleted".to_owned(),
@@ -181,11 +189,14 @@ fn job_failure(request: &Request, observation: &Observation, failure: Failure) -
 fn copy_message(request: &Request) -> String {
     let restore = match request.original.as_ref().and_then(|original| original.archive.as_ref()) {
         Some(archive) => {
-            let file = format!("{}/{archive}", request.folder(""));
-            let (claim, file) = (request.claim(), file.trim_start_matches('/'));
-            format!(
-                "To restore the original, set spec.bootstrap.restore.persistentVolumeClaim to claimName {claim} and path {file}"
-            )
+            let archive = request.stored(archive);
+            match request.claim() {
+                Some(claim) => format!(
+                    "To restore the original, set spec.bootstrap.restore.persistentVolumeClaim to claimName {claim} and path {}",
+                    archive.file()
+                ),
+                None => format!("To restore the original, name its archive {archive}"),
+            }
         }
         None => "The original had not succeeded when it was copied".to_owned(),
     };

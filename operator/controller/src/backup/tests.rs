@@ -1,5 +1,6 @@
 //! Compares the rendered Jobs with `golden.yaml`, and tests the status that follows from Jobs and their pods.
 
+mod buckets;
 mod removal;
 
 use k8s_openapi::api::batch::v1::Job;
@@ -248,7 +249,7 @@ fn a_backup_job_uses_the_image_of_its_member_even_if_the_spec_differs() {
     let mut job = job::backup(&request(), &ensemble(), "shop-2", at(45));
     let containers = json!([{"name": "proxy"}, {"name": "zkd", "image": "r.example/zkd:1"}]);
     let member = serde_json::from_value(json!({"metadata": {}, "spec": {"containers": containers}})).unwrap();
-    job::copy_image_and_placement(&mut job, &member);
+    job::copy_image_and_placement(&mut job, &request(), &member);
     let pod = job.spec.unwrap().template.spec.unwrap();
     assert_eq!(pod.containers[0].image.as_deref(), Some("r.example/zkd:1"));
     assert_eq!(pod.node_selector, None);
@@ -467,7 +468,7 @@ fn a_backup_is_lost_if_its_job_is_deleted_or_has_another_owner() {
 fn a_backup_to_the_claim_of_a_member_fails_without_a_job() {
     let status_for = |claim: &str| {
         let mut request = request();
-        request.spec.destination.persistent_volume_claim.claim_name = claim.to_owned();
+        request.spec.destination.persistent_volume_claim.as_mut().unwrap().claim_name = claim.to_owned();
         let mut observation = Observation::of(None, Vec::new());
         observation.ensemble = Some(ensemble());
         let verdict = judge(&observation.attempt(&request, &[]), at(1));
@@ -507,7 +508,7 @@ fn a_backup_avoids_a_member_that_is_short_of_space_or_failed_the_previous_backup
             backup.status = Some(serde_json::from_value(status).unwrap());
             observation.others.push(backup);
         }
-        let sources = observation.sources();
+        let sources = observation.sources(&request());
         let verdict = judge(&observation.attempt(&request(), &sources), at(10));
         let Verdict::Start(pod) = verdict else { panic!("{verdict:?}") };
         pod.to_owned()

@@ -11,6 +11,7 @@ mod requeue;
 mod round;
 #[cfg(test)]
 mod tests;
+mod upgrade_backup;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -31,6 +32,7 @@ use crate::ensemble::observe::{Backups, Observation};
 use crate::ensemble::plan::template::WantedTemplate;
 use crate::ensemble::plan::update_slots::UpdateSlots;
 use crate::ensemble::reconcile::memory::Memory;
+use crate::ensemble::restore::restored_image;
 use crate::ensemble::status::events;
 use crate::error::{Error, catch_panic};
 use crate::kubernetes::events::publish;
@@ -88,7 +90,8 @@ impl Reconciler for Ensembles {
         let mut run = Run { context, ensembles: self, api: &api, object, ensemble };
         let reconciled = async {
             run.resolve_pods().await?;
-            run.once(finalizer).await
+            let held = upgrade_backup::hold(&context.client, &mut run.ensemble, Timestamp::now()).await?;
+            run.once(finalizer, held).await
         };
         // A panic that is caught here appears in the status, and is retried with a back-off.
         match catch_panic(reconciled).await {
@@ -123,6 +126,12 @@ impl Run<'_> {
     /// Resolves the remaining inputs of the pod template. While the template is refused, the pods keep their version.
     async fn resolve_pods(&mut self) -> Result<(), Error> {
         let ensemble = &mut self.ensemble;
+        if !ensemble.has_begun() {
+            let mut object = self.object.clone();
+            object.status.get_or_insert_default().restored_image =
+                restored_image(&self.context.client, ensemble).await?;
+            *ensemble = Ensemble::resolve(object);
+        }
         ensemble.pod_ids = PodIds::read(&self.context.client, &ensemble.names.namespace).await?;
         if let (Err(_), Some(version)) = (Template::try_render(ensemble), &ensemble.status.target_version) {
             ensemble.version.clone_from(version);

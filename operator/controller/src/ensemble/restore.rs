@@ -12,16 +12,20 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, PostParams, Preconditions};
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;
-use zke_api::{BackupPhase, Bootstrap, Restore, ServerClaim, ZkBackup, ZkEnsemble};
+use zke_api::{
+    Bootstrap, Restore, RestoredImage, ServerClaim, StoredArchive, Unresolved, ZkBackup, ZkEnsemble,
+};
 use zke_plan::backup::JobState as OfJob;
 use zke_plan::{EnsembleId, JobState, MemberId};
 
 use crate::ensemble::claims::capacity;
 pub use crate::ensemble::restore::source::Source;
 use crate::error::Error;
+use crate::job::destination::keys_revision;
 use crate::job::{obstacle, outcome};
 use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
+use crate::model::image;
 use crate::model::names::ENSEMBLE_LABEL;
 use crate::model::ownership::Ownership;
 
@@ -41,12 +45,7 @@ pub struct Data {
 
 #[derive(Clone, Debug)]
 enum Files {
-    Archive {
-        claim: String,
-        /// The path from the root of the claim.
-        file: String,
-        sha256: Option<String>,
-    },
+    Archive(Box<StoredArchive>),
     /// The files of one Apache ZooKeeper server.
     ZooKeeper(ServerClaim),
 }
@@ -237,7 +236,7 @@ impl Files {
     /// Returns the subject for a message about the Job.
     fn read_by(&self, job: &Job) -> String {
         match self {
-            Self::Archive { .. } => job.name_any(),
+            Self::Archive(_) => job.name_any(),
             Self::ZooKeeper(server) => format!("claim {}, read by Job {}", server.claim_name, job.name_any()),
         }
     }
@@ -314,6 +313,12 @@ enum ArchiveLookup {
     Never(String),
 }
 
+/// Returns the image that a new ensemble takes from the ZkBackup in its spec.
+pub async fn restored_image(client: &Client, ensemble: &Ensemble) -> Result<Option<RestoredImage>, Error> {
+    let Some(bootstrap) = &ensemble.spec.bootstrap else { return Ok(None) };
+    Ok(named_backup(client, ensemble, bootstrap).await?.as_ref().and_then(image::of_backup))
+}
+
 async fn named_backup(
     client: &Client,
     ensemble: &Ensemble,
@@ -346,42 +351,24 @@ async fn find_archive(
     restore: &Restore,
     backup: Option<ZkBackup>,
 ) -> Result<ArchiveLookup, Error> {
-    if let Some(source) = &restore.persistent_volume_claim {
-        let files = Files::Archive {
-            claim: source.claim_name.clone(),
-            file: source.path.clone(),
-            sha256: source.sha256.clone(),
-        };
-        return Ok(ArchiveLookup::Data {
-            all: vec![Data { files, epoch_above: 0 }],
-            revision: String::new(),
-        });
-    }
-    let name = restore.backup_ref.as_ref().map(|reference| reference.name.clone()).unwrap_or_default();
-    let Some(backup) = backup else {
-        return Ok(ArchiveLookup::NotYet(format!("there is no ZkBackup {name} yet")));
+    let archive = match restore.resolve(backup.as_ref()) {
+        Ok(archive) => archive,
+        Err(Unresolved::NotYet(message)) => return Ok(ArchiveLookup::NotYet(message)),
+        Err(Unresolved::Never(message)) => return Ok(ArchiveLookup::Never(message)),
     };
-    let status = backup.status.unwrap_or_default();
-    match (status.phase, status.artifact) {
-        (Some(BackupPhase::Succeeded), Some(artifact)) => {
-            let destination = &backup.spec.destination.persistent_volume_claim;
-            let folder = destination.sub_path.as_deref().filter(|path| !path.is_empty());
-            let epoch_above = known_epoch(client, ensemble, &artifact.ensemble_id).await?.into();
-            let files = Files::Archive {
-                claim: destination.claim_name.clone(),
-                file: folder.map_or_else(
-                    || artifact.path.clone(),
-                    |folder| format!("{}/{}", folder.trim_end_matches('/'), artifact.path),
-                ),
-                sha256: Some(artifact.sha256),
-            };
-            Ok(ArchiveLookup::Data { all: vec![Data { files, epoch_above }], revision: String::new() })
-        }
-        (Some(BackupPhase::Failed), _) => Ok(ArchiveLookup::Never(format!(
-            "ZkBackup {name} has failed: choose a backup that has succeeded"
-        ))),
-        _ => Ok(ArchiveLookup::NotYet(format!("ZkBackup {name} has not succeeded yet"))),
-    }
+    // With this revision, a corrected Secret gets another check.
+    let revision = match keys_revision(client, &ensemble.names.namespace, &archive.destination).await? {
+        Ok(revision) => revision,
+        Err(missing) => return Ok(ArchiveLookup::NotYet(format!("{}: {}", missing.reason, missing.message))),
+    };
+    let epoch_above = match backup.and_then(|backup| backup.status?.artifact) {
+        Some(artifact) => known_epoch(client, ensemble, &artifact.ensemble_id).await?.into(),
+        None => 0,
+    };
+    Ok(ArchiveLookup::Data {
+        all: vec![Data { files: Files::Archive(Box::new(archive)), epoch_above }],
+        revision,
+    })
 }
 
 /// Returns the highest known epoch of the ensemble that was backed up. Its clients may have seen later zxids than the

@@ -5,10 +5,34 @@ use k8s_openapi::api::core::v1::{ContainerState, ContainerStateTerminated, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use zke_api::Artifact;
 use zke_plan::backup::JobState;
 
 use crate::job::CONTAINER;
+
+/// The reason of a Job whose server lacks a feature.
+pub const IMAGE_TOO_OLD: &str = "ImageTooOld";
+pub const BUCKET_NOT_FOUND: &str = "BucketNotFound";
+/// The reasons with which every further attempt would fail too.
+const LASTING: [&str; 5] = ["AccessDenied", BUCKET_NOT_FOUND, "WrongKey", "NewerFormat", IMAGE_TOO_OLD];
+
+/// The report of `zkd verify`. Older servers report only the artifact.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Verified {
+    pub artifact: Option<Artifact>,
+    /// The smallest volume on which a member accepts the restore.
+    pub volume_bytes_min: Option<u64>,
+    pub loaded: Option<Loaded>,
+}
+
+/// The result of loading the tree of an archive.
+#[derive(Clone, Copy, Debug, PartialEq, Deserialize)]
+pub struct Loaded {
+    pub nodes: u64,
+    pub seconds: f64,
+}
 
 /// The reason why there is no archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,6 +137,32 @@ pub fn position(pods: &[Pod]) -> Option<Position> {
     Some(Position { epoch, zxid, accepted_epoch })
 }
 
+/// Returns the report of a successful `zkd verify`. `None` if it was deleted with its pod.
+pub fn verified(pods: &[Pod]) -> Option<Verified> {
+    serde_json::from_value(successful_report(pods)?).ok()
+}
+
+/// Returns one field of the report of a successful Job.
+pub fn field<T: DeserializeOwned>(pods: &[Pod], name: &str) -> Option<T> {
+    T::deserialize(successful_report(pods)?.get(name)?).ok()
+}
+
+fn successful_report(pods: &[Pod]) -> Option<serde_json::Value> {
+    let messages = newest_first(pods).into_iter().filter_map(|pod| terminated(pod)?.message.as_deref());
+    let mut reports = messages.filter_map(|message| message.parse::<serde_json::Value>().ok());
+    reports.find(|report| report["result"] == "Succeeded")
+}
+
+/// Returns the failure of the last attempt that has ended, unless an attempt has succeeded.
+pub fn last_failure(pods: &[Pod]) -> Option<JobFailure> {
+    newest_first(pods).into_iter().find_map(reported_failure).filter(|_| successful_report(pods).is_none())
+}
+
+/// Returns the failure of the last attempt, if further attempts are useless.
+pub fn lasting_failure(pods: &[Pod]) -> Option<JobFailure> {
+    last_failure(pods).filter(|failure| LASTING.contains(&failure.reason.as_str()))
+}
+
 /// Returns why a Job has failed: from its own report, or else from the termination state of its last pod.
 pub fn failure_of(job: &Job, pods: &[Pod]) -> JobFailure {
     let failed = finished(job, "Failed");
@@ -171,6 +221,12 @@ fn reported_failure(pod: &Pod) -> Option<JobFailure> {
     let Some(terminated) = terminated else {
         return Some(job_failure("PodDied", format!("pod {name} failed before it started")));
     };
+    if let Some(flag) = unknown_flag(terminated) {
+        let message = format!(
+            "the server's image has no flag {flag}: buckets, encryption and subtrees need a newer version of the ensemble"
+        );
+        return Some(job_failure(IMAGE_TOO_OLD, message));
+    }
     let code = terminated.exit_code;
     let reason = match terminated.reason.as_deref() {
         None | Some("Error" | "Completed") => "PodDied",
@@ -184,6 +240,11 @@ fn reported_failure(pod: &Pod) -> Option<JobFailure> {
         message += &format!(": {last}");
     }
     Some(job_failure(reason, message))
+}
+
+/// Returns the flag that the parser of the command line has refused.
+fn unknown_flag(terminated: &ContainerStateTerminated) -> Option<&str> {
+    terminated.message.as_deref()?.split_once("error: unexpected argument '")?.1.split('\'').next()
 }
 
 fn read(terminated: &ContainerStateTerminated) -> Option<Report> {
@@ -212,7 +273,7 @@ fn finished<'a>(job: &'a Job, type_: &str) -> Option<&'a JobCondition> {
     conditions.find(|condition| condition.type_ == type_ && condition.status == "True")
 }
 
-fn job_failure(reason: &str, message: impl Into<String>) -> JobFailure {
+pub fn job_failure(reason: &str, message: impl Into<String>) -> JobFailure {
     JobFailure { reason: reason.to_owned(), message: message.into() }
 }
 

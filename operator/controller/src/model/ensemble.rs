@@ -5,8 +5,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use kube::{Resource, ResourceExt};
 use zke_api::request::{CloseConnections, MoveLeader};
 use zke_api::{
-    Auth, CA_ROTATED_AT_ANNOTATION, ClientTls, ENSEMBLE_ID_ANNOTATION, PolicyType, RESTARTED_AT_ANNOTATION,
-    RetentionPolicy, TlsMode, ZkEnsemble, ZkEnsembleSpec, ZkEnsembleStatus, condition,
+    Auth, CA_ROTATED_AT_ANNOTATION, ClientTls, ENSEMBLE_ID_ANNOTATION, Image, PolicyType,
+    RESTARTED_AT_ANNOTATION, RetentionPolicy, TlsMode, ZkEnsemble, ZkEnsembleSpec, ZkEnsembleStatus,
+    condition,
 };
 use zke_plan::{ClaimRetention, Desired, ORDINALS_MAX, OperationKind, ReplacePolicy};
 
@@ -50,7 +51,7 @@ pub struct Ensemble {
 impl Ensemble {
     pub fn resolve(object: ZkEnsemble) -> Self {
         let owner = object.controller_owner_ref(&()).unwrap_or_default();
-        let ZkEnsemble { metadata, spec, status } = object;
+        let ZkEnsemble { metadata, mut spec, status } = object;
         let mut status = status.unwrap_or_default();
         status.replicas = status.replicas.map(|replicas| replicas.min(ORDINALS_MAX));
         if let Some(operation) = &mut status.operation {
@@ -58,11 +59,18 @@ impl Ensemble {
         }
         status.templates.truncate(TEMPLATES_MAX);
         status.kept_volumes.truncate(HISTORY_MAX);
+        status.restored_image.take_if(|_| spec.image != Image::default());
         let version = spec
             .version
             .clone()
-            .or_else(|| status.settled_version.clone().or_else(|| status.target_version.clone()))
+            .or_else(|| status.settled_version.clone())
+            .or_else(|| Some(status.restored_image.as_ref()?.version.clone()))
+            .or_else(|| status.target_version.clone())
             .unwrap_or_else(|| env!("CARGO_PKG_VERSION").to_owned());
+        if let Some(restored) = &status.restored_image {
+            spec.image = restored.image.clone();
+            spec.image.digest.take_if(|_| version != restored.version);
+        }
         let annotation = |name| metadata.annotations.as_ref().and_then(|all| all.get(name)).cloned();
         Self {
             restarted_at: annotation(RESTARTED_AT_ANNOTATION),

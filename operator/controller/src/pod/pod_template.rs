@@ -159,7 +159,7 @@ fn volumes(ensemble: &Ensemble, config: &ZooCfg) -> Vec<Volume> {
 
 /// Builds a volume for a Secret. The whole volume is mounted, not a subPath, because a subPath would not receive
 /// renewed certificates.
-fn secret_volume(name: &str, secret: String) -> Volume {
+pub fn secret_volume(name: &str, secret: String) -> Volume {
     Volume {
         name: name.to_owned(),
         secret: Some(SecretVolumeSource {

@@ -25,6 +25,8 @@ pub const OVERDUE: &str = "ProgressDeadlineExceeded";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     kind: Kind,
+    /// Whether the ensemble differs from its spec, even if the plan is done.
+    is_spec_unmet: bool,
     reason: &'static str,
     message: String,
     /// The step that failed. `None` if the failure came before any step.
@@ -53,6 +55,7 @@ impl Failure {
         let wait = (elapsed(since, now) / 4).clamp(WAIT_MIN, WAIT_MAX);
         Self {
             kind,
+            is_spec_unmet: kind == Kind::Refused || error.holds_upgrade(),
             reason: error.reason(),
             message,
             step,
@@ -109,9 +112,8 @@ impl Failure {
             message += &format!(". This has failed since {:.0}; the operator keeps retrying", self.since);
         }
         // The ensemble was Ready for this spec, so it still is.
-        let is_ready = is_known
-            && self.kind != Kind::Refused
-            && condition::is_true(&status.conditions, condition::READY);
+        let is_ready =
+            is_known && !self.is_spec_unmet && condition::is_true(&status.conditions, condition::READY);
         let generation = Some(self.generation);
         status.observed_generation = generation;
         condition::clear(&mut status.conditions, other);

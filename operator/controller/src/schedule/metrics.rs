@@ -1,6 +1,6 @@
 //! Exports, for each schedule, the newest slot (scheduled time) whose backup should be complete. One alert can then
 //! cover hourly and weekly schedules, and those that have never succeeded. Also exports whether a changed spec
-//! will delete backups.
+//! will delete backups, and the result of the last verification.
 
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use zke_api::{ZkBackupSchedule, condition};
 use zke_plan::{Cron, time_zone};
 
 use crate::runtime::metrics::watched::{Gauge, Sample};
+use crate::schedule::verify::{last, verdict};
 
 pub const GAUGES: &[Gauge<ZkBackupSchedule>] = &[
     Gauge {
@@ -27,6 +28,33 @@ pub const GAUGES: &[Gauge<ZkBackupSchedule>] = &[
         help: "1 while a changed spec of a schedule will delete backups that the earlier spec keeps",
         labels: &["ensemble", "schedule"],
         samples: |schedule, _| vec![sample(schedule, is_deletion_pending(schedule).into())],
+        unparsed: |_, _| Vec::new(),
+    },
+    Gauge {
+        name: "zke_operator_backup_verified",
+        help: "1 if the last verification of a schedule has succeeded, 0 if it has failed",
+        labels: &["ensemble", "schedule"],
+        samples: |schedule, _| {
+            Vec::from_iter(verdict(schedule).map(|known| sample(schedule, (known.status == "True").into())))
+        },
+        unparsed: |_, _| Vec::new(),
+    },
+    Gauge {
+        name: "zke_operator_backup_verify_seconds",
+        help: "The time in which the last verification loaded the tree, rounded up",
+        labels: &["ensemble", "schedule"],
+        samples: |schedule, _| {
+            Vec::from_iter(last(schedule).and_then(|last| Some(sample(schedule, last.seconds?.into()))))
+        },
+        unparsed: |_, _| Vec::new(),
+    },
+    Gauge {
+        name: "zke_operator_backup_verify_timestamp_seconds",
+        help: "The end of the last verification of a schedule",
+        labels: &["ensemble", "schedule"],
+        samples: |schedule, _| {
+            Vec::from_iter(last(schedule).map(|last| sample(schedule, last.completion_time.0.as_second())))
+        },
         unparsed: |_, _| Vec::new(),
     },
 ];

@@ -14,20 +14,25 @@ use zke_plan::retention::{Outcome, ScheduledBackup};
 use zke_plan::schedule::slot_of;
 
 use crate::error::Error;
+use crate::job::outcome::{BUCKET_NOT_FOUND, JobFailure, job_failure};
+use crate::job::{destination, restores};
 use crate::kubernetes::{finalizers, pages};
-use crate::schedule::ownership::{is_linked, is_own};
+use crate::schedule::ownership::{follows_template, is_linked, is_own};
 
 /// The result of the observation.
+#[derive(Default)]
 pub struct Observation {
     /// The backups that this schedule (by uid) has created, except those that are being deleted.
     pub backups: Vec<ZkBackup>,
     /// Other backups with the schedule's label or owner reference, such as copies and those that are being deleted. The
     /// retention rules ignore them, but `whenDeleted: Delete` and `Retain` in the template apply to them.
     pub others: Vec<ZkBackup>,
-    /// Names of backups that an ensemble's spec refers to.
+    /// Names of backups that an ensemble or an unfinished ZkRestore refers to.
     pub referenced: BTreeSet<String>,
     /// The ensemble hibernates, so it cannot be backed up.
     pub hibernates: bool,
+    /// The missing object without which no backup can succeed.
+    pub missing: Option<JobFailure>,
 }
 
 impl Observation {
@@ -54,7 +59,28 @@ impl Observation {
         let hibernates = ensembles
             .iter()
             .any(|ensemble| is_scheduled(ensemble) && ensemble.data["spec"]["hibernate"] == true);
-        Ok(Self { backups, others, referenced: referenced.map(str::to_owned).collect(), hibernates })
+        let restores = restores::unfinished(client, &namespace).await?;
+        let restored =
+            restores.iter().filter_map(|restore| restore.data["spec"]["backupRef"]["name"].as_str());
+        let referenced = referenced.chain(restored).map(str::to_owned).collect();
+        let missing = if ensembles.iter().any(is_scheduled) {
+            destination::missing(client, &namespace, &schedule.spec.template.destination).await?
+        } else {
+            Some(job_failure(
+                "EnsembleMissing",
+                format!("there is no ZkEnsemble {}", schedule.spec.ensemble_ref.name),
+            ))
+        };
+        Ok(Self { backups, others, referenced, hibernates, missing })
+    }
+
+    /// Returns the failure of the last backup, if it did not find the bucket of the template. Only Jobs reach buckets.
+    pub fn missing_bucket(&self, schedule: &ZkBackupSchedule) -> Option<JobFailure> {
+        let (backup, _) = self.newest_ended().filter(|(backup, _)| follows_template(backup, schedule))?;
+        let failure =
+            backup.status.as_ref()?.conditions.iter().find(|known| known.reason == BUCKET_NOT_FOUND)?;
+        let message = format!("{}: {}. The next backup checks it again", backup.name_any(), failure.message);
+        Some(job_failure(BUCKET_NOT_FOUND, message))
     }
 
     /// Returns the backup of the newest slot, if it has not ended. A slot starts only after the previous backup has
@@ -64,7 +90,7 @@ impl Observation {
         newest.filter(|backup| outcome(backup) == Outcome::Unfinished)
     }
 
-    /// Returns the `expired` backups that may be deleted now. The archives of a claim are removed one at a time, because
+    /// Returns the `expired` backups that may be deleted now. The archives of a place are removed one at a time, because
     /// each needs a pod, and many pods could use up the quota of the members. A removal does not count while it waits for a
     /// restore, or after its time limit.
     pub fn removable(&self, expired: &[String], now: jiff::Timestamp) -> Vec<&ZkBackup> {
@@ -74,11 +100,11 @@ impl Observation {
             since.is_some_and(|since| now.duration_since(since.0).as_secs() <= REMOVAL_LIMIT_S)
                 && !status.is_some_and(|status| condition::is_true(&status.conditions, condition::IN_USE))
         });
-        let claim = |backup: &ZkBackup| backup.spec.destination.persistent_volume_claim.claim_name.clone();
-        let mut busy: BTreeSet<_> = removing.map(claim).collect();
+        let place = |backup: &ZkBackup| backup.spec.destination.to_string();
+        let mut busy: BTreeSet<_> = removing.map(place).collect();
         let expired: BTreeSet<_> = expired.iter().collect();
         let expired = self.backups.iter().filter(|backup| expired.contains(&backup.name_any()));
-        expired.filter(|backup| !needs_pod(backup) || busy.insert(claim(backup))).collect()
+        expired.filter(|backup| !needs_pod(backup) || busy.insert(place(backup))).collect()
     }
 
     /// Returns the newest backup that has ended, and its result.
@@ -104,7 +130,7 @@ impl Observation {
     pub fn successes(&self, selects: impl Fn(&ZkBackup) -> bool) -> Self {
         let good = self.backups.iter().filter(|backup| matches!(outcome(backup), Outcome::Succeeded { .. }));
         let backups = good.filter(|backup| selects(backup)).cloned().collect();
-        Self { backups, others: Vec::new(), referenced: self.referenced.clone(), hibernates: self.hibernates }
+        Self { backups, referenced: self.referenced.clone(), ..Self::default() }
     }
 
     /// Returns the input for the retention rules, for the backups that `selects` accepts.

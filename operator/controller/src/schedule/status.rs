@@ -12,6 +12,7 @@ use zke_plan::retention::Outcome;
 use zke_plan::schedule::ScheduleAction;
 
 use crate::error::Error;
+use crate::job::outcome::job_failure;
 use crate::kubernetes::events::event;
 use crate::schedule::observe::Observation;
 use crate::schedule::rules;
@@ -56,8 +57,9 @@ pub fn next(
     } else {
         ("Scheduled", "backups are made as scheduled")
     };
-    match finalizer_error {
-        Some(error) => report.set(condition::READY, false, error.reason(), error.chain()),
+    let problem = finalizer_error.map(|error| job_failure(error.reason(), error.chain()));
+    match problem.or_else(|| observation.missing.clone()).or_else(|| observation.missing_bucket(schedule)) {
+        Some(problem) => report.set(condition::READY, false, &problem.reason, problem.message),
         None => report.set(condition::READY, true, reason, message.to_owned()),
     }
     condition::clear(&mut report.status.conditions, condition::STALLED);
@@ -112,13 +114,13 @@ pub fn events_for_change(before: &ZkBackupScheduleStatus, after: &ZkBackupSchedu
         old.reason != new.reason || (new.type_ == condition::DELETION_PENDING && old.message != new.message)
     };
     let mut news = Vec::new();
-    for type_ in [condition::READY, condition::FAILING, condition::DELETION_PENDING] {
+    for type_ in [condition::READY, condition::FAILING, condition::DELETION_PENDING, condition::VERIFIED] {
         let find = |status: &ZkBackupScheduleStatus| {
             status.conditions.iter().find(|condition| condition.type_ == type_).cloned()
         };
         match (find(before), find(after)) {
             (old, Some(new)) if old.as_ref().is_none_or(|old| differs(old, &new)) => {
-                let good = type_ == condition::READY && new.status == "True";
+                let good = [condition::READY, condition::VERIFIED].contains(&type_) && new.status != "False";
                 let type_of_event = if good { EventType::Normal } else { EventType::Warning };
                 news.push(event(type_of_event, &new.reason, new.message));
             }
@@ -224,7 +226,13 @@ status:
     }
 
     fn observation(backups: Vec<ZkBackup>) -> Observation {
-        Observation { backups, others: Vec::new(), referenced: BTreeSet::new(), hibernates: false }
+        Observation {
+            backups,
+            others: Vec::new(),
+            referenced: BTreeSet::new(),
+            hibernates: false,
+            missing: None,
+        }
     }
 
     fn failing(status: &ZkBackupScheduleStatus) -> Option<&str> {

@@ -1,5 +1,7 @@
 //! Tests what follows from the spec of a schedule: its backups, their times, and their deletion.
 
+mod health;
+
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
@@ -77,6 +79,7 @@ fn a_change_of_the_spec_starts_no_backup_for_a_time_that_was_not_scheduled() {
             backups: Vec::new(),
             others: Vec::new(),
             referenced: Default::default(),
+            missing: None,
             hibernates: false,
         };
         turn(&timetable(&schedule.spec).unwrap(), &progress(&schedule, &observation), at("05:00:00"))
@@ -98,6 +101,7 @@ fn the_schedule_is_reconciled_in_time_for_the_slot_after_a_skipped_slot() {
             backups: Vec::new(),
             others: Vec::new(),
             referenced: Default::default(),
+            missing: None,
             hibernates,
         };
         let timetable = timetable(&schedule(more).spec).unwrap();
@@ -127,6 +131,7 @@ fn backups_that_a_user_adds_neither_replace_nor_hold_those_of_the_schedule() {
         backups: vec![good("03:00:00", "03:01:00"), good("05:00:00", "05:01:00"), added],
         others: Vec::new(),
         referenced: Default::default(),
+        missing: None,
         hibernates: false,
     };
     let deleted = |added: ZkBackup| backups_to_delete(&schedule, &hourly, &with(added), at("05:30:00"));
@@ -137,7 +142,7 @@ fn backups_that_a_user_adds_neither_replace_nor_hold_those_of_the_schedule() {
     assert_eq!(deleted(late), ["nightly-20260601-0100"]);
     assert!(deleted(good("04:59:00", "05:20:00")).is_empty());
     let mut elsewhere = good("04:00:00", "05:20:00");
-    elsewhere.spec.destination.persistent_volume_claim.claim_name = "scratch".to_owned();
+    elsewhere.spec.destination.persistent_volume_claim.as_mut().unwrap().claim_name = "scratch".to_owned();
     assert!(deleted(elsewhere).is_empty());
 
     assert!(with(backup_of(&schedule, at("04:00:00"))).active().is_none());
@@ -172,6 +177,7 @@ fn no_backup_expires_by_age_while_the_schedule_is_suspended() {
             backups: vec![good("03:00:00"), good("04:00:00")],
             others: Vec::new(),
             referenced: Default::default(),
+            missing: None,
             hibernates: false,
         };
         backups_to_delete(&schedule, &timetable(&schedule.spec).unwrap(), &observation, at("23:00:00"))
@@ -206,8 +212,9 @@ fn succeeded(schedule: &ZkBackupSchedule, slots: &[Timestamp]) -> Vec<ZkBackup> 
 }
 
 async fn deletions_among(schedule: &mut ZkBackupSchedule, backups: &[ZkBackup]) -> usize {
-    let (client, writes) =
-        fake_api::recording_client(json!({"zkbackups": backups, "zkensembles": [], "status": schedule}));
+    let (client, writes) = fake_api::recording_client(
+        json!({"zkbackups": backups, "zkensembles": [{"metadata": {"name": "shop"}}], "vault": {"metadata": {}}, "status": schedule}),
+    );
     let run = Run {
         context: &fake_context(client.clone()).await,
         schedules: &Api::default_namespaced(client.clone()),
@@ -344,7 +351,8 @@ async fn a_changed_destination_does_not_let_extra_backups_replace_the_regular_on
     slots.extend([1, 2, 3].map(|minute| slots[0] + SignedDuration::from_mins(minute)));
     let backups = succeeded(&schedule, &slots);
     assert_eq!(deletions_among(&mut schedule, &backups).await, 0);
-    schedule.spec.template.destination.persistent_volume_claim.sub_path = Some("other".to_owned());
+    schedule.spec.template.destination.persistent_volume_claim.as_mut().unwrap().sub_path =
+        Some("other".to_owned());
     assert_eq!(deletions_among(&mut schedule, &backups).await, 0);
 }
 
@@ -361,6 +369,6 @@ async fn archives_are_removed_one_at_a_time() {
             Some(Time(Timestamp::now() - SignedDuration::from_mins(minutes_ago)));
         assert_eq!(deletions_among(&mut schedule, &backups).await, deleted);
     }
-    backups[3].spec.destination.persistent_volume_claim.claim_name = "other".to_owned();
+    backups[3].spec.destination.persistent_volume_claim.as_mut().unwrap().claim_name = "other".to_owned();
     assert_eq!(deletions_among(&mut schedule, &backups).await, 2, "claims do not wait for each other");
 }

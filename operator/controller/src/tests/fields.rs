@@ -9,7 +9,7 @@ use crate::ensemble::build::network_policy::{OperatorPods, network_policy};
 use crate::ensemble::build::{pod_monitor, services, stateful_set};
 use crate::ensemble::observe::Observation;
 use crate::ensemble::plan::template::WantedTemplate;
-use crate::job::{self, Archives};
+use crate::job;
 use crate::model::ensemble::Ensemble;
 use crate::pod::zoo_cfg;
 
@@ -38,7 +38,6 @@ fn made_of(ensemble: &Value) -> Value {
     let template = WantedTemplate::of_spec(&ensemble);
     let set = json!(stateful_set::stateful_set(&ensemble, &template, 3, None));
     let desired = ensemble.desired(jiff::Timestamp::UNIX_EPOCH);
-    let archives = Archives { claim: "vault", path: "/backup", read_only: false };
     json!({
         "zoo.cfg": settings,
         "live": crate::pod::live::config_map(&ensemble).data,
@@ -47,7 +46,7 @@ fn made_of(ensemble: &Value) -> Value {
         "pod": set["spec"]["template"]["spec"],
         "container": set["spec"]["template"]["spec"]["containers"][0],
         "StatefulSet": set,
-        "Job": job::pod(Some(&ensemble), ensemble.image(), Vec::new(), archives, &ensemble.spec.job_resources).containers[0],
+        "Job": job::pod(Some(&ensemble), ensemble.image(), Vec::new(), &ensemble.spec.job_resources).containers[0],
         "PodMonitor": pod_monitor::pod_monitor(&ensemble),
         "NetworkPolicy": network_policy(&ensemble, &OperatorPods::default(), &[]),
         "plan": {
@@ -94,9 +93,9 @@ fn every_referenced_test_exists() {
     }
 }
 
-/// Collects the leaf fields of the schema below `field`.
+/// Collects the leaf fields of the schema below `field`. An object that has an entry counts as one field.
 fn leaves(field: String, schema: &Value, found: &mut BTreeSet<String>) {
-    match schema["properties"].as_object() {
+    match schema["properties"].as_object().filter(|_| !lines().any(|line| split(line).0 == field)) {
         Some(fields) => {
             for (name, schema) in fields {
                 leaves(format!("{field}.{name}"), schema, found);

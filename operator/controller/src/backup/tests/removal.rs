@@ -216,10 +216,11 @@ fn the_deletion_of_a_backup_waits_only_for_an_unfinished_restore_from_it() {
     assert!(!in_use::needs_archive(&ensemble, &done));
 
     assert_eq!(status::of_deleted(&done, None, None, at(70)), done.status);
-    let waiting = Request { status: status::of_deleted(&done, Some("new"), None, at(70)), ..done.clone() };
+    let waiting =
+        Request { status: status::of_deleted(&done, Some("ZkEnsemble new"), None, at(70)), ..done.clone() };
     let note = status::events_for_change(&done.status, &waiting.status).unwrap().note.unwrap();
     assert!(note.contains("ZkEnsemble new"), "{note}");
-    assert_eq!(status::of_deleted(&waiting, Some("new"), None, at(80)), waiting.status);
+    assert_eq!(status::of_deleted(&waiting, Some("ZkEnsemble new"), None, at(80)), waiting.status);
     let released = status::of_deleted(&waiting, None, None, at(9_000));
     assert_eq!(status::in_use_changed(&released).map(|time| time.0), Some(at(9_000)));
 }

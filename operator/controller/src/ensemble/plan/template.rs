@@ -80,7 +80,7 @@ pub fn effective_ensemble(ensemble: &Ensemble, observation: &Observation, revisi
     ensemble
 }
 
-fn restarted_at(pods: &PodTemplateSpec) -> Option<String> {
+pub fn restarted_at(pods: &PodTemplateSpec) -> Option<String> {
     pods.metadata.as_ref()?.annotations.as_ref()?.get(RESTARTED_AT_ANNOTATION).cloned()
 }
 

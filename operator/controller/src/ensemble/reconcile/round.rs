@@ -58,10 +58,16 @@ impl Round {
 }
 
 impl Run<'_> {
-    /// Returns when to reconcile again. `finalizer` is the outcome of [`Part::Finalizer`].
-    pub(super) async fn once(&self, finalizer: Result<(), Error>) -> Result<Duration, Error> {
+    /// Returns when to reconcile again. `finalizer` is the outcome of [`Part::Finalizer`]. `held` is the reason why
+    /// the pods keep their version.
+    pub(super) async fn once(
+        &self,
+        finalizer: Result<(), Error>,
+        held: Option<Error>,
+    ) -> Result<Duration, Error> {
         let mut outcomes = Outcomes::new(if self.ensemble.has_begun() { Stage::Begun } else { Stage::New });
         outcomes.note(Part::Finalizer, finalizer)?;
+        outcomes.note(Part::PodTemplate, held.map_or(Ok(()), Err))?;
         let mut round = self.plan(outcomes).await?;
         let certificates = self.prepare(&mut round).await?;
         self.conclude(round, certificates).await

@@ -9,7 +9,7 @@ use zke_api::ServerClaim;
 use zke_plan::{EnsembleId, MemberId};
 
 use crate::ensemble::restore::{Data, Files};
-use crate::job::{self, ARCHIVES_PATH, Archives, BACKOFF_LIMIT, REPORT_PATH};
+use crate::job::{self, Mount, REPORT_PATH};
 use crate::kubernetes::{FIELD_MANAGER, MANAGED_BY_LABEL, pods};
 use crate::model::ensemble::Ensemble;
 use crate::model::metadata::inherit;
@@ -30,8 +30,7 @@ const BITNAMI_GROUP: i64 = 1_001;
 
 /// Builds the Job that reads all data without changing it.
 pub fn check(ensemble: &Ensemble, name: String, files: &Files) -> Job {
-    let command = command("verify", files, Vec::new());
-    job(ensemble, name, pod(ensemble, command, files))
+    job(ensemble, name, pod(ensemble, "verify", files, Vec::new()))
 }
 
 /// Builds the Job that sends the data to the first member's process, which must have exactly this disk.
@@ -55,42 +54,28 @@ pub fn restore(
         ("--epoch-above", data.epoch_above.to_string()),
     ];
     let verb = match data.files {
-        Files::Archive { .. } => "restore",
+        Files::Archive(_) => "restore",
         Files::ZooKeeper(_) => "import",
     };
-    let command = command(verb, &data.files, arguments.into_iter().collect());
-    let pod = pod(ensemble, command, &data.files);
+    let arguments = arguments.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]);
+    let pod = pod(ensemble, verb, &data.files, arguments.collect());
     job(ensemble, names.restore_job(member_id), job::with_certificate(pod, names.restore_tls_secret()))
 }
 
-fn command(verb: &str, files: &Files, arguments: Vec<(&str, String)>) -> Vec<String> {
-    let mut command = vec!["zkd".to_owned(), verb.to_owned()];
-    match files {
-        Files::Archive { file, sha256, .. } => {
-            command.push(format!("{ARCHIVES_PATH}/{file}"));
-            command.extend(sha256.iter().flat_map(|sha256| ["--sha256".to_owned(), sha256.clone()]));
-        }
-        Files::ZooKeeper(server) => {
-            let log = server.log_claim_name.as_ref().map(|_| format!(",{ZOOKEEPER_LOG_PATH}"));
-            command.extend(["--from".to_owned(), ZOOKEEPER_PATH.to_owned() + &log.unwrap_or_default()]);
-            command.extend(server.accept_loss_after.iter().map(|zxid| format!("--accept-loss={zxid}")));
-        }
-    }
-    for (flag, value) in arguments.into_iter().chain([("--report", REPORT_PATH.to_owned())]) {
-        command.extend([flag.to_owned(), value]);
-    }
-    command
-}
-
-fn pod(ensemble: &Ensemble, command: Vec<String>, files: &Files) -> PodSpec {
-    let pod = |claim: &str, path: &str| {
-        let archives = Archives { claim, path, read_only: true };
-        job::pod(Some(ensemble), ensemble.image(), command, archives, &ensemble.spec.job_resources)
+fn pod(ensemble: &Ensemble, verb: &str, files: &Files, arguments: Vec<String>) -> PodSpec {
+    let server = match files {
+        Files::Archive(archive) => return job::archive::pod(ensemble, archive, verb, arguments),
+        Files::ZooKeeper(server) => server,
     };
-    match files {
-        Files::Archive { claim, .. } => pod(claim, ARCHIVES_PATH),
-        Files::ZooKeeper(server) => for_zookeeper(ensemble, server, pod(&server.claim_name, ZOOKEEPER_PATH)),
-    }
+    let log = server.log_claim_name.as_ref().map(|_| format!(",{ZOOKEEPER_LOG_PATH}"));
+    let from = ZOOKEEPER_PATH.to_owned() + &log.unwrap_or_default();
+    let mut command = ["zkd", verb, "--from", &from].map(str::to_owned).to_vec();
+    command.extend(server.accept_loss_after.iter().map(|zxid| format!("--accept-loss={zxid}")));
+    command.extend(arguments);
+    command.extend(["--report", REPORT_PATH].map(str::to_owned));
+    let mut pod = job::pod(Some(ensemble), ensemble.image(), command, &ensemble.spec.job_resources);
+    job::mount_claim(&mut pod, &server.claim_name, ZOOKEEPER_PATH, Mount::ReadOnly);
+    for_zookeeper(ensemble, server, pod)
 }
 
 /// Makes sure that a pod can read all files of a ZooKeeper server.
@@ -131,10 +116,8 @@ fn job(ensemble: &Ensemble, name: String, pod: PodSpec) -> Job {
     Job {
         metadata,
         spec: Some(JobSpec {
-            backoff_limit: Some(BACKOFF_LIMIT),
             active_deadline_seconds: Some(DEADLINE_S),
-            template: job::template(Some(ensemble), labels, pod),
-            ..JobSpec::default()
+            ..job::spec(Some(ensemble), labels, pod)
         }),
         ..Job::default()
     }
@@ -143,6 +126,7 @@ fn job(ensemble: &Ensemble, name: String, pod: PodSpec) -> Job {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ensemble::restore::tests::on_claim;
 
     const MANIFEST: &str = r#"
 apiVersion: zkensemble.dev/v1alpha1
@@ -176,11 +160,7 @@ spec: {replicas: 3, version: 9.8.7, storage: {size: 5Gi}}
     #[test]
     fn job_commands_name_the_archive_and_the_target_disk() {
         let ensemble = Ensemble::resolve(serde_saphyr::from_str(MANIFEST).unwrap());
-        let files = Files::Archive {
-            claim: "backups".to_owned(),
-            file: "nightly/0a/b.zks".to_owned(),
-            sha256: Some("ab".repeat(32)),
-        };
+        let files = on_claim("backups", "nightly/0a/b.zks", Some("ab".repeat(32)));
         let sha256 = format!("--sha256 {}", "ab".repeat(32));
         assert_eq!(
             commands(&check(&ensemble, "shop-check".to_owned(), &files)),

@@ -3,7 +3,7 @@
 
 use kube::Resource;
 use sha2::{Digest, Sha256};
-use zke_api::{Bootstrap, ZkBackup};
+use zke_api::{Bootstrap, Restore, ZkBackup};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Source {
@@ -19,12 +19,15 @@ impl Source {
     /// Reads the spec. `backup` is the ZkBackup that it names, if that exists.
     pub fn of(bootstrap: &Bootstrap, backup: Option<&ZkBackup>) -> Self {
         let restore = bootstrap.restore.as_ref();
-        let file = restore.and_then(|restore| restore.persistent_volume_claim.as_ref());
+        let file = restore.and_then(Restore::named_file);
         let reference = restore.and_then(|restore| restore.backup_ref.as_ref());
         let named = match (file, &bootstrap.import) {
             (Some(file), _) => {
                 let sha256 = file.sha256.as_ref().map(|sha256| format!("@{sha256}")).unwrap_or_default();
-                format!("pvc/{}/{}{sha256}", file.claim_name, file.path)
+                match file.destination.claim() {
+                    Some(claim) => format!("pvc/{claim}/{}{sha256}", file.path),
+                    None => format!("{file}{sha256}"),
+                }
             }
             (None, Some(import)) => {
                 let servers = import.persistent_volume_claims.iter();

@@ -3,6 +3,11 @@
 use super::*;
 use crate::kubernetes::fake_api;
 
+pub(super) fn on_claim(claim: &str, path: &str, sha256: Option<String>) -> Files {
+    let restore = json!({"persistentVolumeClaim": {"claimName": claim, "path": path, "sha256": sha256}});
+    Files::Archive(Box::new(serde_json::from_value::<Restore>(restore).unwrap().named_file().unwrap()))
+}
+
 #[test]
 fn a_restore_that_failed_or_never_began_is_tried_again_with_the_next_pod() {
     let target_of = |uid: &str, size: &str| {
@@ -56,7 +61,7 @@ fn the_archive_is_checked_again_after_the_user_of_the_pods_is_corrected() {
         let ensemble = Ensemble::resolve(serde_json::from_value(object).unwrap());
         let bootstrap = json!({"restore": {"backupRef": {"name": "first"}}});
         let source = Source::of(&serde_json::from_value(bootstrap).unwrap(), None);
-        let files = Files::Archive { claim: "vault".to_owned(), file: "b.zks".to_owned(), sha256: None };
+        let files = on_claim("vault", "b.zks", None);
         check_job(&ensemble, &source, &files, "")
     };
     assert_ne!(name(3, 1000), name(3, 4711));
@@ -75,7 +80,7 @@ fn the_check_jobs_of_an_earlier_spec_are_outdated() {
         job("shop-check-archive-current", None),
         job("shop-restore", None),
     ]);
-    let files = Files::Archive { claim: "vault".to_owned(), file: "b.zks".to_owned(), sha256: None };
+    let files = on_claim("vault", "b.zks", None);
     let checks = BTreeMap::from([("shop-check-archive-current".to_owned(), Data { files, epoch_above: 0 })]);
     let outdated = earlier_checks(&jobs, "shop-check-archive-", &checks);
     assert_eq!(outdated, [jobs["shop-check-archive-earlier"].clone()]);
@@ -90,7 +95,7 @@ fn with_check_job(bootstrap: &serde_json::Value) -> (Ensemble, Job) {
     });
     let ensemble = Ensemble::resolve(serde_json::from_value(object).unwrap());
     let source = Source::of(&serde_json::from_value(from_archive()).unwrap(), None);
-    let files = Files::Archive { claim: "vault".to_owned(), file: "b.zks".to_owned(), sha256: None };
+    let files = on_claim("vault", "b.zks", None);
     let job = jobs::check(&ensemble, check_job(&ensemble, &source, &files, ""), &files);
     (ensemble, job)
 }

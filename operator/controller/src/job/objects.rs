@@ -1,0 +1,77 @@
+//! Reads, creates and deletes Jobs, and reads the objects from which they are built. No cache is used.
+
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
+use kube::api::{DeleteParams, ListParams, Preconditions, PropagationPolicy};
+use kube::{Api, Client, ResourceExt};
+use zke_api::ZkEnsemble;
+
+use crate::error::Error;
+use crate::job::CONTAINER;
+use crate::kubernetes::apply::post_params;
+use crate::model::ensemble::Ensemble;
+use crate::model::pod_ids::PodIds;
+
+pub async fn job(client: &Client, namespace: &str, name: &str) -> Result<Option<Job>, Error> {
+    let jobs: Api<Job> = Api::namespaced(client.clone(), namespace);
+    jobs.get_opt(name).await.map_err(Error::kubernetes("reading the Job"))
+}
+
+pub async fn pods(client: &Client, namespace: &str, job_uid: &str) -> Result<Vec<Pod>, Error> {
+    let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
+    let of_job = ListParams::default().labels(&format!("batch.kubernetes.io/controller-uid={job_uid}"));
+    Ok(pods.list(&of_job).await.map_err(Error::kubernetes("listing the Job's pods"))?.items)
+}
+
+/// The pod of a member.
+pub async fn member(client: &Client, ensemble: &Ensemble, name: &str) -> Result<Option<Pod>, Error> {
+    let pods: Api<Pod> = Api::namespaced(client.clone(), &ensemble.names.namespace);
+    // The operator may list pods but not get a single one.
+    let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
+    let found = pods.list(&by_name).await.map_err(Error::kubernetes("reading the pod of a member"))?;
+    Ok(found.items.into_iter().next())
+}
+
+/// The ensemble, unless it is being deleted.
+pub async fn ensemble(client: &Client, namespace: &str, name: &str) -> Result<Option<Ensemble>, Error> {
+    let ensembles: Api<ZkEnsemble> = Api::namespaced(client.clone(), namespace);
+    let found = ensembles.get_opt(name).await.map_err(Error::kubernetes("reading the ensemble"))?;
+    let mut found =
+        found.filter(|object| object.metadata.deletion_timestamp.is_none()).map(Ensemble::resolve);
+    if let Some(ensemble) = &mut found {
+        ensemble.pod_ids = PodIds::read(client, namespace).await?;
+    }
+    Ok(found)
+}
+
+/// Creates a Job that may exist already. The next round checks whether the existing one is ours.
+pub async fn create(jobs: &Api<Job>, job: &Job, what: &'static str) -> Result<(), Error> {
+    match jobs.create(&post_params(), job).await {
+        Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(()),
+        created => created.map(drop).map_err(Error::kubernetes(what)),
+    }
+}
+
+pub async fn delete(client: &Client, job: &Job, propagation: PropagationPolicy) -> Result<(), Error> {
+    let jobs: Api<Job> = Api::namespaced(client.clone(), &job.namespace().unwrap_or_default());
+    let params = DeleteParams {
+        propagation_policy: Some(propagation),
+        preconditions: Some(Preconditions { uid: job.uid(), resource_version: None }),
+        ..DeleteParams::default()
+    };
+    match jobs.delete(&job.name_any(), &params).await {
+        Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
+        deleted => deleted.map(drop).map_err(Error::kubernetes("deleting a Job")),
+    }
+}
+
+/// Returns the image of the leader. It works, while that of the spec may be misspelt.
+pub async fn image_of_leader(client: &Client, ensemble: &Ensemble) -> Result<Option<String>, Error> {
+    let Some(leader) = &ensemble.status.leader else { return Ok(None) };
+    Ok(member(client, ensemble, leader).await?.and_then(|pod| server(&pod.spec?)?.image.clone()))
+}
+
+/// Returns the container that runs `zkd`.
+pub fn server(pod: &PodSpec) -> Option<&Container> {
+    pod.containers.iter().find(|container| container.name == CONTAINER)
+}

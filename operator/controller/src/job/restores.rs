@@ -1,0 +1,22 @@
+//! Finds the ZkRestores that may still read an archive.
+
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
+use kube::{Api, Client};
+
+use crate::error::Error;
+use crate::kubernetes::pages;
+
+/// Returns the ZkRestores that have not ended. They are read without their schema, so that one that cannot be parsed
+/// still protects its backup.
+pub async fn unfinished(client: &Client, namespace: &str) -> Result<Vec<DynamicObject>, Error> {
+    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(zke_api::GROUP, "v1alpha1", "ZkRestore"));
+    let restores: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &resource);
+    let is_unfinished = |restore: &DynamicObject| {
+        !matches!(restore.data["status"]["phase"].as_str(), Some("Succeeded" | "Failed" | "Rejected"))
+    };
+    match pages::list(&restores, &ListParams::default(), is_unfinished).await {
+        // The CRD or the role of this version has not been applied, so no restore runs.
+        Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => Ok(Vec::new()),
+        listed => listed.map_err(Error::kubernetes("listing the ZkRestores")),
+    }
+}

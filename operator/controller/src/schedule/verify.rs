@@ -1,0 +1,262 @@
+//! `spec.verify`: a Job loads the tree of the newest successful backup.
+//!
+//! A schedule has at most one such Job. It is deleted after its result is in the status.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::batch::v1::{Job, JobSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use kube::api::{ObjectMeta, PropagationPolicy};
+use kube::{Api, Client, Resource, ResourceExt};
+use zke_api::condition::{self, VERIFIED, condition};
+use zke_api::{
+    SCHEDULE_LABEL, StoredArchive, Verification, ZkBackup, ZkBackupSchedule, ZkBackupScheduleStatus,
+};
+use zke_plan::backup::JobState;
+
+use crate::error::{Error, Kind};
+use crate::job::outcome::{self, IMAGE_TOO_OLD, JobFailure, Loaded, job_failure};
+use crate::job::{self, archive, destination, objects, obstacle};
+use crate::kubernetes::{FIELD_MANAGER, MANAGED_BY_LABEL};
+use crate::model::ensemble::Ensemble;
+use crate::model::metadata::inherit;
+use crate::model::names::ENSEMBLE_LABEL;
+
+/// Annotation on the Job: the name of the ZkBackup.
+const BACKUP_ANNOTATION: &str = "zkensemble.dev/verifies";
+/// Annotation on the Job: the time of the previous result. It differs from the status after its own result is recorded.
+const PREVIOUS_ANNOTATION: &str = "zkensemble.dev/previous-result";
+/// The time limit, which is also that of a restore.
+const TIME_MAX: SignedDuration = SignedDuration::from_hours(1);
+/// The longest time until a failed verification is repeated.
+const AFTER_FAILURE: Duration = Duration::from_secs(3_600);
+/// The pause while the Job exists. No watch reports its end.
+const WHILE_RUNNING: Duration = Duration::from_secs(5);
+
+/// The state of the verification after one step.
+pub enum State {
+    /// There is no Job. The next one is due after this time, if that is known.
+    Idle(Option<Duration>),
+    Running {
+        backup: String,
+        problem: Option<String>,
+    },
+    Ended {
+        backup: String,
+        result: Result<Loaded, JobFailure>,
+    },
+}
+
+impl State {
+    /// Creates, observes or deletes the Job. An error is not returned, because it must not stop the backups.
+    pub async fn advance(
+        client: &Client,
+        schedule: &ZkBackupSchedule,
+        newest: Option<&ZkBackup>,
+        now: Timestamp,
+    ) -> Self {
+        step(client, schedule, newest, now).await.unwrap_or_else(|error| {
+            tracing::warn!(schedule = schedule.name_any(), error = error.chain(), "cannot verify a backup");
+            let backup = newest.map(ResourceExt::name_any).unwrap_or_default();
+            if error.kind() != Kind::Temporary
+                && time_until_due(schedule, &backup, now) == Some(Duration::ZERO)
+            {
+                Self::Ended { backup, result: Err(job_failure(error.reason(), error.chain())) }
+            } else {
+                Self::Running { backup, problem: Some(error.chain()) }
+            }
+        })
+    }
+
+    /// Whether the Job needs the archive of this backup.
+    pub fn reads(&self, name: &str) -> bool {
+        matches!(self, Self::Running { backup, .. } if backup == name)
+    }
+
+    /// Returns the longest time until the next step.
+    pub fn pause(&self) -> Duration {
+        match self {
+            Self::Idle(due) => due.unwrap_or(Duration::MAX),
+            _ => WHILE_RUNNING,
+        }
+    }
+
+    /// Writes the state to the status. A result stays until there is another one.
+    pub fn report(&self, schedule: &ZkBackupSchedule, status: &mut ZkBackupScheduleStatus, now: Timestamp) {
+        if schedule.spec.verify.is_none() {
+            status.last_verification = None;
+            return condition::clear(&mut status.conditions, VERIFIED);
+        }
+        let said = |holds, reason: &str, message: String| {
+            condition(VERIFIED, holds, reason, message, schedule.metadata.generation, Time(now))
+        };
+        let unknown =
+            |message| Condition { status: "Unknown".to_owned(), ..said(false, "NotVerifiedYet", message) };
+        let next = match (self, verdict(schedule)) {
+            (Self::Ended { backup, result }, _) => {
+                let loaded = result.as_ref().ok();
+                status.last_verification = Some(Verification {
+                    backup: backup.clone(),
+                    completion_time: Time(now),
+                    seconds: loaded.map(|loaded| loaded.seconds.ceil() as u32),
+                    nodes: loaded.map(|loaded| loaded.nodes),
+                });
+                match result {
+                    Ok(Loaded { nodes, seconds }) => said(
+                        true,
+                        "Verified",
+                        format!("{backup}: {nodes} nodes were loaded in {seconds:.2} seconds"),
+                    ),
+                    Err(failure) => said(false, &failure.reason, format!("{backup}: {}", failure.message)),
+                }
+            }
+            (_, Some(known)) => {
+                Condition { observed_generation: schedule.metadata.generation, ..known.clone() }
+            }
+            (Self::Running { backup, problem }, None) => {
+                unknown(format!("{backup}: {}", problem.as_deref().unwrap_or("its tree is being loaded")))
+            }
+            (Self::Idle(_), None) => unknown("no backup has been verified yet".to_owned()),
+        };
+        condition::set(&mut status.conditions, next);
+    }
+}
+
+/// Returns the condition Verified, if it has a result.
+pub fn verdict(schedule: &ZkBackupSchedule) -> Option<&Condition> {
+    verified(schedule).filter(|known| known.status != "Unknown")
+}
+
+pub fn last(schedule: &ZkBackupSchedule) -> Option<&Verification> {
+    schedule.status.as_ref()?.last_verification.as_ref()
+}
+
+fn verified(schedule: &ZkBackupSchedule) -> Option<&Condition> {
+    schedule.status.as_ref()?.conditions.iter().find(|known| known.type_ == VERIFIED)
+}
+
+async fn step(
+    client: &Client,
+    schedule: &ZkBackupSchedule,
+    newest: Option<&ZkBackup>,
+    now: Timestamp,
+) -> Result<State, Error> {
+    if schedule.spec.verify.is_none() && verified(schedule).is_none() {
+        return Ok(State::Idle(None));
+    }
+    let namespace = schedule.namespace().unwrap_or_default();
+    if let Some(job) = objects::job(client, &namespace, &job_name(schedule)).await? {
+        let is_unread = job.annotations().get(PREVIOUS_ANNOTATION) == Some(&previous(schedule));
+        if is_unread
+            && schedule.spec.verify.is_some()
+            && let Some(state) = observe(client, &job, now).await?
+        {
+            return Ok(state);
+        }
+        objects::delete(client, &job, PropagationPolicy::Background).await?;
+        return Ok(State::Idle(Some(WHILE_RUNNING)));
+    }
+    let Some((backup, archive)) = newest.and_then(|backup| Some((backup.name_any(), backup.archive()?)))
+    else {
+        return Ok(State::Idle(None));
+    };
+    let due = time_until_due(schedule, &backup, now);
+    if due != Some(Duration::ZERO) {
+        return Ok(State::Idle(due));
+    }
+    if let Some(missing) = destination::missing(client, &namespace, &archive.destination).await? {
+        return Ok(State::Ended { backup, result: Err(missing) });
+    }
+    let Some(ensemble) = objects::ensemble(client, &namespace, &schedule.spec.ensemble_ref.name).await?
+    else {
+        return Ok(State::Idle(None));
+    };
+    let image = objects::image_of_leader(client, &ensemble).await?.unwrap_or_else(|| ensemble.image());
+    let job = build(schedule, &ensemble, image, &backup, &archive);
+    objects::create(&Api::namespaced(client.clone(), &namespace), &job, "creating the Job of spec.verify")
+        .await?;
+    Ok(State::Running { backup, problem: None })
+}
+
+/// Returns the time until the backup `newest` is verified. After a failure, another backup or spec is tried at once.
+fn time_until_due(schedule: &ZkBackupSchedule, newest: &str, now: Timestamp) -> Option<Duration> {
+    let interval = Duration::from(schedule.spec.verify.filter(|_| !schedule.spec.suspend)?.interval);
+    let Some((last, verdict)) = last(schedule).zip(verdict(schedule)) else { return Some(Duration::ZERO) };
+    let wait = if verdict.status == "True" {
+        interval
+    } else if last.backup == newest && verdict.observed_generation == schedule.metadata.generation {
+        interval.min(AFTER_FAILURE)
+    } else {
+        Duration::ZERO
+    };
+    Some(wait.saturating_sub(now.duration_since(last.completion_time.0).unsigned_abs()))
+}
+
+/// Returns the state of the Job. `None` if its report was deleted with its pod.
+async fn observe(client: &Client, job: &Job, now: Timestamp) -> Result<Option<State>, Error> {
+    let pods =
+        objects::pods(client, &job.namespace().unwrap_or_default(), &job.uid().unwrap_or_default()).await?;
+    let backup = job.annotations().get(BACKUP_ANNOTATION).cloned().unwrap_or_default();
+    let result = match (outcome::state(job), outcome::lasting_failure(&pods)) {
+        (JobState::Succeeded, _) => {
+            let Some(report) = outcome::verified(&pods) else { return Ok(None) };
+            let message =
+                "its checksums are correct, but this version cannot load its tree: upgrade the ensemble";
+            report.loaded.ok_or_else(|| job_failure(IMAGE_TOO_OLD, message))
+        }
+        (JobState::Failed, _) => Err(outcome::failure_of(job, &pods)),
+        (_, Some(failure)) => Err(failure),
+        (_, None) => {
+            let problem =
+                outcome::blocking_problem(&pods, obstacle::read(client, job, &pods).await.as_deref());
+            if job.creation_timestamp().is_none_or(|created| now.duration_since(created.0) < TIME_MAX) {
+                return Ok(Some(State::Running { backup, problem }));
+            }
+            let cause = problem.map(|problem| format!(": {problem}")).unwrap_or_default();
+            Err(job_failure("DeadlineExceeded", format!("its tree was not loaded within an hour{cause}")))
+        }
+    };
+    Ok(Some(State::Ended { backup, result }))
+}
+
+fn build(
+    schedule: &ZkBackupSchedule,
+    ensemble: &Ensemble,
+    image: String,
+    backup: &str,
+    archive: &StoredArchive,
+) -> Job {
+    let map = |pairs: &[(&str, &str)]| -> BTreeMap<_, _> {
+        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+    };
+    let labels = map(&[
+        ("app.kubernetes.io/name", "zkd-verify"),
+        (MANAGED_BY_LABEL, FIELD_MANAGER),
+        (ENSEMBLE_LABEL, &ensemble.names.name),
+        (SCHEDULE_LABEL, &schedule.name_any()),
+    ]);
+    let metadata = ObjectMeta {
+        name: Some(job_name(schedule)),
+        namespace: schedule.namespace(),
+        labels: Some(labels.clone()),
+        annotations: Some(map(&[(BACKUP_ANNOTATION, backup), (PREVIOUS_ANNOTATION, &previous(schedule))])),
+        owner_references: schedule.controller_owner_ref(&()).map(|owner| vec![owner]),
+        ..ObjectMeta::default()
+    };
+    let mut pod = archive::with_tree(archive::pod(ensemble, archive, "verify", Vec::new()), ensemble);
+    pod.containers[0].image = Some(image);
+    // At this deadline Kubernetes deletes the pod, which shows the cause of the delay. So it is after our own.
+    let active_deadline_seconds = Some(TIME_MAX.as_secs() + 60);
+    let spec = JobSpec { active_deadline_seconds, ..job::spec(Some(ensemble), labels, pod) };
+    Job { metadata: inherit(Some(ensemble), metadata), spec: Some(spec), status: None }
+}
+
+fn job_name(schedule: &ZkBackupSchedule) -> String {
+    format!("zkbs-verify-{}", schedule.uid().unwrap_or_default())
+}
+
+fn previous(schedule: &ZkBackupSchedule) -> String {
+    last(schedule).map_or(0, |last| last.completion_time.0.as_second()).to_string()
+}
