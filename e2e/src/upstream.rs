@@ -5,24 +5,16 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::path::PathBuf;
 
-use anyhow::{Context, Result, ensure};
-use zke_kit::checkout::{Checkout, cache, key, make_once, verify_sha256};
-use zke_kit::packages::install_programs;
-use zke_kit::program::{Program, find};
+use anyhow::{Context, Result};
+use zke_kit::checkout::{Checkout, cache, key, make_once};
+use zke_kit::conda::{Package, download};
+use zke_kit::program::find;
 use zke_kit::progress::Progress;
 use zke_kit::python;
 
 use crate::go;
-
-const CHANNEL: &str = "https://conda.anaconda.org/conda-forge/linux-64";
-
-/// Time limit for downloading 60 MB over a slow connection.
-const DOWNLOAD_LIMIT: Duration = Duration::from_secs(900);
-
-const TOOLS: [(&str, &str); 4] = [("bzip2", "bzip2"), ("curl", "curl"), ("unzip", "unzip"), ("zstd", "zstd")];
 
 const KUBERNETES: Project = Project {
     name: "Kubernetes",
@@ -125,48 +117,6 @@ impl Project {
     }
 }
 
-fn download(name: &str, packages: &[Package], folder: &Path, progress: &Progress) -> Result<()> {
-    ensure!(cfg!(all(target_os = "linux", target_arch = "x86_64")), "the packages are for Linux on amd64");
-    install_programs(&TOOLS, progress)?;
-    progress.step(&format!("get {name} from conda-forge"), |_| {
-        packages.iter().try_for_each(|package| package.install(CHANNEL, folder))
-    })
-}
-
-/// A package of conda. `NAME.conda` is a zip archive whose member `pkg-NAME.tar.zst` has the programs. Older packages
-/// are tar archives.
-struct Package {
-    file: &'static str,
-    sha256: &'static str,
-    programs: &'static [&'static str],
-}
-
-impl Package {
-    fn install(&self, channel: &str, folder: &Path) -> Result<()> {
-        let scratch = tempfile::tempdir_in(folder).context("create a folder for the download")?;
-        let tool = |name| Program::new(name).directory(scratch.path()).within(DOWNLOAD_LIMIT);
-        let file = self.file;
-        let options = ["--fail", "--silent", "--show-error", "--location", "--retry", "2", "--remote-name"];
-        tool("curl")
-            .args(options)
-            .args(["--connect-timeout", "15"])
-            .arg(format!("{channel}/{file}"))
-            .run()?;
-        verify_sha256(&scratch.path().join(file), self.sha256)?;
-        let archive = match file.strip_suffix(".conda") {
-            Some(name) => {
-                let member = format!("pkg-{name}.tar.zst");
-                tool("unzip").args(["-q", file, &member]).run()?;
-                member
-            }
-            None => file.to_owned(),
-        };
-        let programs = self.programs.iter().map(|program| format!("bin/{program}"));
-        let extract = ["--extract", "--strip-components=1", "--file", &archive, "--directory"];
-        tool("tar").args(extract).arg(folder).args(programs).run()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -175,17 +125,5 @@ mod tests {
     fn kubectl_has_the_version_of_the_api_server() {
         let version = |package: &Package| package.file.split('-').nth(2);
         assert_eq!(version(&KUBECTL), version(&KUBERNETES.packages[0]));
-    }
-
-    #[test]
-    #[ignore = "installs curl: cargo xtask test --only tools"]
-    fn a_package_with_other_content_is_not_installed() {
-        install_programs(&TOOLS, &Progress::default()).unwrap();
-        let (channel, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let package = &HELM.packages[0];
-        fs::write(channel.path().join(package.file), "other content").unwrap();
-        let error = package.install(&format!("file://{}", channel.path().display()), folder.path());
-        assert!(error.unwrap_err().to_string().contains(package.sha256));
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
     }
 }

@@ -6,6 +6,7 @@
 
 pub mod build;
 pub mod checkout;
+pub mod conda;
 pub mod document;
 pub mod ensemble;
 pub mod java;
@@ -17,3 +18,4 @@ pub mod program;
 pub mod progress;
 pub mod python;
 pub mod server;
+pub mod stores;
