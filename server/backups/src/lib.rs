@@ -1,1 +1,26 @@
-//! Backups as files and in buckets.
+//! Backups as files and in buckets: locations, encryption, checksums and manifests.
+//!
+//! Every call blocks, so async code uses `spawn_blocking`. Archives are streamed, and no message contains a secret.
+
+mod access;
+mod archive;
+mod bucket;
+mod catalog;
+mod checksum;
+mod encryption;
+mod error;
+mod location;
+mod manifest;
+mod upload;
+mod writer;
+
+pub use access::{Access, StoreArgs};
+pub use archive::{Archive, Verified};
+pub use catalog::{Listed, list};
+pub use checksum::{Checksum, Checksummed};
+pub use encryption::{Keys, Plaintext};
+pub use error::{Error, ErrorKind};
+pub use location::{Location, Service, Url, archive_name, is_archive, is_encrypted};
+pub use manifest::{Artifact, Manifest};
+pub use upload::{BucketBackup, SWEEP_AGE, Upload};
+pub use writer::Writer;

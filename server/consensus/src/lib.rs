@@ -34,7 +34,9 @@ mod types;
 
 pub use handle::MemberHandle;
 pub use handle::administration::Progress;
-pub use handle::restoration::{OldSessions, Restoration, import_offline, restore_offline, stage_recovery};
+pub use handle::restoration::{
+    OldSessions, Restoration, import_offline, load_archive, restore_offline, stage_recovery,
+};
 pub use handle::start::{Drivers, Setup, StartError};
 pub use handle::status::{MemberStatus, Role};
 pub use handle::survey::{MemberReport, Replication};
@@ -50,4 +52,5 @@ pub use proposals::proposer::Busy;
 pub use replica::Observer;
 pub use runtime::latest::Latest;
 pub use snapshots::capture::{BUSY_WITH_ARCHIVE, Capture};
+pub use space::volume_budget::volume_bytes_min;
 pub use types::PeerNode;

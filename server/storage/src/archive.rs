@@ -19,10 +19,12 @@ use crate::log::LogId;
 /// The file extension of archives. Users see it, and the operator relies on it.
 pub const EXTENSION: &str = "zks";
 
-/// The version that this build writes, and the newest one that it can read.
-pub const FORMAT_VERSION: u8 = FORMAT.version;
+/// Maximum size of [`ArchiveHeader::spec`]. It bounds the allocation for a header.
+pub const SPEC_BYTES_MAX: usize = 64 << 10;
 
-pub(crate) const FORMAT: Format = Format { magic: *b"zke-arch", version: 1, header_bytes_max: 512 };
+/// The newest format. It adds the spec to the header of version 1.
+pub(crate) const FORMAT: Format =
+    Format { magic: *b"zke-arch", version: 2, header_bytes_max: 512 + SPEC_BYTES_MAX };
 
 /// The description at the start of an archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +41,15 @@ pub struct ArchiveHeader {
     pub created_ms: i64,
     /// The version of that member, cut to 255 bytes.
     pub server_version: String,
+    /// The JSON with which the operator describes the ensemble: at most [`SPEC_BYTES_MAX`] bytes.
+    pub spec: Option<String>,
+}
+
+impl ArchiveHeader {
+    /// The format of an archive with this header: the oldest one that can store it, so that more builds can read it.
+    pub fn format_version(&self) -> u8 {
+        if self.spec.is_some() { 2 } else { 1 }
+    }
 }
 
 /// The reason why an archive cannot be read. A retry with the same file can succeed only after `Io`.
@@ -112,7 +123,7 @@ pub struct ArchiveWriter<W> {
 
 impl<W: io::Write> ArchiveWriter<W> {
     pub fn create(mut sink: W, header: &ArchiveHeader) -> io::Result<Self> {
-        let header = FORMAT.header(&encode(header));
+        let header = Format { version: header.format_version(), ..FORMAT }.header(&encode(header));
         sink.write_all(&header)?;
         Ok(ArchiveWriter { sink, blocks: BlockWriter::after(&header) })
     }
@@ -148,6 +159,10 @@ fn encode(header: &ArchiveHeader) -> Vec<u8> {
     }
     content.push(version.len() as u8);
     content.extend_from_slice(version.as_bytes());
+    if let Some(spec) = &header.spec {
+        content.extend_from_slice(&(spec.len() as u32).to_le_bytes());
+        content.extend_from_slice(spec.as_bytes());
+    }
     content
 }
 
@@ -158,8 +173,14 @@ fn decode(content: &[u8]) -> Option<ArchiveHeader> {
     let (zxid, created_ms) = (Zxid(fields.u64()? as i64), fields.u64()? as i64);
     let len = usize::from(fields.u8()?);
     let server_version = String::from_utf8(fields.bytes(len)?.to_vec()).ok()?;
+    let spec = if fields.0.is_empty() {
+        None
+    } else {
+        let len = fields.u32()? as usize;
+        Some(String::from_utf8(fields.bytes(len)?.to_vec()).ok()?)
+    };
     fields.end()?;
-    Some(ArchiveHeader { ensemble, member, last, zxid, created_ms, server_version })
+    Some(ArchiveHeader { ensemble, member, last, zxid, created_ms, server_version, spec })
 }
 
 fn into_archive(name: &str, BlockError { offset, flaw }: BlockError) -> ArchiveError {

@@ -18,6 +18,7 @@ fn header() -> ArchiveHeader {
         zxid: Zxid::new(12, 0xe02b8),
         created_ms: 1_764_137_435_000,
         server_version: "0.1.0".to_owned(),
+        spec: None,
     }
 }
 
@@ -121,11 +122,11 @@ fn appended_bytes_and_a_newer_format_have_their_own_errors() {
         );
     }
     let mut newer = bytes.clone();
-    newer[VERSION_AT] = 2;
+    newer[VERSION_AT] = 3;
     let error = read(&newer).1.unwrap_err();
     assert_eq!(
         error.to_string(),
-        "a.zks has archive format 2, this build reads only up to 1; use a newer build"
+        "a.zks has archive format 3, this build reads only up to 2; use a newer build"
     );
     let error = read(b"PK\x03\x04 and so on, long enough").1.unwrap_err();
     assert!(matches!(error, ArchiveError::NotAnArchive { .. }), "{error}");
@@ -152,5 +153,16 @@ fn a_reader_repeats_its_error() {
     let mut reader = ArchiveReader::open(&bytes[..], "a.zks").unwrap();
     for _ in 0..3 {
         assert!(reader.read(&mut [0; 10]).is_err());
+    }
+}
+
+#[test]
+fn only_an_archive_with_a_spec_has_format_2() {
+    let longest = "x".repeat(zke_storage::archive::SPEC_BYTES_MAX);
+    for (spec, version) in [(None, 1), (Some("{}".to_owned()), 2), (Some(longest), 2)] {
+        let header = ArchiveHeader { spec, server_version: "v".repeat(255), ..header() };
+        let bytes = ArchiveWriter::create(Vec::new(), &header).unwrap().finish().unwrap();
+        assert_eq!(bytes[VERSION_AT], version);
+        assert_eq!(ArchiveReader::open(&bytes[..], "a.zks").unwrap().verify().unwrap(), header);
     }
 }

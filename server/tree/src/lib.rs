@@ -44,6 +44,7 @@ pub use snapshot::Snapshot;
 pub use snapshot::check::{NodeLink, SnapshotCheck};
 pub use snapshot::nodes::{NodeReader, Pass, SnapshotNode};
 pub use snapshot::restore::{CorruptSnapshot, SnapshotReader};
+pub use snapshot::size::RestoredSize;
 pub use state::State;
 pub use state::event::{Applied, Event, Reply, Table};
 pub use state::expired_nodes::ExpiredNodes;

@@ -11,6 +11,7 @@
 pub(crate) mod check;
 pub(crate) mod nodes;
 pub(crate) mod restore;
+pub(crate) mod size;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use bytes::{BufMut, Bytes};
 
 use self::check::NodeLink;
 use crate::acl::list_record::{self, ListWriter};
+use crate::acl::table::AclTable;
 use crate::codec::BufMutExt;
 use crate::collections::capture::OriginalSlot;
 use crate::entries::level::{BOUNDED_APPLY_LEVEL, CONFIG_DATA_LEVEL};
@@ -89,7 +91,7 @@ impl State {
         let (facts, acls) = (&self.facts, &self.tree.acls);
         let config_bytes = facts.overwritten_config.as_ref().map_or(0, Bytes::len);
         let head = FIXED_BYTES + (facts.retired.len() * size_of::<u64>() + config_bytes) as u64;
-        let lists = if self.expands_lists() { acls.written_bytes() } else { acls.record_bytes() };
+        let lists = lists_bytes(facts.apply_level, acls);
         let nodes = NODE_BYTES * self.tree.len() as u64 + self.tree.size_bytes();
         head + self.sessions_bytes() + self.marks.record_bytes() + lists + nodes
     }
@@ -97,13 +99,6 @@ impl State {
     /// The part of [`State::snapshot_bytes`] for sessions and their identities.
     pub(crate) fn sessions_bytes(&self) -> u64 {
         SESSION_BYTES * self.sessions.len() as u64 + self.sessions.list_bytes()
-    }
-
-    /// Whether a snapshot has version 1. At the first apply level, members of the previous version may still have to
-    /// read it.
-    fn expands_lists(&self) -> bool {
-        self.facts.apply_level < BOUNDED_APPLY_LEVEL
-            && self.tree.acls.written_bytes() <= WRITTEN_OUT_MAX_BYTES
     }
 
     /// Starts a snapshot of the current state. Copies the small tables. Small nodes are copied when
@@ -114,7 +109,7 @@ impl State {
     pub fn snapshot_begin(&mut self) -> Snapshot {
         let handle = Arc::new(());
         self.tree.capture.begin(self.tree.nodes.end(), &handle);
-        let version = if self.expands_lists() {
+        let version = if expands_lists(self.facts.apply_level, &self.tree.acls) {
             // A dropped snapshot may have left its capture, which this one must not continue.
             self.tree.acls.capture.end();
             VERSION_WRITTEN_OUT
@@ -264,6 +259,16 @@ impl State {
             facts.overwritten_config.iter().for_each(|text| out.put_bytes_with_len(text));
         }
     }
+}
+
+/// Whether a snapshot has version 1. At the first apply level, members of the previous version may still have to
+/// read it.
+fn expands_lists(apply_level: u32, acls: &AclTable) -> bool {
+    apply_level < BOUNDED_APPLY_LEVEL && acls.written_bytes() <= WRITTEN_OUT_MAX_BYTES
+}
+
+fn lists_bytes(apply_level: u32, acls: &AclTable) -> u64 {
+    if expands_lists(apply_level, acls) { acls.written_bytes() } else { acls.record_bytes() }
 }
 
 /// Moves bytes from the start of `from` to `out`, until `out` has `limit` bytes.

@@ -17,8 +17,10 @@ mod replay;
 mod report;
 mod restore;
 mod source;
+mod state_stream;
 mod status;
 mod target;
+mod verify;
 mod volume;
 
 use std::error::Error as _;
@@ -27,11 +29,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use zke_wire::Zxid;
 
 use crate::config;
 
-pub use file::{Verified, verify};
 pub use folder::Folder;
 pub(crate) use recover::finish_recovery;
 pub use report::{Artifact, Failure, Reason, Report};
@@ -42,7 +42,7 @@ pub enum Command {
     /// Write the data of an ensemble to an archive
     Backup(backup::Backup),
     /// Read an archive, or the data directory of an Apache ZooKeeper server, from end to end
-    Verify(Verify),
+    Verify(verify::Verify),
     /// Begin a new ensemble with the data of an archive
     Restore(restore::Restore),
     /// Begin a new ensemble with the data directory or a snapshot of an Apache ZooKeeper server. Its clients keep their sessions
@@ -67,38 +67,6 @@ pub struct ReportTo {
     /// Write the result to this file, as one JSON object of at most 4000 bytes
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
-}
-
-#[derive(Debug, Clone, Args)]
-pub struct Verify {
-    #[arg(required_unless_present = "from")]
-    file: Option<PathBuf>,
-    /// The expected SHA-256 checksum of the file
-    #[arg(long, value_name = "HEX", requires = "file")]
-    sha256: Option<String>,
-    /// Check whether zkd import accepts these directories: the dataDir of a stopped ZooKeeper server, and its dataLogDir if it has one.
-    /// Or the file that ZooKeeper's /commands/snapshot wrote
-    #[arg(long, value_name = "DIR[,LOGDIR]", conflicts_with = "file")]
-    from: Option<source::Source>,
-    /// Accept damaged files, if their newest intact state ends with this transaction
-    #[arg(long, value_name = "ZXID", require_equals = true, requires = "from", value_parser = import::parse_zxid)]
-    accept_loss: Option<Zxid>,
-    #[command(flatten)]
-    volume: volume::Volume,
-    #[command(flatten)]
-    report: ReportTo,
-}
-
-impl Verify {
-    fn run(&self) -> report::Outcome<Report> {
-        match (&self.file, &self.from) {
-            (Some(file), _) => verify(&self.volume, file, self.sha256.as_deref()).map(Verified::into_report),
-            (None, Some(from)) => import::verify(from, self.accept_loss),
-            (None, None) => {
-                Err(Failure::new(Reason::InvalidRequest, "name an archive, or a directory with --from"))
-            }
-        }
-    }
 }
 
 /// Runs a command and reports its outcome.

@@ -17,7 +17,7 @@ const fn long(stage: Stage, minutes: u32, paths: &'static str) -> Long {
 }
 
 #[rustfmt::skip]
-const STAGES: [Long; 18] = [
+const STAGES: [Long; 19] = [
     long(Stage::Features, 5, "Cargo. xtask/features/ server/zkd/Cargo. operator/controller/Cargo."),
     long(Stage::LifeCycle, 2, "e2e/src/ e2e/kubernetes/ xtask/src/local xtask/tests/life_cycle"),
     long(Stage::Install, 3, "charts/ xtask/src/up xtask/src/image xtask/tests/install xtask/tests/registry docs/getting-started/install"),
@@ -29,6 +29,7 @@ const STAGES: [Long; 18] = [
     long(Stage::Simulation, 6, "server/ client/ testing/sim/ testing/check/ testing/handle/ docs/internals/simulation"),
     long(Stage::Kazoo, 4, "server/wire/ server/tree/ server/front/ server/net/ server/zkd/ e2e/kazoo/ xtask/src/kazoo"),
     long(Stage::Torture, 5, "server/consensus/ server/net/ server/storage/ server/zkd/ testing/torture/ testing/check/"),
+    long(Stage::Stores, 4, "server/backups/ server/zkd/src/commands/ server/zkd/tests/archive/bucket"),
     long(Stage::Differences, 1, "server/wire/ server/tree/ server/front/ testing/differential/ xtask/src/differences"),
     long(Stage::Migration, 1, "server/zookeeper-files/ server/zkd/ xtask/src/migration"),
     long(Stage::Console, 3, "server/console/ testing/browser/ xtask/src/console"),

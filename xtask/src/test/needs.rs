@@ -49,6 +49,7 @@ impl Machine {
                 root("the local Kubernetes")
             }
             Torture | Disks | Tools => root("namespaces and mounts"),
+            Buckets | Stores => root("the installation of its programs"),
             Release => root("the installation of a registry"),
             Links | Dependencies | OtherLints | Kazoo => self.lacks(&[PYTHON]),
             Clients => self.lacks(&[PYTHON, JAVA]),

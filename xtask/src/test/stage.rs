@@ -54,6 +54,10 @@ pub enum Stage {
     Torture,
     /// Test clients in Rust, Python and Java.
     Clients,
+    /// Test backups in S3 with SeaweedFS, also with ten seeded faults.
+    Buckets,
+    /// Long: test backups in Azure with Azurite, and in S3 with 100 seeded faults.
+    Stores,
     /// Long: compare the replies of Apache ZooKeeper and zkd.
     Differences,
     /// Long: import the data of a real ZooKeeper, and export it again.
@@ -90,8 +94,8 @@ impl Stage {
             Format | Links | Dependencies | Images | Compile | Lints | OtherLints | Features => Use::AllCores,
             LifeCycle | Install | MainJob | Cluster | Upgrade | Ensembles | Tasks | AddOns => Use::Kubernetes,
             Seeds | Simulation => Use::SpareTime,
-            Unit | Kazoo | Torture | Clients | Differences | Migration | Console | Gaps | Disks | Release
-            | Tools => Use::Servers,
+            Unit | Kazoo | Torture | Clients | Buckets | Stores | Differences | Migration | Console
+            | Gaps | Disks | Release | Tools => Use::Servers,
         }
     }
 

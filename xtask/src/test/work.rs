@@ -102,6 +102,13 @@ pub fn run(stage: Stage, checkout: &Checkout, progress: &Progress) -> Result<()>
             cargo_test_ignored(checkout, "--test=torture", 2)
         }
         Stage::Clients => cargo_test_ignored(checkout, "--test=clients", 2),
+        Stage::Buckets => {
+            cargo_test(checkout, &["--test=archive", "--", "--ignored", "bucket::", "--skip=azure"])
+        }
+        Stage::Stores => {
+            let seeds = "--config=env.ZKE_STORE_SEEDS='100'";
+            cargo_test(checkout, &[seeds, "--test=archive", "--", "--ignored", "azure", "bucket::faults::"])
+        }
         Stage::Differences => differences::quick(checkout, progress),
         Stage::Migration => migration::run(checkout, &migration::Options::default(), progress),
         Stage::Console => console::run(checkout, console::Task::Test, progress),

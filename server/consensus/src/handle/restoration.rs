@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 
 use openraft::AsyncRuntime;
-use zke_storage::{ArchiveReader, Disk, DiskState, Identity, SnapshotStore};
+use zke_storage::{ArchiveHeader, ArchiveReader, Disk, DiskState, Identity, SnapshotStore};
 use zke_tree::{EnsembleId, MemberId, NewEnsembleError, State};
 
 use crate::handle::MemberHandle;
@@ -203,9 +203,14 @@ fn begin(state: &mut State, sessions: OldSessions, epoch_above: u64) -> Result<(
 
 /// Reads and checks a whole archive.
 fn read(archive: impl Read) -> io::Result<State> {
-    let mut archive = ArchiveReader::open(archive, "the archive").map_err(io::Error::other)?;
+    let archive = ArchiveReader::open(archive, "the archive").map_err(io::Error::other)?;
     let header = archive.header().clone();
-    let state = snapshots::restore(&mut archive)?;
+    load_archive(&header, archive)
+}
+
+/// Builds the state from the content of an archive, and checks it against its digest and the archive's header.
+pub fn load_archive(header: &ArchiveHeader, content: impl Read) -> io::Result<State> {
+    let state = snapshots::restore(content)?;
     let (index, term) = state.applied();
     if (header.zxid, header.last.index, header.last.term) != (state.last_zxid(), index.0, term.0) {
         return Err(io::Error::other("the archive's header does not match its content"));

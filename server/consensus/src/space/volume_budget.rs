@@ -65,6 +65,14 @@ pub(crate) fn holds(volume_bytes: u64, tree_bytes: u64) -> bool {
     tree_bytes <= limit + limit / 6
 }
 
+/// The size, in whole MiB, from which every volume is large enough to restore a tree of `tree_bytes`.
+pub fn volume_bytes_min(tree_bytes: u64) -> u64 {
+    // No binary search: the limit falls a little wherever the segments become longer.
+    let ample_mib = volume_bytes_for(tree_bytes).div_ceil(1 << 20);
+    let too_small_mib = (0..ample_mib).rev().find(|mib| !holds(mib << 20, tree_bytes));
+    (too_small_mib.unwrap_or(0) + 1) << 20
+}
+
 /// The amount by which the last accepted writes may take the tree beyond its `limit`. It is at most one segment, so that
 /// two snapshots stay within the spare space, and more than 1 MiB from a volume of 64 MiB on.
 pub(crate) fn excess_bytes_max(limit: u64) -> u64 {

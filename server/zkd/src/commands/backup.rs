@@ -1,40 +1,30 @@
-//! `zkd backup`: writes the data of an ensemble to an archive in a folder.
+//! `zkd backup`: writes the data of an ensemble to an archive in a folder or a bucket.
 //!
-//! An archive that is reported as done is on the volume, was read back from it, and has a manifest. If a Job runs a
+//! An archive that is reported as done is stored, was read back, and has a manifest. If a Job runs a
 //! second time, it finds the archive of the first run and reports that one.
 
 use std::fs::File;
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use rustix::fs::{Advice, AtFlags, fadvise, statat, unlinkat};
-use tokio::time::sleep;
-use tonic::Streaming;
+use serde_json::Value;
+use tokio::runtime::Runtime;
 use tonic::transport::Channel;
 use zke_admin::v1::admin_client::AdminClient;
-use zke_admin::v1::snapshot_chunk::Part;
-use zke_admin::v1::{SnapshotChunk, SnapshotHeader, SnapshotRequest};
-use zke_consensus::BUSY_WITH_ARCHIVE;
-use zke_storage::{ArchiveHeader, Disk, LogId, RealDisk};
-use zke_tree::{EnsembleId, MemberId};
-use zke_wire::Zxid;
+use zke_backups::{Access, Artifact, BucketBackup, Keys, Location, SWEEP_AGE, StoreArgs, Url, archive_name};
+use zke_storage::archive::SPEC_BYTES_MAX;
+use zke_storage::{Disk, RealDisk};
+use zke_tree::EnsembleId;
 
 use super::ReportTo;
-use super::file::Verified;
-use super::folder::{Folder, archive_name, storage};
-use super::member::{MemberTarget, runtime, status, within};
+use super::folder::{Folder, storage};
+use super::member::{MemberTarget, runtime, status};
 use super::report::{Failure, Outcome, Reason, Report};
+use super::state_stream::Stream;
 use super::volume::{IfMissing, Volume, open_below, open_in};
 
-/// Time limit for the first message. The member writes its whole state to its disk before it sends anything.
-const FIRST_CHUNK_DEADLINE: Duration = Duration::from_secs(600);
-const CHUNK_DEADLINE: Duration = Duration::from_secs(60);
-/// The longest wait for a member that sends another archive: the default time limit of a ZkBackup.
-const BUSY_DEADLINE: Duration = Duration::from_secs(3_600);
-const BUSY_INTERVAL: Duration = Duration::from_millis(500);
-/// Age at which unfinished files are deleted. No Job runs that long.
-const SWEEP_AGE: Duration = Duration::from_secs(24 * 3_600);
 /// Maximum length of an archive's name. It leaves room for file name extensions.
 const NAME_BYTES_MAX: usize = 200;
 
@@ -45,9 +35,14 @@ pub struct Backup {
     /// The name of the archive. It can contain letters, digits, '-', '_' and '.'
     #[arg(long)]
     name: String,
-    /// The folder for archives. Each ensemble has its own folder in it
-    #[arg(long, value_name = "DIR")]
-    to: PathBuf,
+    /// The folder for archives, or s3://BUCKET/PREFIX or az://CONTAINER/PREFIX. Each ensemble has its own folder in it
+    #[arg(long, value_name = "DIR|URL")]
+    to: Location,
+    #[command(flatten)]
+    store: StoreArgs,
+    /// A description of the ensemble to store in the archive. The operator sets it
+    #[arg(long, value_name = "JSON", env = "ZKD_BACKUP_SPEC", hide_env_values = true)]
+    spec: Option<String>,
     #[command(flatten)]
     volume: Volume,
     /// Succeed without a new backup if an intact archive has this name, and replace any other file with this name.
@@ -70,18 +65,40 @@ impl Backup {
             );
             return Err(Failure::new(Reason::InvalidRequest, message));
         }
-        let (verified, was_there) = runtime()?.block_on(self.take())?;
-        let mut artifact = verified.artifact();
-        artifact.path = format!("{}/{}", artifact.header.ensemble, artifact.path);
-        let before = if was_there { "already done: " } else { "" };
+        let spec = self.spec.clone().filter(|spec| !spec.is_empty());
+        if spec
+            .as_ref()
+            .is_some_and(|spec| spec.len() > SPEC_BYTES_MAX || serde_json::from_str::<Value>(spec).is_err())
+        {
+            let message = format!("the spec to record must be JSON of at most {SPEC_BYTES_MAX} bytes");
+            return Err(Failure::new(Reason::InvalidRequest, message));
+        }
+        let mut access = self.store.load()?;
+        access.keys = access.keys.map(Keys::for_backup).transpose()?;
+        let runtime = runtime()?;
+        let (client, ensemble) = runtime.block_on(self.connect())?;
+        let member = Member { client, runtime, ensemble, spec };
+        let path = format!("{ensemble}/{}", archive_name(&self.name, access.keys.as_ref()));
+        let taken = match &self.to {
+            Location::File(dir) => self.write_file(member, dir, access.keys)?,
+            Location::Url(prefix) => self.upload(member, prefix.join(&path), &access)?,
+        };
+        let (before, artifact) = match taken {
+            Taken::New(artifact) => ("", artifact),
+            Taken::Reused(artifact) => ("already done: ", artifact),
+            Taken::NameInUse => {
+                let message = format!("{path} exists already in {}: choose another --name", self.to);
+                return Err(Failure::new(Reason::InvalidRequest, message));
+            }
+        };
         let message = format!(
-            "{before}{} contains all data up to zxid {}, in {} bytes",
-            artifact.path, artifact.header.zxid, artifact.size_bytes
+            "{before}{path} contains all data up to zxid {}, in {} bytes",
+            artifact.zxid, artifact.size_bytes
         );
-        Ok(Report { artifact: Some(artifact), ..Report::succeeded(message) })
+        Ok(Report { artifact: Some(Artifact { path, ..artifact }), ..Report::succeeded(message) })
     }
 
-    async fn take(&self) -> Outcome<(Verified, bool)> {
+    async fn connect(&self) -> Outcome<(AdminClient<Channel>, EnsembleId)> {
         let mut member = self.door.open().await?;
         let found = status(&mut member).await?;
         let ensemble: EnsembleId = found.ensemble_id.parse().map_err(|_| {
@@ -96,114 +113,77 @@ impl Backup {
             );
             return Err(Failure::new(Reason::WrongEnsemble, message));
         }
-        let (folder, handle) = open_folder(&self.volume, &self.to, &ensemble.to_string())?;
+        Ok((member, ensemble))
+    }
+
+    fn write_file(&self, mut member: Member, dir: &Path, keys: Option<Keys>) -> Outcome<Taken> {
+        let (folder, handle) = open_folder(&self.volume, dir, &member.ensemble.to_string())?;
+        let folder = folder.with_keys(keys);
         if self.reuse {
             if let Some(kept) = folder.kept(&self.name)? {
-                return Ok((kept, true));
+                return Ok(Taken::Reused(kept));
             }
         } else if folder.has(&self.name)? {
-            let file = self.to.join(ensemble.to_string()).join(archive_name(&self.name));
-            let message = format!("{} exists already: choose another --name", file.display());
-            return Err(Failure::new(Reason::InvalidRequest, message));
+            return Ok(Taken::NameInUse);
         }
-        let mut stream = Stream::begin(&mut member).await?;
-        if stream.header.ensemble != ensemble {
+        let mut stream = member.state()?;
+        let mut unfinished = folder.begin(&self.name, &stream.header)?;
+        while let Some(data) = member.runtime.block_on(stream.next())? {
+            unfinished.write(&data)?;
+        }
+        let written = unfinished.close()?;
+        forget_cached(&handle, written.file());
+        written.publish().map(Taken::New)
+    }
+
+    fn upload(&self, mut member: Member, archive: Url, access: &Access) -> Outcome<Taken> {
+        let backup = BucketBackup::open(archive, access)?;
+        if self.reuse {
+            if let Some(kept) = backup.reuse()? {
+                return Ok(Taken::Reused(kept));
+            }
+        } else if backup.exists()? {
+            return Ok(Taken::NameInUse);
+        }
+        let mut stream = member.state()?;
+        let mut upload = backup.begin(&stream.header, stream.left_bytes, access.keys.as_ref())?;
+        while let Some(data) = member.runtime.block_on(stream.next())? {
+            upload.write(&data)?;
+        }
+        let artifact = upload.publish()?;
+        if let Err(error) = backup.sweep_folder(stream.header.created_ms) {
+            eprintln!("unfinished backups of earlier runs were not deleted: {error}");
+        }
+        Ok(Taken::New(artifact))
+    }
+}
+
+enum Taken {
+    New(Artifact),
+    Reused(Artifact),
+    NameInUse,
+}
+
+/// The source of a backup.
+struct Member {
+    client: AdminClient<Channel>,
+    runtime: Runtime,
+    ensemble: EnsembleId,
+    spec: Option<String>,
+}
+
+impl Member {
+    fn state(&mut self) -> Outcome<Stream> {
+        let mut stream = self.runtime.block_on(Stream::begin(&mut self.client))?;
+        if stream.header.ensemble != self.ensemble {
             return Err(Failure::new(
                 Reason::MemberRefused,
                 "the member moved to another ensemble during the backup",
             ));
         }
-        let mut unfinished = folder.begin(&self.name, &stream.header)?;
-        while let Some(data) = stream.next().await? {
-            unfinished.write(&data)?;
-        }
-        let written = unfinished.close()?;
-        forget_cached(&handle, written.file());
-        let verified = written.publish(|verified| {
-            let mut manifest = verified.artifact().to_json();
-            manifest["path"] = format!("{ensemble}/{}", verified.path).into();
-            manifest["createdMs"] = verified.header.created_ms.into();
-            manifest
-        })?;
-        Ok((verified, false))
+        stream.header.spec.clone_from(&self.spec);
+        Ok(stream)
     }
-}
-
-/// The stream in which a member sends its state.
-struct Stream {
-    header: ArchiveHeader,
-    left_bytes: u64,
-    chunks: Streaming<SnapshotChunk>,
-}
-
-impl Stream {
-    async fn begin(member: &mut AdminClient<Channel>) -> Outcome<Stream> {
-        let mut chunks = request_state(member).await?;
-        let first = within(CHUNK_DEADLINE, "the first part", chunks.message()).await?;
-        let Some(SnapshotChunk { part: Some(Part::Header(header)) }) = first else {
-            return Err(Failure::new(
-                Reason::MemberRefused,
-                "the member sent no header: it runs an incompatible version of zkd",
-            ));
-        };
-        let left_bytes = header.content_bytes;
-        Ok(Stream { header: to_archive(header)?, left_bytes, chunks })
-    }
-
-    /// Returns the next part; `None` after everything that was announced has arrived.
-    async fn next(&mut self) -> Outcome<Option<Vec<u8>>> {
-        match within(CHUNK_DEADLINE, "the next part", self.chunks.message()).await? {
-            Some(SnapshotChunk { part: Some(Part::Data(data)) }) => {
-                self.left_bytes = self.left_bytes.checked_sub(data.len() as u64).ok_or_else(size_mismatch)?;
-                Ok(Some(data))
-            }
-            None if self.left_bytes == 0 => Ok(None),
-            _ => Err(size_mismatch()),
-        }
-    }
-}
-
-/// Requests the state of a member, and waits while the member sends another archive.
-async fn request_state(member: &mut AdminClient<Channel>) -> Outcome<Streaming<SnapshotChunk>> {
-    let mut busy_since: Option<Instant> = None;
-    loop {
-        match within(FIRST_CHUNK_DEADLINE, "its state", member.snapshot(SnapshotRequest {})).await {
-            Err(failure) if failure.message.contains(BUSY_WITH_ARCHIVE) => {
-                let since = busy_since.get_or_insert_with(|| {
-                    eprintln!("waiting until the member has finished another backup");
-                    Instant::now()
-                });
-                if since.elapsed() >= BUSY_DEADLINE {
-                    return Err(failure);
-                }
-                sleep(BUSY_INTERVAL).await;
-            }
-            answer => return answer.map(tonic::Response::into_inner),
-        }
-    }
-}
-
-fn size_mismatch() -> Box<Failure> {
-    Failure::new(Reason::MemberSilent, "the member sent more or fewer bytes than it announced")
-}
-
-fn to_archive(header: SnapshotHeader) -> Outcome<ArchiveHeader> {
-    let ensemble = header.ensemble_id.parse();
-    let ensemble = ensemble.map_err(|_| {
-        Failure::new(
-            Reason::MemberRefused,
-            "the member sent no ensemble id: it runs an incompatible version of zkd",
-        )
-    })?;
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Ok(ArchiveHeader {
-        ensemble,
-        member: MemberId(header.member_id),
-        last: LogId { term: header.term, index: header.index },
-        zxid: Zxid(header.zxid as i64),
-        created_ms: i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX),
-        server_version: header.server_version,
-    })
 }
 
 /// Removes a file from the cache, so that it is read back from the volume. Best effort: not every file system supports
@@ -253,8 +233,12 @@ fn is_name(name: &str) -> bool {
 mod tests {
     use std::fs;
     use std::os::unix::fs::symlink;
+    use std::time::Duration;
+
+    use zke_admin::v1::SnapshotHeader;
 
     use super::*;
+    use crate::commands::state_stream::to_archive;
 
     #[test]
     fn a_backup_name_must_be_a_plain_file_name() {
@@ -303,7 +287,7 @@ mod tests {
         let header = to_archive(SnapshotHeader { ensemble_id: "ab".repeat(16), ..SnapshotHeader::default() });
         let mut unfinished = folder.begin("daily", &header.unwrap()).unwrap();
         unfinished.write(b"tree").unwrap();
-        unfinished.close().unwrap().publish(|verified| verified.artifact().to_json()).unwrap();
+        unfinished.close().unwrap().publish().unwrap();
         assert!(dir.path().join("moved/daily.zks").exists());
 
         fs::create_dir(dir.path().join("e6")).unwrap();

@@ -5,34 +5,36 @@
 
 use std::io::{self, Read, Write};
 
-use serde_json::Value;
-use sha2::{Digest as _, Sha256};
+use zke_backups::{Archive, Artifact, Checksum, Keys, Manifest, Writer, archive_name};
 use zke_storage::archive::EXTENSION;
 use zke_storage::disk::replace_file;
-use zke_storage::{ArchiveHeader, ArchiveWriter, Disk, DiskFile, StorageError};
+use zke_storage::{ArchiveHeader, Disk, DiskFile, StorageError};
 
-use super::file::{Verified, verify_stream};
 use super::report::{Failure, Outcome, Reason};
-use crate::files::checksum::hex;
 
 /// The number of bytes written between two syncs, so that the last fsync does not take as long as the whole backup.
 const SYNC_EVERY_BYTES: u64 = 16 << 20;
-/// Maximum size of a manifest. A real one has a few hundred bytes.
-const MANIFEST_BYTES_MAX: usize = 16 << 10;
 
 /// The archives of one ensemble.
+#[derive(Clone)]
 pub struct Folder<D: Disk> {
     disk: D,
+    keys: Option<Keys>,
 }
 
 impl<D: Disk> Folder<D> {
     pub fn new(disk: D) -> Folder<D> {
-        Folder { disk }
+        Folder { disk, keys: None }
+    }
+
+    /// Encrypts the archives, with keys from [`Keys::for_backup`].
+    pub fn with_keys(self, keys: Option<Keys>) -> Folder<D> {
+        Folder { keys, ..self }
     }
 
     /// Whether the file of this archive exists, even if it has no manifest or cannot be verified.
     pub fn has(&self, name: &str) -> Outcome<bool> {
-        let file = archive_name(name);
+        let file = self.archive_name(name);
         match self.disk.open(&file) {
             Ok(_) => Ok(true),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -40,23 +42,25 @@ impl<D: Disk> Folder<D> {
         }
     }
 
-    /// Returns the archive with this name, if it is finished and passes verification.
-    pub fn kept(&self, name: &str) -> Outcome<Option<Verified>> {
-        let Some(manifest) = self.read_manifest(name)? else { return Ok(None) };
-        let sha256 = manifest.get("sha256").and_then(Value::as_str).unwrap_or_default();
-        match self.verify(&archive_name(name), Some(sha256)) {
-            Ok(verified) => Ok(Some(verified)),
-            Err(failure) if failure.reason == Reason::IoFailed => Err(failure),
-            Err(failure) => {
-                eprintln!("creating the archive again: {}", failure.message);
-                Ok(None)
+    /// Returns the archive with this name, if it is finished and still has the bytes that were verified then.
+    pub fn kept(&self, name: &str) -> Outcome<Option<Artifact>> {
+        let Some(Manifest { artifact, .. }) = self.read_manifest(name)? else { return Ok(None) };
+        let file = self.archive_name(name);
+        if self.has(name)? {
+            let found = Checksum::of(io::BufReader::with_capacity(1 << 20, self.open(&file)?));
+            if found.map_err(|error| Failure::io(format_args!("read {file}"), &error))?.hex()
+                == artifact.sha256
+            {
+                return Ok(Some(artifact));
             }
         }
+        eprintln!("creating the archive again: {file} is missing, or does not match its manifest");
+        Ok(None)
     }
 
     /// Begins an archive. It exists only after [`UnverifiedArchive::publish`] has returned.
     pub fn begin(&self, name: &str, header: &ArchiveHeader) -> Outcome<PartialArchive<D>> {
-        let unfinished = format!("{}.tmp", archive_name(name));
+        let unfinished = format!("{}.tmp", self.archive_name(name));
         match self.disk.remove(&unfinished) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 return Err(Failure::io(format_args!("remove {unfinished}"), &error));
@@ -67,31 +71,33 @@ impl<D: Disk> Folder<D> {
         let file = created.map_err(|error| Failure::io(format_args!("create {unfinished}"), &error))?;
         // From here on, the file is deleted again after any failure.
         let guard = Guard { disk: self.disk.clone(), name: Some(unfinished.clone()) };
-        let sink = Sink { file, at: 0, unsynced: 0, hash: Sha256::new() };
-        let writer = ArchiveWriter::create(sink, header);
+        let sink = Sink { file, at: 0, unsynced: 0 };
+        let writer = Writer::create(sink, header, self.keys.as_ref());
         let writer = writer.map_err(|error| Failure::io(format_args!("write {unfinished}"), &error))?;
-        Ok(PartialArchive { writer, guard, name: name.to_owned() })
+        Ok(PartialArchive { writer, guard, folder: self.clone(), name: name.to_owned() })
     }
 
-    fn verify(&self, file: &str, sha256: Option<&str>) -> Outcome<Verified> {
-        let opened = self.disk.open(file);
-        let file_handle = opened.map_err(|error| Failure::io(format_args!("open {file}"), &error))?;
-        let source = Source { file: file_handle, at: 0 };
-        verify_stream(io::BufReader::with_capacity(1 << 20, source), file, sha256)
+    fn archive_name(&self, name: &str) -> String {
+        archive_name(name, self.keys.as_ref())
     }
 
-    fn read_manifest(&self, name: &str) -> Outcome<Option<Value>> {
-        let name = manifest_name(name);
+    fn open(&self, name: &str) -> Outcome<Source<D::File>> {
+        let file = self.disk.open(name).map_err(|error| Failure::io(format_args!("open {name}"), &error))?;
+        Ok(Source { file, at: 0 })
+    }
+
+    fn read_manifest(&self, name: &str) -> Outcome<Option<Manifest>> {
+        let name = manifest_name(&self.archive_name(name));
         let file = match self.disk.open(&name) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(Failure::io(format_args!("open {name}"), &error)),
         };
-        let mut text = vec![0; MANIFEST_BYTES_MAX];
+        let mut text = vec![0; Manifest::BYTES_MAX];
         let read = file.read_at(0, &mut text);
         let len = read.map_err(|error| Failure::io(format_args!("read {name}"), &error))?;
         // An unreadable manifest is treated as missing, so the archive is written again.
-        Ok(serde_json::from_slice(&text[..len]).ok())
+        Ok(Manifest::parse(&text[..len]))
     }
 
     fn remove_if_there(&self, name: &str) -> Outcome<()> {
@@ -104,18 +110,16 @@ impl<D: Disk> Folder<D> {
     }
 }
 
-pub(super) fn archive_name(name: &str) -> String {
-    format!("{name}.{EXTENSION}")
-}
-
-pub(super) fn manifest_name(name: &str) -> String {
-    format!("{name}.json")
+/// Returns `NAME.json` for `NAME.zks`, and `NAME.zks.age.json` for `NAME.zks.age`.
+pub(super) fn manifest_name(archive: &str) -> String {
+    format!("{}.json", archive.strip_suffix(&format!(".{EXTENSION}")).unwrap_or(archive))
 }
 
 /// An archive that is being written. It is deleted on drop.
 pub struct PartialArchive<D: Disk> {
-    writer: ArchiveWriter<Sink<D::File>>,
+    writer: Writer<Sink<D::File>>,
     guard: Guard<D>,
+    folder: Folder<D>,
     name: String,
 }
 
@@ -127,16 +131,17 @@ impl<D: Disk> PartialArchive<D> {
 
     /// Makes the complete content durable, still under its temporary name.
     pub fn close(self) -> Outcome<UnverifiedArchive<D>> {
-        let PartialArchive { writer, guard, name } = self;
-        let sink = writer.finish().map_err(|error| guard.failed("write", &error))?;
+        let PartialArchive { writer, guard, folder, name } = self;
+        let (sink, sha256) = writer.finish().map_err(|error| guard.failed("write", &error))?;
         sink.file.sync_data().map_err(|error| guard.failed("sync", &error))?;
-        Ok(UnverifiedArchive { guard, name, sha256: hex(sink.hash) })
+        Ok(UnverifiedArchive { guard, folder, name, sha256 })
     }
 }
 
 /// A durable archive that was not read back yet. It is deleted on drop.
 pub struct UnverifiedArchive<D: Disk> {
     guard: Guard<D>,
+    folder: Folder<D>,
     name: String,
     /// The checksum of the bytes that were written. On a shared volume, the file may have been replaced since.
     sha256: String,
@@ -148,23 +153,21 @@ impl<D: Disk> UnverifiedArchive<D> {
         self.guard.name.as_deref().unwrap_or_default()
     }
 
-    /// Verifies and renames the archive, then writes the manifest that `manifest` builds from the result.
-    pub fn publish(self, manifest: impl FnOnce(&Verified) -> Value) -> Outcome<Verified> {
-        let UnverifiedArchive { mut guard, name, sha256 } = self;
-        let folder = Folder { disk: guard.disk.clone() };
-        let (archive, unfinished) = (archive_name(&name), guard.name.clone().unwrap_or_default());
-        let mut verified = folder.verify(&unfinished, Some(&sha256))?;
-        verified.path = archive.clone();
+    /// Verifies and renames the archive, then writes its manifest.
+    pub fn publish(self) -> Outcome<Artifact> {
+        let UnverifiedArchive { mut guard, folder, name, sha256 } = self;
+        let (archive, unfinished) = (folder.archive_name(&name), guard.name.clone().unwrap_or_default());
+        let stored = Archive::from_stream(folder.open(&unfinished)?, &unfinished, folder.keys.as_ref())?;
+        let manifest = Manifest::new(&stored.finish(Some(&sha256))?, &archive);
         // The manifest of an earlier, corrupt archive must never exist together with the new archive.
-        folder.remove_if_there(&manifest_name(&name))?;
+        folder.remove_if_there(&manifest_name(&archive))?;
         folder.disk.rename(&unfinished, &archive).map_err(|error| guard.failed("rename", &error))?;
-        guard.name = Some(archive);
+        guard.name = Some(archive.clone());
         folder.disk.sync_dir().map_err(|error| guard.failed("sync the folder of", &error))?;
-        let text = manifest(&verified).to_string();
-        let written = replace_file(&folder.disk, &manifest_name(&name), text.as_bytes());
+        let written = replace_file(&folder.disk, &manifest_name(&archive), &manifest.to_bytes());
         written.map_err(|error| storage(&error))?;
         guard.name = None;
-        Ok(verified)
+        Ok(manifest.artifact)
     }
 }
 
@@ -203,13 +206,11 @@ struct Sink<F> {
     file: F,
     at: u64,
     unsynced: u64,
-    hash: Sha256,
 }
 
 impl<F: DiskFile> Write for Sink<F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.file.write_at(self.at, bytes)?;
-        self.hash.update(bytes);
         self.at += bytes.len() as u64;
         self.unsynced += bytes.len() as u64;
         if self.unsynced >= SYNC_EVERY_BYTES {
@@ -240,7 +241,6 @@ impl<F: DiskFile> Read for Source<F> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
     use zke_storage::disk::Fault;
     use zke_storage::{LogId, SimDisk};
     use zke_tree::{EnsembleId, MemberId};
@@ -256,20 +256,23 @@ mod tests {
             zxid: Zxid(5),
             created_ms: 6,
             server_version: "0.1.0".to_owned(),
+            spec: None,
         }
     }
 
-    fn take(disk: &SimDisk, content: &[u8]) -> Outcome<Verified> {
+    fn take(disk: &SimDisk, content: &[u8]) -> Outcome<Artifact> {
         let mut unfinished = Folder::new(disk.clone()).begin("daily", &header())?;
         unfinished.write(content)?;
-        unfinished.close()?.publish(|verified| json!({ "sha256": verified.sha256 }))
+        unfinished.close()?.publish()
     }
 
     #[test]
     fn an_archive_and_its_manifest_survive_a_crash_and_are_found_unless_damaged() {
         let disk = SimDisk::new(1);
         let taken = take(&disk, &[7; 600_000]).unwrap();
-        assert_eq!((taken.header.clone(), taken.path.as_str()), (header(), "daily.zks"));
+        assert_eq!(taken.path, format!("{}/daily.zks", header().ensemble));
+        let stored = Folder::new(disk.clone()).open("daily.zks").unwrap();
+        assert_eq!(Archive::from_stream(stored, "", None).unwrap().header(), &header());
         let disk = disk.crash();
         assert_eq!(disk.list().unwrap(), ["daily.json", "daily.zks"]);
         let folder = Folder::new(disk.clone());
@@ -291,7 +294,7 @@ mod tests {
         };
         let (own, forged) = (write("daily"), write("forged"));
         disk.rename(forged.file(), own.file()).unwrap();
-        assert_eq!(own.publish(|_| json!({})).unwrap_err().reason, Reason::ChecksumMismatch);
+        assert_eq!(own.publish().unwrap_err().reason, Reason::ChecksumMismatch);
         assert!(disk.list().unwrap().is_empty());
     }
 

@@ -254,6 +254,7 @@ fn write_archive(mut state: State, out: &mut Chunks) -> io::Result<()> {
         zxid: state.last_zxid(),
         created_ms: 0,
         server_version: env!("CARGO_PKG_VERSION").to_owned(),
+        spec: None,
     };
     let mut archive = ArchiveWriter::create(out, &header)?;
     let mut snapshot = state.snapshot_begin();

@@ -8,22 +8,25 @@ use std::path::{Component, Path, PathBuf};
 use clap::Args;
 use rustix::fs::{AtFlags, fsync, unlinkat};
 use rustix::io::Errno;
-use zke_storage::archive::EXTENSION;
+use zke_backups::{BucketBackup, Location, StoreArgs, is_archive};
 
 use super::ReportTo;
+use super::folder::manifest_name;
 use super::report::{Failure, Outcome, Reason, Report};
 use super::volume::{IfMissing, Volume, open_below, open_in};
 
 #[derive(Debug, Clone, Args)]
 pub struct Prune {
-    /// The folder for archives
-    #[arg(long, value_name = "DIR")]
-    dir: PathBuf,
+    /// The folder for archives, or s3://BUCKET/PREFIX or az://CONTAINER/PREFIX
+    #[arg(long, value_name = "DIR|URL")]
+    dir: Location,
     /// Paths of archives in the folder, as the reports of backups name them
     #[arg(required = true)]
     paths: Vec<PathBuf>,
     #[command(flatten)]
     volume: Volume,
+    #[command(flatten)]
+    store: StoreArgs,
     #[command(flatten)]
     pub(super) report: ReportTo,
 }
@@ -34,10 +37,21 @@ impl Prune {
         for path in &self.paths {
             check(path)?;
         }
-        let parent = self.volume.open_folder(&self.dir, IfMissing::Fail)?;
         let mut removed = 0;
-        for path in &self.paths {
-            removed += usize::from(remove(&parent, &self.dir, path)?);
+        match &self.dir {
+            Location::File(dir) => {
+                let parent = self.volume.open_folder(dir, IfMissing::Fail)?;
+                for path in &self.paths {
+                    removed += usize::from(remove(&parent, dir, path)?);
+                }
+            }
+            Location::Url(prefix) => {
+                let access = self.store.load()?;
+                for path in &self.paths {
+                    let backup = BucketBackup::open(prefix.join(&path.to_string_lossy()), &access)?;
+                    removed += usize::from(backup.delete()?);
+                }
+            }
         }
         let gone = self.paths.len() - removed;
         let message = format!("deleted {removed} archives; {gone} did not exist");
@@ -47,7 +61,7 @@ impl Prune {
 
 fn check(path: &Path) -> Outcome<()> {
     let inside = path.components().all(|component| matches!(component, Component::Normal(_)));
-    if inside && path.extension().is_some_and(|extension| extension == EXTENSION) {
+    if inside && is_archive(&path.to_string_lossy()) {
         return Ok(());
     }
     let message = format!(
@@ -68,11 +82,11 @@ fn remove(parent: &File, dir: &Path, path: &Path) -> Outcome<bool> {
     };
     let archive = Path::new(path.file_name().unwrap_or_default());
     // Delete the manifest first, because an archive without a manifest is ignored.
-    let manifest = archive.with_extension("json");
+    let manifest = PathBuf::from(manifest_name(&archive.to_string_lossy()));
     let had_manifest = remove_file(&folder, &manifest).map_err(failed("remove the manifest of"))?;
     let had_archive = remove_file(&folder, archive).map_err(failed("remove"))?;
     // The pod of a backup that was stopped cannot delete its own file.
-    let unfinished = archive.with_extension(format!("{EXTENSION}.tmp"));
+    let unfinished = archive.with_added_extension("tmp");
     remove_file(&folder, &unfinished).map_err(failed("remove the unfinished file of"))?;
     open_in(&folder, ".").and_then(fsync).map_err(failed("sync the folder of"))?;
     Ok(had_manifest || had_archive)
@@ -95,7 +109,14 @@ mod tests {
     fn prune(dir: &Path, paths: &[&str]) -> Outcome<Report> {
         let paths = paths.iter().map(PathBuf::from).collect();
         let volume = Volume { root: dir.parent().map(Path::to_owned) };
-        Prune { dir: dir.to_owned(), paths, volume, report: ReportTo { report: None } }.run()
+        Prune {
+            dir: Location::File(dir.to_owned()),
+            store: StoreArgs::default(),
+            paths,
+            volume,
+            report: ReportTo { report: None },
+        }
+        .run()
     }
 
     #[test]

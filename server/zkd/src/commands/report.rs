@@ -2,10 +2,11 @@
 
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
 use serde_json::{Value, json};
-use zke_storage::ArchiveHeader;
-use zke_storage::archive::FORMAT_VERSION;
+pub use zke_backups::Artifact;
+use zke_backups::ErrorKind;
 use zke_wire::Zxid;
 use zke_zookeeper_files::Position;
 
@@ -25,6 +26,13 @@ pub enum Reason {
     /// A newer version of zkd wrote the data.
     NewerFormat,
     NotFound,
+    /// The keys of the object store are missing or wrong.
+    AccessDenied,
+    BucketNotFound,
+    /// The object store does not answer, or its certificate is not trusted.
+    StoreUnreachable,
+    /// The decryption key is missing or wrong.
+    WrongKey,
     /// The member refused the request.
     MemberRefused,
     /// The member belongs to another ensemble than the caller expects.
@@ -40,15 +48,23 @@ pub enum Reason {
     InvalidRequest,
 }
 
-/// An archive that was read from end to end.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Artifact {
-    /// The path relative to the given folder, or the file name as the caller gave it.
-    pub path: String,
-    pub size_bytes: u64,
-    /// Checksum of the whole file, in lower-case hex.
-    pub sha256: String,
-    pub header: ArchiveHeader,
+impl From<ErrorKind> for Reason {
+    fn from(kind: ErrorKind) -> Reason {
+        match kind {
+            ErrorKind::InvalidRequest => Reason::InvalidRequest,
+            ErrorKind::NotFound => Reason::NotFound,
+            ErrorKind::AccessDenied => Reason::AccessDenied,
+            ErrorKind::BucketNotFound => Reason::BucketNotFound,
+            ErrorKind::StoreUnreachable => Reason::StoreUnreachable,
+            ErrorKind::WrongKey => Reason::WrongKey,
+            ErrorKind::Corrupt => Reason::Corrupt,
+            ErrorKind::ChecksumMismatch => Reason::ChecksumMismatch,
+            ErrorKind::NewerFormat => Reason::NewerFormat,
+            ErrorKind::InUse => Reason::InUse,
+            ErrorKind::NoSpace => Reason::NoSpace,
+            ErrorKind::IoFailed => Reason::IoFailed,
+        }
+    }
 }
 
 /// A command's outcome.
@@ -59,6 +75,16 @@ pub struct Report {
     pub message: String,
     pub artifact: Option<Artifact>,
     pub zookeeper: Option<ZooKeeper>,
+    /// The smallest free space with which a member accepts the archive.
+    pub volume_bytes_min: Option<u64>,
+    pub loaded: Option<Loaded>,
+}
+
+/// The result of loading the tree of an archive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Loaded {
+    pub nodes: usize,
+    pub duration: Duration,
 }
 
 /// The position of an Apache ZooKeeper server, from its files. Of several servers, the most advanced has the newest
@@ -87,36 +113,19 @@ impl Failure {
 
     /// Describes an I/O error. `attempt` completes "cannot …".
     pub fn io(attempt: impl std::fmt::Display, error: &io::Error) -> Box<Failure> {
-        let reason = match error.kind() {
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Reason::NoSpace,
-            io::ErrorKind::NotFound => Reason::NotFound,
-            _ => Reason::IoFailed,
-        };
-        Failure::new(reason, format!("cannot {attempt}: {error}"))
+        zke_backups::Error::io(attempt, error).into()
+    }
+}
+
+impl From<zke_backups::Error> for Box<Failure> {
+    fn from(error: zke_backups::Error) -> Box<Failure> {
+        Failure::new(error.kind.into(), error.message)
     }
 }
 
 impl From<Failure> for Report {
     fn from(Failure { reason, message, artifact }: Failure) -> Report {
-        Report { reason, message, artifact, zookeeper: None }
-    }
-}
-
-impl Artifact {
-    pub fn to_json(&self) -> Value {
-        let header = &self.header;
-        json!({
-            "path": self.path,
-            "sizeBytes": self.size_bytes,
-            "sha256": self.sha256,
-            "formatVersion": FORMAT_VERSION,
-            "index": header.last.index,
-            "term": header.last.term,
-            "zxid": header.zxid.to_string(),
-            "ensembleID": header.ensemble.to_string(),
-            "memberID": header.member.to_string(),
-            "serverVersion": header.server_version,
-        })
+        Report { reason, artifact, ..Report::succeeded(message) }
     }
 }
 
@@ -129,7 +138,14 @@ impl ZooKeeper {
 
 impl Report {
     pub fn succeeded(message: String) -> Report {
-        Report { reason: Reason::Succeeded, message, artifact: None, zookeeper: None }
+        Report {
+            reason: Reason::Succeeded,
+            message,
+            artifact: None,
+            zookeeper: None,
+            volume_bytes_min: None,
+            loaded: None,
+        }
     }
 
     /// Prints the report to stderr, and writes it to `file` if there is one. Returns false if that failed.
@@ -167,7 +183,13 @@ impl Report {
         let mut report =
             json!({ "result": result, "reason": format!("{:?}", self.reason), "message": self.message });
         if let Some(artifact) = &self.artifact {
-            report["artifact"] = artifact.to_json();
+            report["artifact"] = json!(artifact);
+        }
+        if let Some(bytes) = self.volume_bytes_min {
+            report["volumeBytesMin"] = bytes.into();
+        }
+        if let Some(Loaded { nodes, duration }) = self.loaded {
+            report["loaded"] = json!({ "nodes": nodes, "seconds": duration.as_secs_f64() });
         }
         if let Some(zookeeper) = self.zookeeper {
             report["zookeeper"] = zookeeper.to_json();
@@ -178,7 +200,8 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
-    use zke_storage::LogId;
+    use zke_backups::Verified;
+    use zke_storage::{ArchiveHeader, LogId};
     use zke_tree::{EnsembleId, MemberId};
 
     use super::*;
@@ -191,8 +214,10 @@ mod tests {
             zxid: Zxid(0xc_000e_02b8),
             created_ms: 5,
             server_version: "0.1.0".to_owned(),
+            spec: None,
         };
-        Artifact { path: path.to_owned(), size_bytes: 7, sha256: "ff".repeat(32), header }
+        let (sha256, plain_sha256) = ("ff".repeat(32), "ee".repeat(32));
+        Artifact::from(&Verified { path: path.to_owned(), size_bytes: 7, sha256, plain_sha256, header })
     }
 
     #[test]

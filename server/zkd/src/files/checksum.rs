@@ -1,38 +1,11 @@
-//! Readers that compute the SHA-256 of the bytes that they read, and can compare it with an expected checksum.
+//! A reader that compares the SHA-256 of the bytes that it reads with an expected checksum.
 //!
 //! A file on a shared volume may change between two reads, or during a read. So a restore verifies the bytes that it
 //! has used, not those of an earlier read.
 
 use std::io::{self, Read};
 
-use sha2::{Digest as _, Sha256};
-
-/// A reader that computes the checksum of the bytes that it passes on.
-pub struct ChecksumReader<R> {
-    source: R,
-    hash: Sha256,
-    bytes: u64,
-}
-
-impl<R> ChecksumReader<R> {
-    pub fn new(source: R) -> Self {
-        Self { source, hash: Sha256::new(), bytes: 0 }
-    }
-
-    /// Returns the checksum of all bytes read, in lower-case hex, and their number.
-    pub fn finish(self) -> (String, u64) {
-        (hex(self.hash), self.bytes)
-    }
-}
-
-impl<R: Read> Read for ChecksumReader<R> {
-    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        let len = self.source.read(buf)?;
-        self.hash.update(&buf[..len]);
-        self.bytes += len as u64;
-        Ok(len)
-    }
-}
+use zke_backups::{Checksum, Checksummed};
 
 /// The bytes differ from those that were verified before.
 #[derive(Debug, thiserror::Error)]
@@ -47,14 +20,14 @@ pub struct ChecksumMismatch {
 /// A reader that fails at the end with [`ChecksumMismatch`] unless the bytes have the expected checksum. A caller
 /// that reads to the end before it uses the data therefore uses only verified bytes.
 pub struct VerifyingReader<R> {
-    source: ChecksumReader<R>,
+    source: Checksummed<R>,
     /// The expected checksum, in hex.
     expected: String,
 }
 
 impl<R> VerifyingReader<R> {
     pub fn new(source: R, sha256: &str) -> Self {
-        Self { source: ChecksumReader::new(source), expected: sha256.to_owned() }
+        Self { source: Checksum::default().attach(source), expected: sha256.to_owned() }
     }
 }
 
@@ -62,7 +35,7 @@ impl<R: Read> Read for VerifyingReader<R> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         let len = self.source.read(buf)?;
         if len == 0 && !buf.is_empty() {
-            let found = hex(self.source.hash.clone());
+            let found = self.source.checksum.hex();
             if !found.eq_ignore_ascii_case(&self.expected) {
                 let expected = self.expected.clone();
                 return Err(io::Error::new(io::ErrorKind::InvalidData, ChecksumMismatch { found, expected }));
@@ -70,11 +43,6 @@ impl<R: Read> Read for VerifyingReader<R> {
         }
         Ok(len)
     }
-}
-
-/// Returns the checksum in lower-case hex.
-pub fn hex(hash: Sha256) -> String {
-    hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

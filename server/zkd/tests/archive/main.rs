@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod beside_zookeeper;
+mod bucket;
+mod encrypted;
 #[path = "../client/fetch.rs"]
 mod fetch;
 mod import;
@@ -14,6 +16,7 @@ mod members;
 mod program;
 mod roles;
 mod targets;
+mod verify;
 mod zookeeper;
 
 use std::fs::{self, File};

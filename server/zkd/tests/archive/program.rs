@@ -30,19 +30,24 @@ pub struct Ended {
     pub stderr: String,
 }
 
-/// Runs a command to its end and reads its report.
+/// Returns a command that has not started yet.
+pub fn command(arguments: &[&str]) -> Command {
+    let mut command = Command::new(zkd_or(env!("CARGO_BIN_EXE_zkd")));
+    command.args(arguments);
+    command
+}
+
 pub fn zkd(arguments: &[&str]) -> Ended {
+    run(&mut command(arguments))
+}
+
+/// Runs a command to its end and reads its report.
+pub fn run(command: &mut Command) -> Ended {
     let folder = TempDir::new().unwrap();
     let report = folder.path().join("report");
-    let output = Command::new(zkd_or(env!("CARGO_BIN_EXE_zkd")))
-        .args(arguments)
-        .arg("--report")
-        .arg(&report)
-        .stdin(Stdio::null())
-        .output()
-        .unwrap();
+    let output = command.arg("--report").arg(&report).stdin(Stdio::null()).output().unwrap();
     let stderr = String::from_utf8(output.stderr).unwrap();
-    let written = fs::read(&report).unwrap_or_else(|error| panic!("{arguments:?}: {error}: {stderr}"));
+    let written = fs::read(&report).unwrap_or_else(|error| panic!("{command:?}: {error}: {stderr}"));
     Ended { code: output.status.code(), report: serde_json::from_slice(&written).unwrap(), stderr }
 }
 

@@ -35,6 +35,7 @@ fn archive_of(mut capture: Capture) -> (ArchiveHeader, Vec<u8>) {
         zxid: capture.zxid,
         created_ms: 0,
         server_version: "0".to_owned(),
+        spec: None,
     };
     (header.clone(), pack(&header, &content))
 }

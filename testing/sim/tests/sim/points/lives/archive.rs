@@ -49,6 +49,7 @@ fn header() -> ArchiveHeader {
         zxid: Zxid(5),
         created_ms: 6,
         server_version: "0.1.0".to_owned(),
+        spec: None,
     }
 }
 
@@ -57,7 +58,7 @@ fn take(disk: &SimDisk, content_bytes: usize, told: &mut bool) -> Result<(), Fai
     let mut unfinished = Folder::new(disk.clone()).begin(NAME, &header()).map_err(failed)?;
     unfinished.write(&vec![7; content_bytes]).map_err(failed)?;
     let written = unfinished.close().map_err(failed)?;
-    written.publish(|verified| serde_json::json!({ "sha256": verified.sha256 })).map_err(failed)?;
+    written.publish().map_err(failed)?;
     *told = true;
     Ok(())
 }

@@ -1,0 +1,60 @@
+//! Classifies the errors of a store.
+//!
+//! Messages contain only the status and the error code of an answer. Its body can repeat the request with its tokens.
+
+use std::iter::successors;
+
+use object_store::RetryError;
+
+use crate::error::ErrorKind;
+
+/// Maximum length of an error code. Real ones have up to about 50 letters.
+const CODE_BYTES_MAX: usize = 64;
+
+/// Returns the kind of an error, and its cause with advice.
+pub(super) fn classify(error: &object_store::Error) -> (ErrorKind, String) {
+    use ErrorKind::*;
+    let detail = detail(error);
+    let wrong_region = (InvalidRequest, "the store refused the region; set that of the bucket");
+    let (kind, advice) = match answer(error) {
+        Some((_, "NoSuchBucket" | "ContainerNotFound")) => {
+            (BucketNotFound, "the bucket does not exist; create it, or correct its name")
+        }
+        Some((_, "QuotaExceeded" | "XMinioAdminBucketQuotaExceeded") | (507, _)) => {
+            (NoSpace, "the bucket or its quota is full")
+        }
+        Some((401 | 403, _) | (_, "ExpiredToken" | "InvalidToken" | "InvalidAuthenticationInfo")) => {
+            (AccessDenied, "access was denied; check the keys and their permissions")
+        }
+        Some((_, "AuthorizationHeaderMalformed" | "IllegalLocationConstraintException")) => wrong_region,
+        _ if matches!(error, object_store::Error::NotFound { .. }) => (NotFound, "it does not exist"),
+        Some((404, _)) => (NotFound, "it does not exist"),
+        Some((408 | 429 | 500.., _)) => (StoreUnreachable, "the store is not available; try again later"),
+        Some(_) => (IoFailed, "the store refused the request"),
+        // The library has no public types for the next two errors.
+        None if detail.contains("redirect without LOCATION") => wrong_region,
+        None if detail.contains("peer certificate") => {
+            (StoreUnreachable, "the certificate of the store is not trusted; check the endpoint and the CA")
+        }
+        None => (StoreUnreachable, "the store sent no valid answer; check the endpoint and the network"),
+    };
+    (kind, format!("{advice} ({detail})"))
+}
+
+/// Returns the status and code of the answer, or else the innermost cause.
+pub(super) fn detail(error: &object_store::Error) -> String {
+    match answer(error) {
+        Some((status, code)) => format!("HTTP {status} {code}").trim_end().to_owned(),
+        None => causes(error).last().map(ToString::to_string).unwrap_or_default(),
+    }
+}
+
+fn answer(error: &object_store::Error) -> Option<(u16, &str)> {
+    let request = causes(error).find_map(|cause| cause.downcast_ref::<RetryError>())?;
+    let code = request.body().and_then(|body| Some(body.split_once("<Code>")?.1.split_once('<')?.0));
+    Some((request.status()?.as_u16(), code.filter(|code| code.len() <= CODE_BYTES_MAX).unwrap_or_default()))
+}
+
+fn causes(error: &object_store::Error) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+    successors(Some(error as &(dyn std::error::Error + 'static)), |cause| (*cause).source())
+}

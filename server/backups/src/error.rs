@@ -1,0 +1,79 @@
+//! The errors of this crate. Their kinds are the reasons in the reports of Jobs.
+
+use std::fmt::Display;
+use std::io;
+
+use zke_storage::ArchiveError;
+
+/// A failure whose message includes its cause.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct Error {
+    pub kind: ErrorKind,
+    pub message: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ErrorKind {
+    InvalidRequest,
+    NotFound,
+    /// The keys of the store are missing or wrong, or lack a permission.
+    AccessDenied,
+    BucketNotFound,
+    /// The store does not answer, reports a fault of its own, or has an untrusted certificate.
+    StoreUnreachable,
+    /// The age key is missing, malformed or not that of the archive.
+    WrongKey,
+    Corrupt,
+    /// The archive is intact, but not the expected one.
+    ChecksumMismatch,
+    NewerFormat,
+    /// Another process writes the same backup.
+    InUse,
+    NoSpace,
+    IoFailed,
+}
+
+impl Error {
+    pub(crate) fn new(kind: ErrorKind, message: impl Into<String>) -> Error {
+        Error { kind, message: message.into() }
+    }
+
+    /// Describes an I/O error, unless it already wraps an [`Error`]. `attempt` completes "cannot …".
+    pub fn io(attempt: impl Display, error: &io::Error) -> Error {
+        if let Some(wrapped) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
+            return wrapped.clone();
+        }
+        if let Some(wrapped) = error.get_ref().and_then(|inner| inner.downcast_ref::<ArchiveError>()) {
+            return wrapped.into();
+        }
+        let kind = match error.kind() {
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ErrorKind::NoSpace,
+            io::ErrorKind::NotFound => ErrorKind::NotFound,
+            _ => ErrorKind::IoFailed,
+        };
+        Error::new(kind, format!("cannot {attempt}: {error}"))
+    }
+}
+
+impl From<&ArchiveError> for Error {
+    fn from(error: &ArchiveError) -> Error {
+        let kind = match error {
+            ArchiveError::Newer { .. } => ErrorKind::NewerFormat,
+            ArchiveError::Io { file, source, .. } => return Error::io(format_args!("read {file}"), source),
+            ArchiveError::NotAnArchive { .. }
+            | ArchiveError::Damaged { .. }
+            | ArchiveError::Cut { .. }
+            | ArchiveError::Appended { .. } => ErrorKind::Corrupt,
+        };
+        Error::new(kind, error.to_string())
+    }
+}
+
+/// Converts [`ErrorKind::NotFound`] to `None`.
+pub(crate) fn if_found<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(error) if error.kind == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}

@@ -1,0 +1,89 @@
+//! Computes the size of a restored state from the bytes of a snapshot, without building its tree.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::acl::access_list::AccessList;
+use crate::acl::table::AclTable;
+use crate::snapshot::restore::{CorruptSnapshot, FrameReader, NodeSink};
+use crate::snapshot::{FIXED_BYTES, NODE_BYTES, lists_bytes};
+use crate::tree::record::Record;
+
+/// The number of nodes in one page of lengths. Pages keep the memory small if the numbers of the nodes have gaps.
+const PAGE: u32 = 64;
+
+/// Counts what a new ensemble keeps of a snapshot. It holds the sessions, the lists and about five bytes for each node.
+pub struct RestoredSize {
+    frames: FrameReader,
+    sums: Sums,
+}
+
+impl Default for RestoredSize {
+    fn default() -> Self {
+        let sums =
+            Sums { acls: AclTable::new(), prefixes: BTreeMap::new(), early: BTreeMap::new(), bytes: 0 };
+        Self { frames: FrameReader::new(), sums }
+    }
+}
+
+impl RestoredSize {
+    /// # Errors
+    /// [`CorruptSnapshot`]. Do not feed more bytes after an error.
+    pub fn feed(&mut self, chunk: &[u8]) -> Result<(), CorruptSnapshot> {
+        self.frames.feed(chunk, &mut self.sums)
+    }
+
+    /// Returns [`State::snapshot_bytes`](crate::State::snapshot_bytes) after a restore that ends the sessions. It is
+    /// higher by the old list of servers, and by the lists that only ephemeral nodes use.
+    ///
+    /// # Errors
+    /// [`CorruptSnapshot`] if bytes are missing. The digest is not checked.
+    pub fn finish(self) -> Result<u64, CorruptSnapshot> {
+        let (facts, _) = self.frames.end()?;
+        Ok(FIXED_BYTES + lists_bytes(facts.apply_level, &self.sums.acls) + self.sums.bytes)
+    }
+}
+
+struct Sums {
+    acls: AclTable,
+    /// The length of each node's path with a final slash, or 0 if it is not known yet.
+    prefixes: BTreeMap<u32, Box<[u32; PAGE as usize]>>,
+    /// The numbers and name lengths of nodes that came before an ancestor, by their parent.
+    early: BTreeMap<u32, Vec<(u32, u32)>>,
+    bytes: u64,
+}
+
+impl Sums {
+    fn prefix(&mut self, index: u32) -> &mut u32 {
+        &mut self.prefixes.entry(index / PAGE).or_insert_with(|| Box::new([0; _]))[(index % PAGE) as usize]
+    }
+}
+
+impl NodeSink for Sums {
+    fn push_list(&mut self, _: u32, list: AccessList) -> Result<(), &'static str> {
+        self.acls.acquire(Arc::new(list));
+        Ok(())
+    }
+
+    fn push(&mut self, record: Record) -> Result<(), &'static str> {
+        if record.extra().owner().session().is_some() {
+            return Ok(());
+        }
+        self.bytes += NODE_BYTES + record.data.map_or(0, |data| data.len() as u64);
+        let node = (record.index, record.name.len() as u32);
+        let prefix = record.parent.map_or(0, |parent| *self.prefix(parent));
+        if let (Some(parent), 0) = (record.parent, prefix) {
+            self.early.entry(parent).or_default().push(node);
+            return Ok(());
+        }
+        let mut pending = vec![(prefix, node)];
+        while let Some((prefix, (index, name_len))) = pending.pop() {
+            let path_len = prefix.saturating_add(name_len);
+            self.bytes += u64::from(path_len);
+            let prefix = path_len.saturating_add(1);
+            *self.prefix(index) = prefix;
+            pending.extend(self.early.remove(&index).into_iter().flatten().map(|child| (prefix, child)));
+        }
+        Ok(())
+    }
+}

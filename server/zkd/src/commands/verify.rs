@@ -1,0 +1,90 @@
+//! `zkd verify`: checks whether an archive can be restored, or the files of ZooKeeper can be imported. It writes nothing.
+
+use std::io::{self, Read as _};
+use std::time::Instant;
+
+use clap::Args;
+use zke_backups::{Archive, Location};
+use zke_consensus::{load_archive, volume_bytes_min};
+use zke_tree::{RestoredSize, State};
+use zke_wire::Zxid;
+
+use super::file::Input;
+use super::report::{Failure, Loaded, Outcome, Reason, Report};
+use super::{ReportTo, import, source};
+
+#[derive(Debug, Clone, Args)]
+pub struct Verify {
+    /// The archive: a file, s3://BUCKET/PATH or az://CONTAINER/PATH
+    #[arg(required_unless_present = "from")]
+    file: Option<Location>,
+    /// Also load the tree as a restore does, and check its digest. This needs as much memory as a server
+    #[arg(long, env = "ZKD_VERIFY_LOAD")]
+    load: bool,
+    /// Check whether zkd import accepts these directories: the dataDir of a stopped ZooKeeper server, and its dataLogDir if it has one.
+    /// Or the file that ZooKeeper's /commands/snapshot wrote
+    #[arg(long, value_name = "DIR[,LOGDIR]", conflicts_with = "file")]
+    from: Option<source::Source>,
+    /// Accept damaged files, if their newest intact state ends with this transaction
+    #[arg(long, value_name = "ZXID", require_equals = true, requires = "from", value_parser = import::parse_zxid)]
+    accept_loss: Option<Zxid>,
+    #[command(flatten)]
+    input: Input,
+    #[command(flatten)]
+    pub(super) report: ReportTo,
+}
+
+impl Verify {
+    pub(super) fn run(&self) -> Outcome<Report> {
+        match (&self.file, &self.from) {
+            (Some(file), _) => self.verify(file),
+            (None, Some(from)) => import::verify(from, self.accept_loss),
+            (None, None) => {
+                Err(Failure::new(Reason::InvalidRequest, "name an archive, or a directory with --from"))
+            }
+        }
+    }
+
+    fn verify(&self, file: &Location) -> Outcome<Report> {
+        let begun = Instant::now();
+        let ((tree_bytes, nodes), verified) = self.input.read(file, |archive| {
+            if self.load {
+                load(archive).map(|state| (state.snapshot_bytes(), Some(state.node_count())))
+            } else {
+                Ok((measure(archive)?, None))
+            }
+        })?;
+        let duration = begun.elapsed();
+        let mut message = format!(
+            "{file} is complete and correct: {} bytes, last zxid {}",
+            verified.size_bytes, verified.header.zxid
+        );
+        message
+            .extend(nodes.map(|nodes| format!("; loaded {nodes} nodes in {:.1} s", duration.as_secs_f64())));
+        Ok(Report {
+            artifact: Some((&verified).into()),
+            volume_bytes_min: Some(volume_bytes_min(tree_bytes)),
+            loaded: nodes.map(|nodes| Loaded { nodes, duration }),
+            ..Report::succeeded(message)
+        })
+    }
+}
+
+/// Builds the state with which a restored ensemble begins.
+fn load(archive: &mut Archive) -> io::Result<State> {
+    let mut state = load_archive(&archive.header().clone(), archive)?;
+    state.begin_new_ensemble(0).map_err(io::Error::other)?;
+    Ok(state)
+}
+
+/// Returns the size of the restored state, without building it.
+fn measure(archive: &mut Archive) -> io::Result<u64> {
+    let mut size = RestoredSize::default();
+    let mut buffer = vec![0; 64 << 10];
+    loop {
+        match archive.read(&mut buffer)? {
+            0 => return size.finish().map_err(io::Error::other),
+            len => size.feed(&buffer[..len]).map_err(io::Error::other)?,
+        }
+    }
+}
