@@ -22,6 +22,7 @@ annotations:
     - {kind: ZkUser, version: v1alpha1, name: zkusers.zkensemble.dev, displayName: User, description: Credentials for an application}
     - {kind: ZkBackup, version: v1alpha1, name: zkbackups.zkensemble.dev, displayName: Backup, description: One backup}
     - {kind: ZkBackupSchedule, version: v1alpha1, name: zkbackupschedules.zkensemble.dev, displayName: Schedule, description: Regular backups}
+    - {kind: ZkRestore, version: v1alpha1, name: zkrestores.zkensemble.dev, displayName: Restore, description: Restore of a backup in place}
     - {kind: ZkRecovery, version: v1alpha1, name: zkrecoveries.zkensemble.dev, displayName: Recovery, description: Recovery from a lost majority}
   artifacthub.io/crdsExamples: |
     - apiVersion: zkensemble.dev/v1alpha1

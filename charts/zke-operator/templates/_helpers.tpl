@@ -31,11 +31,11 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
   resources: [zkbackups]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [zkensemble.dev]
-  resources: [zkrecoveries, zkusers]
+  resources: [zkrecoveries, zkrestores, zkusers]
   verbs: [get, list, watch]
 # The patch is for objects that this version of the operator cannot fully parse.
 - apiGroups: [zkensemble.dev]
-  resources: [zkensembles/status, zkbackups/status, zkbackupschedules/status, zkrecoveries/status, zkusers/status]
+  resources: [zkensembles/status, zkbackups/status, zkbackupschedules/status, zkrecoveries/status, zkrestores/status, zkusers/status]
   verbs: [update, patch]
 - apiGroups: [monitoring.coreos.com]
   resources: [podmonitors]

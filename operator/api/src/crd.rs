@@ -6,7 +6,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use kube::CustomResourceExt;
 use serde_json::json;
 
-use crate::{ZkBackup, ZkBackupSchedule, ZkEnsemble, ZkRecovery, ZkUser};
+use crate::{ZkBackup, ZkBackupSchedule, ZkEnsemble, ZkRecovery, ZkRestore, ZkUser};
 
 /// The limit for lists and maps that have none of their own. Without it, one object with 300,000 empty items exhausts
 /// the memory of the operator. The lists that the operator writes to a status are far shorter: they have one item for
@@ -15,13 +15,20 @@ const ITEMS_MAX: i64 = 1_024;
 
 /// Every kind that the operator serves.
 pub fn crds() -> Vec<CustomResourceDefinition> {
-    vec![ZkEnsemble::crd(), ZkBackup::crd(), ZkBackupSchedule::crd(), ZkRecovery::crd(), ZkUser::crd()]
-        .into_iter()
-        .map(without_empty_names)
-        .map(with_protection_from_pruning)
-        .map(with_status_of_new_objects)
-        .map(with_bounded_lists_and_maps)
-        .collect()
+    vec![
+        ZkEnsemble::crd(),
+        ZkBackup::crd(),
+        ZkBackupSchedule::crd(),
+        ZkRecovery::crd(),
+        ZkRestore::crd(),
+        ZkUser::crd(),
+    ]
+    .into_iter()
+    .map(without_empty_names)
+    .map(with_protection_from_pruning)
+    .map(with_status_of_new_objects)
+    .map(with_bounded_lists_and_maps)
+    .collect()
 }
 
 /// Returns the name and the content of each file.

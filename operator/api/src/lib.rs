@@ -27,6 +27,7 @@ mod recorded;
 mod recovery;
 mod reference;
 pub mod request;
+mod restore;
 mod schedule;
 mod server;
 mod status;
@@ -66,6 +67,10 @@ pub use recovery::{
     Candidate, LogEnd, Recovered, RecoveryPhase, ZkRecovery, ZkRecoverySpec, ZkRecoveryStatus,
 };
 pub use reference::reference;
+pub use restore::{
+    CheckedArchive, RestorePhase, RestoreRecord, RestoredSubtree, Restoring, SafetyBackup, ZkRestore,
+    ZkRestoreSpec, ZkRestoreStatus,
+};
 pub use schedule::{
     ActiveBackup, BackupRetention, BackupTemplate, RetentionRule, Verification, Verify, ZkBackupSchedule,
     ZkBackupScheduleSpec, ZkBackupScheduleStatus,

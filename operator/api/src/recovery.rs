@@ -116,6 +116,6 @@ pub struct Recovered {
     pub lost_entries: u64,
 }
 
-const fn min_wait() -> Duration {
+pub(crate) const fn min_wait() -> Duration {
     Duration::from_ms(10 * 60_000)
 }

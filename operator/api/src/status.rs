@@ -6,7 +6,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{LogEnd, Recovered, TlsStatus};
+use crate::{LogEnd, Recovered, RestoreRecord, Restoring, TlsStatus};
 
 /// Most recently observed state of the ensemble, and the operation in progress.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
@@ -20,7 +20,7 @@ pub struct ZkEnsembleStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<String>,
 
-    /// ID of the ensemble, as 32 hex digits. It is stored on every disk. A ZkRecovery assigns a new ID.
+    /// ID of the ensemble, as 32 hex digits. It is stored on every disk. A recovery or a restore in place assigns a new ID.
     #[serde(default, rename = "ensembleID", skip_serializing_if = "Option::is_none")]
     pub ensemble_id: Option<String>,
 
@@ -144,6 +144,13 @@ pub struct ZkEnsembleStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub recoveries: Vec<Recovered>,
 
+    /// Attempts to restore the whole tree in place, the last 32 at most.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restores: Vec<RestoreRecord>,
+
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restoring: Option<Restoring>,
+
     /// Conditions that describe the current state of the ensemble.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
@@ -188,7 +195,7 @@ pub struct Endpoints {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct OperationStatus {
-    /// Bootstrap, Adopt, ScaleUp, ScaleDown, Update, Hibernate, Wake, Replace or Recover.
+    /// Bootstrap, Adopt, ScaleUp, ScaleDown, Update, Hibernate, Wake, Replace, Recover, PrepareRestore or Restore.
     #[serde(rename = "type")]
     pub type_: String,
     /// Target number of members.

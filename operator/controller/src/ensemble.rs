@@ -25,7 +25,7 @@ use kube::ResourceExt;
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Controller;
 use kube::runtime::reflector::ObjectRef;
-use zke_api::{NAME_LABEL, ZkRecovery, ZkUser};
+use zke_api::{NAME_LABEL, ZkRecovery, ZkRestore, ZkUser};
 
 use crate::ensemble::act::network_policies;
 use crate::ensemble::build::network_policy::OperatorPods;
@@ -77,6 +77,10 @@ fn controller(client: &Watches, namespace: Option<&str>, operator: OperatorPods)
         .watches_stream(watches::objects(client, namespace, ""), |recovery: DeserializeGuard<ZkRecovery>| {
             let recovery = recovery.0.ok()?;
             Some(ObjectRef::new(&recovery.spec.ensemble_ref.name).within(&recovery.namespace()?))
+        })
+        .watches_stream(watches::objects(client, namespace, ""), |restore: DeserializeGuard<ZkRestore>| {
+            let restore = restore.0.ok()?;
+            Some(ObjectRef::new(&restore.spec.ensemble_ref.name).within(&restore.namespace()?))
         })
         .watches_stream(changes::<NetworkPolicy>(client, namespace, ""), move |policy| {
             let mut concerned = ensembles.state();

@@ -1,7 +1,7 @@
 //! `zke-operator`: runs ZkEnsembles on Kubernetes.
 //!
-//! Each reconciled kind has a folder: [`ensemble`], [`backup`], [`schedule`], [`recovery`] and [`user`]. None of them
-//! imports another. The other folders are shared, and import no reconciler. `tests/layers.rs` states the whole order.
+//! Each reconciled kind has a folder: [`ensemble`], [`backup`], [`schedule`], [`recovery`], [`restore`] and [`user`].
+//! None of them imports another. The other folders are shared, and import no reconciler. `tests/layers.rs` states the whole order.
 
 mod access;
 mod args;
@@ -14,6 +14,7 @@ mod kubernetes;
 mod model;
 mod pod;
 mod recovery;
+mod restore;
 mod run;
 mod runtime;
 mod schedule;

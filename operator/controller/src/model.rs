@@ -6,5 +6,6 @@ pub mod metadata;
 pub mod names;
 pub mod ownership;
 pub mod pod_ids;
+pub mod restores;
 pub mod update_policy;
 pub mod when_deleted;

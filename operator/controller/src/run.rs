@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::Context as _;
-use futures::future::join5;
 use kube::runtime::events::{Recorder, Reporter};
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
@@ -22,7 +21,7 @@ use crate::runtime::http::{Readiness, bind, router};
 use crate::runtime::lease::{Candidate, LeaseValidity};
 use crate::runtime::metrics::Metrics;
 use crate::runtime::watches::Watches;
-use crate::{backup, ensemble, recovery, schedule, user};
+use crate::{backup, ensemble, recovery, restore, schedule, user};
 
 /// Runs until a signal is received. Only the lease uses `lease_runtime`.
 pub async fn run(args: Args, lease_runtime: &Handle) -> anyhow::Result<()> {
@@ -125,12 +124,12 @@ async fn watch(args: &Args, clients: &Clients, metrics: &Metrics, memory: &Arc<M
         backups: Default::default(),
         leadership: Default::default(),
     };
-    join5(
+    tokio::join!(
         ensemble::watch(&namespaces, &context, ensembles),
         backup::watch(&namespaces, &context),
         schedule::watch(&namespaces, &context),
         user::watch(&namespaces, &context),
         recovery::watch(&namespaces, &context),
-    )
-    .await;
+        restore::watch(&namespaces, &context),
+    );
 }

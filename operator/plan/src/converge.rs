@@ -335,7 +335,7 @@ pub(crate) fn mark_as_used(observed: &Observed, replicas: u32, ensemble_id: Ense
     (!claims.is_empty()).then_some(Decision::Act(Step::MarkClaims { claims, ensemble_id, initialized: true }))
 }
 
-fn claims_where(observed: &Observed, wanted: impl Fn(u32, &Claim) -> bool) -> Vec<ClaimMark> {
+pub(crate) fn claims_where(observed: &Observed, wanted: impl Fn(u32, &Claim) -> bool) -> Vec<ClaimMark> {
     let claims = observed.claims.iter().filter(|(ordinal, claim)| wanted(**ordinal, claim));
     claims.map(|(ordinal, claim)| ClaimMark { ordinal: *ordinal, uid: claim.uid.clone() }).collect()
 }

@@ -7,6 +7,7 @@ use crate::bootstrap::{start, verify_archive};
 use crate::hibernate::hibernate;
 use crate::recover::{former_majority, recover};
 use crate::replace::with_surge;
+use crate::restore::{begin_restore, continue_restore};
 use crate::running::run;
 use crate::template::renew_stuck;
 use crate::{
@@ -36,8 +37,14 @@ pub fn plan(observed: &Observed, desired: &Desired, operation: Option<&Operation
         return Decision::Wait(conflict);
     }
     let desired = &with_surge(observed, desired);
+    if let Some(restore) = operation.and_then(|begun| continue_restore(observed, desired, begun)) {
+        return restore;
+    }
     if let Some(renew) = renew_stuck(observed, desired, operation) {
         return renew;
+    }
+    if let Some(restore) = begin_restore(observed, desired, operation, ensemble_id) {
+        return restore;
     }
     if let Some(recovery) = recover(observed, desired, operation, ensemble_id) {
         return recovery;

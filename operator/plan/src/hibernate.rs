@@ -30,11 +30,12 @@ pub(crate) fn hibernate(observed: &Observed, latched: Option<&Operation>) -> Dec
 }
 
 /// Records the Hibernate operation in the status. An ensemble that has not served clients yet keeps the operation that
-/// starts it, and continues with that when it wakes.
+/// starts it, and continues with that when it wakes. So does an ensemble that is being restored.
 fn remember(observed: &Observed, latched: Option<&Operation>) -> Option<Decision> {
     let has_served = observed.initialized && observed.replicas.is_some();
     let may_replace = latched.is_none_or(|latched| {
-        latched.kind.requires_initialized() && latched.kind != OperationKind::Hibernate
+        latched.kind.requires_initialized()
+            && !matches!(latched.kind, OperationKind::Hibernate | OperationKind::PrepareRestore)
     });
     let ensemble_id = observed.ensemble_id.filter(|_| has_served && may_replace)?;
     let before = latched.and_then(|latched| latched.good.clone());

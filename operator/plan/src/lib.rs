@@ -15,6 +15,7 @@
 //! - a claim is deleted only when the spec asks for it and its disk is out of the committed membership, or when it
 //!   never held data (I7), or when it is replaced: then its volume is kept, unless the spec says otherwise;
 //! - an ensemble without a majority is recovered only with a person's consent, and after the lost members are fenced;
+//! - a restore in place changes no disk before a new id is latched, which needs a safety backup or that consent;
 //! - it never guesses: if something is not known, it returns a [`Reason`] to wait (I9).
 //!
 //! Requirements for the controller:
@@ -43,6 +44,7 @@ mod reason;
 mod recover;
 pub mod removal;
 mod replace;
+mod restore;
 pub mod retention;
 mod running;
 pub mod schedule;
@@ -56,8 +58,8 @@ pub use decide::plan;
 pub use fault::{Fault, FaultClocks, LOST_AFTER};
 pub use ids::{EnsembleId, InvalidId, MemberId, Revision};
 pub use observed::{
-    Budget, Claim, ClaimRetention, Consent, Desired, Disk, DiskState, Hold, JobState, Leader, Log, Member,
-    NodeState, ORDINALS_MAX, Observed, Pod, PodState, ReplacePolicy, Resize,
+    Budget, Claim, ClaimRetention, Consent, Desired, Disk, DiskState, Hold, InPlace, JobState, Leader, Log,
+    Member, NodeState, ORDINALS_MAX, Observed, Pod, PodState, ReplacePolicy, Resize, RestoreRequest,
 };
 pub use operation::{ClaimMark, Decision, Discard, Operation, OperationKind, Removal, RemovalBy, Step};
 pub use parts::{Outcomes, Part, Stage, Work};

@@ -65,10 +65,35 @@ pub struct Observed {
     pub due_apply_level: Option<u32>,
     /// The logs of the disks that answered.
     pub logs: BTreeMap<u32, Log>,
-    /// From the status: the ids that the ensemble had before its recoveries.
+    /// From the status: the ids that the ensemble had before its recoveries and restores.
     pub former_ids: BTreeSet<EnsembleId>,
     /// A user's consent to lose data, so that the ensemble with the present id can be recovered.
     pub consent: Option<Consent>,
+    pub in_place: InPlace,
+}
+
+/// The state of restores in place.
+#[derive(Clone, Debug, Default)]
+pub struct InPlace {
+    /// A request that confirms the present id, has a checked archive, and has not failed. While a restore is prepared,
+    /// only its own request counts.
+    pub request: Option<RestoreRequest>,
+    /// The safety backup of the restore that is being prepared.
+    pub safety_backup: JobState,
+    /// A member reports that it accepts clients. Older versions acknowledge writes for a moment after the leader has stopped.
+    pub has_ready_member: bool,
+    /// The latched operation of a restore has exceeded its time limit.
+    pub overdue: bool,
+    /// The former ids whose ensembles accept no clients, even if a majority of their disks returns.
+    pub stopped_ids: BTreeSet<EnsembleId>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RestoreRequest {
+    /// There is a destination for the safety backup.
+    pub can_back_up: bool,
+    /// The user accepts the loss of data, and the ensemble has been unavailable for long enough.
+    pub accepts_loss: bool,
 }
 
 /// The state of the node that a member's pod or volume is bound to.

@@ -26,7 +26,7 @@ pub struct Operation {
     /// this id.
     pub seed: Option<MemberId>,
     /// The previous ensemble id. In a bootstrap, it was abandoned before any client was served, and marks with it may
-    /// be replaced. In a recovery, it is the id of the ensemble that lost its majority.
+    /// be replaced. In a recovery, it is the id of the ensemble that lost its majority; in a restore, the replaced one.
     pub abandoned: Option<EnsembleId>,
     /// The previous template, which is restored if the new one fails.
     pub good: Option<Revision>,
@@ -69,6 +69,10 @@ pub enum OperationKind {
     Replace,
     /// Make a new ensemble from one disk of an ensemble that lost its majority.
     Recover,
+    /// Stop serving, and make the safety backup for a restore in place.
+    PrepareRestore,
+    /// Replace the data on all disks with an archive, under a new ensemble id.
+    Restore,
 }
 
 /// The deletion of a claim and then of its pod, so that the StatefulSet creates both again.
@@ -141,6 +145,10 @@ pub enum Step {
     },
     /// Make members accept clients.
     SetServing,
+    /// Make members refuse clients.
+    StopServing,
+    /// Back up the data that a restore is about to replace.
+    CreateSafetyBackup,
     DeleteClaim {
         ordinal: u32,
         uid: String,
@@ -220,7 +228,7 @@ pub struct ClaimMark {
 }
 
 impl OperationKind {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 11] = [
         Self::Bootstrap,
         Self::Adopt,
         Self::ScaleUp,
@@ -230,6 +238,8 @@ impl OperationKind {
         Self::Wake,
         Self::Replace,
         Self::Recover,
+        Self::PrepareRestore,
+        Self::Restore,
     ];
 
     /// Whether the operation changes the number of members.
@@ -237,9 +247,14 @@ impl OperationKind {
         matches!(self, Self::ScaleUp | Self::ScaleDown)
     }
 
+    /// Whether the operation is a part of a restore in place.
+    pub const fn is_restore(self) -> bool {
+        matches!(self, Self::PrepareRestore | Self::Restore)
+    }
+
     /// Whether the ensemble has served clients under its present id before the operation begins.
     pub(crate) const fn requires_initialized(self) -> bool {
-        !matches!(self, Self::Bootstrap | Self::Adopt | Self::Recover)
+        !matches!(self, Self::Bootstrap | Self::Adopt | Self::Recover | Self::Restore)
     }
 
     /// The name in the status.
@@ -254,6 +269,8 @@ impl OperationKind {
             Self::Wake => "Wake",
             Self::Replace => "Replace",
             Self::Recover => "Recover",
+            Self::PrepareRestore => "PrepareRestore",
+            Self::Restore => "Restore",
         }
     }
 
@@ -264,10 +281,12 @@ impl OperationKind {
 }
 
 impl Step {
-    /// Whether the step belongs to a replacement or a recovery, or protects the quorum, and changes no pod template.
+    /// Whether the step belongs to a replacement, recovery or restore, or protects the quorum, and changes no template.
     pub fn is_repair(&self, latched: Option<&Operation>) -> bool {
-        let repairs =
-            |operation: &Operation| matches!(operation.kind, OperationKind::Replace | OperationKind::Recover);
+        let repairs = |operation: &Operation| {
+            matches!(operation.kind, OperationKind::Replace | OperationKind::Recover)
+                || operation.kind.is_restore()
+        };
         match self {
             Self::Begin(operation) => repairs(operation),
             Self::SetBudget { .. } | Self::SetAside { .. } => true,
@@ -275,6 +294,7 @@ impl Step {
             | Self::RecreateStatefulSet { .. }
             | Self::RenewPod { .. }
             | Self::PutBack { .. } => false,
+            Self::SetServing => latched.is_none_or(repairs),
             _ => latched.is_some_and(repairs),
         }
     }
@@ -294,6 +314,8 @@ impl Step {
             Self::SetBudget { .. } => "SetBudget",
             Self::ChangeVoters { .. } => "ChangeVoters",
             Self::SetServing => "SetServing",
+            Self::StopServing => "StopServing",
+            Self::CreateSafetyBackup => "CreateSafetyBackup",
             Self::DeleteClaim { .. } => "DeleteClaim",
             Self::DeleteStatefulSet { .. } => "DeleteStatefulSet",
             Self::RecreateStatefulSet { .. } => "RecreateStatefulSet",

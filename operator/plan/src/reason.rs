@@ -80,6 +80,12 @@ pub enum Reason {
     Restoring,
     /// The data is good, but could not be written to the disk.
     RestoreFailed,
+    /// A restore in place waits for its safety backup.
+    SafetyBackupPending,
+    /// A restore in place writes the archive to the first disk.
+    ReplacingData,
+    /// A restore in place has recorded the new id, and its Job has failed.
+    ReplacingDataFailed,
     /// After the import, ZooKeeper's files have changed, are in use, or cannot be read.
     SourceChanged,
     /// The StatefulSet does not have the present pod template yet, or its controller has not observed it.
@@ -135,8 +141,9 @@ impl Reason {
             Self::VolumesChanging { .. } => "VolumesChanging",
             Self::ArchivePending => "ArchivePending",
             Self::ArchiveRefused => "ArchiveRefused",
-            Self::Restoring => "Restoring",
-            Self::RestoreFailed => "RestoreFailed",
+            Self::SafetyBackupPending => "SafetyBackupPending",
+            Self::Restoring | Self::ReplacingData => "Restoring",
+            Self::RestoreFailed | Self::ReplacingDataFailed => "RestoreFailed",
             Self::SourceChanged => "SourceChanged",
             Self::TemplatePending => "TemplatePending",
             Self::Renewing { .. } => "Renewing",
@@ -171,6 +178,7 @@ impl Reason {
                 | Self::VersionTooOld { .. }
                 | Self::ArchiveRefused
                 | Self::RestoreFailed
+                | Self::ReplacingDataFailed
                 | Self::SourceChanged
                 | Self::CanaryFailed
                 | Self::ClusterDomainDiffers { .. }
@@ -234,7 +242,7 @@ impl fmt::Display for Reason {
             ),
             Self::DisksLost { ordinals } => write!(
                 formatter,
-                "the volumes of {} are empty, corrupt or lost, so no majority of the members has its data: restore these volumes, create a ZkRecovery to continue with the data of another member, or create the ensemble again from a backup",
+                "the volumes of {} are empty, corrupt or lost, so no majority of the members has its data: restore these volumes, create a ZkRecovery to continue with the data of another member, or a ZkRestore to continue from a backup",
                 Pods(ordinals)
             ),
             Self::NoMajority => formatter.write_str(
@@ -257,7 +265,7 @@ impl fmt::Display for Reason {
                 Pods(ordinals)
             ),
             Self::NoSurvivor => formatter.write_str(
-                "no member has data from which to recover: if the ZkRecovery has spec.survivor, delete it and create one without that field. Otherwise, create the ensemble again from a backup",
+                "no member has data from which to recover: if the ZkRecovery has spec.survivor, delete it and create one without that field. Otherwise, create a ZkRestore to continue from a backup",
             ),
             Self::VersionTooOld { ordinal } => write!(
                 formatter,
@@ -315,6 +323,13 @@ impl fmt::Display for Reason {
             }
             Self::RestoreFailed => formatter
                 .write_str("the data of spec.bootstrap is valid, but copying it to the first member has failed"),
+            Self::SafetyBackupPending => {
+                formatter.write_str("no client is served while the present data is backed up for a restore")
+            }
+            Self::ReplacingData => formatter.write_str("waiting for the backup to be copied to a member's volume"),
+            Self::ReplacingDataFailed => formatter.write_str(
+                "no client is served, because the old data is set aside and the backup could not be copied to a member. The operator tries again. To use another backup, such as the safety backup, create a ZkRestore that confirms the present status.ensembleID",
+            ),
             Self::SourceChanged => formatter.write_str(
                 "no client is accepted, because ZooKeeper may have newer data than was imported. To import again, delete this ZkEnsemble and its own claims, and create it again",
             ),

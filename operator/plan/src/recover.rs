@@ -47,7 +47,7 @@ pub(crate) fn recover(
 /// The status has this number, unless an operation was interrupted or a log shows more voters. Then any pod and any
 /// claim with data may belong to a voter, also a claim that was kept after a scaling. The result is never below the
 /// number of voters in a log, because their claims may be missing or lack our labels.
-fn possible_voters(observed: &Observed, latched: Option<&Operation>) -> u32 {
+pub(crate) fn possible_voters(observed: &Observed, latched: Option<&Operation>) -> u32 {
     let recorded = match latched {
         Some(latched) => (latched.kind == OperationKind::Recover).then_some(latched.replicas),
         None => observed.replicas,
@@ -64,13 +64,8 @@ fn possible_voters(observed: &Observed, latched: Option<&Operation>) -> u32 {
 
 /// Chooses the surviving disk and records it with a new ensemble id, after the lost members are fenced.
 fn choose_survivor(observed: &Observed, desired: &Desired, replicas: u32, old_id: EnsembleId) -> Decision {
-    let may_hold_data = |ordinal: &u32| {
-        observed.foreign_claims.contains(ordinal)
-            || observed.claims.get(ordinal).is_some_and(Claim::may_hold_data)
-    };
-    let silent: Vec<_> = observed.silent(replicas).into_iter().filter(may_hold_data).collect();
-    let unknown: Vec<_> =
-        silent.iter().copied().filter(|ordinal| !is_declared_lost(observed, *ordinal)).collect();
+    let silent = silent_with_data(observed, replicas);
+    let unknown = undeclared(observed, &silent);
     if !unknown.is_empty() {
         // The chosen survivor is restarting. That must not cause its claim to be treated as lost.
         let restarts = observed.ensemble_id != Some(old_id) && observed.nodes.is_empty();
@@ -99,12 +94,31 @@ fn choose_survivor(observed: &Observed, desired: &Desired, replicas: u32, old_id
     if has_majority(observed, old_id) == Some(true) {
         return Decision::Wait(Reason::MajorityIntact);
     }
-    if !silent.is_empty() {
-        let step = silent.iter().find_map(|ordinal| fence(observed, desired, *ordinal));
-        return step.unwrap_or(Decision::Wait(Reason::MembersNotFenced { ordinals: silent }));
+    if let Some(fence) = fence_all(observed, desired, silent) {
+        return fence;
     }
     let operation = Operation::new(OperationKind::Recover, replicas, observed.fresh_ensemble_id);
     Decision::Act(Step::Begin(Operation { seed: Some(seed), abandoned: Some(old_id), ..operation }))
+}
+
+/// Returns the members below `replicas` that do not answer and may hold data.
+pub(crate) fn silent_with_data(observed: &Observed, replicas: u32) -> Vec<u32> {
+    let may_hold_data = |ordinal: &u32| {
+        observed.foreign_claims.contains(ordinal)
+            || observed.claims.get(ordinal).is_some_and(Claim::may_hold_data)
+    };
+    observed.silent(replicas).into_iter().filter(may_hold_data).collect()
+}
+
+/// Returns the `silent` members that are not declared lost.
+pub(crate) fn undeclared(observed: &Observed, silent: &[u32]) -> Vec<u32> {
+    silent.iter().copied().filter(|ordinal| !is_declared_lost(observed, *ordinal)).collect()
+}
+
+/// Returns the next step that fences the `lost` members. `None` if there are none.
+pub(crate) fn fence_all(observed: &Observed, desired: &Desired, lost: Vec<u32>) -> Option<Decision> {
+    let step = lost.iter().find_map(|ordinal| fence(observed, desired, *ordinal));
+    step.or((!lost.is_empty()).then_some(Decision::Wait(Reason::MembersNotFenced { ordinals: lost })))
 }
 
 /// Whether Kubernetes or a person has declared the volume of a silent member lost. Silence alone is not enough: the
@@ -157,7 +171,7 @@ fn serve(observed: &Observed, begun: &Operation, leader: &Leader) -> Decision {
 /// so only a person can choose which data to keep.
 pub(crate) fn former_majority(observed: &Observed, latched: Option<&Operation>) -> Option<Reason> {
     let survivor = latched.and_then(|latched| latched.seed);
-    observed.former_ids.iter().find_map(|&found| {
+    observed.former_ids.difference(&observed.in_place.stopped_ids).find_map(|&found| {
         let votes = |disk: &Disk| disk.state == DiskState::Member && disk.ensemble_id == Some(found);
         let disks = observed.disks.iter().filter(|(_, disk)| votes(disk) && Some(disk.member_id) != survivor);
         let ordinals: Vec<_> = disks.map(|(ordinal, _)| *ordinal).collect();
@@ -166,8 +180,8 @@ pub(crate) fn former_majority(observed: &Observed, latched: Option<&Operation>) 
     })
 }
 
-/// Makes a disk blank if it still belongs to the ensemble from before a recovery, even if the disk returns much later.
-fn set_former_data_aside(observed: &Observed) -> Option<Decision> {
+/// Makes a disk blank if it still belongs to the ensemble from before a recovery or a restore, even much later.
+pub(crate) fn set_former_data_aside(observed: &Observed) -> Option<Decision> {
     let is_former = |id| observed.former_ids.contains(&id);
     let (ordinal, disk) = observed.disks.iter().find(|(_, disk)| disk.ensemble_id.is_some_and(is_former))?;
     Some(Decision::Act(Step::SetAside { ordinal: *ordinal, member_id: disk.member_id }))

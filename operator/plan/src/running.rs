@@ -56,6 +56,10 @@ pub(crate) fn run(
     let Some(leader) = leader else {
         return Decision::Wait(without_leader(observed, replicas));
     };
+    // A restore has ended, or its call to stop serving has arrived late.
+    if !leader.serving {
+        return Decision::Act(Step::SetServing);
+    }
     let replacement = Replacement { observed, desired, latched, leader, ensemble_id };
     let verification = verify_template(observed, latched, leader);
     // The API server may refuse the template indefinitely. Replacements continue with the StatefulSet's current
@@ -223,7 +227,7 @@ fn verify_template(observed: &Observed, latched: Option<&Operation>, leader: &Le
     let works = observed.pods.values().any(|pod| pod.state == PodState::Settled);
     let in_time = (0..leader.voting_replicas()).filter(|ordinal| !observed.late.contains(ordinal));
     let ordinals: Vec<_> = in_time.collect();
-    (leader.serving && is_new && is_tried && !works && !ordinals.is_empty())
+    (is_new && is_tried && !works && !ordinals.is_empty())
         .then_some(Decision::Wait(Reason::PodsPending { ordinals }))
 }
 

@@ -41,7 +41,7 @@ pub(crate) fn renew_stuck(
 fn is_stuck(observed: &Observed, latched: Option<&Operation>, ordinal: u32, pod: &Pod) -> bool {
     let disk = observed.disks.get(&ordinal);
     let nothing_founded = latched.is_some_and(|latched| {
-        latched.kind == OperationKind::Bootstrap
+        matches!(latched.kind, OperationKind::Bootstrap | OperationKind::Restore)
             && (latched.seed.is_none() || matches!(observed.restore, JobState::Waiting | JobState::Failed))
     }) && disk.is_none_or(|disk| disk.state == DiskState::Blank);
     // While an archive is restored to the first voter of a new ensemble, its pod may miss its start deadline. A restore

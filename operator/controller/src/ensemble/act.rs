@@ -31,7 +31,7 @@ use zke_admin::v1::{
     RaiseApplyLevelRequest, SetServingRequest, TakeControlRequest, TransferLeadershipRequest,
 };
 use zke_api::{ENSEMBLE_ID_ANNOTATION, INITIALIZED_ANNOTATION, RESTORED_FROM_ANNOTATION};
-use zke_plan::{ClaimMark, EnsembleId, MemberId, Revision, Step};
+use zke_plan::{ClaimMark, EnsembleId, MemberId, OperationKind, Revision, Step};
 
 use crate::ensemble::admin::Member;
 use crate::ensemble::build;
@@ -65,6 +65,14 @@ impl Actor<'_> {
         let result = match step {
             Step::CheckArchive => {
                 self.observation.restoration.check_archive(self.client, self.ensemble).await
+            }
+            Step::Restore { ordinal, member_id, ensemble_id }
+                if self.ensemble.is_in(OperationKind::Restore) =>
+            {
+                // The new ensemble counts control epochs from zero.
+                *self.control_epoch = None;
+                let in_place = &self.observation.in_place;
+                in_place.restore(self.client, self.ensemble, *ordinal, *member_id, *ensemble_id).await
             }
             Step::Restore { ordinal, member_id, ensemble_id } => {
                 let restoration = &self.observation.restoration;
@@ -103,7 +111,10 @@ impl Actor<'_> {
                 self.change_voters(*config_index, voters, retire).await
             }
             Step::TransferLeadership { to, term } => self.transfer_leadership(*to, *term).await,
-            Step::SetServing => self.set_serving().await,
+            Step::SetServing | Step::StopServing => self.set_serving(step).await,
+            Step::CreateSafetyBackup => {
+                self.observation.in_place.create_safety_backup(self.client, self.ensemble).await
+            }
         };
         let may_be_outdated = match &result {
             // Our control epoch may be outdated.
@@ -315,9 +326,11 @@ impl Actor<'_> {
         leader.change("TransferLeadership", call).await.map(drop)
     }
 
-    async fn set_serving(&mut self) -> Result<(), Error> {
-        let request =
-            SetServingRequest { control_epoch: self.control_epoch("SetServing").await?, serving: true };
+    async fn set_serving(&mut self, step: &Step) -> Result<(), Error> {
+        let request = SetServingRequest {
+            control_epoch: self.control_epoch(step.name()).await?,
+            serving: *step == Step::SetServing,
+        };
         let leader = self.leader("SetServing")?;
         leader
             .change("SetServing", |mut client| async move { client.set_serving(request).await })

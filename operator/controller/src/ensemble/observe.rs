@@ -32,6 +32,7 @@ pub use crate::ensemble::observe::backoff::Backoff;
 pub use crate::ensemble::observe::backups::Backups;
 use crate::ensemble::observe::policies::Policies;
 use crate::ensemble::observe::volumes::Volumes;
+use crate::ensemble::restore::in_place::InPlace;
 use crate::ensemble::restore::{self, Restoration};
 use crate::error::Error;
 use crate::kubernetes::warnings::Warnings;
@@ -59,6 +60,7 @@ pub struct Observation {
     pub silent: BTreeMap<u32, String>,
     pub warnings: Warnings,
     pub restoration: Restoration,
+    pub in_place: InPlace,
     /// The backups of this ensemble, including failed ones. `None` until they are known.
     pub backups: Option<Vec<ZkBackup>>,
     /// The ordinal of the leader, and its answer.
@@ -132,6 +134,11 @@ impl Observation {
             ask_members(ensemble, identity, &pods, silences),
         );
         let restoration = restoration?;
+        let chosen = answers.iter().find(|(_, answer)| seed.is_some_and(|seed| seed.0 == answer.member_id));
+        let target =
+            chosen.and_then(|(ordinal, _)| Some(restore::target(pods.get(ordinal)?, claims.get(ordinal))));
+        // The leader is asked later, so its view is newer than the result of the safety backup.
+        let in_place = Box::pin(InPlace::read(client, ensemble, target)).await?;
         let backups = backups.of(ensemble);
         let silent = silences.iter().map(|(ordinal, silence)| (*ordinal, silence.cause.clone())).collect();
         let mut observation = Self {
@@ -146,6 +153,7 @@ impl Observation {
             silent,
             warnings,
             restoration,
+            in_place,
             backups,
             leader: None,
             volumes: Volumes::default(),

@@ -176,6 +176,9 @@ impl Run<'_> {
             return Ok(self.failed(&error, Some(step.name())).await);
         }
         self.ensembles.memory.of(&self.ensemble.uid, |known| known.failure = None);
+        if matches!(step, Step::Restore { .. }) {
+            self.ensembles.memory.of(&self.ensemble.uid, |known| known.is_restore_cleaned_up = false);
+        }
         self.count_operation(step);
         tracing::info!(ensemble = self.ensemble.names.name, step = ?step, "completed a step of the plan");
         let target = next.operation.as_ref().and_then(|operation| operation.target.as_deref());

@@ -2,7 +2,9 @@
 //! writes it to the first member's disk. The plan decides when each Job is created.
 
 mod import;
+pub mod in_place;
 mod jobs;
+mod safety_backup;
 mod source;
 
 use std::collections::BTreeMap;

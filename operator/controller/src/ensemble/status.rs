@@ -8,6 +8,7 @@ pub mod events;
 mod latch;
 mod members;
 pub mod metrics;
+mod restores;
 pub mod second_operator;
 mod template_edits;
 mod upgrade;

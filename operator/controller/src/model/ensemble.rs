@@ -19,7 +19,7 @@ use crate::model::update_policy;
 /// The longest time for which an update holds a slot. The deadline is no limit, because each change of the spec extends
 /// it. This is enough for seven members that need 15 minutes each.
 const SLOT_TIME_MAX: SignedDuration = SignedDuration::from_hours(2);
-/// The maximum number of kept volumes, and of recoveries, in a status. Each kept volume costs one call in each
+/// The maximum number of kept volumes, recoveries or restores in a status. Each kept volume costs one call in each
 /// reconciliation.
 pub const HISTORY_MAX: usize = 32;
 /// The maximum number of templates in a status: one for each pod, four for future pods and rollbacks, and that of the
@@ -137,10 +137,21 @@ impl Ensemble {
             && condition::is_true(&self.status.conditions, condition::READY)
     }
 
-    /// Whether the claim is marked with the id of this ensemble, or with its id before a recovery.
+    /// Whether this operation is latched.
+    pub fn is_in(&self, kind: OperationKind) -> bool {
+        self.status.operation.as_ref().is_some_and(|operation| operation.type_ == kind.name())
+    }
+
+    /// Returns the ids that the ensemble had before its recoveries and restores.
+    pub fn former_ids(&self) -> impl Iterator<Item = &String> {
+        let restores = self.status.restores.iter().filter(|record| record.ensemble_id.is_some());
+        let recovered = self.status.recoveries.iter().map(|done| &done.previous_ensemble_id);
+        recovered.chain(restores.map(|record| &record.previous_ensemble_id))
+    }
+
+    /// Whether the claim is marked with the id of this ensemble, or with a former one.
     pub fn has_marked(&self, claim: &impl ResourceExt) -> bool {
-        let former = self.status.recoveries.iter().map(|done| &done.previous_ensemble_id);
-        former
+        self.former_ids()
             .chain(&self.status.ensemble_id)
             .any(|id| claim.annotations().get(ENSEMBLE_ID_ANNOTATION) == Some(id))
     }

@@ -164,6 +164,11 @@ impl Names {
         format!("{}-fill-{disk}", self.name)
     }
 
+    /// The Job of a restore in place. There is one for each ensemble id, because a later restore can use the same disk.
+    pub fn restore_in_place_job(&self, ensemble_id: &str) -> String {
+        format!("{}-fill-{ensemble_id:.16}", self.name)
+    }
+
     pub fn pod(&self, ordinal: u32) -> String {
         format!("{}-{ordinal}", self.name)
     }

@@ -4,16 +4,16 @@
 //! later.
 
 use std::cmp::Reverse;
-use std::time::Duration;
 
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use zke_api::RecoveryPhase::{Pending, Rejected, Running, Succeeded};
-use zke_api::condition::{self, condition};
 use zke_api::{
     Candidate, Recovered, RecoveryPhase, ZkEnsemble, ZkEnsembleStatus, ZkRecovery, ZkRecoverySpec,
-    ZkRecoveryStatus,
+    ZkRecoveryStatus, condition,
 };
+
+use crate::kubernetes::conditions::{Progress, set_progress};
+use crate::model::restores::end_of_wait;
 
 pub(super) fn has_ended(status: &ZkRecoveryStatus) -> bool {
     matches!(status.phase, Succeeded | Rejected)
@@ -48,21 +48,12 @@ pub(super) fn next(
         }
     };
     status.phase = phase;
-    let holds = [
-        (condition::READY, phase == Succeeded),
-        (condition::RECONCILING, !has_ended(&status)),
-        (condition::STALLED, phase == Rejected),
-    ];
-    for (type_, holds) in holds {
-        if holds || type_ == condition::READY {
-            condition::set(
-                &mut status.conditions,
-                condition(type_, holds, reason, &message, generation, Time(now)),
-            );
-        } else {
-            condition::clear(&mut status.conditions, type_);
-        }
-    }
+    let progress = match phase {
+        Succeeded => Progress::Ready,
+        Rejected => Progress::Stalled,
+        Pending | Running => Progress::Reconciling,
+    };
+    set_progress(&mut status.conditions, progress, reason, &message, generation, now);
     status
 }
 
@@ -125,10 +116,7 @@ fn judge(
             format!("{survivor} is not in status.candidates: correct or remove spec.survivor"),
         );
     }
-    let since = find(condition::AVAILABLE)
-        .filter(|available| available.status == "False")
-        .map(|available| available.last_transition_time.0);
-    match since.and_then(|since| since.checked_add(Duration::from(spec.min_wait)).ok()) {
+    match end_of_wait(ensemble, spec.min_wait) {
         Some(begin) if begin <= now => running,
         Some(begin) => (
             Pending,

@@ -51,11 +51,11 @@ impl Observation {
         let ensembles: Api<DynamicObject> = Api::namespaced_with(client.clone(), &namespace, &resource);
         let is_scheduled = |ensemble: &DynamicObject| ensemble.name_any() == schedule.spec.ensemble_ref.name;
         let is_needed =
-            |ensemble: &DynamicObject| is_scheduled(ensemble) || restored_from(&ensemble.data).is_some();
+            |ensemble: &DynamicObject| is_scheduled(ensemble) || !restored_from(&ensemble.data).is_empty();
         let ensembles = pages::list(&ensembles, &ListParams::default(), is_needed)
             .await
             .map_err(Error::kubernetes("listing the ensembles"))?;
-        let referenced = ensembles.iter().filter_map(|ensemble| restored_from(&ensemble.data));
+        let referenced = ensembles.iter().flat_map(|ensemble| restored_from(&ensemble.data));
         let hibernates = ensembles
             .iter()
             .any(|ensemble| is_scheduled(ensemble) && ensemble.data["spec"]["hibernate"] == true);
@@ -176,8 +176,9 @@ fn outcome(backup: &ZkBackup) -> Outcome {
     }
 }
 
-fn restored_from(ensemble: &serde_json::Value) -> Option<&str> {
-    ensemble.pointer("/spec/bootstrap/restore/backupRef/name")?.as_str()
+fn restored_from(ensemble: &serde_json::Value) -> Vec<&str> {
+    let paths = ["/spec/bootstrap/restore/backupRef/name", "/status/restoring/source/backup"];
+    paths.into_iter().filter_map(|path| ensemble.pointer(path)?.as_str()).collect()
 }
 
 #[cfg(test)]
@@ -188,7 +189,9 @@ mod tests {
     fn the_backup_reference_is_read_from_the_restore_spec() {
         let data =
             serde_json::json!({"spec": {"bootstrap": {"restore": {"backupRef": {"name": "last-good"}}}}});
-        assert_eq!(restored_from(&data), Some("last-good"));
-        assert_eq!(restored_from(&serde_json::json!({"spec": {"replicas": 3}})), None);
+        assert_eq!(restored_from(&data), ["last-good"]);
+        let in_place = serde_json::json!({"status": {"restoring": {"source": {"backup": "yesterday"}}}});
+        assert_eq!(restored_from(&in_place), ["yesterday"]);
+        assert_eq!(restored_from(&serde_json::json!({"spec": {"replicas": 3}})), [""; 0]);
     }
 }

@@ -59,6 +59,7 @@ impl Situation {
             logs: BTreeMap::new(),
             former_ids: BTreeSet::new(),
             consent: None,
+            in_place: zke_plan::InPlace::default(),
         };
         let desired = Desired {
             replicas: members,

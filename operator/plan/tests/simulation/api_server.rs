@@ -42,19 +42,20 @@ impl World {
             return;
         }
         let Some((member_id, ensemble_id, JobState::Running)) = self.restore else { return };
-        if self.blank_disk(0, member_id).is_some() {
-            assert!(
-                self.archive.is_some_and(Archive::is_good),
-                "restored from {:?}, which cannot be read",
-                self.archive
-            );
-            self.bootstrap(0, member_id, ensemble_id, self.archive);
+        let archive = self.restores.archive.or(self.archive);
+        let ordinal =
+            self.claims().find(|ordinal| self.volumes[ordinal].disk.member_id == member_id).unwrap_or(0);
+        if archive.is_some() && archive == self.restores.vanished {
+            self.restore = Some((member_id, ensemble_id, JobState::Failed));
+        } else if self.blank_disk(ordinal, member_id).is_some() {
+            assert!(archive.is_some_and(Archive::is_good), "restored from {archive:?}, which cannot be read");
+            self.bootstrap(ordinal, member_id, ensemble_id, archive);
             self.restore = Some((member_id, ensemble_id, JobState::Succeeded));
         }
     }
 
     pub fn operator_crashes(&mut self) -> bool {
-        let crashes = self.faults && self.random.one_in(10);
+        let crashes = self.faults && self.random.one_in(10) || self.killed_at == Some(self.history().len());
         // Most rounds end early because of a failed call, which does not clear the process's memory.
         if crashes && self.random.one_in(10) {
             self.fault_clocks = zke_plan::FaultClocks::default();
@@ -83,6 +84,7 @@ impl World {
                 | Step::MarkResized { .. }
                 | Step::RemovePod { .. }
                 | Step::CheckArchive
+                | Step::CreateSafetyBackup
                 | Step::Restore { .. }
         );
         if !to_kubernetes {
@@ -96,6 +98,7 @@ impl World {
             return false;
         }
         self.note(&format!("{step:?}"));
+        self.latch_restore(step);
         match step {
             Step::Begin(operation) => {
                 if let (OperationKind::Recover, Some(old), Some(seed)) =
@@ -104,7 +107,7 @@ impl World {
                     self.assert_may_recover(old, seed, seen);
                     self.status.former_ids.extend(self.status.ensemble_id);
                     self.status.config_index = 0;
-                } else if self.status.initialized {
+                } else if self.status.initialized && operation.kind != OperationKind::Restore {
                     assert_eq!(
                         self.status.ensemble_id,
                         Some(operation.ensemble_id),
@@ -175,6 +178,7 @@ impl World {
                         // The disk of an ensemble that was abandoned before it served clients holds no data, and
                         // neither does a retired disk.
                         let other = volume.disk.ensemble_id.filter(|id| *id != ensemble_id);
+                        let other = other.filter(|id| !self.restores.replaced.contains(id));
                         let other = other.and_then(|id| self.ensembles.get(&id));
                         let holds_data = other.is_some_and(|other| {
                             other.serving && !other.retired.contains(&volume.disk.member_id)
@@ -218,6 +222,8 @@ impl World {
             Step::ChangeVoters { config_index, voters, retire } => {
                 self.change_voters(config_index, voters, retire);
             }
+            Step::StopServing => self.led().into_iter().for_each(|ensemble| ensemble.serving = false),
+            Step::CreateSafetyBackup => self.create_safety_backup(),
             Step::SetServing => {
                 if let Some(ensemble) = self.led() {
                     ensemble.serving = true;
@@ -272,7 +278,9 @@ impl World {
                         assert!(!leaving || !was_seen, "volume {ordinal} is deleted by a hibernation");
                         continue;
                     }
-                    for ensemble in self.ensembles.values() {
+                    for (_, ensemble) in
+                        self.ensembles.iter().filter(|(id, _)| !self.restores.replaced.contains(id))
+                    {
                         // A learner is allowed here: a late call of an earlier operator may have added it.
                         let votes = ensemble.is_voter(volume.disk.member_id);
                         assert!(!votes, "I3: pod {ordinal} taken away while its disk is a voter's");
@@ -304,7 +312,7 @@ impl World {
         );
         assert!(!volume.is_foreign, "the claim of another ensemble is deleted");
         assert!(!self.desired.hibernate, "claim {ordinal} is deleted while the ensemble hibernates");
-        for ensemble in self.ensembles.values() {
+        for (_, ensemble) in self.ensembles.iter().filter(|(id, _)| !self.restores.replaced.contains(id)) {
             // A learner that a late call of an earlier operator added never has the only copy.
             let votes = ensemble.is_voter(volume.disk.member_id);
             assert!(!votes, "I7: claim {ordinal} deleted while its disk is a voter's");

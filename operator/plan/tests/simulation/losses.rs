@@ -41,6 +41,13 @@ impl World {
         self.endings += 1;
     }
 
+    /// Takes the node of a member away for maintenance.
+    pub(crate) fn cordon(&mut self, ordinal: u32) {
+        let volume = self.volumes.get_mut(&ordinal).expect("a member");
+        volume.outage = Some(Outage { node: NodeState::Cordoned, since: self.ticks, until: None });
+        volume.pod.iter_mut().for_each(Pod::end_process);
+    }
+
     pub(crate) fn run_nodes(&mut self) {
         for volume in self.volumes.values_mut() {
             volume.pod.take_if(|pod| pod.is_deleted && volume.outage.is_none());
@@ -99,7 +106,8 @@ impl World {
     }
 
     pub(crate) fn discard(&mut self, discard: &Discard) {
-        let is_fence = self.consent.is_some() && discard.volume == ClaimRetention::Retain;
+        let is_fence =
+            (self.consent.is_some() || self.restore_may_fence()) && discard.volume == ClaimRetention::Retain;
         let crashes = self.operator_crashes();
         let volume =
             self.volumes.get_mut(&discard.ordinal).filter(|volume| volume.claim.uid == discard.claim_uid);

@@ -14,6 +14,7 @@ mod parts;
 mod pods;
 mod raft;
 mod random;
+mod restores;
 mod template;
 mod users;
 mod volumes;
@@ -144,12 +145,15 @@ fn recover(world: &mut World, seed: u64) -> Option<Reason> {
     }
 }
 
+/// The length of the random tests. The default takes a few seconds. For a full run, set ZKE_STEPS=1000000.
+fn steps() -> u64 {
+    std::env::var("ZKE_STEPS").map_or(200_000, |steps| steps.parse().expect("a number"))
+}
+
 #[test]
 fn no_simulation_breaks_an_invariant_and_most_end_ready() {
-    // This takes a few seconds. For a full run, set ZKE_STEPS=1000000.
-    let steps: u64 = std::env::var("ZKE_STEPS").map_or(200_000, |steps| steps.parse().expect("a number"));
     let (mut taken, mut ready, mut seeds) = (0, 0, 0);
-    while taken < steps {
+    while taken < steps() {
         let world = run(seeds);
         taken += world.looks;
         ready += u64::from(world.is_ready());
@@ -166,16 +170,18 @@ const SEEDS_FOR_A_MUTANT: u64 = 3000;
 
 #[test]
 fn the_simulation_detects_every_mutant() {
-    for mutant in Mutant::ALL {
-        let noticed = (0..SEEDS_FOR_A_MUTANT).find_map(|seed| {
-            let panic = std::panic::catch_unwind(|| run_with(seed, Some(mutant))).err()?;
-            let literal = panic.downcast_ref::<&str>().copied();
-            let said = panic.downcast_ref::<String>().map(String::as_str).or(literal).unwrap_or_default();
-            Some((seed, said.lines().next().unwrap_or_default().to_owned()))
-        });
-        let (seed, said) = noticed.unwrap_or_else(|| panic!("{mutant:?} was not noticed"));
-        println!("{mutant:?} is noticed with seed {seed}: {said}");
-    }
+    Mutant::ALL.into_iter().for_each(|mutant| detect(mutant, run_with));
+}
+
+fn detect(mutant: Mutant, run_with: fn(u64, Option<Mutant>) -> World) {
+    let noticed = (0..SEEDS_FOR_A_MUTANT).find_map(|seed| {
+        let panic = std::panic::catch_unwind(|| run_with(seed, Some(mutant))).err()?;
+        let literal = panic.downcast_ref::<&str>().copied();
+        let said = panic.downcast_ref::<String>().map(String::as_str).or(literal).unwrap_or_default();
+        Some((seed, said.lines().next().unwrap_or_default().to_owned()))
+    });
+    let (seed, said) = noticed.unwrap_or_else(|| panic!("{mutant:?} was not noticed"));
+    println!("{mutant:?} is noticed with seed {seed}: {said}");
 }
 
 #[test]

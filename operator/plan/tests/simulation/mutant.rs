@@ -77,6 +77,20 @@ pub enum Mutant {
     TrustsTheResize,
     /// The apply level is raised while members still wait for their update.
     RaisesLevelEarly,
+    /// The safety backup is made while members still serve.
+    BacksUpWhileServing,
+    /// A failed safety backup counts as good.
+    TrustsTheSafetyBackup,
+    /// An ensemble without a majority is restored although the user has not accepted the loss.
+    RestoresWithoutConsent,
+    /// A restore treats members that do not answer as lost.
+    RestoresWithoutFence,
+    /// A disk is set aside before the new id is recorded.
+    SetsAsideTooEarly,
+    /// The first disk begins an empty ensemble.
+    RestoresNothing,
+    /// Clients are accepted while the restore can still start again.
+    ServesDuringRestore,
 }
 
 impl Mutant {
@@ -114,6 +128,16 @@ impl Mutant {
         Self::IgnoresTheWindow,
         Self::TrustsTheResize,
         Self::RaisesLevelEarly,
+    ];
+
+    pub const OF_RESTORES: [Self; 7] = [
+        Self::BacksUpWhileServing,
+        Self::TrustsTheSafetyBackup,
+        Self::RestoresWithoutConsent,
+        Self::RestoresWithoutFence,
+        Self::SetsAsideTooEarly,
+        Self::RestoresNothing,
+        Self::ServesDuringRestore,
     ];
 
     /// Whether the mutant only prevents progress. All other mutants must be detected by the damage that they cause, so
@@ -201,6 +225,20 @@ impl Mutant {
                 observed.claims.retain(|ordinal, _| observed.disks.contains_key(ordinal))
             }
             Self::RecoversOldestLog => observed.logs.values_mut().for_each(|log| log.index = !log.index),
+            Self::BacksUpWhileServing if operation.as_ref().is_some_and(|begun| begun.kind.is_restore()) => {
+                observed.leader.iter_mut().for_each(|leader| leader.serving = false);
+            }
+            Self::TrustsTheSafetyBackup if observed.in_place.safety_backup == JobState::Failed => {
+                observed.in_place.safety_backup = JobState::Succeeded;
+            }
+            Self::RestoresWithoutConsent => {
+                observed.in_place.request.iter_mut().for_each(|request| request.accepts_loss = true)
+            }
+            Self::RestoresWithoutFence
+                if observed.in_place.request.is_some() && observed.leader.is_none() =>
+            {
+                observed.claims.retain(|ordinal, _| observed.disks.contains_key(ordinal));
+            }
             Self::IgnoresTheWindow => desired.hold = None,
             Self::TrustsTheResize => observed
                 .pods
@@ -279,6 +317,16 @@ impl Mutant {
                     pod_uid: None,
                     force: false,
                 }))
+            }
+            (Self::SetsAsideTooEarly, wait @ Decision::Wait(Reason::SafetyBackupPending)) => observed
+                .disks
+                .get(&0)
+                .map_or(wait, |disk| Decision::Act(Step::SetAside { ordinal: 0, member_id: disk.member_id })),
+            (Self::RestoresNothing, Decision::Act(Step::Restore { ordinal, member_id, ensemble_id })) => {
+                Decision::Act(Step::Bootstrap { ordinal, member_id, ensemble_id })
+            }
+            (Self::ServesDuringRestore, Decision::Wait(Reason::CatchingUp { .. })) => {
+                Decision::Act(Step::SetServing)
             }
             (_, decision) => decision,
         }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zke_plan::{MemberId, PodState, Removal, RemovalBy, Resize, Revision};
 
+use crate::raft::Ensemble;
 use crate::template::Template;
 use crate::volumes::Volume;
 use crate::world::{ObservationStamp, World};
@@ -249,7 +250,7 @@ impl World {
 
     /// Returns the pods of voters that serve. The budget counts these.
     fn healthy(&self) -> Vec<u32> {
-        let Some(ensemble) = self.ensembles.values().find(|ensemble| ensemble.serving) else {
+        let Some(ensemble) = self.serving() else {
             return Vec::new();
         };
         let healthy = self
@@ -345,8 +346,13 @@ impl World {
         }
     }
 
+    fn serving(&self) -> Option<&Ensemble> {
+        let kept = self.ensembles.iter().filter(|(id, _)| !self.restores.replaced.contains(id));
+        kept.map(|(_, ensemble)| ensemble).find(|ensemble| ensemble.serving)
+    }
+
     fn has_one_voter(&self) -> bool {
-        let serving = self.ensembles.values().find(|ensemble| ensemble.serving);
+        let serving = self.serving();
         serving.is_some_and(|ensemble| ensemble.voter_sets.iter().all(|set| set.len() == 1))
     }
 
@@ -361,7 +367,7 @@ impl World {
             .filter(|volume| volume.works())
             .map(|volume| volume.disk.member_id)
             .collect();
-        let Some(ensemble) = self.ensembles.values().find(|ensemble| ensemble.serving) else { return true };
+        let Some(ensemble) = self.serving() else { return true };
         ensemble.voter_sets.iter().all(|set| set.intersection(&up).count() > set.len() / 2)
     }
 }

@@ -111,7 +111,9 @@ impl World {
     }
 
     pub(crate) fn live(&self) -> Option<(&EnsembleId, &Ensemble)> {
-        self.ensembles.iter().find(|(_, ensemble)| ensemble.leader.is_some())
+        self.ensembles
+            .iter()
+            .find(|(id, ensemble)| ensemble.leader.is_some() && !self.restores.replaced.contains(id))
     }
 
     pub(crate) fn bootstrap(
@@ -226,7 +228,8 @@ impl World {
     }
 
     pub(crate) fn led(&mut self) -> Option<&mut Ensemble> {
-        self.ensembles.values_mut().find(|ensemble| ensemble.leader.is_some())
+        let id = *self.live()?.0;
+        self.ensembles.get_mut(&id)
     }
 
     pub(crate) fn blank_disk(&mut self, ordinal: u32, member_id: MemberId) -> Option<&mut Disk> {

@@ -13,6 +13,7 @@ use crate::mutant::Mutant;
 use crate::parts::Parts;
 use crate::raft::Ensemble;
 use crate::random::Random;
+use crate::restores::Restores;
 use crate::template::Template;
 use crate::users::Archive;
 use crate::volumes::{Storage, Volume};
@@ -69,6 +70,9 @@ pub struct World {
     /// The rule of the plan that is broken in this run.
     pub mutant: Option<Mutant>,
     pub(crate) parts: Parts,
+    pub(crate) restores: Restores,
+    /// The length of the history at which the operator is killed, after the latch and before the step.
+    pub(crate) killed_at: Option<usize>,
     /// A counter that changes whenever a pod or process ends for a reason other than the operator. Earlier observations
     /// may then be outdated.
     pub(crate) endings: u64,
@@ -92,6 +96,7 @@ pub struct Status {
     pub(crate) config_index: u64,
     pub operation: Option<Operation>,
     pub(crate) former_ids: BTreeSet<EnsembleId>,
+    pub(crate) stopped_ids: BTreeSet<EnsembleId>,
     /// The template that failed, and the good one that replaces it.
     pub(crate) put_back: Option<(Template, Template)>,
 }
@@ -154,6 +159,8 @@ impl World {
             leader_stops_half_way: false,
             mutant: None,
             parts: Parts::default(),
+            restores: Restores::default(),
+            killed_at: None,
             endings: 0,
             out_by_us: None,
             looks: 0,
@@ -208,6 +215,7 @@ impl World {
             self.inject_faults();
         }
         self.run_ensembles();
+        self.run_restores();
         self.notice_readiness();
         self.notice_return();
         if self.faults && self.random.one_in(4) {
@@ -245,6 +253,7 @@ impl World {
             // early.
             due_apply_level: Some(self.template.apply_level())
                 .filter(|level| *level > self.apply_level && (!faults || self.ticks.is_multiple_of(2))),
+            in_place: self.seen_in_place(),
             former_ids: self.status.former_ids.clone(),
             consent: self
                 .consent

@@ -74,7 +74,7 @@ impl Observation {
             update_revision,
             put_back: template.rejection(status).is_some(),
             archive_check: self.restoration.check,
-            restore: self.restoration.restore,
+            restore: self.in_place.job.unwrap_or(self.restoration.restore),
             import_unconfirmed: self.restoration.unconfirmed.is_some(),
             nodes: self.volumes.nodes.clone(),
             fault_ages: BTreeMap::new(),
@@ -85,11 +85,11 @@ impl Observation {
                 .iter()
                 .filter_map(|(ordinal, answer)| Some((*ordinal, observed_log(answer)?)))
                 .collect(),
-            former_ids: status
-                .recoveries
-                .iter()
-                .filter_map(|done| done.previous_ensemble_id.parse().ok())
-                .collect(),
+            former_ids: ensemble.former_ids().filter_map(|id| id.parse().ok()).collect(),
+            in_place: zke_plan::InPlace {
+                has_ready_member: self.answers.values().any(|answer| answer.ready),
+                ..self.in_place.observed(ensemble, wall_clock)
+            },
             consent: self.consent,
         }
     }

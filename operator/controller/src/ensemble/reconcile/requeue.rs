@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use zke_api::ZkEnsembleStatus;
-use zke_plan::{Decision, Reason};
+use zke_plan::{Decision, OperationKind, Reason};
 
 use crate::runtime::intervals::{IDLE, IN_OPERATION};
 
@@ -13,6 +13,8 @@ use crate::runtime::intervals::{IDLE, IN_OPERATION};
 const STUCK: Duration = Duration::from_secs(600);
 /// The interval while nodes deliver new certificates to their members, which takes about a minute.
 const WHILE_CERTIFICATES_ARRIVE: Duration = Duration::from_secs(10);
+/// The interval while clients wait for a restore. No watch reports that a member has restarted or caught up.
+const WHILE_CLIENTS_WAIT: Duration = Duration::from_millis(500);
 /// The shortest average interval between the reconciliations of one ensemble. Each makes dozens of calls.
 const AVERAGE_INTERVAL_MIN: Duration = Duration::from_millis(500);
 /// The number of reconciliations that may follow each other without a pause, so that operations are not delayed.
@@ -63,8 +65,12 @@ pub fn after(
 ) -> Duration {
     let sooner = |interval: Duration| interval.mul_f64(1.0 - spread / 10.0);
     let in_operation = status.operation.as_ref().is_some_and(|operation| now < operation.deadline.0);
+    let kind = status.operation.as_ref().and_then(|operation| OperationKind::from_name(&operation.type_));
     let interval = match decision {
         Decision::Wait(Reason::Suspended | Reason::Hibernated) => sooner(STUCK),
+        _ if kind.is_some_and(OperationKind::is_restore) => {
+            (unchanged / 20).clamp(WHILE_CLIENTS_WAIT, IN_OPERATION)
+        }
         // The operation may continue by itself, even if a person has to solve another problem.
         Decision::Wait(_) | Decision::Act(_) if in_operation => IN_OPERATION,
         // There is no watch for the claims of ZooKeeper.

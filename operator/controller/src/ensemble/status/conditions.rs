@@ -142,6 +142,13 @@ impl Report<'_> {
             _ if !initialized => {
                 (ConditionStatus::No, "Bootstrapping", "the ensemble has not served clients yet".to_owned())
             }
+            _ if sure == 0
+                && operation
+                    .and_then(|it| OperationKind::from_name(&it.type_))
+                    .is_some_and(OperationKind::is_restore) =>
+            {
+                (ConditionStatus::No, "Restoring", "no client is served during a restore in place".to_owned())
+            }
             Some(_) if well * 2 <= voters => {
                 let message =
                     format!("{well} of {voters} voters accept clients. {}", self.explain_unavailable());
@@ -311,6 +318,10 @@ impl Report<'_> {
                 self.observation.restoration.check_message.clone()
             }
             Reason::Restoring | Reason::RestoreFailed => self.observation.restoration.restore_message.clone(),
+            Reason::SafetyBackupPending => self.observation.in_place.safety_backup.message.clone(),
+            Reason::ReplacingData | Reason::ReplacingDataFailed => {
+                self.observation.in_place.job_message.clone()
+            }
             Reason::SourceChanged => self.observation.restoration.unconfirmed.clone(),
             Reason::VolumesInTheWay { .. } => {
                 let name = &self.ensemble.names.name;
@@ -416,6 +427,7 @@ fn kind_reason(operation: &OperationStatus) -> &'static str {
         Some(OperationKind::Wake) => "WakingUp",
         Some(OperationKind::Replace) => "Replacing",
         Some(OperationKind::Recover) => "Recovering",
+        Some(OperationKind::PrepareRestore | OperationKind::Restore) => "Restoring",
         None => "Reconciling",
     }
 }
@@ -424,6 +436,7 @@ fn describe_operation(operation: &OperationStatus) -> String {
     let way = match OperationKind::from_name(&operation.type_) {
         Some(OperationKind::Update | OperationKind::Hibernate | OperationKind::Wake) => "of",
         Some(OperationKind::Replace | OperationKind::Recover) => "in an ensemble of",
+        Some(kind) if kind.is_restore() => "of",
         _ => "to",
     };
     let mut text = format!("{} {way} {}", operation.type_, pluralize(operation.replicas as usize, "member"));

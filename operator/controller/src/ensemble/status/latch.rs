@@ -11,9 +11,9 @@ use zke_plan::{
 use crate::ensemble::claims::volume_name;
 use crate::ensemble::observe::Observation;
 use crate::ensemble::plan::template::WantedTemplate;
-use crate::ensemble::status::diagnosis;
 use crate::ensemble::status::members::log_end;
 use crate::ensemble::status::upgrade::finalize;
+use crate::ensemble::status::{diagnosis, restores};
 use crate::model::ensemble::{Ensemble, HISTORY_MAX};
 use crate::model::names::Names;
 use crate::pod::pod_template::TERMINATION_GRACE_PERIOD_S;
@@ -66,6 +66,7 @@ pub(super) fn latch(
 ) {
     let Decision::Act(step) = decision else { return };
     record_lasting_effect(status, ensemble, observation, step, now);
+    restores::record(status, ensemble, observation, step, now);
     match step {
         Step::Begin(operation) => {
             status.ensemble_id = Some(operation.ensemble_id.to_string());
@@ -128,7 +129,9 @@ pub(super) fn latch(
                         operation.deadline = renewal_deadline(ensemble, now);
                     }
                 }
-                if matches!(step, Step::PutBack { .. } | Step::Discard(_)) && !again {
+                // After a restore in place, the members get time to join, however long earlier attempts have taken.
+                let restores = matches!(step, Step::Restore { .. }) && ensemble.is_in(OperationKind::Restore);
+                if restores || matches!(step, Step::PutBack { .. } | Step::Discard(_)) && !again {
                     operation.deadline = renewal_deadline(ensemble, now);
                 }
                 operation.attempts = if again { operation.attempts.saturating_add(1) } else { 1 };
@@ -159,14 +162,21 @@ fn record_lasting_effect(
         Step::Begin(Operation { kind: OperationKind::Recover, seed: Some(seed), .. }) => {
             let recovered = recovered(&ensemble.status, observation, *seed, now);
             append(&mut status.recoveries, recovered);
-            // The log of the new ensemble begins again at 1.
-            status.config_index = None;
-            // A new ensemble begins at the newest apply level.
-            if status.upgrade.is_some() {
-                finalize(status, ensemble);
-            }
+            begin_new_log(status, ensemble);
+        }
+        Step::Begin(Operation { kind: OperationKind::Restore, seed: None, .. }) => {
+            begin_new_log(status, ensemble);
         }
         _ => {}
+    }
+}
+
+fn begin_new_log(status: &mut ZkEnsembleStatus, ensemble: &Ensemble) {
+    // The log of the new ensemble begins again at 1.
+    status.config_index = None;
+    // A new ensemble begins at the newest apply level.
+    if status.upgrade.is_some() {
+        finalize(status, ensemble);
     }
 }
 
@@ -262,7 +272,12 @@ fn describe(ensemble: &Ensemble, step: &Step) -> (Option<String>, Option<Expecta
             Some(Expectation { pod_uid: Some(removal.pod_uid.clone()), ..disk(&removal.member_id) }),
         ),
         Step::PutBack { good, .. } => (Some(good.0.clone()), None),
-        Step::Begin(_) | Step::CheckArchive | Step::Finish { .. } | Step::SetServing => (None, None),
+        Step::Begin(_)
+        | Step::CheckArchive
+        | Step::Finish { .. }
+        | Step::SetServing
+        | Step::StopServing
+        | Step::CreateSafetyBackup => (None, None),
     }
 }
 

@@ -161,6 +161,6 @@ fn uid<K: Resource>(object: &K) -> Option<String> {
     object.meta().uid.clone()
 }
 
-fn read_zxid(text: &str) -> Option<u64> {
+pub(super) fn read_zxid(text: &str) -> Option<u64> {
     u64::from_str_radix(text.strip_prefix("0x")?, 16).ok()
 }

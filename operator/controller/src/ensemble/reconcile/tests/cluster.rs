@@ -13,6 +13,7 @@ use crate::ensemble::plan::update_slots::UpdateSlots;
 use crate::ensemble::reconcile::Ensembles;
 use crate::ensemble::reconcile::memory::Memory;
 use crate::model::ensemble::Ensemble;
+use crate::restore::Restores;
 use crate::runtime::driver::Reconciler;
 use crate::runtime::fake_context;
 
@@ -24,6 +25,8 @@ pub struct Cluster {
     pub store: Store,
     /// The number of members in the membership. All vote and are in sync, and the first one leads.
     pub members: u32,
+    /// Changes the answer of each member.
+    pub change: fn(&mut StatusResponse),
 }
 
 impl Cluster {
@@ -40,7 +43,7 @@ impl Cluster {
             ENSEMBLE,
             json!({"apiVersion": "zkensemble.dev/v1alpha1", "kind": "ZkEnsemble", "spec": spec}),
         );
-        Self { store, members: 3 }
+        Self { store, members: 3, change: |_| {} }
     }
 
     pub fn status(&self) -> &Value {
@@ -109,7 +112,16 @@ impl Cluster {
             leadership: Default::default(),
         };
         Box::pin(ensembles.reconcile(&context, &self.object())).await.map(drop).unwrap();
-        Self { store: std::mem::take(&mut store.lock().unwrap()), members: self.members }
+        Self { store: std::mem::take(&mut store.lock().unwrap()), ..*self }
+    }
+
+    /// Returns the cluster after one reconciliation of this ZkRestore.
+    pub async fn round_of_restore(&self, key: &str) -> Self {
+        let store = Arc::new(Mutex::new(self.store.clone()));
+        let context = fake_context(store::client(store.clone())).await;
+        let restore = from_value(self.store.objects[key].clone()).unwrap();
+        Box::pin(Restores.reconcile(&context, &restore)).await.map(drop).unwrap();
+        Self { store: std::mem::take(&mut store.lock().unwrap()), ..*self }
     }
 
     fn object(&self) -> ZkEnsemble {
@@ -181,5 +193,8 @@ impl Cluster {
             retired_member_ids: Vec::new(),
         };
         ANSWERS.set(members.iter().map(|member| (names.uri(&member.pod), answer(member))).collect());
+        ANSWERS.with_borrow_mut(|all| {
+            all.values_mut().filter_map(|view| view.status.as_mut()).for_each(self.change)
+        });
     }
 }

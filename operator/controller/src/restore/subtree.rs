@@ -1,0 +1,130 @@
+//! Runs the Job that puts one subtree back. The members record its token and its progress, so the Job can be repeated.
+
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::PodSpec;
+use kube::Client;
+use kube::api::PropagationPolicy::Background;
+use zke_api::RestorePhase::{Failed, Pending, Running, Succeeded};
+use zke_api::{Destination, RestoredSubtree, StoredArchive, ZkRestore, ZkRestoreStatus, condition};
+use zke_plan::backup::JobState;
+
+use crate::job::{self, objects, outcome};
+use crate::model::ensemble::Ensemble;
+use crate::model::names::ADMIN_PORT;
+use crate::model::restores::{object_name, token};
+use crate::pod::pod_template::TLS_PATH;
+use crate::restore::jobs;
+use crate::restore::verdict::{Stop, Verdict, admit};
+
+pub async fn advance(
+    client: &Client,
+    restore: &ZkRestore,
+    path: &str,
+    ensemble: &Ensemble,
+    status: &mut ZkRestoreStatus,
+) -> Result<Verdict, Stop> {
+    let job = find_or_start(client, restore, path, ensemble).await?;
+    let pods = jobs::pods(client, &job).await?;
+    status.subtree = outcome::field(&pods, "subtree");
+    Ok(match (&status.subtree, outcome::state(&job)) {
+        (Some(result), _) => success(result, path),
+        (None, JobState::Failed) => {
+            let failure = outcome::failure_of(&job, &pods);
+            let advice = "Nodes that were already restored stay. To continue, delete this ZkRestore and create it again";
+            Verdict::new(Failed, &failure.reason, format!("{}. {advice}", failure.message))
+        }
+        (None, JobState::Succeeded) => {
+            objects::delete(client, &job, Background).await?;
+            Verdict::new(
+                Running,
+                "Restoring",
+                "the Job is repeated, because its report was deleted with its pod",
+            )
+        }
+        (None, _) => Verdict::new(Running, "Restoring", jobs::describe(client, &job, &pods, "runs").await),
+    })
+}
+
+async fn find_or_start(
+    client: &Client,
+    restore: &ZkRestore,
+    path: &str,
+    ensemble: &Ensemble,
+) -> Result<Job, Stop> {
+    let (namespace, name) = (&ensemble.names.namespace, object_name(restore, "subtree", ""));
+    if let Some(job) = objects::job(client, namespace, &name).await? {
+        return Ok(job);
+    }
+    admit(&restore.spec, ensemble)?;
+    let is_available = condition::is_true(&ensemble.status.conditions, condition::AVAILABLE);
+    let member = ensemble.status.leader.as_ref().filter(|_| is_available).ok_or_else(|| {
+        Verdict::new(Pending, "EnsembleNotAvailable", "waiting until the ensemble serves clients")
+    })?;
+    let backup = jobs::named_backup(client, restore).await?;
+    // A finished ZkRestore may be created again after its backup has expired. A Job recognizes that without an archive.
+    if backup.is_none() && restore.spec.source.backup_ref.is_some() && !restore.spec.dry_run {
+        let name = object_name(restore, "lookup", "");
+        match objects::job(client, namespace, &name).await? {
+            Some(job) if outcome::state(&job) == JobState::Succeeded => return Ok(job),
+            Some(_) => {}
+            None => {
+                let none = StoredArchive {
+                    destination: Destination::default(),
+                    path: "none".to_owned(),
+                    sha256: None,
+                    writer: None,
+                };
+                jobs::create(client, restore, ensemble, &name, pod(restore, path, ensemble, member, &none))
+                    .await?;
+            }
+        }
+    }
+    let archive = jobs::archive(client, restore, backup.as_ref()).await?;
+    let pod = job::archive::with_tree(pod(restore, path, ensemble, member, &archive), ensemble);
+    Ok(jobs::create(client, restore, ensemble, &name, pod).await?)
+}
+
+fn pod(
+    restore: &ZkRestore,
+    path: &str,
+    ensemble: &Ensemble,
+    member: &str,
+    archive: &StoredArchive,
+) -> PodSpec {
+    let names = &ensemble.names;
+    let values = [
+        // Kubernetes would replace `$(NAME)` with a variable of the container.
+        ("--path", path.replace('$', "$$")),
+        ("--token", token(restore)),
+        ("--member", names.uri(member)),
+        ("--address", format!("{}:{}", names.host(member), ADMIN_PORT.1)),
+        ("--tls-dir", TLS_PATH.to_owned()),
+        ("--ensemble-id", ensemble.status.ensemble_id.clone().unwrap_or_default()),
+    ];
+    let mut arguments: Vec<_> =
+        values.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]).collect();
+    arguments.extend(restore.spec.overwrite.then(|| "--overwrite".to_owned()));
+    arguments.extend(restore.spec.dry_run.then(|| "--dry-run".to_owned()));
+    job::with_certificate(
+        job::archive::pod(ensemble, archive, "restore", arguments),
+        names.restore_tls_secret(),
+    )
+}
+
+fn success(result: &RestoredSubtree, path: &str) -> Verdict {
+    let RestoredSubtree { created, overwritten, skipped, .. } = result;
+    let nodes = format!("{created} created, {overwritten} overwritten, {skipped} skipped");
+    let (reason, message) = if result.already_done {
+        (
+            "Restored",
+            format!(
+                "an earlier run has restored {path}, so nothing was changed. To restore it again, use another name"
+            ),
+        )
+    } else if result.dry_run {
+        ("DryRun", format!("nothing was changed. The result for the nodes of {path} would be: {nodes}"))
+    } else {
+        ("Restored", format!("the nodes of {path} are restored: {nodes}"))
+    };
+    Verdict::new(Succeeded, reason, message)
+}
