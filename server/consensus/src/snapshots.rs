@@ -141,9 +141,9 @@ impl Snapshots {
         self.files.make_room(bytes)
     }
 
-    /// See [`volume_budget::volume_bytes`].
-    pub(crate) fn volume_bytes(&self) -> io::Result<u64> {
-        self.files.volume_bytes()
+    /// See [`volume_budget::reclaim_for`].
+    pub(crate) fn reclaim_for(&self, tree_bytes: u64) -> io::Result<u64> {
+        self.files.reclaim_for(tree_bytes)
     }
 
     /// Writes the state of another member for the next start of this process.
@@ -315,7 +315,7 @@ trait Files: Send + Sync {
     -> io::Result<(Box<dyn Read + Send>, u64)>;
     fn receive(&self, of: SnapshotFingerprint) -> io::Result<Box<dyn DynSnapshotReceiver>>;
     fn make_room(&self, bytes: u64) -> io::Result<()>;
-    fn volume_bytes(&self) -> io::Result<u64>;
+    fn reclaim_for(&self, tree_bytes: u64) -> io::Result<u64>;
 }
 
 impl<D: Disk> Files for SnapshotStore<D> {
@@ -374,8 +374,8 @@ impl<D: Disk> Files for SnapshotStore<D> {
         SnapshotStore::make_room(self, bytes).map_err(io::Error::other)
     }
 
-    fn volume_bytes(&self) -> io::Result<u64> {
-        volume_budget::volume_bytes(self.disk()).map_err(io::Error::other)
+    fn reclaim_for(&self, tree_bytes: u64) -> io::Result<u64> {
+        volume_budget::reclaim_for(self.disk(), tree_bytes).map_err(io::Error::other)
     }
 }
 

@@ -111,8 +111,13 @@ const OWN: [&str; 5] = ["log-", "log.", "snapshot-", "partial-", "staged-"];
 /// The total size of the log and the snapshots on `disk`. Other files in the same directory are not
 /// counted, because the member cannot use their space.
 pub fn used_bytes(disk: &impl Disk) -> io::Result<u64> {
+    files_bytes(disk, &OWN)
+}
+
+/// The total size of the files whose names begin with one of `prefixes`.
+pub(crate) fn files_bytes(disk: &impl Disk, prefixes: &[&str]) -> io::Result<u64> {
     let mut used = 0;
-    for name in disk.list()?.iter().filter(|name| OWN.iter().any(|own| name.starts_with(own))) {
+    for name in disk.list()?.iter().filter(|name| prefixes.iter().any(|prefix| name.starts_with(prefix))) {
         match disk.open(name).and_then(|file| file.len()) {
             Ok(bytes) => used += bytes,
             // The file was removed or renamed in the meantime.

@@ -38,7 +38,7 @@ pub use log::{
     Done, Entry, Flush, Log, LogDriver, LogId, LogInline, LogInspection, LogOptions, LogReader, LogThread,
     Pace, Payload, Recovered, Reserve, Vote,
 };
-pub use renewal::delete_set_aside;
+pub use renewal::{delete_set_aside, set_aside_bytes};
 pub use snapshot::{
     SnapshotFingerprint, SnapshotMeta, SnapshotReader, SnapshotReceiver, SnapshotSource, SnapshotStore,
     SnapshotWriter, VerifiedSnapshot,

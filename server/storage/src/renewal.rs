@@ -8,6 +8,7 @@
 
 use zke_tree::MemberId;
 
+use crate::disk::files_bytes;
 use crate::{Disk, DiskState, Identity, StorageError, log, snapshot};
 
 const PREFIX: &str = "set-aside-";
@@ -36,6 +37,11 @@ impl Identity {
         renewed.save(disk)?;
         Ok(renewed)
     }
+}
+
+/// The total size of the files that were set aside.
+pub fn set_aside_bytes(disk: &impl Disk) -> Result<u64, StorageError> {
+    files_bytes(disk, &[PREFIX]).map_err(|e| StorageError::io("list", "the data directory", e))
 }
 
 /// Deletes the files that were set aside. Returns whether there were any.

@@ -167,8 +167,8 @@ fn stage_if_it_fits(
     member: MemberId,
     node: PeerNode,
 ) -> Result<(), AdminError> {
-    let volume_bytes = snapshots.volume_bytes().map_err(failed)?;
     let tree_bytes = state.snapshot_bytes();
+    let volume_bytes = snapshots.reclaim_for(tree_bytes).map_err(failed)?;
     if !volume_budget::holds(volume_bytes, tree_bytes) {
         let needed_mib = volume_budget::volume_bytes_for(tree_bytes).div_ceil(1 << 20);
         return Err(AdminError::VolumeTooSmall { volume_mib: volume_bytes >> 20, needed_mib });

@@ -6,7 +6,7 @@
 
 use std::io;
 
-use zke_storage::{Disk, StorageError, disk};
+use zke_storage::{Disk, StorageError, delete_set_aside, disk, set_aside_bytes};
 
 /// The longest segment, used on an ordinary volume: as long as in ZooKeeper. At full load, a new one starts every few
 /// seconds.
@@ -91,6 +91,17 @@ pub(crate) fn volume_bytes(disk: &impl Disk) -> Result<u64, StorageError> {
     asked().map_err(|error| StorageError::io("read the free space of", "the volume", error))
 }
 
+/// Deletes the files that were set aside if a restored tree needs their space, and fits then. Returns the size of the
+/// volume including that space.
+pub(crate) fn reclaim_for(disk: &impl Disk, tree_bytes: u64) -> Result<u64, StorageError> {
+    let usable_bytes = volume_bytes(disk)?;
+    let whole_bytes = usable_bytes.saturating_add(set_aside_bytes(disk)?);
+    if !holds(usable_bytes, tree_bytes) && holds(whole_bytes, tree_bytes) && delete_set_aside(disk)? {
+        tracing::warn!("deleted the files set-aside-*, because the restored data needs their space");
+    }
+    Ok(whole_bytes)
+}
+
 /// The length of the log's segments on `disk`: at most `bytes_max`.
 pub(crate) fn segment_bytes(disk: &impl Disk, bytes_max: u64) -> Result<u64, StorageError> {
     Ok(segment_bytes_of(volume_bytes(disk)?).min(bytes_max))
@@ -103,9 +114,22 @@ fn segment_bytes_of(volume_bytes: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use zke_storage::{DiskFile as _, SimDisk};
+
     use super::*;
 
     const MIB: u64 = 1 << 20;
+
+    #[test]
+    fn files_that_were_set_aside_are_deleted_only_if_a_restore_fits_because_of_it() {
+        let disk = SimDisk::new(1);
+        disk.create("set-aside-log").unwrap().write_at(0, &vec![1; 4 << 20]).unwrap();
+        disk.set_capacity_bytes(24 * MIB);
+        for (tree_mib, kept_mib) in [(1, 4), (4, 4), (3, 0)] {
+            assert_eq!(reclaim_for(&disk, tree_mib * MIB).unwrap(), 24 * MIB);
+            assert_eq!(set_aside_bytes(&disk).unwrap(), kept_mib * MIB, "a tree of {tree_mib} MiB");
+        }
+    }
 
     #[test]
     fn two_snapshots_and_the_log_fit_on_a_volume_of_any_size() {
