@@ -367,6 +367,11 @@ impl Hub {
 
     /// Passes the result of a command to the connection that proposed it.
     fn complete(&self, connection: Arc<Connection>, state: &State, applied: &Applied<'_>) {
+        // A backup that begins after the ensemble has stopped serving must have every acknowledged write.
+        if !state.serving() {
+            connection.record_cause(Cause::NotServing);
+            connection.end(CloseStage::Cut);
+        }
         if connection.is_attached() {
             if connection.complete(applied, state, &self.watches) {
                 self.apply.lock().to_wake.push(connection);

@@ -6,7 +6,7 @@
 //! refused. If it finds the level in its log or in a snapshot, it stops before it applies the entry: see
 //! [`zke_tree::expect_apply_level`].
 //!
-//! Under an operator, the level of an ensemble that serves is raised only on request, so that an update can be reverted
+//! Under an operator, the level of an ensemble that has served is raised only on request, so that an update can be reverted
 //! until then.
 
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// so a lost proposal does no harm.
     pub(super) fn raise_apply_level(&self, term: u64) {
         if !matches!(self.core.options.configured, Configured::ByOperator { .. })
-            || !self.core.replica.summary().serving
+            || !self.core.replica.summary().has_served
         {
             self.raise_apply_level_to(term, u32::MAX);
         }

@@ -59,6 +59,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         // No session expires while the ensemble refuses clients. When it accepts them, each session gets its full
         // timeout.
         if !self.core.replica.summary().serving {
+            self.in_term(term, |state| state.sessions.restart_all());
             return;
         }
         // Wait for the state instead of skipping this check. Otherwise large writes would extend all session timeouts.

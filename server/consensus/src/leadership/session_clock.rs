@@ -137,6 +137,11 @@ impl SessionClock {
         expired
     }
 
+    /// Gives every session its full timeout when the clock advances next.
+    pub fn restart_all(&mut self) {
+        self.deadlines.clear();
+    }
+
     /// Returns the process that last reported this session.
     pub fn reporter(&self, id: SessionId) -> Option<Origin> {
         self.deadlines[self.place(id)?].1.reporter
@@ -204,6 +209,15 @@ mod tests {
 
     fn session(id: i64, timeout_ms: i32, attach_epoch: u32) -> SessionTiming {
         SessionTiming { id: SessionId(id), timeout_ms, attach_epoch, ephemerals: 0 }
+    }
+
+    #[test]
+    fn a_session_has_its_full_timeout_after_a_pause() {
+        let sessions = [SessionTiming { id: SessionId(1), timeout_ms: 500, attach_epoch: 0, ephemerals: 0 }];
+        let mut clock = SessionClock::new(0);
+        assert_eq!([0, 499].map(|ms| clock.advance(ms, ms, sessions).len()), [0, 0]);
+        clock.restart_all();
+        assert_eq!([0, 499, 1].map(|ms| clock.advance(ms, ms, sessions).len()), [0, 0, 1]);
     }
 
     #[test]

@@ -37,7 +37,7 @@ pub enum NotServing {
     Diverged,
     #[error("this disk is blank and waits to be added to an ensemble")]
     Blank,
-    #[error("the ensemble is starting and does not accept any clients yet")]
+    #[error("the ensemble is starting or being restored, and does not accept any clients yet")]
     NotYet,
     #[error("this member has not caught up, and no leader has answered yet")]
     NoLeader,

@@ -12,6 +12,8 @@ use zke_wire::Zxid;
 /// Small facts about the state, copied after each entry.
 pub(crate) struct StateSummary {
     pub serving: bool,
+    /// Whether `serving` was true at any time since this process loaded a snapshot.
+    pub has_served: bool,
     pub control_epoch: u64,
     pub apply_level: u32,
     pub last_zxid: Zxid,
@@ -28,6 +30,7 @@ impl StateSummary {
     pub fn of(state: &State) -> Self {
         Self {
             serving: state.serving(),
+            has_served: state.serving(),
             control_epoch: state.control_epoch(),
             apply_level: state.apply_level(),
             last_zxid: state.last_zxid(),
@@ -41,10 +44,11 @@ impl StateSummary {
 
     /// Copies what changed when `proposal` was applied.
     pub fn follow(&mut self, state: &State, proposal: &Proposal) {
+        self.has_served |= state.serving();
         let is_rare =
             |command: &Command| matches!(command, Command::ForgetMarks { .. } | Command::RetireMember { .. });
         if proposal.commands.iter().any(is_rare) {
-            *self = Self::of(state);
+            *self = Self { has_served: self.has_served, ..Self::of(state) };
             return;
         }
         self.serving = state.serving();
