@@ -13,7 +13,7 @@ use zke_releases::history::{self, Build};
 
 use crate::is_full;
 
-/// A commit whose server has the previous apply level, and that level. The latest release has the present level.
+/// A commit whose server has an earlier apply level, and that level.
 const PREVIOUS: (&str, u32) = ("95eb9b7dbb76656bc9ed7654b615b955cf182a77", 4);
 
 /// The apply level to which the current server is limited. Only the build for tests can be limited.

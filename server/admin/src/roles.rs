@@ -61,6 +61,7 @@ pub enum Method {
     Recover,
     Snapshot,
     Restore,
+    RestoreSubtree,
     CloseConnections,
     Inspect,
     Restart,
@@ -81,7 +82,7 @@ impl StreamKind {
 }
 
 impl Method {
-    pub const ALL: [Method; 17] = [
+    pub const ALL: [Method; 18] = [
         Method::Status,
         Method::LeaderStatus,
         Method::Bootstrap,
@@ -96,6 +97,7 @@ impl Method {
         Method::Recover,
         Method::Snapshot,
         Method::Restore,
+        Method::RestoreSubtree,
         Method::CloseConnections,
         Method::Inspect,
         Method::Restart,
@@ -126,7 +128,7 @@ impl Role {
         let allowed: &[Role] = match method {
             Method::Status => &[Role::Operator, Role::Backup, Role::Restore],
             Method::Snapshot => &[Role::Backup],
-            Method::Restore => &[Role::Restore],
+            Method::Restore | Method::RestoreSubtree => &[Role::Restore],
             Method::Inspect | Method::Restart => &[],
             Method::LeaderStatus
             | Method::Bootstrap

@@ -24,7 +24,7 @@ use crate::link::frame::ToLeader;
 
 /// The error for writes that are refused for lack of space. ZooKeeper has no code for this, and this one is the
 /// closest.
-const REFUSED: ErrorCode = ErrorCode::QuotaExceeded;
+pub(crate) const REFUSED: ErrorCode = ErrorCode::QuotaExceeded;
 
 /// The state of the volumes of this member.
 pub(crate) struct Space {

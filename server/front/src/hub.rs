@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 use zke_consensus::{Latest, Observer};
-use zke_tree::{Applied, Command, Event, LogIndex, Notices, Origin, State, Term, WatchTable};
+use zke_tree::{Applied, Command, Event, LogIndex, Notices, Origin, Reply, State, Term, WatchTable};
 use zke_wire::{EventKind, SessionId, WatcherEvent, Zxid, encode_event};
 
 use self::pending::Pending;
@@ -410,6 +410,11 @@ impl Observer for Hub {
                 (own, applied.command, &applied.result)
             {
                 audit.session_closed(*session, applied);
+            }
+            if let (true, Command::Restore(batch), Ok(Reply::Restored(result))) =
+                (own, applied.command, &applied.result)
+            {
+                audit.restored(batch, result);
             }
         }
         // The result is delivered before the session is cut, so that the connection that closed it still gets its

@@ -2,7 +2,7 @@
 
 pub(crate) mod age;
 pub(crate) mod command;
-mod command_codec;
+pub(crate) mod command_codec;
 pub(crate) mod configuration;
 pub(crate) mod ids;
 pub(crate) mod level;

@@ -24,6 +24,7 @@ pub mod hostile;
 mod migration;
 mod snapshot;
 mod state;
+mod subtree;
 mod tree;
 mod watch;
 
@@ -35,7 +36,9 @@ pub use entries::age::{Age, Now};
 pub use entries::command::{Command, RAISE_EPOCH_MAX, WriteOp};
 pub use entries::configuration::{CONFIG_PATH, Configuration, Reconfig};
 pub use entries::ids::{EnsembleId, LogIndex, MemberId, Origin, ParseIdError, Term};
-pub use entries::level::{ApplyLevelTooNew, OLDEST_APPLY_LEVEL, expect_apply_level, newest_apply_level};
+pub use entries::level::{
+    ApplyLevelTooNew, OLDEST_APPLY_LEVEL, SUBTREE_LEVEL, expect_apply_level, newest_apply_level,
+};
 pub use entries::proposal::{CorruptProposal, Proposal, Settings};
 pub use migration::builder::{InvalidNode, StateBuilder, is_session_id};
 pub use migration::new_ensemble::{EPOCH_MARGIN, FIRST_INDEX, NewEnsembleError};
@@ -51,6 +54,9 @@ pub use state::expired_nodes::ExpiredNodes;
 pub use state::growth::GROWTH_PER_BYTE_MAX;
 pub use state::read::{Children, Extent, Reads};
 pub use state::session::Session;
+pub use subtree::batch::{RestoreBatch, RestoreNode, RestoreRequest};
+pub use subtree::runs::RestoreProgress;
+pub use subtree::{NodeChange, RestoreResult, RestoreStop};
 pub use tree::Join;
 pub use tree::owner::Owner;
 pub use tree::quota::{Measure, OverQuota};

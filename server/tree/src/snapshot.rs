@@ -24,7 +24,7 @@ use crate::acl::list_record::{self, ListWriter};
 use crate::acl::table::AclTable;
 use crate::codec::BufMutExt;
 use crate::collections::capture::OriginalSlot;
-use crate::entries::level::{BOUNDED_APPLY_LEVEL, CONFIG_DATA_LEVEL};
+use crate::entries::level::{BOUNDED_APPLY_LEVEL, CONFIG_DATA_LEVEL, SUBTREE_LEVEL};
 use crate::state::State;
 use crate::state::session::IdentifiedSessions;
 use crate::tree::Tree;
@@ -90,7 +90,9 @@ impl State {
     pub fn snapshot_bytes(&self) -> u64 {
         let (facts, acls) = (&self.facts, &self.tree.acls);
         let config_bytes = facts.overwritten_config.as_ref().map_or(0, Bytes::len);
-        let head = FIXED_BYTES + (facts.retired.len() * size_of::<u64>() + config_bytes) as u64;
+        let facts_bytes =
+            facts.retired.len() * size_of::<u64>() + config_bytes + facts.restores.record_bytes();
+        let head = FIXED_BYTES + facts_bytes as u64;
         let lists = lists_bytes(facts.apply_level, acls);
         let nodes = NODE_BYTES * self.tree.len() as u64 + self.tree.size_bytes();
         head + self.sessions_bytes() + self.marks.record_bytes() + lists + nodes
@@ -257,6 +259,9 @@ impl State {
         if facts.apply_level >= CONFIG_DATA_LEVEL {
             out.put_u8(facts.overwritten_config.is_some().into());
             facts.overwritten_config.iter().for_each(|text| out.put_bytes_with_len(text));
+        }
+        if facts.apply_level >= SUBTREE_LEVEL {
+            facts.restores.write(out);
         }
     }
 }

@@ -8,7 +8,7 @@ pub(crate) mod growth;
 pub(crate) mod marks;
 pub(crate) mod read;
 pub(crate) mod session;
-mod transaction;
+pub(crate) mod transaction;
 mod undo;
 
 use std::collections::BTreeSet;
@@ -31,6 +31,7 @@ use crate::entries::configuration::{CONFIG_PATH, CONFIG_VERSION, Configuration};
 use crate::entries::ids::{LogIndex, MemberId, Origin, Term};
 use crate::entries::level::{AGE_LEVEL, IDENTITIES_LEVEL, OLDEST_APPLY_LEVEL, scheme_level};
 use crate::entries::proposal::{Proposal, Settings};
+use crate::subtree::runs::Runs;
 use crate::tree::owner::Owner;
 use crate::tree::quota::OverQuota;
 use crate::tree::{NewNode, Tree};
@@ -74,6 +75,8 @@ pub(crate) struct Facts {
     /// The ensemble's server list, while a client has overwritten the data of `/zookeeper/config`. Always `None` before
     /// apply level 4.
     pub overwritten_config: Option<Bytes>,
+    /// The restores of subtrees. Empty before apply level 6.
+    pub restores: Runs,
 }
 
 impl Facts {
@@ -91,6 +94,7 @@ impl Facts {
         let digest = digest.word(self.retired.len() as u64);
         let digest = self.retired.iter().fold(digest, |digest, member| digest.word(member.0));
         let digest = self.overwritten_config.iter().fold(digest, |digest, text| digest.bytes(text));
+        let digest = self.restores.digest().into_iter().fold(digest, Digest::word);
         digest.word(tree_digest).word(sessions.digest()).word(marks.digest()).value()
     }
 
@@ -124,6 +128,7 @@ impl State {
             apply_level: OLDEST_APPLY_LEVEL,
             retired: BTreeSet::new(),
             overwritten_config: None,
+            restores: Runs::default(),
         };
         Self::of_parts(tree_of_fresh_zookeeper(), Sessions::new(), Marks::default(), facts)
     }
@@ -310,7 +315,8 @@ impl State {
             Command::CloseSession { session, attach_epoch } => {
                 self.begin_transaction(scratch).close_session(session, attach_epoch)
             }
-            Command::DeleteContainer { ref path } => self.begin_transaction(scratch).delete_container(path),
+            Command::DeleteContainer { ref path } => self.delete_expired(path, scratch),
+            Command::Restore(ref batch) => Ok(Reply::Restored(Box::new(self.restore_batch(batch, scratch)))),
             Command::Refused { code } => {
                 self.begin_transaction(scratch);
                 Err(code)
@@ -349,7 +355,7 @@ impl State {
     }
 
     /// Uses the next zxid. If the counter overflows, this also raises the epoch.
-    fn begin_transaction<'a>(&'a mut self, scratch: &'a mut Scratch) -> Transaction<'a> {
+    pub(crate) fn begin_transaction<'a>(&'a mut self, scratch: &'a mut Scratch) -> Transaction<'a> {
         self.facts.zxid = Zxid(self.facts.zxid.0 + 1);
         Transaction {
             tree: &mut self.tree,

@@ -6,6 +6,7 @@
 mod archives;
 mod front;
 mod reset;
+mod subtree;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -250,7 +251,7 @@ fn refused(error: AdminError) -> Status {
         AdminError::NotLeader { .. } => Status::unavailable(message),
         AdminError::Precondition { .. } | AdminError::Adopt(_) => Status::failed_precondition(message),
         AdminError::Archive(_) => Status::data_loss(message),
-        AdminError::VolumeTooSmall { .. } => Status::resource_exhausted(message),
+        AdminError::VolumeTooSmall { .. } | AdminError::TreeFull => Status::resource_exhausted(message),
         AdminError::Timeout | AdminError::NotCurrent => Status::deadline_exceeded(message),
         AdminError::Failed(_) => Status::internal(message),
     }
@@ -479,5 +480,13 @@ impl Admin for Service {
         let member = self.member(&request, Method::Restore)?;
         archives::restore(member, request.into_inner()).await?;
         Ok(Response::new(api::RestoreResponse {}))
+    }
+
+    async fn restore_subtree(
+        &self,
+        request: Request<Streaming<api::RestoreSubtreeChunk>>,
+    ) -> Result<Response<api::RestoreSubtreeResponse>, Status> {
+        let front = self.front(&request, Method::RestoreSubtree)?;
+        subtree::restore(front, request.into_inner()).await.map(Response::new)
     }
 }

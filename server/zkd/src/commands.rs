@@ -19,6 +19,7 @@ mod restore;
 mod source;
 mod state_stream;
 mod status;
+mod subtree;
 mod target;
 mod verify;
 mod volume;
@@ -43,7 +44,7 @@ pub enum Command {
     Backup(backup::Backup),
     /// Read an archive, or the data directory of an Apache ZooKeeper server, from end to end
     Verify(verify::Verify),
-    /// Begin a new ensemble with the data of an archive
+    /// Begin a new ensemble with the data of an archive, or put one subtree back into a running ensemble
     Restore(restore::Restore),
     /// Begin a new ensemble with the data directory or a snapshot of an Apache ZooKeeper server. Its clients keep their sessions
     Import(import::Import),

@@ -8,13 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::AsyncRuntime;
 use zke_storage::DiskState;
-use zke_tree::{Command, EnsembleId, LogIndex, MemberId, Reply, Term};
+use zke_tree::{
+    Command, EnsembleId, LogIndex, MemberId, Reply, RestoreBatch, RestoreResult, RestoreStop, SUBTREE_LEVEL,
+    Term,
+};
 
 use crate::handle::MemberHandle;
 use crate::leadership::sync_tracker::SILENCE;
 use crate::membership::admin_error::{AdminError, failed, precondition};
 use crate::membership::member::AdoptError;
 use crate::membership::{CHANGE_DEADLINE, unexpected};
+use crate::space;
 use crate::types::PeerNode;
 
 /// The progress of one member, as recorded by the leader.
@@ -101,6 +105,22 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         self.parts.core.expect_control(control_epoch).await?;
         self.parts.leadership.raise_apply_level_to(self.status().term.0, to);
         Ok(())
+    }
+
+    /// Restores one batch of a subtree. Every member accepts this call.
+    pub async fn restore_subtree(&self, batch: RestoreBatch) -> Result<RestoreResult, AdminError> {
+        let core = &self.parts.core;
+        // The entry would stop members of earlier versions.
+        let level = core.replica.summary().apply_level;
+        if level < SUBTREE_LEVEL {
+            return Err(precondition(RestoreStop::LevelTooLow(level).to_string()));
+        }
+        core.proposals.room().await;
+        match core.commit(Command::Restore(Box::new(batch))).await? {
+            Ok(Reply::Restored(result)) => Ok(*result),
+            Err(space::REFUSED) => Err(AdminError::TreeFull),
+            other => Err(unexpected(other)),
+        }
     }
 
     /// Adds a member without a vote. Returns the index of the new membership.

@@ -48,6 +48,7 @@ fn is_for_the_leader(command: &Command) -> bool {
         | Command::CreateSession { .. }
         | Command::AttachSession { .. }
         | Command::CloseSession { .. }
+        | Command::Restore(_)
         | Command::Refused { .. } => false,
         Command::DeleteContainer { .. }
         | Command::SetServing { .. }

@@ -139,6 +139,9 @@ fn closed_sessions(entries: &[Committed]) -> usize {
 }
 
 fn operations(command: &Command) -> usize {
+    if let Command::Restore(batch) = command {
+        return 1 + batch.nodes.len();
+    }
     match command.client_write() {
         Some((_, WriteOp::Multi { ops })) => 1 + ops.len(),
         _ => 1,

@@ -31,7 +31,9 @@ pub fn of_write(applied: &Applied<'_>) -> Response {
         }
         Ok(Reply::Reconfigured { text, stat }) => Response::Data { data: Some(text.clone()), stat: *stat },
         // Sessions and control epochs are not written by clients.
-        Ok(Reply::Done | Reply::Session { .. } | Reply::ControlEpoch(_)) => Response::Empty,
+        Ok(Reply::Done | Reply::Session { .. } | Reply::ControlEpoch(_) | Reply::Restored(_)) => {
+            Response::Empty
+        }
     }
 }
 

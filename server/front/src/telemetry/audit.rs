@@ -20,7 +20,7 @@ use std::thread;
 use std::time::Duration;
 
 use zke_consensus::AsyncRuntime;
-use zke_tree::{Applied, Command, Reply, WriteOp};
+use zke_tree::{Applied, Command, Reply, RestoreBatch, RestoreResult, WriteOp};
 use zke_wire::{Acl, CreateMode, EventKind, Id, SessionId, perms};
 
 use crate::telemetry::stats::Stats;
@@ -97,6 +97,14 @@ impl Audit {
                     "session=0x{session:x}\tuser=zkd\toperation={operation}\tznode={znode}\tresult=success"
                 )
             });
+        }
+    }
+
+    /// Logs the nodes that a restore through this member has created or overwritten.
+    pub fn restored(&self, batch: &RestoreBatch, result: &RestoreResult) {
+        let mut put = self.until_refused();
+        for (node, _) in batch.nodes.iter().zip(&result.changes).filter(|(_, change)| change.is_write()) {
+            put(&|| format!("user=zkd\toperation=restore\tznode={}\tresult=success", escaped(&node.path)));
         }
     }
 

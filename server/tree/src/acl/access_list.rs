@@ -112,6 +112,17 @@ impl AccessList {
         }
     }
 
+    /// Converts a list that a server has stored, without the checks for a client's list. The error is an unknown scheme.
+    pub(crate) fn of_stored(acl: &[Acl]) -> Result<Self, String> {
+        let entry = |Acl { perms, id }: &Acl| {
+            Ok(Entry {
+                perms: *perms,
+                who: Grantee::of(&id.scheme, &id.id).ok_or_else(|| id.scheme.clone())?,
+            })
+        };
+        Ok(Self::new(acl.iter().map(entry).collect::<Result<_, String>>()?, Arc::default()))
+    }
+
     /// The approximate memory that this list keeps in use, including the identities that it shares with other lists.
     pub fn memory_bytes(&self) -> usize {
         self.memory_bytes

@@ -5,6 +5,7 @@ use zke_wire::{Acl, ErrorCode, Id, SessionId, Zxid};
 
 use crate::entries::configuration::Reconfig;
 use crate::entries::ids::MemberId;
+use crate::subtree::batch::RestoreBatch;
 
 /// One step of the state machine. It contains everything that its result depends on, besides the
 /// replicated state.
@@ -69,6 +70,9 @@ pub enum Command {
     /// Advances the replicated clocks while no client writes: its log entry carries the leader's clocks. It has no
     /// other effect.
     KeepTime {},
+    /// Restores nodes from a backup, all at one zxid. It may be proposed only from apply level 6 on, because earlier
+    /// versions cannot decode it.
+    Restore(Box<RestoreBatch>),
 }
 
 impl Command {
@@ -95,6 +99,7 @@ impl Command {
                 FIXED_BYTES + identities.iter().map(id_bytes).sum::<usize>()
             }
             Command::Write { op, .. } => FIXED_BYTES + op.size_hint(),
+            Command::Restore(batch) => batch.size_hint(),
             _ => FIXED_BYTES,
         }
     }

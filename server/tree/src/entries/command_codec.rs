@@ -10,6 +10,7 @@ use crate::codec::{BufMutExt, Malformed, Reader};
 use crate::entries::command::{Command, WriteOp};
 use crate::entries::configuration::Reconfig;
 use crate::entries::ids::MemberId;
+use crate::subtree::batch::RestoreBatch;
 
 mod tag {
     pub const CREATE: u8 = 1;
@@ -37,6 +38,7 @@ mod tag {
     pub const CONFIGURE: u8 = 69;
     pub const RAISE_APPLY_LEVEL: u8 = 70;
     pub const KEEP_TIME: u8 = 71;
+    pub const RESTORE: u8 = 72;
 }
 
 impl Command {
@@ -113,6 +115,10 @@ impl Command {
                 out.put_u32(*to);
             }
             Self::KeepTime {} => out.put_u8(tag::KEEP_TIME),
+            Self::Restore(batch) => {
+                out.put_u8(tag::RESTORE);
+                batch.write(out);
+            }
         }
     }
 
@@ -168,6 +174,7 @@ impl Command {
             tag::RAISE_EPOCH => Self::RaiseEpoch { to: from.u32("epoch")? },
             tag::RAISE_APPLY_LEVEL => Self::RaiseApplyLevel { to: from.u32("apply level")? },
             tag::KEEP_TIME => Self::KeepTime {},
+            tag::RESTORE => Self::Restore(Box::new(RestoreBatch::read(from)?)),
             _ => return Err(from.malformed("unknown command tag")),
         })
     }
@@ -304,14 +311,14 @@ fn read_member(from: &mut Reader) -> Result<MemberId, Malformed> {
 }
 
 /// Writes data, distinguishing missing data from empty data.
-fn write_data(out: &mut BytesMut, data: Option<&[u8]>) {
+pub(crate) fn write_data(out: &mut BytesMut, data: Option<&[u8]>) {
     out.put_u8(data.is_some().into());
     if let Some(data) = data {
         out.put_bytes_with_len(data);
     }
 }
 
-fn read_data(from: &mut Reader) -> Result<Option<Bytes>, Malformed> {
+pub(crate) fn read_data(from: &mut Reader) -> Result<Option<Bytes>, Malformed> {
     if from.bool("has data")? { from.bytes("data").map(Some) } else { Ok(None) }
 }
 

@@ -12,6 +12,7 @@
 //! | 3 | a write that changes the size of a subtree is refused while that stays above a hard limit, even if the write makes the subtree smaller |
 //! | 4 | clients can write the data of `/zookeeper/config`; access control lists can contain the scheme `key` |
 //! | 5 | access control lists can contain the scheme `k8s` |
+//! | 6 | a subtree can be restored from a backup; snapshots contain the progress of these restores |
 
 /// The level of a new ensemble, until all its members have reported that they support a higher one.
 pub const OLDEST_APPLY_LEVEL: u32 = 1;
@@ -23,7 +24,7 @@ pub(crate) const AGE_LEVEL: u32 = 2;
 pub(crate) const IDENTITIES_LEVEL: u32 = 2;
 
 /// The highest level that this program supports.
-pub(crate) const NEWEST_APPLY_LEVEL: u32 = 5;
+pub(crate) const NEWEST_APPLY_LEVEL: u32 = 6;
 
 /// The first level that refuses requests whose cost to apply could be out of proportion to their size.
 pub(crate) const BOUNDED_APPLY_LEVEL: u32 = 2;
@@ -33,6 +34,9 @@ pub(crate) const QUOTA_LEVEL: u32 = 3;
 
 /// The first level at which setData can overwrite the server list that clients read.
 pub(crate) const CONFIG_DATA_LEVEL: u32 = 4;
+
+/// The first level at which a subtree can be restored.
+pub const SUBTREE_LEVEL: u32 = 6;
 
 /// The level from which access control lists can contain this scheme.
 pub(crate) fn scheme_level(scheme: &str) -> u32 {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use zke_wire::{Acl, SessionId, Zxid};
 
-use crate::acl::access_list::{AccessList, Entry, Grantee};
+use crate::acl::access_list::AccessList;
 use crate::entries::age::Now;
 use crate::migration::stored::StoredNode;
 use crate::state::State;
 use crate::state::session::Session;
 use crate::tree::node::Extra;
-use crate::tree::owner::{Owner, TTL_MS_MAX};
+use crate::tree::owner::Owner;
 use crate::tree::quota;
 use crate::tree::quota_text::STATS;
 use crate::tree::{NewNode, Place, Tree};
@@ -65,12 +65,9 @@ impl StateBuilder {
     /// [`InvalidNode`]. The builder must not be used afterwards.
     pub fn add_node(&mut self, stored: &StoredNode<'_>) -> Result<(), InvalidNode> {
         let path = || stored.path.to_owned();
-        let owner = Owner::from_stored(stored.owner);
-        let is_valid = !matches!(owner, Owner::Ttl { ttl_ms } if !(1..=TTL_MS_MAX).contains(&ttl_ms))
-            && owner.stored() == stored.owner;
-        if !is_valid || (is_fresh(stored.path) && owner != Owner::Nobody) {
-            return Err(InvalidNode::Owner { path: path(), owner: stored.owner });
-        }
+        let owner =
+            Owner::checked(stored.owner).filter(|owner| *owner == Owner::Nobody || !is_fresh(stored.path));
+        let owner = owner.ok_or_else(|| InvalidNode::Owner { path: path(), owner: stored.owner })?;
         let address = stored.acl.as_ptr().addr();
         let acl = match self.lists.get(&address) {
             Some((_, converted)) => Arc::clone(converted),
@@ -146,12 +143,8 @@ fn is_fresh(path: &str) -> bool {
 }
 
 fn list(stored: &StoredNode<'_>) -> Result<AccessList, InvalidNode> {
-    let entry = |Acl { perms, id }: &Acl| {
-        let unknown = || InvalidNode::Scheme { path: stored.path.to_owned(), scheme: id.scheme.clone() };
-        Ok(Entry { perms: *perms, who: Grantee::of(&id.scheme, &id.id).ok_or_else(unknown)? })
-    };
-    let entries = stored.acl.iter().map(entry).collect::<Result<_, _>>()?;
-    Ok(AccessList::new(entries, Arc::default()))
+    AccessList::of_stored(stored.acl)
+        .map_err(|scheme| InvalidNode::Scheme { path: stored.path.to_owned(), scheme })
 }
 
 #[cfg(test)]

@@ -201,6 +201,7 @@ impl NodeSink for Sink<'_> {
     fn push(&mut self, record: Record) -> Result<(), &'static str> {
         let name = record.checked_name(self.pass.last.replace(record.index))?;
         let acl = self.pass.lists.get(&record.acl).ok_or("acl of a node")?;
+        let owner = Owner::checked(record.owner).ok_or("owner of a node")?;
         let Some(round) = self.pass.round else {
             self.outline.add(&record, name);
             if let Some(parent) = record.parent {
@@ -219,7 +220,7 @@ impl NodeSink for Sink<'_> {
                 data: record.data.as_deref().map(Bytes::copy_from_slice),
                 acl: Arc::clone(acl),
                 stat: stat_of(&record.stamps, &extra, record.data.as_ref().map_or(0, Bytes::len)),
-                owner: extra.owner(),
+                owner,
                 next_sequence: record.cversion,
             });
         }

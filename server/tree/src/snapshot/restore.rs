@@ -16,11 +16,12 @@ use crate::codec::{Malformed, Reader};
 use crate::collections::arena::{Arena, Slot};
 use crate::entries::age::Age;
 use crate::entries::ids::{LogIndex, MemberId, Term};
-use crate::entries::level::{CONFIG_DATA_LEVEL, NEWEST_APPLY_LEVEL};
+use crate::entries::level::{CONFIG_DATA_LEVEL, NEWEST_APPLY_LEVEL, SUBTREE_LEVEL};
 use crate::snapshot::{FRAME_HEADER_LEN, VERSION, VERSION_WRITTEN_OUT, kind};
 use crate::state::marks::Marks;
 use crate::state::session::{Session, Sessions};
 use crate::state::{Facts, State};
+use crate::subtree::runs::Runs;
 use crate::tree::node::{Extra, Node};
 use crate::tree::record::{self, Record};
 use crate::tree::{Join, Tree};
@@ -351,11 +352,13 @@ fn read_facts(from: &mut Reader) -> Result<Facts, Malformed> {
         },
         age: Age::ZERO,
         overwritten_config: None,
+        restores: Runs::default(),
     };
     let age = if facts.has_age() { Age::from_ms(from.u64("age")?) } else { Age::ZERO };
     let is_overwritten = apply_level >= CONFIG_DATA_LEVEL && from.bool("overwritten configuration")?;
     let overwritten_config = is_overwritten.then(|| from.bytes("configuration")).transpose()?;
-    Ok(Facts { age, overwritten_config, ..facts })
+    let restores = if apply_level >= SUBTREE_LEVEL { Runs::read(from)? } else { Runs::default() };
+    Ok(Facts { age, overwritten_config, restores, ..facts })
 }
 
 fn read_identities(from: &mut Reader, sessions: &mut Sessions) -> Result<(), Malformed> {

@@ -8,6 +8,7 @@ use zke_wire::{ErrorCode, EventKind, SessionId, Stat, Zxid};
 use crate::acl::access_list::AccessList;
 use crate::entries::command::Command;
 use crate::entries::ids::Origin;
+use crate::subtree::RestoreResult;
 use crate::tree::quota::OverQuota;
 
 /// The result of one applied command. It is passed on after the command took effect and before the
@@ -55,6 +56,7 @@ pub enum Reply {
         attach_epoch: u32,
     },
     ControlEpoch(u64),
+    Restored(Box<RestoreResult>),
     /// The reply to Reconfig: the new text, and the stat of the node that contains it.
     Reconfigured {
         text: Bytes,

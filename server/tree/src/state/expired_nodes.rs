@@ -1,9 +1,12 @@
-//! Finds the containers and TTL nodes that have expired.
+//! Finds and deletes the containers and TTL nodes that have expired.
 //!
 //! There may be millions of them, so each call checks only a part. A call holds the state's lock, which blocks apply.
 
+use zke_wire::ErrorCode;
+
 use crate::entries::age::Now;
-use crate::state::State;
+use crate::state::event::Reply;
+use crate::state::{Scratch, State};
 
 /// The number of nodes that one call checks. This takes a few milliseconds.
 const STEP_NODES: usize = 10_000;
@@ -24,6 +27,7 @@ impl State {
     pub fn expired_nodes(&self, now: Now, from: u32) -> ExpiredNodes {
         let mut found = ExpiredNodes::default();
         let mut bytes = 0;
+        let is_held = self.facts.restores.holds(now.age.unwrap_or_default());
         for (seen, slot) in self.tree.transient_from(from).enumerate() {
             if seen == STEP_NODES || bytes >= STEP_BYTES {
                 found.next = Some(slot.index());
@@ -32,10 +36,23 @@ impl State {
             if self.tree.is_expired(slot, now) {
                 let path = self.tree.path_of(slot);
                 bytes += path.len();
-                found.paths.push(path);
+                if !is_held(&path) {
+                    found.paths.push(path);
+                }
             }
         }
         found
+    }
+
+    pub(super) fn delete_expired(&mut self, path: &str, scratch: &mut Scratch) -> Result<Reply, ErrorCode> {
+        let is_held = self.facts.restores.holds(self.facts.age)(path);
+        let transaction = self.begin_transaction(scratch);
+        if is_held {
+            return Err(ErrorCode::BadVersion);
+        }
+        let reply = transaction.delete_container(path)?;
+        self.facts.restores.on_expired(path);
+        Ok(reply)
     }
 }
 

@@ -11,6 +11,7 @@ use crate::entries::command::{Command, WriteOp};
 use crate::snapshot::{NODE_BYTES, SESSION_BYTES};
 use crate::state::State;
 use crate::state::session::{LENGTHS_BYTES, LIST_BYTES};
+use crate::subtree::batch::{RestoreBatch, RestoreNode};
 
 /// The most that one byte of an encoded proposal adds to [`State::snapshot_bytes`]. The shortest valid create has 19
 /// bytes and adds 145. Like [`Command::growth_bytes`], it does not include the identities that `auth` stands for.
@@ -32,6 +33,7 @@ impl Command {
         match self {
             Command::CreateSession { .. } => SESSION_BYTES,
             Command::Identify { identities, .. } => LIST_BYTES + identities.iter().map(id_bytes).sum::<u64>(),
+            Command::Restore(batch) => batch.request.record_bytes() as u64 + restored_bytes(batch, state),
             _ => self.client_write().map_or(0, |(_, op)| op_bytes(op, state)),
         }
     }
@@ -57,6 +59,22 @@ fn op_bytes(op: &WriteOp, state: Option<&State>) -> u64 {
     }
 }
 
+fn restored_bytes(batch: &RestoreBatch, state: Option<&State>) -> u64 {
+    let node_bytes = |node: &RestoreNode| {
+        let data = node.data.as_ref().map_or(0, Bytes::len) as u64;
+        let acl = node.acl.iter().map(|entry| id_bytes(&entry.id)).sum::<u64>();
+        match state.and_then(|state| Some((&state.tree, state.tree.find(&node.path)?))) {
+            None => NODE_BYTES + node.path.len() as u64 + data + acl,
+            Some((tree, place)) if batch.request.overwrite => {
+                let acl = if node.has_acl(tree.acl(place)) { 0 } else { ID_BYTES + acl };
+                data.saturating_sub(tree.node(place).data_len() as u64) + acl
+            }
+            Some(_) => 0,
+        }
+    };
+    batch.nodes.iter().map(node_bytes).sum()
+}
+
 fn id_bytes(id: &Id) -> u64 {
     ID_BYTES + (id.scheme.len() + id.id.len()) as u64
 }
@@ -67,6 +85,7 @@ impl State {
     pub fn would_grow(&self, command: &Command, sessions_bytes_max: u64) -> bool {
         match command {
             Command::CreateSession { .. } => self.sessions_bytes() > sessions_bytes_max,
+            Command::Restore(batch) => restored_bytes(batch, Some(self)) > 0,
             _ => command.client_write().is_some_and(|(_, op)| op_bytes(op, Some(self)) > 0),
         }
     }

@@ -294,9 +294,7 @@ impl Transaction<'_> {
         self.remember(|| Undo::Create { path: path.clone(), parent: parent_extra });
         self.use_quota(quota, Usage::of_created(data));
         self.keep_usage(quota::begun(self.tree, &path));
-        let stored = self.tree.acl(node).clone();
-        self.event(EventKind::NodeCreated, &path, Table::Data, stored, data.map_or(0, <[u8]>::len));
-        self.children_changed(parent, &path);
+        self.created(parent, node, &path, data);
         Ok(Reply::Created { stat: self.tree.stat(node), path })
     }
 
@@ -411,7 +409,7 @@ impl Transaction<'_> {
     ///
     /// # Errors
     /// `QuotaExceeded` if the quota is enforced and the change exceeds a hard limit.
-    fn within_quota(&mut self, path: &str, change: Usage) -> Result<Option<Quota>, ErrorCode> {
+    pub fn within_quota(&mut self, path: &str, change: Usage) -> Result<Option<Quota>, ErrorCode> {
         let Some(quota) = Quota::of(self.tree, path) else { return Ok(None) };
         let exceeded = quota.exceeded(self.tree, change, self.settings.enforce_quota, self.apply_level);
         let refused = exceeded.iter().any(|over| over.refused);
@@ -419,7 +417,7 @@ impl Transaction<'_> {
         if refused { Err(ErrorCode::QuotaExceeded) } else { Ok(Some(quota)) }
     }
 
-    fn use_quota(&mut self, quota: Option<Quota>, change: Usage) {
+    pub fn use_quota(&mut self, quota: Option<Quota>, change: Usage) {
         let usage = quota.map(|quota| quota.changed(self.tree, change));
         self.keep_usage(usage);
     }
@@ -436,13 +434,27 @@ impl Transaction<'_> {
         }
     }
 
+    /// Adds the events for a new node.
+    pub fn created(&mut self, parent: Place, node: Place, path: &str, data: Option<&[u8]>) {
+        let stored = self.tree.acl(node).clone();
+        self.event(EventKind::NodeCreated, path, Table::Data, stored, data.map_or(0, <[u8]>::len));
+        self.children_changed(parent, path);
+    }
+
     fn children_changed(&mut self, parent: Place, child_path: &str) {
         let acl = self.tree.acl(parent).clone();
         let path = path::parent(child_path).unwrap_or("/");
         self.event(EventKind::NodeChildrenChanged, path, Table::Child, acl, 0);
     }
 
-    fn event(&mut self, kind: EventKind, path: &str, table: Table, acl: Arc<AccessList>, data_bytes: usize) {
+    pub fn event(
+        &mut self,
+        kind: EventKind,
+        path: &str,
+        table: Table,
+        acl: Arc<AccessList>,
+        data_bytes: usize,
+    ) {
         self.events.push(Event { kind, path: path.into(), table, acl, zxid: self.zxid, data_bytes });
     }
 }

@@ -36,6 +36,12 @@ impl Owner {
         }
     }
 
+    /// Like [`from_stored`](Self::from_stored), for untrusted input. `None` if no node can have this value.
+    pub(crate) fn checked(stored: i64) -> Option<Owner> {
+        Some(Owner::from_stored(stored))
+            .filter(|owner| *owner != Owner::Ttl { ttl_ms: 0 } && owner.stored() == stored)
+    }
+
     pub fn stored(self) -> i64 {
         match self {
             Owner::Nobody => 0,

@@ -10,3 +10,4 @@ mod quota;
 mod random;
 mod script;
 mod snapshot;
+mod subtree;

@@ -318,7 +318,9 @@ fn show(reply: Reply) -> String {
         Reply::Multi(replies) => replies.into_iter().map(show).collect::<Vec<_>>().join("; "),
         Reply::RolledBack { failed, code } => format!("{failed} failed: {code}"),
         Reply::Session { .. } => "session".into(),
-        Reply::ControlEpoch(_) | Reply::Reconfigured { .. } => panic!("there is no such command"),
+        Reply::ControlEpoch(_) | Reply::Restored(_) | Reply::Reconfigured { .. } => {
+            panic!("there is no such command")
+        }
     }
 }
 

@@ -286,6 +286,7 @@ fn show_reply(reply: Reply) -> String {
         Reply::Session { timeout_ms, attach_epoch, .. } => {
             format!("session, timeout {timeout_ms} ms, attach epoch {attach_epoch}")
         }
+        Reply::Restored(_) => panic!("scripts have no such command"),
         Reply::ControlEpoch(epoch) => format!("control epoch {epoch}"),
         Reply::Reconfigured { text, stat } => {
             let text = String::from_utf8_lossy(&text).replace('\n', "\n    ");

@@ -35,7 +35,7 @@ fn dump(state: &State) -> String {
     lines.join("\n")
 }
 
-fn whole(state: &mut State) -> Vec<u8> {
+pub fn whole(state: &mut State) -> Vec<u8> {
     let mut snapshot = state.snapshot_begin();
     let mut bytes = Vec::new();
     assert!(state.snapshot_next(&mut snapshot, &mut bytes, usize::MAX));
@@ -52,7 +52,7 @@ fn passes(mut check: SnapshotCheck, bytes: &[u8]) -> bool {
     check.feed(bytes).and_then(|()| check.finish()).is_ok()
 }
 
-fn filled(commands: Vec<Command>) -> Ensemble {
+pub fn filled(commands: Vec<Command>) -> Ensemble {
     let mut ensemble = Ensemble::new();
     for command in commands {
         ensemble.now.wall_ms += 1;

@@ -28,7 +28,7 @@ pub(crate) const CHUNK_BYTES: usize = 256 << 10;
 /// Queued messages between the thread and the connection: enough to keep both busy.
 const CHUNKS_WAITING_MAX: usize = 4;
 /// Time limit for one message of a caller, in either direction. A caller whose volume hangs for longer is disconnected.
-const CHUNK_DEADLINE: Duration = Duration::from_secs(60);
+pub(super) const CHUNK_DEADLINE: Duration = Duration::from_secs(60);
 /// Free space that is reserved for the log while a backup is written to the disk. On a small volume, an eighth of the
 /// volume is reserved instead: the largest possible log between two snapshots.
 const SPARE_BYTES_MAX: u64 = 256 << 20;

@@ -31,10 +31,10 @@ const RESTART_POLL: Duration = Duration::from_millis(200);
 #[derive(Debug, Clone, Args)]
 pub struct BlankMember {
     #[command(flatten)]
-    door: MemberTarget,
-    /// The id of the new ensemble
+    pub(super) door: MemberTarget,
+    /// The id of the new ensemble. For the restore of a subtree, the id that the running ensemble must have
     #[arg(long, value_name = "HEX32", requires = "member_id", requires = "pod", requires = "peer_address")]
-    ensemble_id: Option<EnsembleId>,
+    pub(super) ensemble_id: Option<EnsembleId>,
     /// The member id of the blank disk
     #[arg(long, value_name = "HEX16", requires = "ensemble_id")]
     member_id: Option<MemberId>,

@@ -296,6 +296,9 @@ impl Display for CommandSummary<'_> {
             }
             Command::RaiseEpoch { to } => write!(f, "raise epoch to {to}"),
             Command::RaiseApplyLevel { to } => write!(f, "raise apply level to {to}"),
+            Command::Restore(batch) => {
+                write!(f, "restore {} nodes of {:?}", batch.nodes.len(), batch.request.path)
+            }
             Command::KeepTime {} => f.write_str("keep time"),
         }
     }

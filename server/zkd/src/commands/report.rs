@@ -10,6 +10,8 @@ use zke_backups::ErrorKind;
 use zke_wire::Zxid;
 use zke_zookeeper_files::Position;
 
+use super::subtree::summary::SubtreeSummary;
+
 /// Maximum size of a report. Kubernetes truncates a container's termination message at 4096 bytes.
 const REPORT_BYTES_MAX: usize = 4_000;
 
@@ -46,6 +48,12 @@ pub enum Reason {
     InUse,
     /// An argument is missing or invalid.
     InvalidRequest,
+    /// The ensemble cannot restore a subtree before its apply level is raised.
+    ApplyLevelTooLow,
+    /// A hard quota, or the size of the volumes, has stopped the restore of a subtree.
+    QuotaExceeded,
+    /// The archive has no node with this path.
+    PathNotFound,
 }
 
 impl From<ErrorKind> for Reason {
@@ -78,6 +86,7 @@ pub struct Report {
     /// The smallest free space with which a member accepts the archive.
     pub volume_bytes_min: Option<u64>,
     pub loaded: Option<Loaded>,
+    pub subtree: Option<SubtreeSummary>,
 }
 
 /// The result of loading the tree of an archive.
@@ -145,6 +154,7 @@ impl Report {
             zookeeper: None,
             volume_bytes_min: None,
             loaded: None,
+            subtree: None,
         }
     }
 
@@ -161,13 +171,16 @@ impl Report {
         }
     }
 
-    /// Returns at most 4,000 bytes: first the message is shortened, then the details of the archive are left out.
+    /// Returns at most 4,000 bytes: first the paths and the message are shortened, then the details of the archive are left out.
     pub fn to_json(&self) -> String {
         let mut report = self.clone();
         loop {
             let text = report.whole_json().to_string();
             if text.len() <= REPORT_BYTES_MAX {
                 return text;
+            }
+            if report.subtree.as_mut().and_then(|subtree| subtree.paths.pop()).is_some() {
+                continue;
             }
             if report.message.len() > 100 {
                 let half = report.message.floor_char_boundary(report.message.len() / 2);
@@ -190,6 +203,9 @@ impl Report {
         }
         if let Some(Loaded { nodes, duration }) = self.loaded {
             report["loaded"] = json!({ "nodes": nodes, "seconds": duration.as_secs_f64() });
+        }
+        if let Some(subtree) = &self.subtree {
+            report["subtree"] = subtree.to_json();
         }
         if let Some(zookeeper) = self.zookeeper {
             report["zookeeper"] = zookeeper.to_json();
@@ -255,6 +271,7 @@ mod tests {
             let report = Report {
                 reason: Reason::Corrupt,
                 artifact: Some(artifact(&path)),
+                subtree: Some(SubtreeSummary { paths: vec![path.clone(); 3], ..SubtreeSummary::default() }),
                 ..Report::succeeded(message)
             };
             let text = report.to_json();

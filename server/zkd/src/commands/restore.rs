@@ -20,6 +20,7 @@ use super::blank_member::{ArchiveParams, BlankMember};
 use super::file::Input;
 use super::folder::storage;
 use super::report::{Failure, Outcome, Reason, Report};
+use super::subtree::Subtree;
 use super::target::expect_empty;
 use crate::files::checksum::{ChecksumMismatch, VerifyingReader};
 use crate::start::{ALONE_NAME, LOG_SEGMENT_BYTES, random_ensemble_id};
@@ -32,11 +33,13 @@ pub struct Restore {
     input: Input,
     #[command(flatten)]
     member: BlankMember,
+    #[command(flatten)]
+    subtree: Subtree,
     /// Write the data directory of a new server that runs alone to this empty directory
     #[arg(
         long,
         value_name = "DIR",
-        required_unless_present = "ensemble_id",
+        required_unless_present_any = ["ensemble_id", "path"],
         conflicts_with_all = ["member", "socket", "ensemble_id"]
     )]
     data_dir: Option<PathBuf>,
@@ -46,6 +49,9 @@ pub struct Restore {
 
 impl Restore {
     pub(super) fn run(&self) -> Outcome<Report> {
+        if self.subtree.is_asked() {
+            return self.subtree.run(&self.input, &self.file, &self.member);
+        }
         let ((), verified) = self.input.read(&self.file, |_| Ok(()))?;
         let message = match &self.data_dir {
             Some(data_dir) => self.restore_directory(data_dir, &verified.plain_sha256),

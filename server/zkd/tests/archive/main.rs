@@ -8,6 +8,7 @@ mod encrypted;
 #[path = "../client/fetch.rs"]
 mod fetch;
 mod import;
+mod in_place;
 mod inspect;
 mod managed;
 #[path = "../members/members.rs"]
@@ -15,6 +16,7 @@ mod managed;
 mod members;
 mod program;
 mod roles;
+mod subtree;
 mod targets;
 mod verify;
 mod zookeeper;

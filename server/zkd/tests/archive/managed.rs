@@ -63,21 +63,26 @@ impl Certificates {
 
 /// Starts `prod-0` on a blank disk. Returns it with its ports for the operator and for members.
 pub fn launch(dir: &Path, certificates: &Certificates) -> (Server, [u16; 2]) {
-    launch_in("apps", dir, certificates)
+    launch_pod("prod-0", &[("POD_NAMESPACE", "apps")], dir, certificates)
 }
 
-/// Like [`launch`], with the namespace of the pod. The ensemble is always in `apps`.
-fn launch_in(namespace: &str, dir: &Path, certificates: &Certificates) -> (Server, [u16; 2]) {
+/// Like [`launch`], with the name and the environment of the pod. The ensemble is always in `apps`.
+pub fn launch_pod(
+    pod: &str,
+    environment: &[(&str, &str)],
+    dir: &Path,
+    certificates: &Certificates,
+) -> (Server, [u16; 2]) {
     let [admin, peer] = free_ports(2).unwrap()[..] else { panic!("two were asked for") };
-    let tls_dir = certificates.folder("prod-0", "prod-0");
+    let tls_dir = certificates.folder(pod, pod);
     let lines = format!(
         "zke.mode=managed\nzke.peerPort={peer}\nzke.adminPort={admin}\nzke.tlsDir={}\n\
          zke.peerAddress={{pod}}.peers.apps.svc:{peer}\nzke.ensemble=apps/prod\n",
         tls_dir.display()
     );
-    let command = [env!("CARGO_BIN_EXE_zkd"), "--pod-name", "prod-0", "--config"].map(str::to_owned);
+    let command = [env!("CARGO_BIN_EXE_zkd"), "--pod-name", pod, "--config"].map(str::to_owned);
     let mut server = Server::alone(command.to_vec(), &dir.join("data"), &lines).unwrap();
-    server.launch_in(&[("POD_NAMESPACE", namespace)]).unwrap();
+    server.launch_in(environment).unwrap();
     (server, [admin, peer])
 }
 
@@ -88,13 +93,17 @@ pub struct Operator {
 
 impl Operator {
     pub fn connect(address: &str, tls_dir: &Path) -> Operator {
+        Operator::connect_to(MEMBER, address, tls_dir)
+    }
+
+    pub fn connect_to(member: &str, address: &str, tls_dir: &Path) -> Operator {
         let read = |name: &str| fs::read(tls_dir.join(name)).unwrap();
         let identity = ClientIdentity::load(&read("ca.crt"), &read("tls.crt"), &read("tls.key")).unwrap();
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let begun = Instant::now();
         let channel = runtime.block_on(async {
             loop {
-                match connect(address, MEMBER, &identity).await {
+                match connect(address, member, &identity).await {
                     Ok(channel) => return channel,
                     Err(error) => assert!(begun.elapsed() < Duration::from_secs(30), "{error}"),
                 }
@@ -125,7 +134,8 @@ impl Operator {
 fn a_member_that_was_copied_to_another_namespace_does_not_start() {
     let _turn = turn();
     let temp = TempDir::new().unwrap();
-    let (mut copy, _) = launch_in("staging", temp.path(), &Certificates::new(temp.path()));
+    let (mut copy, _) =
+        launch_pod("prod-0", &[("POD_NAMESPACE", "staging")], temp.path(), &Certificates::new(temp.path()));
     assert!(!copy.wait_end().unwrap().success());
     let log = copy.log();
     assert!(log.contains("is a copy of a member of apps/prod"), "{log}");

@@ -27,6 +27,7 @@ pub fn text(path: &Path) -> &str {
 pub struct Ended {
     code: Option<i32>,
     pub report: Value,
+    pub stdout: String,
     pub stderr: String,
 }
 
@@ -46,9 +47,10 @@ pub fn run(command: &mut Command) -> Ended {
     let folder = TempDir::new().unwrap();
     let report = folder.path().join("report");
     let output = command.arg("--report").arg(&report).stdin(Stdio::null()).output().unwrap();
+    let stdout = String::from_utf8(output.stdout).unwrap();
     let stderr = String::from_utf8(output.stderr).unwrap();
     let written = fs::read(&report).unwrap_or_else(|error| panic!("{command:?}: {error}: {stderr}"));
-    Ended { code: output.status.code(), report: serde_json::from_slice(&written).unwrap(), stderr }
+    Ended { code: output.status.code(), report: serde_json::from_slice(&written).unwrap(), stdout, stderr }
 }
 
 impl Ended {

@@ -378,6 +378,7 @@ async fn call(client: &mut AdminClient<tonic::transport::Channel>, method: Metho
         Method::Inspect => client.inspect(api::InspectRequest::default()).await.map(drop),
         Method::Restart => client.restart(api::RestartRequest::default()).await.map(drop),
         Method::Snapshot => client.snapshot(api::SnapshotRequest {}).await.map(drop),
+        Method::RestoreSubtree => client.restore_subtree(tokio_stream::empty()).await.map(drop),
         Method::Restore => client.restore(tokio_stream::empty()).await.map(drop),
     }
 }
