@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 
-use crate::observe::{console, report, sessions, top};
-use crate::operate::{Wait, archives, balance, leader, recover};
+use crate::observe::{backups, console, report, sessions, top};
+use crate::operate::{Wait, backup, balance, leader, recover, restore};
 use crate::output::Format;
 use crate::reach::ConnectOptions;
 use crate::znodes;
@@ -54,9 +54,11 @@ pub enum Command {
     #[command(flatten)]
     Znodes(znodes::Command),
     /// Save a consistent copy of all data, while clients continue
-    Backup(archives::Backup),
-    /// Create a new ensemble from a backup. Existing data is never overwritten
-    Restore(archives::Restore),
+    Backup(backup::Backup),
+    /// List the backups in a bucket or a directory, or the ZkBackups, the oldest first
+    Backups(backups::Backups),
+    /// Restore a backup: into a new ensemble, in place, or only one subtree
+    Restore(restore::Restore),
     /// Make another member the leader. Clients stay connected
     MoveLeader(leader::Move),
     /// Balance the load: close connections on the busiest members, a few at a time

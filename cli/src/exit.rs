@@ -37,7 +37,22 @@ impl Exit {
 
     pub fn of(error: &Error) -> Self {
         let code = error.downcast_ref::<Failure>().map(|failure| failure.0);
-        code.or_else(|| error.downcast_ref().copied()).unwrap_or(Self::Failed)
+        let of_backup = |error: &zke_backups::Error| match error.kind {
+            zke_backups::ErrorKind::InvalidRequest => Self::Usage,
+            kind => Self::of_reason(&format!("{kind:?}")),
+        };
+        code.or(error.downcast_ref().copied()).or(error.downcast_ref().map(of_backup)).unwrap_or(Self::Failed)
+    }
+
+    /// Returns the code for a reason in a report of `zkd`. The kinds of errors in `zke_backups` have the same names.
+    pub fn of_reason(reason: &str) -> Self {
+        match reason {
+            "NotFound" | "BucketNotFound" | "PathNotFound" => Self::NotFound,
+            "AccessDenied" | "WrongKey" | "QuotaExceeded" => Self::Denied,
+            "MemberSilent" | "StoreUnreachable" => Self::Unavailable,
+            "DiskNotBlank" => Self::Conflict,
+            _ => Self::Failed,
+        }
     }
 }
 

@@ -21,9 +21,9 @@ use clap::{CommandFactory as _, Parser as _};
 
 use args::{Command, CommandLine};
 use exit::Exit;
-use observe::{console, report, sessions, status, top};
+use observe::{backups, console, report, sessions, status, top};
 use operate::pause::{self, DesiredState};
-use operate::{archives, balance, leader, recover, restart};
+use operate::{backup, balance, leader, recover, restart, restore};
 
 /// Runs the command of this process.
 pub fn main() -> ExitCode {
@@ -55,9 +55,10 @@ async fn run(CommandLine { command, place, format }: CommandLine) -> Result<()> 
         Command::Sessions(asked) => sessions::run(&target(&asked.named).await?, &asked, format).await,
         Command::Report(asked) => report::run(&target(&asked.named).await?, &asked, format).await,
         Command::Console(asked) => console::run(&target(&asked.named).await?, &asked, format).await,
-        Command::Znodes(command) => znodes::run(&place.find(None).await?, command, format).await,
-        Command::Backup(asked) => archives::back_up(&target(&asked.named).await?, &asked, format).await,
-        Command::Restore(asked) => archives::restore(&place, &asked, format).await,
+        Command::Znodes(command) => znodes::run(&place, command, format).await,
+        Command::Backup(asked) => backup::run(&target(&asked.named).await?, &asked, format).await,
+        Command::Backups(asked) => backups::run(&place, &asked, format).await,
+        Command::Restore(asked) => restore::run(&place, &asked, format).await,
         Command::MoveLeader(asked) => leader::run(&target(&asked.named).await?, &asked, format).await,
         Command::Balance(asked) => balance::run(&target(&asked.named).await?, &asked, format).await,
         Command::Restart(asked) => restart::run(&target(&asked.named).await?, &asked.wait, format).await,

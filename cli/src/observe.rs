@@ -1,5 +1,6 @@
 //! The commands that inspect an ensemble and change nothing.
 
+pub mod backups;
 pub mod console;
 pub mod report;
 pub mod sessions;

@@ -1,11 +1,12 @@
 //! The commands that change an ensemble: through custom resources in Kubernetes, and through the admin socket elsewhere.
 
-pub mod archives;
+pub mod backup;
 pub mod balance;
 pub mod leader;
 pub mod pause;
 pub mod recover;
 pub mod restart;
+pub mod restore;
 
 use std::env;
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -50,13 +51,18 @@ impl Wait {
         format: Format,
         poll: impl AsyncFnMut() -> PollResult<String>,
     ) -> Result<()> {
-        let message = match self.no_wait {
-            true => format!("{name}: the request is stored"),
-            false => until(bar, self.timeout, poll).await?,
-        };
+        if self.no_wait {
+            bar.finish_and_clear();
+            return stored(name, format);
+        }
+        let message = until(bar, self.timeout, poll).await?;
         bar.finish_and_clear();
-        done(format, json!({"name": name, "finished": !self.no_wait}), &message)
+        done(format, json!({"name": name, "finished": true}), &message)
     }
+}
+
+fn stored(name: &str, format: Format) -> Result<()> {
+    done(format, json!({"name": name, "finished": false}), &format!("{name}: the request is stored"))
 }
 
 /// Calls `poll` until it returns a result, even while a server is unavailable. Without a terminal, prints one line for
@@ -134,15 +140,21 @@ fn zkd(command: &str, arguments: impl FnOnce(&mut Command) -> &mut Command) -> R
     let _bar = output::progress(command, None);
     let ended = arguments(program.args([command, "--report", "/dev/stdout"])).output();
     let ended = ended.context("cannot start zkd: it must be beside zke, or in PATH")?;
-    let report: Value = serde_json::from_slice(&ended.stdout).unwrap_or_default();
+    let printed = String::from_utf8_lossy(&ended.stdout);
+    let (paths, report): (Vec<_>, Vec<_>) = printed.lines().partition(is_listed_path);
+    let mut report: Value = serde_json::from_str(&report.concat()).unwrap_or_default();
+    if !paths.is_empty() {
+        report["subtree"]["paths"] = paths.into();
+    }
     let message =
         report["message"].as_str().unwrap_or(String::from_utf8_lossy(&ended.stderr).trim()).to_owned();
-    let exit = match report["reason"].as_str() {
-        _ if ended.status.success() => return Ok((report, message)),
-        Some("NotFound") => Exit::NotFound,
-        Some("MemberSilent") => Exit::Unavailable,
-        Some("DiskNotBlank") => Exit::Conflict,
-        _ => Exit::Failed,
-    };
-    Err(exit.because(message))
+    match ended.status.success() {
+        true => Ok((report, message)),
+        false => Err(Exit::of_reason(report["reason"].as_str().unwrap_or_default()).because(message)),
+    }
+}
+
+/// Whether a line of `zkd` is a path of a dry run. Its report has only the first paths.
+fn is_listed_path(line: &&str) -> bool {
+    line.starts_with('/')
 }

@@ -1,5 +1,7 @@
 //! Finds the ensemble that the arguments name, and queries its members.
 
+pub mod archive;
+pub mod bucket;
 pub mod cluster;
 pub mod login;
 pub mod member;
@@ -65,6 +67,14 @@ pub struct Target<'a> {
 impl ConnectOptions {
     pub fn is_kubernetes(&self) -> bool {
         self.hosts.is_empty() && self.data_dirs.is_empty()
+    }
+
+    /// Returns the options with which another command reaches the same ZkEnsemble.
+    pub fn naming(&self, managed: &Managed) -> String {
+        let file = self.kubeconfig.iter().map(|file| format!("--kubeconfig {file:?} "));
+        let cluster: String =
+            file.chain(self.context.iter().map(|name| format!("--context {name:?} "))).collect();
+        format!("{cluster}-n {} -e {}", managed.cluster.namespace, managed.name)
     }
 
     pub async fn find(&self, name: Option<&str>) -> Result<Target<'_>> {

@@ -1,4 +1,5 @@
-//! The commands for znodes. They use only the client protocol, so ACLs apply, and they work with Apache ZooKeeper.
+//! The commands for znodes. With servers, they use only the client protocol, so ACLs apply, and they work with Apache
+//! ZooKeeper.
 //!
 //! Input is read before the session begins, and long results are printed after it ends, so a slow pipe cannot make it
 //! expire.
@@ -6,10 +7,13 @@
 mod acl;
 mod changes;
 mod create;
+mod diff;
 mod document;
 mod quota;
 mod read;
+mod saved;
 mod sequence;
+mod source;
 mod transfer;
 mod walk;
 mod watch;
@@ -22,8 +26,8 @@ use anyhow::{Context as _, Result, bail};
 use clap::Subcommand;
 
 use crate::output::Format;
-use crate::reach::Target;
 use crate::reach::session::Session;
+use crate::reach::{ConnectOptions, Target};
 
 /// The subtree that the servers maintain.
 const SYSTEM: &str = "/zookeeper";
@@ -33,21 +37,15 @@ pub enum Command {
     /// List the children of a znode
     Ls(read::Ls),
     /// Print the data of a znode. A pipe or a file receives the bytes unchanged
-    Get {
-        /// The znode
-        #[arg(value_parser = path)]
-        path: String,
-    },
+    Get(read::Znode),
     /// Show the versions, times, owner and ACL of a znode
-    Stat {
-        /// The znode
-        #[arg(value_parser = path)]
-        path: String,
-    },
+    Stat(read::Znode),
     /// Show a znode and everything below it
     Tree(read::Tree),
     /// Find the largest subtrees
     Du(read::Du),
+    /// List the znodes that are missing, added or changed since a backup
+    Diff(diff::Diff),
     /// Print the changes of a znode as they happen
     Watch(watch::Watch),
     /// Create a znode, also a sequential, ephemeral, container or TTL node
@@ -74,22 +72,24 @@ pub enum Command {
     Quota(quota::Command),
 }
 
-pub async fn run(target: &Target<'_>, command: Command, format: Format) -> Result<()> {
+pub async fn run(place: &ConnectOptions, command: Command, format: Format) -> Result<()> {
+    let target = place.find(None);
     match command {
-        Command::Ls(asked) => asked.run(target, format).await,
-        Command::Get { path } => read::get(target, &path, format).await,
-        Command::Stat { path } => read::stat(target, &path, format).await,
-        Command::Tree(asked) => asked.run(target, format).await,
-        Command::Du(asked) => asked.run(target, format).await,
-        Command::Watch(asked) => asked.run(target, format).await,
-        Command::Create(asked) => asked.run(target, format).await,
-        Command::Set(asked) => asked.run(target, format).await,
-        Command::Rm(asked) => asked.run(target, format).await,
-        Command::Cp(asked) => asked.run(target, format).await,
-        Command::Export(asked) => asked.run(target, format).await,
-        Command::Import(asked) => asked.run(target, format).await,
-        Command::Acl(asked) => asked.run(target, format).await,
-        Command::Quota(asked) => asked.run(target, format).await,
+        Command::Ls(asked) => asked.run(place, format).await,
+        Command::Get(asked) => read::get(place, &asked, format).await,
+        Command::Stat(asked) => read::stat(place, &asked, format).await,
+        Command::Tree(asked) => asked.run(place, format).await,
+        Command::Du(asked) => asked.run(place, format).await,
+        Command::Diff(asked) => asked.run(&target.await?, format).await,
+        Command::Watch(asked) => asked.run(&target.await?, format).await,
+        Command::Create(asked) => asked.run(&target.await?, format).await,
+        Command::Set(asked) => asked.run(&target.await?, format).await,
+        Command::Rm(asked) => asked.run(&target.await?, format).await,
+        Command::Cp(asked) => asked.run(&target.await?, format).await,
+        Command::Export(asked) => asked.run(place, format).await,
+        Command::Import(asked) => asked.run(&target.await?, format).await,
+        Command::Acl(asked) => asked.run(&target.await?, format).await,
+        Command::Quota(asked) => asked.run(&target.await?, format).await,
     }
 }
 
@@ -111,7 +111,7 @@ fn path(text: &str) -> Result<String, &'static str> {
 }
 
 /// Parses a path strictly: `/app/$NAME` with an empty variable must not overwrite or delete `/app`.
-fn path_to_change(text: &str) -> Result<String, &'static str> {
+pub fn path_to_change(text: &str) -> Result<String, &'static str> {
     if text != "/" && text.ends_with('/') {
         return Err("a name may be missing after the last slash: add the name, or remove the slash");
     }

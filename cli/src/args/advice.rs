@@ -8,10 +8,16 @@ use clap::{Command, CommandFactory as _};
 use super::CommandLine;
 
 /// The files that are not named after their commands. Files without a command may name only global options.
-const COMMANDS_OF_FILE: [(&str, &[&str]); 6] = [
-    ("archives", &["backup", "restore"]),
+const COMMANDS_OF_FILE: [(&str, &[&str]); 12] = [
+    ("bucket", &["backups"]),
+    ("in_place", &["restore"]),
     ("leader", &["move-leader"]),
+    ("new_ensemble", &["restore"]),
     ("read", &["ls", "tree", "du"]),
+    ("request", &["restore"]),
+    ("source", &["ls"]),
+    ("spec", &["restore"]),
+    ("subtree", &["restore"]),
     ("transfer", &["export", "import", "cp"]),
     ("trial", &["import", "cp"]),
     ("write", &["set", "rm"]),

@@ -16,7 +16,7 @@ use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::LogParams;
 use serde_json::{Value, json};
-use zke_api::{ZkBackup, ZkBackupSchedule, ZkRecovery};
+use zke_api::{ZkBackup, ZkBackupSchedule, ZkRecovery, ZkRestore};
 
 use super::status;
 use crate::args::EnsembleName;
@@ -91,6 +91,7 @@ impl Bundle {
             ("budgets", managed.list::<PodDisruptionBudget>().await),
             ("backups", managed.referring::<ZkBackup>().await),
             ("schedules", managed.referring::<ZkBackupSchedule>().await),
+            ("restores", managed.referring::<ZkRestore>().await),
             ("recoveries", managed.referring::<ZkRecovery>().await),
         ];
         // Events are matched by name, to include those of earlier pods with the same name.

@@ -2,15 +2,20 @@
 //!
 //! Objects are plain JSON here, so that fields of a newer operator survive a copy.
 
+use std::collections::BTreeMap;
 use std::env;
 use std::ffi::OsStr;
 use std::io::ErrorKind;
 use std::time::Duration;
 
 use anyhow::{Context as _, Error, Result};
+use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use kube::api::{ApiResource, DynamicObject, ListParams, LogParams, Patch, PatchParams, PostParams};
+use kube::api::{
+    ApiResource, DeleteParams, DynamicObject, GroupVersionKind, ListParams, LogParams, Patch, PatchParams,
+    PostParams,
+};
 use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
 use kube::{Api, Client, Config, Resource};
 use serde_json::{Value, from_value, json, to_value};
@@ -101,6 +106,21 @@ impl Cluster {
         self.call(&what, self.api::<K>().create(&params, &self.manifest::<K>(name, spec))).await.map(drop)
     }
 
+    pub async fn delete<K: Kind>(&self, name: &str) -> Result<()> {
+        let what = format!("delete {} {name}", K::kind(&()));
+        self.call(&what, self.api::<K>().delete(name, &DeleteParams::background())).await.map(drop)
+    }
+
+    /// Reads only the metadata of an object of version v1. A `…Class` or `Cluster…` belongs to no namespace.
+    pub async fn expect_exists(&self, group: &str, kind: &str, name: &str) -> Result<()> {
+        let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, "v1", kind));
+        let api: Api<DynamicObject> = match kind.ends_with("Class") || kind.starts_with("Cluster") {
+            true => Api::all_with(self.client.clone(), &resource),
+            false => Api::namespaced_with(self.client.clone(), &self.namespace, &resource),
+        };
+        self.call(&format!("read {kind} {name}"), api.get_metadata(name)).await.map(drop)
+    }
+
     pub fn manifest<K: Kind>(&self, name: &str, spec: Value) -> DynamicObject {
         DynamicObject::new(name, &ApiResource::erase::<K>(&()))
             .within(&self.namespace)
@@ -125,6 +145,13 @@ impl Cluster {
     pub async fn log(&self, pod: &str, params: LogParams) -> Result<String> {
         let params = LogParams { container: Some("zkd".to_owned()), tail_lines: Some(LOG_LINES), ..params };
         self.call(&format!("read the log of {pod}"), self.pods().logs(pod, &params)).await
+    }
+
+    /// Returns the log of a Job's pod, as far as the kubelet has kept it.
+    pub async fn job_log(&self, pod: &Value) -> Result<String> {
+        let container = pod["spec"]["containers"][0]["name"].as_str().map(str::to_owned);
+        let (name, params) = (name_of(pod), LogParams { container, ..LogParams::default() });
+        self.call(&format!("read the log of {name}"), self.pods().logs(name, &params)).await
     }
 
     fn pods(&self) -> Api<Pod> {
@@ -183,6 +210,14 @@ impl Managed {
             None => Ok(()),
         }
     }
+}
+
+/// Returns the values of a Secret as text, without line breaks at their ends.
+pub fn secret_values(mut secret: Value) -> Result<BTreeMap<String, String>> {
+    let data: Option<BTreeMap<String, ByteString>> = from_value(secret["data"].take())?;
+    let text =
+        |bytes: ByteString| String::from_utf8_lossy(&bytes.0).trim_end_matches(['\r', '\n']).to_owned();
+    Ok(data.into_iter().flatten().map(|(key, bytes)| (key, text(bytes))).collect())
 }
 
 pub fn name_of(object: &Value) -> &str {

@@ -7,7 +7,6 @@ use std::{env, fs};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
@@ -17,7 +16,7 @@ use zke_api::{USER_LABEL, ZkUser};
 use zke_net::file_name::shown;
 use zke_net::pem::{self, PemError};
 
-use super::cluster::Managed;
+use super::cluster::{Managed, secret_values};
 use super::member::Stream;
 use crate::exit::Exit;
 
@@ -148,7 +147,7 @@ impl Login {
         let managed = managed.ok_or_else(|| {
             Exit::Usage.because("--super and --zk-user need Kubernetes: use --user or --cert")
         })?;
-        let mut secret = match &self.zk_user {
+        let secret = match &self.zk_user {
             Some(user) => secret_of_user(managed, user).await?,
             None => {
                 let name = managed.object["spec"]["auth"]["superDigestSecretRef"]["name"].as_str();
@@ -157,10 +156,7 @@ impl Login {
                 managed.cluster.get::<Secret>(name).await?
             }
         };
-        let data: Option<BTreeMap<String, ByteString>> = serde_json::from_value(secret["data"].take())?;
-        let text =
-            |bytes: ByteString| String::from_utf8_lossy(&bytes.0).trim_end_matches(['\r', '\n']).to_owned();
-        Ok(data.into_iter().flatten().map(|(key, bytes)| (key, text(bytes))).collect())
+        secret_values(secret)
     }
 }
 

@@ -291,9 +291,10 @@ pub fn refused(what: &str, code: ErrorCode) -> Error {
             (Exit::Denied, "an ACL forbids it: log in as a user that it allows; zke --help lists the logins")
         }
         ErrorCode::AuthFailed => (Exit::Denied, "the server refuses these credentials"),
-        ErrorCode::SessionClosedRequireSaslAuth => {
-            (Exit::Denied, "the server requires a valid login: see zke --help")
-        }
+        ErrorCode::SessionClosedRequireSaslAuth => (
+            Exit::Denied,
+            "the server requires a valid login: in Kubernetes, add --zk-user NAME; zke --help lists the other logins",
+        ),
         ErrorCode::QuotaExceeded => (Exit::Denied, "a quota is exceeded, or the servers are short of space"),
         ErrorCode::BadVersion => (Exit::Conflict, "it has another version"),
         ErrorCode::NodeExists => (Exit::Conflict, "it exists already"),

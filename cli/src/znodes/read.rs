@@ -9,10 +9,13 @@ use zke_wire::path::name;
 use zke_wire::{Request, Response, SessionId, Stat};
 
 use super::document::{Node, acl_text};
+use super::saved::Part;
+use super::source::Source;
 use super::walk::{VisitedNode, not_listed, walk, warn_of_hidden};
-use super::{in_session, path, wrong_answer};
+use super::{path, wrong_answer};
 use crate::output::{self, Format, PLAIN, bytes, cell, paint, table};
-use crate::reach::Target;
+use crate::reach::ConnectOptions;
+use crate::reach::session::refused;
 
 #[derive(Args)]
 pub struct Ls {
@@ -25,6 +28,17 @@ pub struct Ls {
     /// List the paths of all descendants of the znode
     #[arg(short = 'R', short_alias = 'r', long)]
     recursive: bool,
+    #[command(flatten)]
+    source: Source,
+}
+
+#[derive(Args)]
+pub struct Znode {
+    /// The znode
+    #[arg(value_parser = path)]
+    path: String,
+    #[command(flatten)]
+    source: Source,
 }
 
 #[derive(Args)]
@@ -35,18 +49,20 @@ pub struct Tree {
     /// Show only this many levels below the znode
     #[arg(short, long, value_name = "N")]
     depth: Option<usize>,
+    #[command(flatten)]
+    source: Source,
 }
 
 #[derive(Args)]
 pub struct Du {
-    #[command(flatten)]
-    tree: Tree,
     /// Show this many subtrees
     #[arg(long, value_name = "N", default_value_t = 20)]
     limit: usize,
     /// Sort by the bytes of paths and data, or by the number of znodes
     #[arg(long, default_value = "bytes")]
     sort: Measure,
+    #[command(flatten)]
+    tree: Tree,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -89,13 +105,14 @@ struct Usage<'a> {
 }
 
 impl Ls {
-    pub async fn run(&self, target: &Target<'_>, format: Format) -> Result<()> {
+    pub async fn run(&self, place: &ConnectOptions, format: Format) -> Result<()> {
         let lines = |names: &[String]| {
             format.print(&names, || names.iter().map(|name| paint(PLAIN, name) + "\n").collect())
         };
         if !self.long && !self.recursive {
             let request = Request::GetChildren { path: self.path.clone(), watch: false, with_stat: false };
-            let answer = in_session(target, async |session| session.call(request).await).await?;
+            let part = Part { root: &self.path, depth_max: 1, has_data: false };
+            let answer = self.source.call(place, part, request).await?;
             let Response::Children { mut children } = answer.map_err(|code| not_listed(&self.path, code))?
             else {
                 return wrong_answer();
@@ -103,7 +120,7 @@ impl Ls {
             children.sort_unstable();
             return lines(&children);
         }
-        let found = list(target, &self.path, (!self.recursive).then_some(1)).await?;
+        let found = list(place, &self.source, &self.path, (!self.recursive).then_some(1)).await?;
         if !self.long {
             return lines(&found.into_iter().skip(1).map(|node| node.path).collect::<Vec<_>>());
         }
@@ -124,9 +141,11 @@ impl Ls {
     }
 }
 
-pub async fn get(target: &Target<'_>, path: &str, format: Format) -> Result<()> {
+pub async fn get(place: &ConnectOptions, Znode { path, source }: &Znode, format: Format) -> Result<()> {
     let request = Request::GetData { path: path.to_owned(), watch: false };
-    let Response::Data { data, stat } = read(target, path, request).await? else { return wrong_answer() };
+    let Response::Data { data, stat } = read(place, source, path, request).await? else {
+        return wrong_answer();
+    };
     let bytes = data.clone().unwrap_or_default();
     if format == Format::Text && !output::is_terminal() {
         return output::write(&bytes);
@@ -139,17 +158,19 @@ pub async fn get(target: &Target<'_>, path: &str, format: Format) -> Result<()> 
     })
 }
 
-pub async fn stat(target: &Target<'_>, path: &str, format: Format) -> Result<()> {
+pub async fn stat(place: &ConnectOptions, Znode { path, source }: &Znode, format: Format) -> Result<()> {
     let request = Request::GetAcl { path: path.to_owned() };
-    let Response::Acl { acl, stat } = read(target, path, request).await? else { return wrong_answer() };
+    let Response::Acl { acl, stat } = read(place, source, path, request).await? else {
+        return wrong_answer();
+    };
     let node = NodeWithStat { path, stat: Some(fields(stat)), acl: Some(acl.iter().map(acl_text).collect()) };
     let text = serde_saphyr::to_string(&node)?;
     format.print(&node, || output::printable(&text, "\n"))
 }
 
 impl Tree {
-    pub async fn run(&self, target: &Target<'_>, format: Format) -> Result<()> {
-        let found = list(target, &self.path, self.depth).await?;
+    pub async fn run(&self, place: &ConnectOptions, format: Format) -> Result<()> {
+        let found = list(place, &self.source, &self.path, self.depth).await?;
         format.print(&found.iter().map(describe).collect::<Vec<_>>(), || self.draw(&found))
     }
 
@@ -179,8 +200,8 @@ impl Tree {
 }
 
 impl Du {
-    pub async fn run(&self, target: &Target<'_>, format: Format) -> Result<()> {
-        let found = list(target, &self.tree.path, None).await?;
+    pub async fn run(&self, place: &ConnectOptions, format: Format) -> Result<()> {
+        let found = list(place, &self.tree.source, &self.tree.path, None).await?;
         let size = |usage: &Usage<'_>| match self.sort {
             Measure::Bytes => usage.bytes,
             Measure::Nodes => usage.nodes,
@@ -214,13 +235,19 @@ fn usages(found: &[VisitedNode], depth_max: usize) -> Vec<Usage<'_>> {
     usages
 }
 
-async fn read(target: &Target<'_>, path: &str, request: Request) -> Result<Response> {
-    in_session(target, async |session| session.expect(&format!("read {path}"), request).await).await
+async fn read(place: &ConnectOptions, source: &Source, path: &str, request: Request) -> Result<Response> {
+    let answer = source.call(place, Part { root: path, depth_max: 0, has_data: true }, request).await?;
+    answer.map_err(|code| refused(&format!("read {path}"), code))
 }
 
-async fn list(target: &Target<'_>, root: &str, depth: Option<usize>) -> Result<Vec<VisitedNode>> {
-    let found =
-        in_session(target, async |session| walk(session, root, depth.unwrap_or(usize::MAX)).await).await?;
+async fn list(
+    place: &ConnectOptions,
+    source: &Source,
+    root: &str,
+    depth: Option<usize>,
+) -> Result<Vec<VisitedNode>> {
+    let part = Part { root, depth_max: depth.unwrap_or(usize::MAX), has_data: false };
+    let found = source.read(place, part, async |tree| walk(tree, root, part.depth_max).await).await?;
     warn_of_hidden(&found);
     Ok(found)
 }

@@ -15,16 +15,26 @@ use zke_wire::{Acl, ErrorCode, Id, Request, Response, perms};
 
 use super::changes::{Action, Change, Run};
 use super::document::{Document, Node, acl_text, parse_acl};
-use super::walk::{tree_order, walk};
+use super::saved::Part;
+use super::source::{Readable, Source};
+use super::walk::{read_each, tree_order, walk};
 use super::write::missing_parents;
-use super::{SYSTEM, below, in_session, input, path, path_to_change, sequence, wrong_answer};
+use super::{SYSTEM, below, in_session, input, path, path_to_change, sequence};
 use crate::exit::Exit;
 use crate::output::{self, Format, counted};
-use crate::reach::Target;
-use crate::reach::session::{BATCH, Session, refused};
+use crate::reach::session::{BATCH, Session};
+use crate::reach::{ConnectOptions, Target};
 
 #[derive(Args)]
 pub struct Export {
+    #[command(flatten)]
+    subtree: Subtree,
+    #[command(flatten)]
+    source: Source,
+}
+
+#[derive(Args)]
+struct Subtree {
     /// The root of the subtree
     #[arg(default_value = "/", value_parser = path)]
     path: String,
@@ -88,13 +98,16 @@ struct Unchanged<'a> {
 }
 
 impl Export {
-    pub async fn run(&self, target: &Target<'_>, format: Format) -> Result<()> {
-        let document = in_session(target, async |session| self.read(session).await).await?;
+    pub async fn run(&self, place: &ConnectOptions, format: Format) -> Result<()> {
+        let part = Part { root: &self.subtree.path, depth_max: usize::MAX, has_data: true };
+        let document = self.source.read(place, part, async |tree| self.subtree.read(tree).await).await?;
         if format == Format::Text { Format::Json } else { format }.print(&document, String::new)
     }
+}
 
-    async fn read(&self, session: &mut Session) -> Result<Document> {
-        let mut found = walk(session, &self.path, usize::MAX).await?;
+impl Subtree {
+    async fn read(&self, tree: &mut impl Readable) -> Result<Document> {
+        let mut found = walk(tree, &self.path, usize::MAX).await?;
         found.retain(|node| self.path != "/" || node.depth > 0 && below(SYSTEM, &node.path).is_none());
         sequence::warn_of_lost(&found);
         let ephemerals =
@@ -102,23 +115,9 @@ impl Export {
         if ephemerals > 0 {
             output::note(&format!("left out {}", counted(ephemerals, "ephemeral node")));
         }
-        let (bar, mut nodes) = (output::progress("reading", Some(found.len())), Vec::new());
-        for batch in found.chunks(BATCH) {
-            let paths = || batch.iter().map(|node| node.path.clone());
-            let data = session.batch(paths().map(|path| Request::GetData { path, watch: false })).await?;
-            let acls = session.batch(paths().map(|path| Request::GetAcl { path })).await?;
-            for (path, answers) in paths().zip(data.into_iter().zip(acls)) {
-                match answers {
-                    (Ok(Response::Data { data, .. }), Ok(Response::Acl { acl, .. })) => {
-                        nodes.push(self.node(path, data, &acl)?)
-                    }
-                    (Err(ErrorCode::NoNode), _) | (_, Err(ErrorCode::NoNode)) => {}
-                    (Err(code), _) | (_, Err(code)) => return Err(refused(&format!("read {path}"), code)),
-                    _ => return wrong_answer(),
-                }
-            }
-            bar.inc(batch.len() as u64);
-        }
+        let mut nodes = Vec::new();
+        read_each(tree, &found, |path, data, acl| self.node(path, data, &acl).map(|node| nodes.push(node)))
+            .await?;
         Ok(Document { root: self.path.clone(), nodes })
     }
 
@@ -163,7 +162,7 @@ impl Cp {
                 )));
             }
             let document =
-                Export { path: self.from.clone(), no_acl: self.rules.no_acl }.read(session).await?;
+                Subtree { path: self.from.clone(), no_acl: self.rules.no_acl }.read(session).await?;
             self.rules.write(target, session, &self.rules.plan(&document, &self.to)?).await
         };
         self.rules.print(in_session(target, copy).await?, format)
@@ -324,7 +323,7 @@ async fn unchanged<'a>(
 }
 
 /// Whether a server that stores the ACL `desired` may return it as `shown`.
-fn is_shown_as(desired: &[Acl], shown: &[Acl]) -> bool {
+pub fn is_shown_as(desired: &[Acl], shown: &[Acl]) -> bool {
     let is_same = |(desired, shown): (&Acl, &Acl)| {
         desired == shown
             || is_masked(shown)
@@ -335,6 +334,6 @@ fn is_shown_as(desired: &[Acl], shown: &[Acl]) -> bool {
 }
 
 /// Whether the server has replaced the digest with x, as it does for clients without ADMIN permission.
-fn is_masked(entry: &Acl) -> bool {
+pub fn is_masked(entry: &Acl) -> bool {
     entry.id.scheme == "digest" && entry.id.id.ends_with(":x")
 }

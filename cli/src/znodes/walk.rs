@@ -1,12 +1,14 @@
 //! Lists a subtree, with many requests at a time. Nodes that are deleted meanwhile are left out.
 
 use anyhow::{Error, Result};
-use zke_wire::{ErrorCode, Request, Response, Stat};
+use bytes::Bytes;
+use zke_wire::{Acl, ErrorCode, Request, Response, Stat};
 
+use super::source::Readable;
 use super::wrong_answer;
 use crate::exit::Exit;
 use crate::output::{self, counted};
-use crate::reach::session::{BATCH, Session, refused};
+use crate::reach::session::{BATCH, refused};
 
 pub struct VisitedNode {
     pub path: String,
@@ -17,7 +19,7 @@ pub struct VisitedNode {
 }
 
 /// Returns the nodes sorted by name, each directly before its subtree.
-pub async fn walk(session: &mut Session, root: &str, depth_max: usize) -> Result<Vec<VisitedNode>> {
+pub async fn walk(tree: &mut impl Readable, root: &str, depth_max: usize) -> Result<Vec<VisitedNode>> {
     let bar = output::progress("listing", Some(1));
     let (mut found, mut open) = (Vec::new(), vec![(root.to_owned(), 0)]);
     while !open.is_empty() {
@@ -26,7 +28,7 @@ pub async fn walk(session: &mut Session, root: &str, depth_max: usize) -> Result
             true => Request::GetChildren { path, watch: false, with_stat: true },
             false => Request::Exists { path, watch: false },
         });
-        for (answer, (path, depth)) in session.batch(requests).await?.into_iter().zip(batch) {
+        for (answer, (path, depth)) in tree.answers(requests).await?.into_iter().zip(batch) {
             bar.inc(1);
             let stat = match answer {
                 Ok(Response::Children2 { children, stat }) => {
@@ -49,6 +51,30 @@ pub async fn walk(session: &mut Session, root: &str, depth_max: usize) -> Result
     }
     found.sort_by_cached_key(|node| tree_order(&node.path));
     Ok(found)
+}
+
+/// Calls `visit` with the path, the data and the ACL of each node. Fails if an ACL hides one.
+pub async fn read_each(
+    tree: &mut impl Readable,
+    found: &[VisitedNode],
+    mut visit: impl FnMut(String, Option<Bytes>, Vec<Acl>) -> Result<()>,
+) -> Result<()> {
+    let bar = output::progress("reading", Some(found.len()));
+    for batch in found.chunks(BATCH) {
+        let paths = || batch.iter().map(|node| node.path.clone());
+        let data = tree.answers(paths().map(|path| Request::GetData { path, watch: false })).await?;
+        let acls = tree.answers(paths().map(|path| Request::GetAcl { path })).await?;
+        for (path, answers) in paths().zip(data.into_iter().zip(acls)) {
+            match answers {
+                (Ok(Response::Data { data, .. }), Ok(Response::Acl { acl, .. })) => visit(path, data, acl)?,
+                (Err(ErrorCode::NoNode), _) | (_, Err(ErrorCode::NoNode)) => {}
+                (Err(code), _) | (_, Err(code)) => return Err(refused(&format!("read {path}"), code)),
+                _ => return wrong_answer(),
+            }
+        }
+        bar.inc(batch.len() as u64);
+    }
+    Ok(())
 }
 
 /// Returns a sort key that puts `/a/b` before `/a-b`.

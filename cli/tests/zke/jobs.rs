@@ -12,7 +12,7 @@ use crate::shell::Shell;
 /// The settings that [`run_all`] needs.
 pub const SETTINGS: &str = "enforceQuota=true\nextendedTypesEnabled=true";
 
-fn start(settings: &str) -> Result<(Ensemble, Shell)> {
+pub fn start(settings: &str) -> Result<(Ensemble, Shell)> {
     let mut servers = Ensemble::configure(&zkd()?, 1, settings, &env::temp_dir())?;
     servers.start_all()?;
     let shell = Shell::new("", &format!("--hosts {}", servers.hosts()))?;

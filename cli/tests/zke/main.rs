@@ -1,5 +1,6 @@
 //! Uses the program as a person does: with servers from a `zoo.cfg`, with Apache ZooKeeper, and on the local Kubernetes.
 
+mod backups;
 mod clients;
 mod cluster;
 mod jobs;

@@ -19,7 +19,7 @@ const TRUSTED: [&str; 9] = [
 /// The log fields that identify a client.
 const PRIVATE_FIELDS: [&str; 4] = ["session", "peer", "address", "newest"];
 /// The fields of Kubernetes objects that hold free text of users.
-const FREE_TEXT: [&str; 5] = ["value", "args", "command", "extraConfig", "podTemplate"];
+const FREE_TEXT: [&str; 6] = ["value", "args", "command", "extraConfig", "podTemplate", "ensembleSpec"];
 /// The annotations of the operator whose values are kept: they never name a client. A new annotation is not trusted.
 const TRUSTED_ANNOTATIONS: [&str; 16] = [
     "applied",
@@ -113,6 +113,9 @@ pub fn metrics(text: &str) -> String {
 }
 
 pub fn object(value: &mut Value) {
+    if value["spec"]["path"].is_string() || value["involvedObject"]["kind"] == "ZkRestore" {
+        znode_names(value);
+    }
     match value {
         Value::Array(items) => items.iter_mut().for_each(object),
         Value::Object(fields) => {
@@ -127,6 +130,18 @@ pub fn object(value: &mut Value) {
                 }
             }
         }
+        _ => {}
+    }
+}
+
+/// Removes the fields that can name znodes in the ZkRestore of a subtree, and in its events.
+fn znode_names(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(znode_names),
+        Value::Object(fields) => fields.iter_mut().for_each(|(name, value)| match name.as_str() {
+            "path" | "paths" | "message" => *value = REMOVED.into(),
+            _ => znode_names(value),
+        }),
         _ => {}
     }
 }
@@ -170,6 +185,18 @@ Error: cannot start
         object(&mut pod);
         let text = log(lines) + &pod.to_string();
         assert_eq!((text.matches("PRIVATE").count(), text.matches("KEPT").count()), (0, 5), "{text}");
+    }
+
+    #[test]
+    fn the_restore_of_a_subtree_names_no_znode() {
+        let status = json!({"subtree": {"paths": ["PRIVATE"]}, "conditions": [{"reason": "KEPT", "message": "PRIVATE"}]});
+        let mut all = json!([
+            {"spec": {"path": "PRIVATE"}, "status": status},
+            {"involvedObject": {"kind": "ZkRestore"}, "message": "PRIVATE"},
+            {"status": {"ensembleSpec": "PRIVATE", "conditions": [{"message": "KEPT"}]}},
+        ]);
+        object(&mut all);
+        assert_eq!(["PRIVATE", "KEPT"].map(|word| all.to_string().matches(word).count()), [0, 2], "{all}");
     }
 
     #[test]

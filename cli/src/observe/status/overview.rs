@@ -87,9 +87,13 @@ impl Overview {
         let (all, asked) = (self.members.len(), self.members.len() - count(State::NotAsked));
         let serving =
             format!("{} of {asked} members serve clients", count(State::Serving) + count(State::Lagging));
+        let operation = self.operator.as_ref().and_then(|operator| operator.operation.as_deref());
         let (style, mut text) = match self.health {
             Health::Healthy => (GOOD, format!("is healthy: {serving}")),
             Health::Degraded => (DOUBTFUL, format!("is degraded: {serving}")),
+            Health::Unavailable if matches!(operation, Some("PrepareRestore" | "Restore")) => {
+                (DOUBTFUL, format!("is being restored: {serving}"))
+            }
             Health::Unavailable if count(State::NotServing) == 0 => {
                 (BAD, "is unavailable: no member answers".to_owned())
             }

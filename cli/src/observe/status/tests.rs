@@ -80,6 +80,16 @@ fn without_a_quorum() {
     expect("### Without a quorum", &answers, reported(Some("waiting for the members to elect a leader")));
 }
 
+#[test]
+fn a_restore_in_place_is_not_reported_as_a_lost_quorum() {
+    let (mut answers, mut status) = (members(0), reported(Some("waiting for the safety backup")));
+    answers.iter_mut().for_each(|(_, answer)| answer.as_mut().unwrap().serving = false);
+    status["operation"] = json!({"type": "PrepareRestore", "replicas": 3, "specGeneration": 2, "startedAt": EARLIER, "deadline": EARLIER});
+    let reported = KubernetesStatus { status: &from_value(status).unwrap(), is_current: true };
+    let text = compose(None, &answers, Some(reported), Timestamp::UNIX_EPOCH).text();
+    assert!(text.contains("is being restored: 0 of 3"), "{text}");
+}
+
 fn outside_kubernetes(answers: &[(String, Result<Summary>)]) -> String {
     compose(None, answers, None, Timestamp::UNIX_EPOCH).text()
 }

@@ -1,0 +1,95 @@
+//! `restore --in-place`. The user confirms the ensemble whose id the ZkRestore names.
+
+use std::io::{self, IsTerminal as _};
+
+use anyhow::{Context as _, Result};
+use serde_json::{Value, json};
+use zke_api::ZkRestore;
+use zke_backups::{Location, Url};
+
+use super::request::Request;
+use super::{Origin, Restore, print_manifest};
+use crate::exit::Exit;
+use crate::operate::{done, stored};
+use crate::output::{self, Format};
+use crate::reach::Target;
+use crate::reach::cluster::Managed;
+
+pub async fn run(target: &Target<'_>, asked: &Restore, format: Format) -> Result<()> {
+    let managed = target.managed.as_ref().ok_or_else(|| {
+        Exit::Usage.because(
+            "--in-place needs the operator: use --path, or see docs/tasks/restore.md#without-the-operator",
+        )
+    })?;
+    let request = Request::new(managed, spec(asked, &asked.origin(&managed.cluster).await?)?)?;
+    if asked.dry_run {
+        return print_manifest(&managed.cluster.manifest::<ZkRestore>(&request.name, request.spec), format);
+    }
+    if !asked.whole.yes {
+        confirm(managed, asked)?;
+    }
+    request.create().await?;
+    if asked.wait.no_wait {
+        return stored(&request.name, format);
+    }
+    output::note(&format!("created ZkRestore {}; it continues if you stop this command", request.name));
+    let status = request.finished(&asked.wait).await?;
+    let way_back = status["safetyBackup"]
+        .as_str()
+        .map(|backup| format!("zke {} restore {backup} --in-place", target.place.naming(managed)));
+    let advice = match &way_back {
+        Some(command) => format!("To get the previous data back:\n  {command}"),
+        None => "No safety backup was made.".to_owned(),
+    };
+    let result = json!({
+        "name": request.name, "finished": true,
+        "ensembleID": status["ensembleID"], "safetyBackup": status["safetyBackup"], "wayBack": way_back,
+    });
+    done(format, result, &format!("{} serves the data of {}\n{advice}", managed.name, asked.backup))
+}
+
+pub fn spec(asked: &Restore, origin: &Origin) -> Result<Value> {
+    let mut spec = asked.source(origin)?;
+    spec["acceptDataLoss"] = asked.whole.accept_data_loss.into();
+    let mut destination = match (&asked.whole.safety_backup_to, origin) {
+        (Some(to), _) => asked.bucket.destination(&to.parse()?)?,
+        (None, Origin::Bucket(url)) => asked.bucket.destination(&Location::Url(prefix_of(url)))?,
+        (None, Origin::Object(backup)) => backup["spec"]["destination"].clone(),
+    };
+    // The safety backup is encrypted if the backup is.
+    if let Origin::Object(backup) = origin
+        && let Some(encryption) = backup.pointer("/spec/destination/encryption")
+    {
+        destination["encryption"] = encryption.clone();
+    }
+    spec["safetyBackup"] = json!({"destination": asked.bucket.encrypted(destination)});
+    Ok(spec)
+}
+
+/// Returns the destination of an archive: its URL without the file and the folder of the ensemble's id.
+fn prefix_of(archive: &Url) -> Url {
+    let mut names: Vec<_> = archive.key.split('/').collect();
+    names.pop();
+    names.pop_if(|name| name.len() == 32 && name.bytes().all(|digit| digit.is_ascii_hexdigit()));
+    Url { key: names.join("/"), ..archive.clone() }
+}
+
+fn confirm(Managed { name, cluster, .. }: &Managed, asked: &Restore) -> Result<()> {
+    let safety = match asked.whole.accept_data_loss {
+        true => "If the ensemble has no majority, its present data is lost.",
+        false => "The present data is backed up first.",
+    };
+    output::note(&format!(
+        "This replaces all data of {}/{name} with {}, and ends all sessions. {safety}",
+        cluster.namespace, asked.backup
+    ));
+    if !io::stdin().is_terminal() {
+        return Err(Exit::Usage
+            .because("nothing was changed: confirm with --yes, or print the manifest with --dry-run"));
+    }
+    output::note(&format!("To continue, type {name}:"));
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer).context("cannot read the answer")?;
+    anyhow::ensure!(answer.trim() == name, "nothing was changed, because the answer was not {name}");
+    Ok(())
+}

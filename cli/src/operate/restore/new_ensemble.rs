@@ -1,0 +1,130 @@
+//! `restore --to`: collects what the cluster and the backup know, and creates the new ZkEnsemble.
+
+use anyhow::{Context as _, Result};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use serde_json::{Value, json};
+use zke_api::{NAME_LABEL, RESTORED_FROM_ANNOTATION, RecordedSpec, ZkEnsemble, ZkUser};
+use zke_backups::{Archive, Location};
+
+use super::needs::{Need, needs};
+use super::spec::{Draft, Sources};
+use super::{Origin, Restore, print_manifest};
+use crate::exit::{Exit, sentence};
+use crate::operate::readiness;
+use crate::output::{self, Format};
+use crate::reach::ConnectOptions;
+use crate::reach::archive::blocking;
+use crate::reach::cluster::{Cluster, name_of};
+
+pub async fn run(place: &ConnectOptions, asked: &Restore, name: &str, format: Format) -> Result<()> {
+    let cluster = Cluster::connect(place).await?;
+    if !ensemble(&cluster, name).await?.is_null() {
+        return Err(Exit::Conflict.because(format!(
+            "ZkEnsemble {name} already exists: choose another name, or replace its data with -e {name} --in-place"
+        )));
+    }
+    expect_no_earlier_restore(&cluster, name).await?;
+    let origin = asked.origin(&cluster).await?;
+    let bootstrap = json!({"restore": asked.source(&origin)?});
+    let sources = sources(place, &cluster, asked, origin).await?;
+    let draft = Draft::new(&asked.new, &sources);
+    let missing = missing(&cluster, &draft.spec).await?;
+    let (mut spec, warnings) = draft.finish(&missing, &users(&cluster, name).await?)?;
+    warnings.iter().for_each(|warning| output::note(&format!("warning: {warning}")));
+    spec["bootstrap"] = bootstrap;
+    if asked.dry_run {
+        return print_manifest(&cluster.manifest::<ZkEnsemble>(name, spec), format);
+    }
+    cluster.create::<ZkEnsemble>(name, spec).await?;
+    let poll = async || {
+        let state = readiness(&cluster.get::<ZkEnsemble>(name).await?)?;
+        Ok(state.map_break(|()| {
+            format!("{name} serves the data of {} at the Service {name}-client", asked.backup)
+        }))
+    };
+    asked.wait.follow(name, &output::progress("restoring", None), format, poll).await
+}
+
+async fn sources(
+    place: &ConnectOptions,
+    cluster: &Cluster,
+    asked: &Restore,
+    origin: Origin,
+) -> Result<Sources> {
+    let (record, backup) = match origin {
+        Origin::Object(backup) => (backup["status"]["ensembleSpec"].as_str().map(str::to_owned), backup),
+        Origin::Bucket(url) => {
+            let location = Location::Url(url);
+            let access = asked.bucket.access(place, &location, None).await;
+            let record =
+                blocking(move || Ok(Archive::open(&location, &access?)?.header().spec.clone())).await;
+            (record.context("cannot read the spec in the backup")?, Value::Null)
+        }
+    };
+    // The type only validates the record. It would drop the fields of a newer operator.
+    let parse =
+        |text: &str| serde_json::from_str::<RecordedSpec>(text).and_then(|_| serde_json::from_str(text));
+    let recorded = record.as_deref().map_or(Ok(Value::Null), parse);
+    let recorded = recorded.context("cannot use the spec in the backup (update zke)")?;
+    let recorded_name = recorded["name"].as_str().filter(|_| recorded["namespace"] == cluster.namespace);
+    let original = match backup["spec"]["ensembleRef"]["name"].as_str().or(recorded_name) {
+        Some(name) => ensemble(cluster, name).await?,
+        None => Value::Null,
+    };
+    Ok(Sources { recorded, original, backup })
+}
+
+/// Reads a ZkEnsemble, or null.
+async fn ensemble(cluster: &Cluster, name: &str) -> Result<Value> {
+    match cluster.get::<ZkEnsemble>(name).await {
+        Err(error) if Exit::of(&error) == Exit::NotFound => Ok(Value::Null),
+        found => found,
+    }
+}
+
+/// Returns the needed objects that do not exist. One that the user may not read stays in the spec.
+async fn missing(cluster: &Cluster, spec: &Value) -> Result<Vec<Need>> {
+    let mut missing = Vec::new();
+    for need in needs(spec) {
+        let Err(error) = cluster.expect_exists(need.group, need.kind, &need.name).await else { continue };
+        match Exit::of(&error) {
+            Exit::NotFound => missing.push(need),
+            Exit::Denied => output::note(&format!(
+                "warning: the ensemble needs {} {}, and you may not check that it exists",
+                need.kind, need.name
+            )),
+            _ => return Err(error),
+        }
+    }
+    Ok(missing)
+}
+
+/// Lists the ZkUsers of an ensemble, as far as the user may see them.
+async fn users(cluster: &Cluster, ensemble: &str) -> Result<Vec<Value>> {
+    match cluster.list::<ZkUser>("").await {
+        Err(error) if matches!(Exit::of(&error), Exit::Denied | Exit::NotFound) => Ok(Vec::new()),
+        all => Ok(all?.into_iter().filter(|user| user["spec"]["ensembleRef"]["name"] == ensemble).collect()),
+    }
+}
+
+/// Fails if claims of this name have restored data. For the same backup, the operator would start them with all later
+/// changes, and would not read the archive. It refuses other claims itself.
+async fn expect_no_earlier_restore(cluster: &Cluster, name: &str) -> Result<()> {
+    let claims = match cluster.list::<PersistentVolumeClaim>(&format!("{NAME_LABEL}={name}")).await {
+        Err(error) if Exit::of(&error) == Exit::Denied => {
+            output::note(&format!(
+                "warning: if claims of an earlier restore to {name} exist, it may keep their data: {}",
+                sentence(&error)
+            ));
+            return Ok(());
+        }
+        claims => claims?,
+    };
+    match claims.iter().find(|claim| claim["metadata"]["annotations"][RESTORED_FROM_ANNOTATION].is_string()) {
+        Some(claim) => Err(Exit::Conflict.because(format!(
+            "nothing was restored, because claim {} is from an earlier restore or import, and is never overwritten: choose another name with --to",
+            name_of(claim)
+        ))),
+        None => Ok(()),
+    }
+}

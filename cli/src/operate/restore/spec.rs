@@ -1,0 +1,277 @@
+//! Chooses the spec of a restored ensemble. TLS and authentication are kept, unless the user accepts each loss that the
+//! error names. This module is pure.
+
+use anyhow::Result;
+use serde_json::{Value, json};
+
+use super::NewEnsemble;
+use super::needs::{IfMissing, Need, SUPER_USER};
+use crate::exit::Exit;
+use crate::reach::cluster::name_of;
+
+/// The fields of a spec that a restored ensemble does not inherit. Annotations of a Service may take over a host name.
+const NOT_INHERITED: [&str; 3] = ["/suspend", "/hibernate", "/services"];
+/// The fields from which a backup omits values.
+const INCOMPLETE: [&str; 4] =
+    ["/podTemplate", "/server/extraConfig", "/storage/claimMetadata", "/inheritedMetadata"];
+/// The fields that protect an ensemble, with the value that does so.
+const PROTECTIONS: [(&str, &str); 4] = [
+    ("/tls/client/mode", "\"Required\""),
+    ("/auth/requireAuthentication", "true"),
+    ("/auth/requireClientCert", "true"),
+    ("/auth/enforceAcl", "true"),
+];
+
+/// The sources of a spec. Each is null if it does not exist.
+#[derive(Default)]
+pub struct Sources {
+    /// The record in the backup: see [`zke_api::RecordedSpec`].
+    pub recorded: Value,
+    /// The ZkEnsemble that was backed up.
+    pub original: Value,
+    /// The ZkBackup.
+    pub backup: Value,
+}
+
+/// A spec, and the ways in which it differs from that of the old ensemble.
+pub struct Draft<'a> {
+    asked: &'a NewEnsemble,
+    sources: &'a Sources,
+    pub spec: Value,
+    /// The problems that always stop the restore.
+    obstacles: Vec<String>,
+    /// The problems that --accept-insecure accepts.
+    losses: Vec<String>,
+    warnings: Vec<String>,
+}
+
+impl<'a> Draft<'a> {
+    pub fn new(asked: &'a NewEnsemble, sources: &'a Sources) -> Self {
+        let (spec, warnings) =
+            (sources.original["spec"].clone(), Vec::from_iter(shared_with_release(&sources.original)));
+        let mut draft = Self { asked, sources, spec, obstacles: Vec::new(), losses: Vec::new(), warnings };
+        if !sources.recorded.is_null() {
+            draft.use_record();
+        } else if draft.spec.is_null() {
+            draft.spec = default_spec(&sources.backup);
+            draft.losses.push(
+                "the backup has no spec, and its ZkEnsemble was not found: the default spec has no TLS, users and image.pullSecrets. \
+                 If you need them, write the ZkEnsemble yourself, as in docs/tasks/restore-new.md".to_owned(),
+            );
+            draft
+                .obstacles
+                .extend(asked.size.is_none().then(|| "give the size of the volumes with --size".to_owned()));
+        }
+        if draft.spec.get("services").is_some_and(|services| *services != json!(zke_api::Services::default()))
+        {
+            draft.warnings.push(
+                "spec.services is not copied: set it again when clients should use this ensemble".to_owned(),
+            );
+        }
+        NOT_INHERITED.iter().for_each(|field| draft.set(field, None));
+        draft.apply_arguments();
+        draft
+    }
+
+    /// Returns the spec and the warnings, or an error that names all problems. `users` are the ZkUsers of the new ensemble.
+    pub fn finish(mut self, missing: &[Need], users: &[Value]) -> Result<(Value, Vec<String>)> {
+        // The operator creates the Secret of a ZkUser only after its ensemble.
+        let creates = |user: &Value, need: &Need| {
+            need.kind == "Secret" && user["spec"]["secretName"].as_str().unwrap_or(name_of(user)) == need.name
+        };
+        missing
+            .iter()
+            .filter(|need| !users.iter().any(|user| creates(user, need)))
+            .for_each(|need| self.lack(need));
+        self.warn_of_clients(users);
+        if self.asked.accept_insecure {
+            self.warnings.append(&mut self.losses);
+        }
+        let (exit, advice) = match (&self.obstacles[..], &self.losses[..]) {
+            ([], []) => return Ok((self.spec, self.warnings)),
+            (_, []) => (Exit::Usage, ""),
+            (obstacles, _) => (
+                if obstacles.is_empty() { Exit::Conflict } else { Exit::Usage },
+                "\nTo keep TLS and authentication, provide what is missing. To continue without it, add --accept-insecure; \
+                 with --dry-run, that prints a manifest which you can complete.",
+            ),
+        };
+        Err(exit.because(format!(
+            "nothing was created:\n- {}{advice}",
+            [self.losses, self.obstacles].concat().join("\n- ")
+        )))
+    }
+
+    fn use_record(&mut self) {
+        let (recorded, live) = (&self.sources.recorded, &self.sources.original["spec"]);
+        self.spec = recorded["spec"].clone();
+        for path in recorded["omitted"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+            let field = INCOMPLETE.into_iter().find(|field| path.starts_with(&dotted(field)));
+            match field.and_then(|field| Some((field, live.pointer(field)?))) {
+                Some((field, value)) => self.set(field, Some(value.clone())),
+                None if may_affect_security(path) => {
+                    self.losses.push(format!(
+                        "the backup does not record {path}, which may configure TLS or authentication"
+                    ));
+                }
+                None => self
+                    .warnings
+                    .push(format!("the backup does not record {path}: add it to the new ZkEnsemble")),
+            }
+        }
+        let has = |spec: &Value, (field, value): (&str, &str)| {
+            spec.pointer(field).map(Value::to_string).as_deref() == Some(value)
+        };
+        if PROTECTIONS.into_iter().any(|one| has(live, one) && !has(&self.spec, one))
+            && PROTECTIONS.into_iter().all(|one| has(live, one) || !has(&self.spec, one))
+        {
+            ["/tls", "/auth"].iter().for_each(|field| self.set(field, live.pointer(field).cloned()));
+            self.warnings.push(
+                "the original was secured after this backup, so its present spec.tls and spec.auth are used"
+                    .to_owned(),
+            );
+        }
+    }
+
+    fn apply_arguments(&mut self) {
+        if let Some(replicas) = self.asked.replicas {
+            self.set("/replicas", Some(replicas.into()));
+        }
+        if let Some(size) = &self.asked.size {
+            self.set("/storage/size", Some(json!(size)));
+        }
+        if let Some(class) = &self.asked.storage_class
+            && self.spec["storage"]["storageClassName"] != *class
+        {
+            self.set("/storage/storageClassName", (!class.is_empty()).then(|| json!(class)));
+            // It belongs to the driver of the old class.
+            self.set("/storage/volumeAttributesClassName", None);
+        }
+    }
+
+    fn lack(&mut self, Need { kind, name, field, if_missing, .. }: &Need) {
+        let problem = format!("{kind} {name} is missing ({})", dotted(field));
+        match if_missing {
+            IfMissing::Removable(consequence) => {
+                self.set(field, None);
+                let advice = if *field == SUPER_USER {
+                    ". If a ZkUser made it, first apply that ZkUser for the new ensemble"
+                } else {
+                    ""
+                };
+                self.losses.push(format!("{problem}: without it, {consequence}{advice}"));
+            }
+            IfMissing::PodsWait => {
+                self.losses.push(format!("{problem}: the members do not start until it exists"))
+            }
+            IfMissing::ImageMayFail => {
+                self.warnings.push(format!("{problem}: the nodes may be unable to pull the image"))
+            }
+            // Volumes that were made by hand can have a class without an object.
+            IfMissing::VolumesWait
+                if self.asked.storage_class.is_some()
+                    || self.sources.original["spec"].pointer(field) == Some(&json!(name)) =>
+            {
+                self.warnings.push(format!("{problem}: the members wait for existing volumes of this class"));
+            }
+            IfMissing::VolumesWait => {
+                self.obstacles
+                    .push(format!("{problem}: choose one with --storage-class NAME, or '' for the default"));
+            }
+        }
+    }
+
+    fn warn_of_clients(&mut self, users: &[Value]) {
+        let (tls, name) = (&self.spec["tls"]["client"], self.asked.to.as_deref().unwrap_or_default());
+        let has_tls = !tls.is_null() && tls["mode"] != "Disabled";
+        if users.is_empty() && (has_tls || !self.spec["auth"].is_null()) {
+            self.warnings.push(format!("a backup has no ZkUsers: create them for {name}, with their old names, because ACLs contain these"));
+        }
+        if has_tls && tls["secretRef"].is_null() && tls["certManager"].is_null() {
+            self.warnings.push(format!(
+                "clients need the CA in ConfigMap {name}-trust, which may differ from the old one"
+            ));
+        }
+    }
+
+    /// Sets or removes the field at a JSON pointer.
+    fn set(&mut self, field: &str, value: Option<Value>) {
+        if let Some(value) = value {
+            *field.split('/').skip(1).fold(&mut self.spec, |parent, name| &mut parent[name]) = value;
+        } else if let Some((parent, name)) = field.rsplit_once('/')
+            && let Some(Value::Object(fields)) = self.spec.pointer_mut(parent)
+        {
+            fields.remove(name);
+        }
+    }
+}
+
+fn dotted(field: &str) -> String {
+    format!("spec{}", field.replace('/', "."))
+}
+
+/// Whether an omitted value may be a setting of the server.
+fn may_affect_security(path: &str) -> bool {
+    match path.strip_prefix("spec.podTemplate.spec.containers[zkd].") {
+        Some("env[ZKD_LOG]") => false,
+        Some(field) => {
+            ["env[ZKD_", "JVMFLAGS", "JAVA_", "args", "command"].iter().any(|part| field.contains(part))
+        }
+        None => path == "spec.podTemplate" || path.starts_with("spec.server."),
+    }
+}
+
+/// Returns a warning if a copy of this ensemble needs objects that may be deleted with its Helm release.
+fn shared_with_release(source: &Value) -> Option<String> {
+    let release = source["metadata"]["annotations"]["meta.helm.sh/release-name"].as_str()?;
+    let fields = [
+        ("Secret", "/spec/auth/usersSecretRef/name"),
+        ("ServiceAccount", "/spec/podTemplate/spec/serviceAccountName"),
+    ];
+    let shared: Vec<_> = fields
+        .iter()
+        .filter_map(|(kind, field)| Some(format!("{kind} {}", source.pointer(field)?.as_str()?)))
+        .collect();
+    (!shared.is_empty()).then(|| {
+        format!(
+            "the new ensemble also uses {}, which helm uninstall {release} may delete: name copies in its spec before that",
+            shared.join(" and ")
+        )
+    })
+}
+
+/// Returns the spec for the backup of a deleted ensemble. The nodes may be unable to pull the default image, so it names
+/// the repository that the backup used.
+fn default_spec(backup: &Value) -> Value {
+    let mut spec = json!({"replicas": 3});
+    let Some(image) = backup["status"]["image"].as_str() else { return spec };
+    spec["image"] = match image.split_once('@') {
+        Some((repository, digest)) => json!({"repository": repository, "digest": digest}),
+        // Without a digest, the operator always appends a tag.
+        None => json!({"repository": image.rsplit_once(':').map_or(image, |(repository, _)| repository)}),
+    };
+    spec
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restore_warns_of_a_secret_that_belongs_to_a_helm_release() {
+        let mut source = json!({"spec": {"auth": {"usersSecretRef": {"name": "passwords"}}}});
+        assert_eq!(shared_with_release(&source), None);
+        source["metadata"] = json!({"annotations": {"meta.helm.sh/release-name": "shop"}});
+        assert!(
+            shared_with_release(&source).unwrap().contains("Secret passwords, which helm uninstall shop")
+        );
+    }
+
+    #[test]
+    fn a_deleted_ensemble_is_restored_from_the_repository_of_its_backup() {
+        let image = |used: Option<&str>| default_spec(&json!({"status": {"image": used}}))["image"].clone();
+        assert_eq!(image(Some("own:5000/zkd:0.1.0")), json!({"repository": "own:5000/zkd"}));
+        assert_eq!(image(Some("own/zkd@sha256:ab")), json!({"repository": "own/zkd", "digest": "sha256:ab"}));
+        assert_eq!(image(None), Value::Null);
+    }
+}

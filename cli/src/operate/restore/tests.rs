@@ -1,0 +1,181 @@
+//! Tests the decisions of `restore`, from its arguments to the objects that it creates.
+
+use clap::Parser as _;
+use zke_api::{RecordedSpec, ZkEnsembleSpec, ZkRestoreSpec};
+
+use super::needs::needs;
+use super::request::{Progress, progress};
+use super::spec::{Draft, Sources};
+use super::*;
+use crate::args::{Command, CommandLine};
+
+fn parse(arguments: &str) -> Option<Restore> {
+    let line = CommandLine::try_parse_from(format!("zke restore first {arguments}").split_whitespace());
+    if let Command::Restore(asked) = line.ok()?.command { Some(asked) } else { None }
+}
+
+fn secure() -> Value {
+    json!({
+        "replicas": 5,
+        "storage": {"size": "1Gi", "storageClassName": "fast"},
+        "tls": {"client": {"mode": "Required", "certManager": {"issuerRef": {"name": "corp", "kind": "ClusterIssuer"}}}},
+        "auth": {"requireAuthentication": true, "enforceAcl": true, "superDigestSecretRef": {"name": "admin"}},
+    })
+}
+
+fn recorded(spec: &Value) -> Sources {
+    let record = RecordedSpec::new("zk", "shop", &serde_json::from_value(spec.clone()).unwrap());
+    Sources { recorded: json!(record), ..Sources::default() }
+}
+
+/// Returns the spec or null, and the warnings or the error.
+fn decide(arguments: &str, sources: &Sources, absent: &[&str], users: &[Value]) -> (Value, String) {
+    let asked = parse(&format!("--to new {arguments}")).unwrap();
+    let draft = Draft::new(&asked.new, sources);
+    let missing: Vec<_> =
+        needs(&draft.spec).into_iter().filter(|need| absent.contains(&&*need.name)).collect();
+    match draft.finish(&missing, users) {
+        Ok((spec, warnings)) => {
+            serde_json::from_value::<ZkEnsembleSpec>(spec.clone()).unwrap();
+            (spec, warnings.join("\n"))
+        }
+        Err(error) => (Value::Null, error.to_string()),
+    }
+}
+
+#[test]
+fn an_option_of_another_kind_of_restore_is_refused() {
+    for wrong in [
+        "--in-place --path /a",
+        "--in-place --overwrite",
+        "--in-place --size 1Gi",
+        "--to a --accept-data-loss",
+        "--path /a --safety-backup-to b",
+        "--path /a/",
+        "--overwrite",
+        "--replicas 1",
+        "--dry-run --data-dir a",
+    ] {
+        assert!(parse(wrong).is_none(), "{wrong}");
+    }
+}
+
+#[test]
+fn the_recorded_spec_is_used_unless_the_original_has_been_secured() {
+    let open = json!({"replicas": 1, "storage": {"size": "1Gi"}});
+    for (then, now) in [(&secure(), &Value::Null), (&secure(), &open), (&open, &secure())] {
+        let (spec, text) =
+            decide("", &Sources { original: json!({"spec": now}), ..recorded(then) }, &[], &[]);
+        assert_eq!(spec["replicas"], then["replicas"]);
+        assert_eq!(spec["tls"]["client"]["mode"], "Required");
+        assert_eq!(spec["auth"]["requireAuthentication"], true);
+        assert!(text.contains("no ZkUsers") && !text.contains("services"), "{text}");
+    }
+}
+
+#[test]
+fn a_backup_without_a_spec_needs_its_ensemble_or_consent() {
+    let live = Sources { original: json!({"spec": secure()}), ..Sources::default() };
+    assert_eq!(decide("", &live, &[], &[]).0, secure());
+    let alone = |arguments| decide(arguments, &Sources::default(), &[], &[]);
+    for (arguments, advice) in [("--size 1Gi", "--accept-insecure"), ("--accept-insecure", "--size")] {
+        let (spec, text) = alone(arguments);
+        assert!(spec.is_null() && text.contains(advice), "{text}");
+    }
+    assert_eq!(alone("--size 1Gi --accept-insecure").0, json!({"replicas": 3, "storage": {"size": "1Gi"}}));
+}
+
+#[test]
+fn missing_objects_are_all_named_and_consent_removes_only_their_fields() {
+    let mut old = secure();
+    old["podTemplate"] = json!({"spec": {"volumes": [
+        {"name": "a", "secret": {"secretName": "jaas"}},
+        {"name": "b", "configMap": {"name": "extra", "optional": true}},
+    ]}});
+    let (sources, absent) = (recorded(&old), ["corp", "admin", "jaas", "extra"]);
+    let (spec, text) = decide("", &sources, &absent, &[]);
+    let named =
+        ["ClusterIssuer corp", "Secret admin", "Secret jaas", "extra"].map(|name| text.contains(name));
+    assert_eq!((spec, named), (Value::Null, [true, true, true, false]), "{text}");
+    let (spec, _) = decide("--accept-insecure", &sources, &absent, &[]);
+    assert_eq!(spec["tls"]["client"], json!({"mode": "Required", "portUnification": false}));
+    assert_eq!(
+        spec["auth"],
+        json!({"requireAuthentication": true, "requireClientCert": false, "enforceAcl": true})
+    );
+    let (spec, _) = decide("", &sources, &["admin"], &[json!({"spec": {"secretName": "admin"}})]);
+    assert_eq!(spec["auth"]["superDigestSecretRef"]["name"], "admin");
+}
+
+#[test]
+fn a_missing_storage_class_must_be_replaced() {
+    let with = |arguments| decide(arguments, &recorded(&secure()), &["fast"], &[]);
+    let (spec, text) = with("--accept-insecure");
+    assert!(spec.is_null() && text.contains("--storage-class"), "{text}");
+    assert_eq!(with("--storage-class slow").0["storage"]["storageClassName"], "slow");
+    assert!(!with("--storage-class=").0["storage"].as_object().unwrap().contains_key("storageClassName"));
+}
+
+#[test]
+fn omitted_values_come_from_the_original_or_are_named() {
+    for (variable, stops) in [("TZ", false), ("ZKD_SESSION_REQUIRE_CLIENT_SASL_AUTH", true)] {
+        let mut old = secure();
+        old["podTemplate"] =
+            json!({"spec": {"containers": [{"name": "zkd", "env": [{"name": variable, "value": "1"}]}]}});
+        let (spec, text) = decide("", &recorded(&old), &[], &[]);
+        assert!(spec.is_null() == stops && text.contains(variable), "{text}");
+        let (spec, _) = decide("", &Sources { original: json!({"spec": old}), ..recorded(&old) }, &[], &[]);
+        assert_eq!(spec["podTemplate"], old["podTemplate"]);
+    }
+}
+
+#[test]
+fn the_safety_backup_is_stored_and_encrypted_like_the_backup() {
+    let spec = |arguments: &str, origin: &Origin| {
+        let mut spec = in_place::spec(&parse(&format!("--in-place {arguments}")).unwrap(), origin)?;
+        spec["ensembleRef"] = json!({"name": "zk"});
+        anyhow::Ok(json!(serde_json::from_value::<ZkRestoreSpec>(spec)?))
+    };
+    let (key, encryption) = (format!("a/b/{:032x}/first.zks.age", 7), json!({"secretRef": {"name": "age"}}));
+    let bucket = Origin::Bucket(format!("az://old/{key}").parse().unwrap());
+    let made = spec(
+        "--account shop --endpoint http://store --service-account job --ca-secret ca --encryption-secret age",
+        &bucket,
+    );
+    let store = |field: &str, key: &str| {
+        json!({"account": "shop", "container": "old", "endpoint": "http://store", field: key,
+            "serviceAccountName": "job", "caSecretRef": {"name": "ca"}})
+    };
+    let made = made.unwrap();
+    assert_eq!((&made["azure"], &made["encryption"]), (&store("path", &key), &encryption));
+    assert_eq!(
+        made["safetyBackup"]["destination"],
+        json!({"azure": store("prefix", "a/b"), "encryption": encryption})
+    );
+    for (given, lacking) in
+        [("--service-account job", "--encryption-secret"), ("--encryption-secret age", "--service-account")]
+    {
+        assert!(spec(given, &bucket).unwrap_err().to_string().contains(lacking));
+    }
+    let claim = |name| json!({"persistentVolumeClaim": {"claimName": name}, "encryption": encryption});
+    let object = Origin::Object(json!({"spec": {"destination": claim("old")}}));
+    for (arguments, name) in [("", "old"), ("--safety-backup-to other", "other")] {
+        assert_eq!(spec(arguments, &object).unwrap()["safetyBackup"]["destination"], claim(name));
+    }
+}
+
+#[test]
+fn the_wait_ends_as_soon_as_a_restore_fails_or_needs_the_user() {
+    let of = |phase: &str, reason: &str| {
+        let ready = json!({"type": "Ready", "status": "False", "reason": reason, "message": "why",
+            "lastTransitionTime": "2026-01-01T00:00:00Z"});
+        progress(&json!({"status": {"phase": phase, "conditions": [ready]}}))
+    };
+    assert_eq!(of("Pending", "TooEarly"), Progress::Waiting("why".into()));
+    assert_eq!(of("Failed", "WrongKey"), Progress::Stopped(Exit::Denied, "WrongKey: why".into()));
+    assert!(matches!(of("Running", "RestoreFailed"), Progress::Stopped(Exit::Failed, _)));
+    assert_eq!(of("Succeeded", "Restored"), Progress::Succeeded);
+    assert!(
+        matches!(of("Pending", "ConsentMissing"), Progress::Blocked(text) if text.contains("--accept-data-loss"))
+    );
+}

@@ -1,0 +1,68 @@
+//! Finds the archive that an argument names: a file, a URL or a ZkBackup.
+
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
+use zke_api::{StoredArchive, ZkBackup};
+use zke_backups::{Access, Location};
+
+use super::ConnectOptions;
+use super::bucket::BucketOptions;
+use super::cluster::Cluster;
+use crate::exit::Exit;
+
+/// An archive that this process can open.
+pub struct Located {
+    pub location: Location,
+    pub access: Access,
+    /// The checksum in the status of its ZkBackup.
+    pub sha256: Option<String>,
+}
+
+impl Located {
+    pub async fn find(place: &ConnectOptions, backup: &str, bucket: &BucketOptions) -> Result<Self> {
+        if !is_object_name(backup) || !place.is_kubernetes() || Path::new(backup).is_file() {
+            let location = backup.parse()?;
+            return Ok(Self { access: bucket.access(place, &location, None).await?, location, sha256: None });
+        }
+        let cluster = Cluster::connect(place).await.with_context(|| format!("{backup} is not a file"))?;
+        let stored =
+            stored(&succeeded(&cluster, backup).await?).context("cannot read the ZkBackup: update zke")?;
+        let Some(url) = stored.url() else {
+            return Err(Exit::Usage.because(format!(
+                "ZkBackup {backup} is the file {} on {}, which only a pod can read: copy it as docs/tasks/restore-subtree.md shows, and name the copy",
+                stored.file(),
+                stored.destination
+            )));
+        };
+        let location = url.parse()?;
+        let access = bucket.access(place, &location, Some(&stored.destination)).await?;
+        Ok(Self { location, access, sha256: stored.sha256 })
+    }
+}
+
+pub fn is_object_name(backup: &str) -> bool {
+    !backup.contains(['/', '.'])
+}
+
+/// Reads a ZkBackup that must have succeeded.
+pub async fn succeeded(cluster: &Cluster, name: &str) -> Result<Value> {
+    let backup = cluster.get::<ZkBackup>(name).await?;
+    ensure!(
+        backup["status"]["phase"] == "Succeeded",
+        "ZkBackup {name} has not succeeded: kubectl -n {} describe zkb {name} says why. Wait if it still runs, or choose another one",
+        cluster.namespace
+    );
+    Ok(backup)
+}
+
+/// Returns the archive of a ZkBackup that has succeeded.
+pub fn stored(backup: &Value) -> Option<StoredArchive> {
+    serde_json::from_value::<ZkBackup>(backup.clone()).ok()?.archive()
+}
+
+/// Runs calls of `zke_backups`, which must not run on the thread of the runtime.
+pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    tokio::task::spawn_blocking(work).await?
+}

@@ -1,0 +1,309 @@
+//! The options for buckets and encryption. They fill the objects in Kubernetes, and give this process access to a bucket.
+//!
+//! The keys of a Secret are never mixed with those of the environment. Without keys, no request is sent.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+use k8s_openapi::api::core::v1::Secret;
+use serde_json::{Value, json};
+use zke_api::{Destination, ENCRYPTION_KEY, STORE_CA_KEY, SecretRef};
+use zke_backups::{Access, Keys, Location, Service, StoreArgs, Url, is_encrypted};
+
+use super::ConnectOptions;
+use super::cluster::{Cluster, secret_values};
+use crate::exit::Exit;
+
+type Variables = BTreeMap<String, String>;
+
+#[derive(Args)]
+#[command(next_help_heading = "Bucket and encryption")]
+pub struct BucketOptions {
+    #[command(flatten)]
+    pub settings: BucketSettings,
+    #[command(flatten)]
+    files: StoreArgs,
+}
+
+/// The options that a destination in Kubernetes also has.
+#[derive(Args, Clone, Debug, Default, PartialEq)]
+pub struct BucketSettings {
+    /// The address of the object store [default: AWS_ENDPOINT_URL or AZURE_STORAGE_ENDPOINT, or that of the cloud]
+    #[arg(long, value_name = "URL")]
+    endpoint: Option<String>,
+    /// The region of the S3 bucket [default: AWS_REGION]
+    #[arg(long)]
+    region: Option<String>,
+    /// The Azure storage account [default: AZURE_STORAGE_ACCOUNT_NAME]
+    #[arg(long, value_name = "NAME")]
+    account: Option<String>,
+    /// The Secret with the keys of the bucket. Without it, this command uses the keys in its environment
+    #[arg(long, value_name = "NAME")]
+    credentials_secret: Option<String>,
+    /// The service account whose identity the Jobs use instead of keys
+    #[arg(long, value_name = "NAME", conflicts_with = "credentials_secret")]
+    service_account: Option<String>,
+    /// The Secret with the private CA of the object store, in ca.crt
+    #[arg(long, value_name = "NAME")]
+    ca_secret: Option<String>,
+    /// The Secret with the age key of the backup, in key.txt
+    #[arg(long, value_name = "NAME")]
+    encryption_secret: Option<String>,
+}
+
+impl BucketOptions {
+    /// Refuses options that the command would ignore.
+    pub fn expect_unused(&self, advice: &str) -> Result<()> {
+        expect(
+            self.settings == BucketSettings::default(),
+            &format!("the options for a bucket are not used: {advice}"),
+        )
+    }
+
+    /// Returns the access of this process to `location`. `stored` is the destination of its ZkBackup, if it has one.
+    pub async fn access(
+        &self,
+        place: &ConnectOptions,
+        location: &Location,
+        stored: Option<&Destination>,
+    ) -> Result<Access> {
+        let mut access = self.files.load()?;
+        let mut settings = self.settings.clone();
+        if let Some(stored) = stored {
+            settings = settings.or_stored(stored, &access);
+        } else if let Location::Url(url) = location {
+            settings = settings.or_variables(url.service, &access.variables);
+        }
+        let secret =
+            async |name: &str| secret_values(Cluster::connect(place).await?.get::<Secret>(name).await?);
+        let value = async |name: &str, key: &str| {
+            secret(name).await?.remove(key).with_context(|| format!("Secret {name} has no key {key}"))
+        };
+        if let Some(name) = &settings.encryption_secret {
+            let keys = Keys::parse(&value(name, ENCRYPTION_KEY).await?);
+            access.keys = Some(keys.with_context(|| format!("cannot use Secret {name}"))?);
+        }
+        let Location::Url(url) = location else { return Ok(access) };
+        if let Some(name) = &settings.ca_secret {
+            access.ca_pem = Some(value(name, STORE_CA_KEY).await?.into());
+        }
+        if let Some(name) = &settings.credentials_secret {
+            access.variables = secret(name).await?;
+        }
+        access.variables = settings.variables(url, access.variables)?;
+        Ok(access)
+    }
+
+    /// Returns the environment with which `zkd` opens `location`.
+    pub async fn environment(
+        &self,
+        place: &ConnectOptions,
+        location: &Location,
+    ) -> Result<Vec<(String, OsString)>> {
+        let BucketSettings { credentials_secret, service_account, ca_secret, encryption_secret, .. } =
+            &self.settings;
+        expect(
+            [credentials_secret, service_account, ca_secret, encryption_secret]
+                .iter()
+                .all(|name| name.is_none()),
+            "Secrets and service accounts need Kubernetes: with --data-dir, use keys in the environment, --store-ca-file and --backup-key-file",
+        )?;
+        let variables = self.access(place, location, None).await?.variables;
+        let files = [
+            ("ZKE_STORE_CA_FILE", &self.files.store_ca_file),
+            ("ZKE_BACKUP_KEY_FILE", &self.files.backup_key_file),
+        ];
+        let files =
+            files.into_iter().filter_map(|(name, file)| Some((name.to_owned(), file.as_ref()?.into())));
+        Ok(variables.into_iter().map(|(name, value)| (name, value.into())).chain(files).collect())
+    }
+
+    /// Returns the destination of a ZkBackup: a claim, or a prefix in a bucket.
+    pub fn destination(&self, to: &Location) -> Result<Value> {
+        match to {
+            Location::Url(url) => self.object(url, "prefix"),
+            Location::File(claim) => {
+                Ok(self.encrypted(json!({"persistentVolumeClaim": {"claimName": claim}})))
+            }
+        }
+    }
+
+    /// Returns the source of a restore from a bucket.
+    pub fn source(&self, url: &Url) -> Result<Value> {
+        expect(
+            self.settings.encryption_secret.is_some() || !is_encrypted(&url.key),
+            "the backup is encrypted: name the Secret with its key with --encryption-secret",
+        )?;
+        self.object(url, "path")
+    }
+
+    /// Adds --encryption-secret to a destination or a source.
+    pub fn encrypted(&self, mut object: Value) -> Value {
+        if let Some(name) = &self.settings.encryption_secret {
+            object["encryption"] = json!({"secretRef": {"name": name}});
+        }
+        object
+    }
+
+    /// Refuses a destination that would not be encrypted, although a key was given.
+    pub fn expect_key_used(&self, destination: &Value) -> Result<()> {
+        expect(
+            self.files.backup_key_file.is_none() || !destination["encryption"].is_null(),
+            "a Job cannot read --backup-key-file or ZKE_BACKUP_KEY_FILE: use --encryption-secret",
+        )
+    }
+
+    fn object(&self, url: &Url, key_field: &str) -> Result<Value> {
+        let settings = self.settings.clone().or_variables(url.service, &self.files.load()?.variables);
+        Ok(self.encrypted(settings.object(url, key_field)?))
+    }
+}
+
+impl BucketSettings {
+    /// Whether any option is set that only a bucket uses.
+    pub fn names_bucket(&self) -> bool {
+        Self { encryption_secret: None, ..self.clone() } != Self::default()
+    }
+
+    /// Returns the settings that locate the store, with the names of their variables.
+    fn address(&mut self, service: Service) -> [(&'static str, &mut Option<String>); 2] {
+        match service {
+            Service::S3 => [("AWS_ENDPOINT_URL", &mut self.endpoint), ("AWS_REGION", &mut self.region)],
+            Service::Azure => [
+                ("AZURE_STORAGE_ENDPOINT", &mut self.endpoint),
+                ("AZURE_STORAGE_ACCOUNT_NAME", &mut self.account),
+            ],
+        }
+    }
+
+    fn or_variables(mut self, service: Service, variables: &Variables) -> Self {
+        for (name, value) in self.address(service) {
+            *value = value.take().or_else(|| variables.get(name).filter(|value| !value.is_empty()).cloned());
+        }
+        self
+    }
+
+    /// Completes the settings from a destination. The files in `given` replace its Secrets.
+    fn or_stored(self, stored: &Destination, given: &Access) -> Self {
+        let service = if stored.azure.is_some() { Service::Azure } else { Service::S3 };
+        let variables =
+            stored.environment().into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+        let (own, access) =
+            (self.or_variables(service, &variables), stored.access().cloned().unwrap_or_default());
+        let or = |own: Option<String>, stored: Option<SecretRef>| own.or(stored.map(|secret| secret.name));
+        let key = stored.encryption.clone().map(|encryption| encryption.secret_ref);
+        Self {
+            credentials_secret: or(own.credentials_secret, access.credentials_secret_ref),
+            ca_secret: or(own.ca_secret, access.ca_secret_ref.filter(|_| given.ca_pem.is_none())),
+            encryption_secret: or(own.encryption_secret, key.filter(|_| given.keys.is_none())),
+            ..own
+        }
+    }
+
+    /// Adds the address to the `variables` of the Secret or the environment. Fails if they have no credentials, because
+    /// the library would then wait for the metadata address of a cloud.
+    fn variables(mut self, url: &Url, mut variables: Variables) -> Result<Variables> {
+        let (advice, keys, identities): (_, &[&str], &[&str]) = match url.service {
+            Service::S3 => (
+                "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+                &["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"],
+                &[
+                    "AWS_WEB_IDENTITY_TOKEN_FILE",
+                    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+                    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+                ],
+            ),
+            Service::Azure => (
+                "AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY",
+                &["AZURE_STORAGE_ACCOUNT_KEY", "AZURE_STORAGE_SAS_KEY"],
+                &["AZURE_FEDERATED_TOKEN_FILE", "AZURE_CLIENT_SECRET"],
+            ),
+        };
+        if self.credentials_secret.is_some() {
+            variables.retain(|name, _| keys.contains(&name.as_str()));
+        }
+        // A session token alone is no key.
+        if !keys[..2].iter().chain(identities).any(|name| variables.contains_key(*name)) {
+            return Err(Exit::Usage.because(match &self.credentials_secret {
+                Some(name) => format!("Secret {name} has no keys for {url}: it needs {advice}"),
+                None => format!(
+                    "found no keys for {url}: set {advice}, or name a Secret with --credentials-secret"
+                ),
+            }));
+        }
+        for (name, value) in self.address(url.service) {
+            variables.remove(name);
+            variables.extend(value.take().map(|value| (name.to_owned(), value)));
+        }
+        Ok(variables)
+    }
+
+    fn object(&self, url: &Url, key_field: &str) -> Result<Value> {
+        expect(
+            self.credentials_secret.is_some() || self.service_account.is_some(),
+            &format!("a Job needs access to {url}: add --credentials-secret or --service-account"),
+        )?;
+        let (kind, mut store) = match url.service {
+            Service::S3 => ("s3", json!({"bucket": url.bucket, "region": self.region})),
+            Service::Azure => {
+                expect(self.account.is_some(), "name the storage account with --account")?;
+                ("azure", json!({"container": url.bucket, "account": self.account}))
+            }
+        };
+        let reference = |name: &Option<String>| name.as_ref().map(|name| json!({"name": name})).into();
+        store[key_field] = json!(Some(&url.key).filter(|key| !key.is_empty()));
+        store["endpoint"] = json!(self.endpoint);
+        store["serviceAccountName"] = json!(self.service_account);
+        store["credentialsSecretRef"] = reference(&self.credentials_secret);
+        store["caSecretRef"] = reference(&self.ca_secret);
+        if let Some(fields) = store.as_object_mut() {
+            fields.retain(|_, value| !value.is_null());
+        }
+        Ok(json!({kind: store}))
+    }
+}
+
+fn expect(holds: bool, message: &str) -> Result<()> {
+    if holds { Ok(()) } else { Err(Exit::Usage.because(message)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn variables(all: Value) -> Variables {
+        serde_json::from_value(all).unwrap()
+    }
+
+    #[test]
+    fn a_zkbackup_is_opened_with_its_own_secrets_and_the_given_endpoint() {
+        let stored = json!({
+            "s3": {"bucket": "old", "region": "north", "endpoint": "http://inside", "credentialsSecretRef": {"name": "keys"}},
+            "encryption": {"secretRef": {"name": "age"}},
+        });
+        let given = BucketSettings { endpoint: Some("http://outside".into()), ..Default::default() };
+        let settings = given.or_stored(&serde_json::from_value(stored).unwrap(), &Access::default());
+        assert_eq!(settings.encryption_secret.as_deref(), Some("age"));
+        let with_secret =
+            |secret| settings.clone().variables(&"s3://old".parse().unwrap(), variables(secret));
+        assert_eq!(
+            with_secret(json!({"AWS_ACCESS_KEY_ID": "id", "AWS_PROXY_URL": "other"})).unwrap(),
+            variables(
+                json!({"AWS_ACCESS_KEY_ID": "id", "AWS_REGION": "north", "AWS_ENDPOINT_URL": "http://outside"})
+            )
+        );
+        let refusal = with_secret(json!({"AWS_WEB_IDENTITY_TOKEN_FILE": "token"})).unwrap_err();
+        assert!(refusal.to_string().starts_with("Secret keys has no keys"), "{refusal}");
+    }
+
+    #[test]
+    fn without_keys_the_error_names_their_variables() {
+        for (url, name) in [("s3://old", "AWS_ACCESS_KEY_ID"), ("az://old", "AZURE_STORAGE_SAS_KEY")] {
+            let open = |all| BucketSettings::default().variables(&url.parse().unwrap(), variables(all));
+            assert!(open(json!({"AWS_SESSION_TOKEN": "t"})).unwrap_err().to_string().contains(name));
+            assert!(open(json!({name: "key"})).is_ok());
+        }
+    }
+}
