@@ -196,10 +196,98 @@ spec:
                         size(self.persistentVolumeClaims) * 2 > self.servers
                   restore:
                     description: |-
-                      Archive to restore: either a ZkBackup or a file on a volume claim. Its sessions and their ephemeral nodes are
-                      dropped.
+                      Archive to restore: a ZkBackup, or a file on a volume claim or in a bucket. Its sessions and their ephemeral nodes
+                      are dropped.
                     nullable: true
                     properties:
+                      azure:
+                        description: An archive in Azure Blob Storage, for which no ZkBackup exists.
+                        nullable: true
+                        properties:
+                          account:
+                            description: Name of the storage account.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: account must have at most 24 lower-case letters and digits
+                              rule: size(self) <= 24 && self.matches('^[a-z0-9]+$')
+                          caSecretRef:
+                            description: Secret whose key ca.crt holds the private CA of the endpoint.
+                            nullable: true
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          container:
+                            description: Name of an existing container.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be only the name of the bucket or container, without a scheme or '/'
+                              rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                          credentialsSecretRef:
+                            description: |-
+                              Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                            nullable: true
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          endpoint:
+                            description: URL of the account. Defaults to `https://ACCOUNT.blob.core.windows.net`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                endpoint must begin with https:// or http://, and have no user, password or
+                                query
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                          path:
+                            description: The whole key of the archive, including the prefix.
+                            maxLength: 1024
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                path must be the key of the archive in the bucket, for example
+                                shop/ID/NAME.zks, not a URL
+                              rule: size(self) <= 1024 && self.matches('^[^/$]+(/[^/$]+)*$')
+                          serviceAccountName:
+                            description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                              rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                          sha256:
+                            description: Expected SHA-256 checksum of the stored bytes, as 64 hex digits.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: sha256 must be 64 hex digits, as sha256sum prints them
+                              rule: size(self) <= 64 && self.matches('^[0-9a-fA-F]{64}$')
+                        required:
+                        - account
+                        - container
+                        - path
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                          rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                       backupRef:
                         description: A ZkBackup in the same namespace that has succeeded.
                         nullable: true
@@ -209,6 +297,30 @@ spec:
                             type: string
                         required:
                         - name
+                        type: object
+                      encryption:
+                        description: >-
+                          The key of an encrypted archive. With backupRef, it defaults to the key of that
+                          backup.
+                        nullable: true
+                        properties:
+                          secretRef:
+                            description: >-
+                              Secret whose key key.txt holds the output of age-keygen. Keep a copy outside of
+                              the cluster.
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                        required:
+                        - secretRef
                         type: object
                       persistentVolumeClaim:
                         description: An archive on a volume, for which no ZkBackup exists.
@@ -233,20 +345,108 @@ spec:
                             description: |-
                               Expected SHA-256 checksum of the file, as 64 hex digits. When absent, only the archive's own checksums are
                               verified.
-                            maxLength: 64
-                            nullable: true
+                            maxLength: 253
                             type: string
                             x-kubernetes-validations:
                             - message: sha256 must be 64 hex digits, as sha256sum prints them
-                              rule: self.matches('^[0-9a-fA-F]{64}$')
+                              rule: size(self) <= 64 && self.matches('^[0-9a-fA-F]{64}$')
                         required:
                         - claimName
                         - path
                         type: object
+                      s3:
+                        description: An archive in an S3 bucket, for which no ZkBackup exists.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: Name of an existing bucket.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be only the name of the bucket or container, without a scheme or '/'
+                              rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                          caSecretRef:
+                            description: Secret whose key ca.crt holds the private CA of the endpoint.
+                            nullable: true
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          credentialsSecretRef:
+                            description: |-
+                              Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                            nullable: true
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          endpoint:
+                            description: >-
+                              URL of a service other than Amazon's, for example
+                              `https://storage.googleapis.com`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                endpoint must begin with https:// or http://, and have no user, password or
+                                query
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                          path:
+                            description: The whole key of the archive, including the prefix.
+                            maxLength: 1024
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                path must be the key of the archive in the bucket, for example
+                                shop/ID/NAME.zks, not a URL
+                              rule: size(self) <= 1024 && self.matches('^[^/$]+(/[^/$]+)*$')
+                          region:
+                            description: Region of the bucket. Defaults to us-east-1.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: region must be a name such as eu-central-1
+                              rule: size(self) <= 63 && self.matches('^[-A-Za-z0-9_]+$')
+                          serviceAccountName:
+                            description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                              rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                          sha256:
+                            description: Expected SHA-256 checksum of the stored bytes, as 64 hex digits.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: sha256 must be 64 hex digits, as sha256sum prints them
+                              rule: size(self) <= 64 && self.matches('^[0-9a-fA-F]{64}$')
+                        required:
+                        - bucket
+                        - path
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                          rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                     type: object
                     x-kubernetes-validations:
-                    - message: "restore from one source: set either backupRef or persistentVolumeClaim"
-                      rule: has(self.backupRef) != has(self.persistentVolumeClaim)
+                    - message: "restore from one source: set one of backupRef, persistentVolumeClaim, s3 and azure"
+                      rule: "[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
                     - message: "backupRef.name must be the name of a ZkBackup: at most 55 lower-case letters, digits and '-'"
                       rule: "!has(self.backupRef) || (size(self.backupRef.name) <= 55 && self.backupRef.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'))"
                 type: object
@@ -1462,6 +1662,241 @@ spec:
                     - OnUpdate
                     - Immediate
                     type: string
+                  snapshotBefore:
+                    description: >-
+                      With VersionChange, the members keep their version until a backup has
+                      succeeded. Defaults to Never.
+                    enum:
+                    - Never
+                    - VersionChange
+                    - null
+                    nullable: true
+                    type: string
+                  snapshotDestination:
+                    description: >-
+                      Destination of the backup before an upgrade. Defaults to that of a
+                      ZkBackupSchedule of this ensemble.
+                    nullable: true
+                    properties:
+                      azure:
+                        description: A container of Azure Blob Storage.
+                        nullable: true
+                        properties:
+                          account:
+                            description: Name of the storage account.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: account must have at most 24 lower-case letters and digits
+                              rule: size(self) <= 24 && self.matches('^[a-z0-9]+$')
+                          caSecretRef:
+                            description: Secret whose key ca.crt holds the private CA of the endpoint.
+                            nullable: true
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          container:
+                            description: Name of an existing container.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be only the name of the bucket or container, without a scheme or '/'
+                              rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                          credentialsSecretRef:
+                            description: |-
+                              Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                            nullable: true
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          endpoint:
+                            description: URL of the account. Defaults to `https://ACCOUNT.blob.core.windows.net`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                endpoint must begin with https:// or http://, and have no user, password or
+                                query
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                          prefix:
+                            description: Folder in the container. Defaults to its root.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                                them, and none of them . or ..
+                              rule: >-
+                                size(self) <= 200 &&
+                                self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                          serviceAccountName:
+                            description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                              rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                        required:
+                        - account
+                        - container
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                          rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
+                      encryption:
+                        description: Encryption of the archive, in the format of the program age.
+                        nullable: true
+                        properties:
+                          secretRef:
+                            description: >-
+                              Secret whose key key.txt holds the output of age-keygen. Keep a copy outside of
+                              the cluster.
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                        required:
+                        - secretRef
+                        type: object
+                      persistentVolumeClaim:
+                        description: >-
+                          A PersistentVolumeClaim in the same namespace. Backups that use the same claim
+                          run one at a time.
+                        nullable: true
+                        properties:
+                          claimName:
+                            description: Name of a PersistentVolumeClaim in the same namespace.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "must be the name of a PersistentVolumeClaim: lower-case letters, digits, '-' and '.'"
+                              rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                          subPath:
+                            description: >-
+                              Directory on the volume. It is created if it does not exist. Defaults to the
+                              root of the volume.
+                            maxLength: 200
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "subPath must stay within the volume: names of letters, digits, '.', '_' and '-' with '/' between them, and none of them . or .."
+                              rule: >-
+                                self.matches('^([A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*)?$') &&
+                                !self.matches('(^|/)[.]{1,2}(/|$)')
+                        required:
+                        - claimName
+                        type: object
+                      s3:
+                        description: A bucket of Amazon S3, or of a service with the same protocol.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: Name of an existing bucket.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be only the name of the bucket or container, without a scheme or '/'
+                              rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                          caSecretRef:
+                            description: Secret whose key ca.crt holds the private CA of the endpoint.
+                            nullable: true
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          credentialsSecretRef:
+                            description: |-
+                              Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                            nullable: true
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          endpoint:
+                            description: >-
+                              URL of a service other than Amazon's, for example
+                              `https://storage.googleapis.com`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                endpoint must begin with https:// or http://, and have no user, password or
+                                query
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                          prefix:
+                            description: Folder in the bucket. Defaults to its root.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                                them, and none of them . or ..
+                              rule: >-
+                                size(self) <= 200 &&
+                                self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                          region:
+                            description: Region of the bucket. Defaults to us-east-1.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: region must be a name such as eu-central-1
+                              rule: size(self) <= 63 && self.matches('^[-A-Za-z0-9_]+$')
+                          serviceAccountName:
+                            description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                              rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                        required:
+                        - bucket
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                          rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
+                    type: object
+                    x-kubernetes-validations:
+                    - message: set exactly one of persistentVolumeClaim, s3 and azure
+                      rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
                   type:
                     default: Automatic
                     description: >-
@@ -1626,8 +2061,8 @@ spec:
                 type: object
               ensembleID:
                 description: >-
-                  ID of the ensemble, as 32 hex digits. It is stored on every disk. A ZkRecovery
-                  assigns a new ID.
+                  ID of the ensemble, as 32 hex digits. It is stored on every disk. A recovery or
+                  a restore in place assigns a new ID.
                 nullable: true
                 type: string
               keptVolumes:
@@ -1858,8 +2293,8 @@ spec:
                     type: string
                   type:
                     description: >-
-                      Bootstrap, Adopt, ScaleUp, ScaleDown, Update, Hibernate, Wake, Replace or
-                      Recover.
+                      Bootstrap, Adopt, ScaleUp, ScaleDown, Update, Hibernate, Wake, Replace,
+                      Recover, PrepareRestore or Restore.
                     type: string
                 required:
                 - deadline
@@ -1979,6 +2414,401 @@ spec:
                 minimum: 0.0
                 nullable: true
                 type: integer
+              restoredImage:
+                description: >-
+                  The image of the ensemble from whose ZkBackup this one was restored. It applies
+                  while no field of spec.image is set.
+                nullable: true
+                properties:
+                  digest:
+                    description: Image digest to use instead of the tag, for example sha256:….
+                    maxLength: 71
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: "digest must be sha256: and 64 hex digits"
+                      rule: self.matches('^sha256:[0-9a-f]{64}$')
+                  pullPolicy:
+                    description: Image pull policy. When absent, the default of Kubernetes applies.
+                    enum:
+                    - Always
+                    - IfNotPresent
+                    - Never
+                    - null
+                    nullable: true
+                    type: string
+                  pullSecrets:
+                    description: Secrets in the same namespace that let the nodes pull the image.
+                    items:
+                      description: >-
+                        LocalObjectReference contains enough information to let you locate the
+                        referenced object inside the same namespace.
+                      properties:
+                        name:
+                          description: "Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names"
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    maxItems: 1024
+                    type: array
+                  repository:
+                    default: ghcr.io/zkensemble/zkd
+                    description: Image repository. The tag is taken from `version`.
+                    maxLength: 255
+                    type: string
+                    x-kubernetes-validations:
+                    - message: "image.repository must be a name without tag and digest, for example ghcr.io/zkensemble/zkd: the tag is spec.version, the digest is image.digest"
+                      rule: >-
+                        self.matches('^(([-A-Za-z0-9.]+|\\[[0-9A-Fa-f:]+\\])(:[0-9]+)?/)?[a-z0-9]+([-._/]+[a-z0-9]+)*$')
+                  version:
+                    description: Version of the image. The digest applies only to this version.
+                    type: string
+                required:
+                - version
+                type: object
+              restores:
+                description: Attempts to restore the whole tree in place, the last 32 at most.
+                items:
+                  description: The ensemble's record of a restore of its whole tree. It outlives the ZkRestore.
+                  properties:
+                    ensembleID:
+                      description: The new ID of the ensemble. No disk is changed before it is set.
+                      nullable: true
+                      type: string
+                    failure:
+                      description: The reason why the restore was given up.
+                      nullable: true
+                      type: string
+                    majorityLost:
+                      default: false
+                      description: >-
+                        True if the previous ensemble had lost its majority, so that it could be
+                        neither stopped nor backed up.
+                      type: boolean
+                    name:
+                      description: Name of the ZkRestore.
+                      type: string
+                    previousEnsembleID:
+                      description: ID of the ensemble before this attempt.
+                      type: string
+                    safetyBackup:
+                      description: Name of the ZkBackup with the data from before the restore.
+                      nullable: true
+                      type: string
+                    time:
+                      description: Time at which this attempt began.
+                      format: date-time
+                      type: string
+                    token:
+                      description: >-
+                        Digest of the name and the source of the ZkRestore. It identifies an object
+                        that was created again.
+                      type: string
+                    uid:
+                      description: Uid of the ZkRestore.
+                      type: string
+                  required:
+                  - name
+                  - previousEnsembleID
+                  - time
+                  - token
+                  - uid
+                  type: object
+                maxItems: 1024
+                type: array
+              restoring:
+                description: The data that a restore in place writes to the members' disks.
+                nullable: true
+                properties:
+                  epochAbove:
+                    description: >-
+                      The highest epoch or term that clients may have seen. The restored ensemble
+                      begins above it.
+                    format: uint64
+                    minimum: 0.0
+                    type: integer
+                  source:
+                    description: An archive that was read completely, and that fits the volumes of the members.
+                    properties:
+                      archive:
+                        description: An archive, with everything that a Job needs to read it.
+                        properties:
+                          destination:
+                            description: "Location where the archive file is stored: one of persistentVolumeClaim, s3 and azure."
+                            properties:
+                              azure:
+                                description: A container of Azure Blob Storage.
+                                nullable: true
+                                properties:
+                                  account:
+                                    description: Name of the storage account.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: account must have at most 24 lower-case letters and digits
+                                      rule: size(self) <= 24 && self.matches('^[a-z0-9]+$')
+                                  caSecretRef:
+                                    description: Secret whose key ca.crt holds the private CA of the endpoint.
+                                    nullable: true
+                                    properties:
+                                      name:
+                                        description: Name of the Secret.
+                                        maxLength: 253
+                                        type: string
+                                        x-kubernetes-validations:
+                                        - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                          rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                    required:
+                                    - name
+                                    type: object
+                                  container:
+                                    description: Name of an existing container.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: must be only the name of the bucket or container, without a scheme or '/'
+                                      rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                                  credentialsSecretRef:
+                                    description: |-
+                                      Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                                      AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                                    nullable: true
+                                    properties:
+                                      name:
+                                        description: Name of the Secret.
+                                        maxLength: 253
+                                        type: string
+                                        x-kubernetes-validations:
+                                        - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                          rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                    required:
+                                    - name
+                                    type: object
+                                  endpoint:
+                                    description: URL of the account. Defaults to `https://ACCOUNT.blob.core.windows.net`.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: >-
+                                        endpoint must begin with https:// or http://, and have no user, password or
+                                        query
+                                      rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                                  prefix:
+                                    description: Folder in the container. Defaults to its root.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: >-
+                                        prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                                        them, and none of them . or ..
+                                      rule: >-
+                                        size(self) <= 200 &&
+                                        self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                                  serviceAccountName:
+                                    description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                                      rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                required:
+                                - account
+                                - container
+                                type: object
+                                x-kubernetes-validations:
+                                - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                                  rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
+                              encryption:
+                                description: Encryption of the archive, in the format of the program age.
+                                nullable: true
+                                properties:
+                                  secretRef:
+                                    description: >-
+                                      Secret whose key key.txt holds the output of age-keygen. Keep a copy outside of
+                                      the cluster.
+                                    properties:
+                                      name:
+                                        description: Name of the Secret.
+                                        maxLength: 253
+                                        type: string
+                                        x-kubernetes-validations:
+                                        - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                          rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                    required:
+                                    - name
+                                    type: object
+                                required:
+                                - secretRef
+                                type: object
+                              persistentVolumeClaim:
+                                description: >-
+                                  A PersistentVolumeClaim in the same namespace. Backups that use the same claim
+                                  run one at a time.
+                                nullable: true
+                                properties:
+                                  claimName:
+                                    description: Name of a PersistentVolumeClaim in the same namespace.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: "must be the name of a PersistentVolumeClaim: lower-case letters, digits, '-' and '.'"
+                                      rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                  subPath:
+                                    description: >-
+                                      Directory on the volume. It is created if it does not exist. Defaults to the
+                                      root of the volume.
+                                    maxLength: 200
+                                    nullable: true
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: "subPath must stay within the volume: names of letters, digits, '.', '_' and '-' with '/' between them, and none of them . or .."
+                                      rule: >-
+                                        self.matches('^([A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*)?$') &&
+                                        !self.matches('(^|/)[.]{1,2}(/|$)')
+                                required:
+                                - claimName
+                                type: object
+                              s3:
+                                description: A bucket of Amazon S3, or of a service with the same protocol.
+                                nullable: true
+                                properties:
+                                  bucket:
+                                    description: Name of an existing bucket.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: must be only the name of the bucket or container, without a scheme or '/'
+                                      rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                                  caSecretRef:
+                                    description: Secret whose key ca.crt holds the private CA of the endpoint.
+                                    nullable: true
+                                    properties:
+                                      name:
+                                        description: Name of the Secret.
+                                        maxLength: 253
+                                        type: string
+                                        x-kubernetes-validations:
+                                        - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                          rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                    required:
+                                    - name
+                                    type: object
+                                  credentialsSecretRef:
+                                    description: |-
+                                      Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                                      AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                                    nullable: true
+                                    properties:
+                                      name:
+                                        description: Name of the Secret.
+                                        maxLength: 253
+                                        type: string
+                                        x-kubernetes-validations:
+                                        - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                          rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                    required:
+                                    - name
+                                    type: object
+                                  endpoint:
+                                    description: >-
+                                      URL of a service other than Amazon's, for example
+                                      `https://storage.googleapis.com`.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: >-
+                                        endpoint must begin with https:// or http://, and have no user, password or
+                                        query
+                                      rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                                  prefix:
+                                    description: Folder in the bucket. Defaults to its root.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: >-
+                                        prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                                        them, and none of them . or ..
+                                      rule: >-
+                                        size(self) <= 200 &&
+                                        self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                                  region:
+                                    description: Region of the bucket. Defaults to us-east-1.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: region must be a name such as eu-central-1
+                                      rule: size(self) <= 63 && self.matches('^[-A-Za-z0-9_]+$')
+                                  serviceAccountName:
+                                    description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                                      rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                required:
+                                - bucket
+                                type: object
+                                x-kubernetes-validations:
+                                - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                                  rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
+                            type: object
+                            x-kubernetes-validations:
+                            - message: set exactly one of persistentVolumeClaim, s3 and azure
+                              rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
+                          path:
+                            description: Path of the file, relative to the destination.
+                            type: string
+                          sha256:
+                            description: Expected SHA-256 checksum of the file.
+                            nullable: true
+                            type: string
+                          writer:
+                            description: The user and the groups that wrote the file.
+                            nullable: true
+                            properties:
+                              groups:
+                                description: IDs of the other groups, including the `fsGroup`.
+                                items:
+                                  format: int64
+                                  type: integer
+                                maxItems: 1024
+                                type: array
+                              runAsGroup:
+                                description: ID of the primary group.
+                                format: int64
+                                nullable: true
+                                type: integer
+                              runAsUser:
+                                description: ID of the user.
+                                format: int64
+                                nullable: true
+                                type: integer
+                            type: object
+                        required:
+                        - destination
+                        - path
+                        type: object
+                      backup:
+                        description: Name of the archive's ZkBackup, if the spec names one.
+                        nullable: true
+                        type: string
+                      image:
+                        description: The image that has read the archive.
+                        type: string
+                      time:
+                        description: Time of the check.
+                        format: date-time
+                        type: string
+                    required:
+                    - archive
+                    - image
+                    - time
+                    type: object
+                required:
+                - epochAbove
+                - source
+                type: object
               selector:
                 description: Label selector of the pods, for the scale subresource.
                 nullable: true

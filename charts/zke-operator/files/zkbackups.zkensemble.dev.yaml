@@ -50,10 +50,14 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A consistent snapshot of an ensemble, written to a claim and read back.
+        description: >-
+          A consistent snapshot of an ensemble, written to a claim or a bucket and read
+          back.
         properties:
           spec:
-            description: A consistent snapshot of an ensemble, written to a claim and read back.
+            description: >-
+              A consistent snapshot of an ensemble, written to a claim or a bucket and read
+              back.
             properties:
               deadlineSeconds:
                 default: 3600
@@ -74,12 +78,117 @@ spec:
                 - Delete
                 type: string
               destination:
-                description: Location where the archive file is stored.
+                description: "Location where the archive file is stored: one of persistentVolumeClaim, s3 and azure."
                 properties:
+                  azure:
+                    description: A container of Azure Blob Storage.
+                    nullable: true
+                    properties:
+                      account:
+                        description: Name of the storage account.
+                        maxLength: 253
+                        type: string
+                        x-kubernetes-validations:
+                        - message: account must have at most 24 lower-case letters and digits
+                          rule: size(self) <= 24 && self.matches('^[a-z0-9]+$')
+                      caSecretRef:
+                        description: Secret whose key ca.crt holds the private CA of the endpoint.
+                        nullable: true
+                        properties:
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                              rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                        required:
+                        - name
+                        type: object
+                      container:
+                        description: Name of an existing container.
+                        maxLength: 253
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be only the name of the bucket or container, without a scheme or '/'
+                          rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                      credentialsSecretRef:
+                        description: |-
+                          Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                          AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                        nullable: true
+                        properties:
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                              rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                        required:
+                        - name
+                        type: object
+                      endpoint:
+                        description: URL of the account. Defaults to `https://ACCOUNT.blob.core.windows.net`.
+                        maxLength: 253
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            endpoint must begin with https:// or http://, and have no user, password or
+                            query
+                          rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                      prefix:
+                        description: Folder in the container. Defaults to its root.
+                        maxLength: 253
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                            them, and none of them . or ..
+                          rule: >-
+                            size(self) <= 200 &&
+                            self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                      serviceAccountName:
+                        description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                        maxLength: 253
+                        type: string
+                        x-kubernetes-validations:
+                        - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                          rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                    required:
+                    - account
+                    - container
+                    type: object
+                    x-kubernetes-validations:
+                    - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                      rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
+                  encryption:
+                    description: Encryption of the archive, in the format of the program age.
+                    nullable: true
+                    properties:
+                      secretRef:
+                        description: >-
+                          Secret whose key key.txt holds the output of age-keygen. Keep a copy outside of
+                          the cluster.
+                        properties:
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                              rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                        required:
+                        - name
+                        type: object
+                    required:
+                    - secretRef
+                    type: object
                   persistentVolumeClaim:
                     description: >-
                       A PersistentVolumeClaim in the same namespace. Backups that use the same claim
                       run one at a time.
+                    nullable: true
                     properties:
                       claimName:
                         description: Name of a PersistentVolumeClaim in the same namespace.
@@ -103,9 +212,93 @@ spec:
                     required:
                     - claimName
                     type: object
-                required:
-                - persistentVolumeClaim
+                  s3:
+                    description: A bucket of Amazon S3, or of a service with the same protocol.
+                    nullable: true
+                    properties:
+                      bucket:
+                        description: Name of an existing bucket.
+                        maxLength: 253
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be only the name of the bucket or container, without a scheme or '/'
+                          rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                      caSecretRef:
+                        description: Secret whose key ca.crt holds the private CA of the endpoint.
+                        nullable: true
+                        properties:
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                              rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                        required:
+                        - name
+                        type: object
+                      credentialsSecretRef:
+                        description: |-
+                          Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                          AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                        nullable: true
+                        properties:
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                              rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                        required:
+                        - name
+                        type: object
+                      endpoint:
+                        description: >-
+                          URL of a service other than Amazon's, for example
+                          `https://storage.googleapis.com`.
+                        maxLength: 253
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            endpoint must begin with https:// or http://, and have no user, password or
+                            query
+                          rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                      prefix:
+                        description: Folder in the bucket. Defaults to its root.
+                        maxLength: 253
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                            them, and none of them . or ..
+                          rule: >-
+                            size(self) <= 200 &&
+                            self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                      region:
+                        description: Region of the bucket. Defaults to us-east-1.
+                        maxLength: 253
+                        type: string
+                        x-kubernetes-validations:
+                        - message: region must be a name such as eu-central-1
+                          rule: size(self) <= 63 && self.matches('^[-A-Za-z0-9_]+$')
+                      serviceAccountName:
+                        description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                        maxLength: 253
+                        type: string
+                        x-kubernetes-validations:
+                        - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                          rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                    required:
+                    - bucket
+                    type: object
+                    x-kubernetes-validations:
+                    - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                      rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                 type: object
+                x-kubernetes-validations:
+                - message: set exactly one of persistentVolumeClaim, s3 and azure
+                  rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
               ensembleRef:
                 description: A ZkEnsemble in the same namespace.
                 properties:
@@ -250,6 +443,12 @@ spec:
                 x-kubernetes-list-type: map
               ensembleID:
                 description: ID of the ensemble when the Job started, as 32 hex digits.
+                nullable: true
+                type: string
+              ensembleSpec:
+                description: >-
+                  Name, namespace and spec of the ensemble as JSON, without values that may be
+                  secret. The archive has them too.
                 nullable: true
                 type: string
               image:

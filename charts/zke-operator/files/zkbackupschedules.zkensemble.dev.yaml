@@ -177,12 +177,117 @@ spec:
                     - Delete
                     type: string
                   destination:
-                    description: Location where the archive file is stored.
+                    description: "Location where the archive file is stored: one of persistentVolumeClaim, s3 and azure."
                     properties:
+                      azure:
+                        description: A container of Azure Blob Storage.
+                        nullable: true
+                        properties:
+                          account:
+                            description: Name of the storage account.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: account must have at most 24 lower-case letters and digits
+                              rule: size(self) <= 24 && self.matches('^[a-z0-9]+$')
+                          caSecretRef:
+                            description: Secret whose key ca.crt holds the private CA of the endpoint.
+                            nullable: true
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          container:
+                            description: Name of an existing container.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be only the name of the bucket or container, without a scheme or '/'
+                              rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                          credentialsSecretRef:
+                            description: |-
+                              Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                            nullable: true
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          endpoint:
+                            description: URL of the account. Defaults to `https://ACCOUNT.blob.core.windows.net`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                endpoint must begin with https:// or http://, and have no user, password or
+                                query
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                          prefix:
+                            description: Folder in the container. Defaults to its root.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                                them, and none of them . or ..
+                              rule: >-
+                                size(self) <= 200 &&
+                                self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                          serviceAccountName:
+                            description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                              rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                        required:
+                        - account
+                        - container
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                          rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
+                      encryption:
+                        description: Encryption of the archive, in the format of the program age.
+                        nullable: true
+                        properties:
+                          secretRef:
+                            description: >-
+                              Secret whose key key.txt holds the output of age-keygen. Keep a copy outside of
+                              the cluster.
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                        required:
+                        - secretRef
+                        type: object
                       persistentVolumeClaim:
                         description: >-
                           A PersistentVolumeClaim in the same namespace. Backups that use the same claim
                           run one at a time.
+                        nullable: true
                         properties:
                           claimName:
                             description: Name of a PersistentVolumeClaim in the same namespace.
@@ -206,9 +311,93 @@ spec:
                         required:
                         - claimName
                         type: object
-                    required:
-                    - persistentVolumeClaim
+                      s3:
+                        description: A bucket of Amazon S3, or of a service with the same protocol.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: Name of an existing bucket.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be only the name of the bucket or container, without a scheme or '/'
+                              rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                          caSecretRef:
+                            description: Secret whose key ca.crt holds the private CA of the endpoint.
+                            nullable: true
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          credentialsSecretRef:
+                            description: |-
+                              Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                            nullable: true
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          endpoint:
+                            description: >-
+                              URL of a service other than Amazon's, for example
+                              `https://storage.googleapis.com`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                endpoint must begin with https:// or http://, and have no user, password or
+                                query
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                          prefix:
+                            description: Folder in the bucket. Defaults to its root.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                                them, and none of them . or ..
+                              rule: >-
+                                size(self) <= 200 &&
+                                self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                          region:
+                            description: Region of the bucket. Defaults to us-east-1.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: region must be a name such as eu-central-1
+                              rule: size(self) <= 63 && self.matches('^[-A-Za-z0-9_]+$')
+                          serviceAccountName:
+                            description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                              rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                        required:
+                        - bucket
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                          rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                     type: object
+                    x-kubernetes-validations:
+                    - message: set exactly one of persistentVolumeClaim, s3 and azure
+                      rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
                   source:
                     default: PreferFollower
                     description: The member that creates the archive.
@@ -226,6 +415,23 @@ spec:
                 maxLength: 64
                 minLength: 1
                 type: string
+              verify:
+                description: |-
+                  Regular verification of the newest successful backup. A Job with the resources of a member loads its tree, as a
+                  restore would. The condition Verified has the result.
+                nullable: true
+                properties:
+                  interval:
+                    default: 24h
+                    description: Time from the end of one verification to the start of the next. At least 10s.
+                    maxLength: 11
+                    type: string
+                    x-kubernetes-validations:
+                    - message: verify.interval must be at least 10s, for example 24h
+                      rule: >-
+                        self.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$') && duration(self) >=
+                        duration('10s') && duration(self) <= duration('99999h')
+                type: object
             required:
             - ensembleRef
             - schedule
@@ -318,6 +524,35 @@ spec:
                 format: date-time
                 nullable: true
                 type: string
+              lastVerification:
+                description: The last verification that has ended.
+                nullable: true
+                properties:
+                  backup:
+                    description: Name of the ZkBackup.
+                    type: string
+                  completionTime:
+                    description: Time at which the result was recorded.
+                    format: date-time
+                    type: string
+                  nodes:
+                    description: Number of nodes in the tree. Absent after a failure.
+                    format: uint64
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  seconds:
+                    description: >-
+                      Seconds for reading the archive and loading its tree, rounded up. Absent after
+                      a failure.
+                    format: uint32
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                required:
+                - backup
+                - completionTime
+                type: object
               nextScheduleTime:
                 description: Next scheduled time.
                 format: date-time
@@ -339,10 +574,115 @@ spec:
                       description: The value of spec.template.destination.
                       nullable: true
                       properties:
+                        azure:
+                          description: A container of Azure Blob Storage.
+                          nullable: true
+                          properties:
+                            account:
+                              description: Name of the storage account.
+                              maxLength: 253
+                              type: string
+                              x-kubernetes-validations:
+                              - message: account must have at most 24 lower-case letters and digits
+                                rule: size(self) <= 24 && self.matches('^[a-z0-9]+$')
+                            caSecretRef:
+                              description: Secret whose key ca.crt holds the private CA of the endpoint.
+                              nullable: true
+                              properties:
+                                name:
+                                  description: Name of the Secret.
+                                  maxLength: 253
+                                  type: string
+                                  x-kubernetes-validations:
+                                  - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                    rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                              required:
+                              - name
+                              type: object
+                            container:
+                              description: Name of an existing container.
+                              maxLength: 253
+                              type: string
+                              x-kubernetes-validations:
+                              - message: must be only the name of the bucket or container, without a scheme or '/'
+                                rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                            credentialsSecretRef:
+                              description: |-
+                                Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                                AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                              nullable: true
+                              properties:
+                                name:
+                                  description: Name of the Secret.
+                                  maxLength: 253
+                                  type: string
+                                  x-kubernetes-validations:
+                                  - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                    rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                              required:
+                              - name
+                              type: object
+                            endpoint:
+                              description: URL of the account. Defaults to `https://ACCOUNT.blob.core.windows.net`.
+                              maxLength: 253
+                              type: string
+                              x-kubernetes-validations:
+                              - message: >-
+                                  endpoint must begin with https:// or http://, and have no user, password or
+                                  query
+                                rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                            prefix:
+                              description: Folder in the container. Defaults to its root.
+                              maxLength: 253
+                              type: string
+                              x-kubernetes-validations:
+                              - message: >-
+                                  prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                                  them, and none of them . or ..
+                                rule: >-
+                                  size(self) <= 200 &&
+                                  self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                            serviceAccountName:
+                              description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                              maxLength: 253
+                              type: string
+                              x-kubernetes-validations:
+                              - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                                rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                          required:
+                          - account
+                          - container
+                          type: object
+                          x-kubernetes-validations:
+                          - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                            rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
+                        encryption:
+                          description: Encryption of the archive, in the format of the program age.
+                          nullable: true
+                          properties:
+                            secretRef:
+                              description: >-
+                                Secret whose key key.txt holds the output of age-keygen. Keep a copy outside of
+                                the cluster.
+                              properties:
+                                name:
+                                  description: Name of the Secret.
+                                  maxLength: 253
+                                  type: string
+                                  x-kubernetes-validations:
+                                  - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                    rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                              required:
+                              - name
+                              type: object
+                          required:
+                          - secretRef
+                          type: object
                         persistentVolumeClaim:
                           description: >-
                             A PersistentVolumeClaim in the same namespace. Backups that use the same claim
                             run one at a time.
+                          nullable: true
                           properties:
                             claimName:
                               description: Name of a PersistentVolumeClaim in the same namespace.
@@ -366,9 +706,93 @@ spec:
                           required:
                           - claimName
                           type: object
-                      required:
-                      - persistentVolumeClaim
+                        s3:
+                          description: A bucket of Amazon S3, or of a service with the same protocol.
+                          nullable: true
+                          properties:
+                            bucket:
+                              description: Name of an existing bucket.
+                              maxLength: 253
+                              type: string
+                              x-kubernetes-validations:
+                              - message: must be only the name of the bucket or container, without a scheme or '/'
+                                rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                            caSecretRef:
+                              description: Secret whose key ca.crt holds the private CA of the endpoint.
+                              nullable: true
+                              properties:
+                                name:
+                                  description: Name of the Secret.
+                                  maxLength: 253
+                                  type: string
+                                  x-kubernetes-validations:
+                                  - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                    rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                              required:
+                              - name
+                              type: object
+                            credentialsSecretRef:
+                              description: |-
+                                Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                                AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                              nullable: true
+                              properties:
+                                name:
+                                  description: Name of the Secret.
+                                  maxLength: 253
+                                  type: string
+                                  x-kubernetes-validations:
+                                  - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                    rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                              required:
+                              - name
+                              type: object
+                            endpoint:
+                              description: >-
+                                URL of a service other than Amazon's, for example
+                                `https://storage.googleapis.com`.
+                              maxLength: 253
+                              type: string
+                              x-kubernetes-validations:
+                              - message: >-
+                                  endpoint must begin with https:// or http://, and have no user, password or
+                                  query
+                                rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                            prefix:
+                              description: Folder in the bucket. Defaults to its root.
+                              maxLength: 253
+                              type: string
+                              x-kubernetes-validations:
+                              - message: >-
+                                  prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                                  them, and none of them . or ..
+                                rule: >-
+                                  size(self) <= 200 &&
+                                  self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                            region:
+                              description: Region of the bucket. Defaults to us-east-1.
+                              maxLength: 253
+                              type: string
+                              x-kubernetes-validations:
+                              - message: region must be a name such as eu-central-1
+                                rule: size(self) <= 63 && self.matches('^[-A-Za-z0-9_]+$')
+                            serviceAccountName:
+                              description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                              maxLength: 253
+                              type: string
+                              x-kubernetes-validations:
+                              - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                                rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                          required:
+                          - bucket
+                          type: object
+                          x-kubernetes-validations:
+                          - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                            rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                       type: object
+                      x-kubernetes-validations:
+                      - message: set exactly one of persistentVolumeClaim, s3 and azure
+                        rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
                     keepLast:
                       description: The value of spec.retention.keepLast.
                       format: uint32

@@ -38,8 +38,8 @@ fn row(line: &'static str, objects: &BTreeMap<&str, Value>) -> Row {
 
 fn with(object: &Value, path: &str, value: Value) -> Value {
     let mut changed = object.clone();
-    let (parents, field) = path.rsplit_once('.').expect("a path has two parts");
-    let parent = parents.split('.').fold(&mut changed, |parent, name| &mut parent[name]);
+    let (parents, field) = path.rsplit_once('.').unwrap_or(("", path));
+    let parent = parents.split_terminator('.').fold(&mut changed, |parent, name| &mut parent[name]);
     parent[field] = value;
     if let Some(fields) = parent.as_object_mut() {
         fields.retain(|_, value| !value.is_null());
