@@ -80,7 +80,8 @@ impl NodeSink for Sums {
         let mut pending = vec![(prefix, node)];
         while let Some((prefix, (index, name_len))) = pending.pop() {
             let path_len = prefix.saturating_add(name_len);
-            self.bytes += u64::from(path_len);
+            // The path of the root is "/".
+            self.bytes += u64::from(path_len.max(1));
             let prefix = path_len.saturating_add(1);
             *self.prefix(index) = prefix;
             pending.extend(self.early.remove(&index).into_iter().flatten().map(|child| (prefix, child)));
