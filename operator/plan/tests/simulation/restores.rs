@@ -246,6 +246,10 @@ fn all_members_vote_before_clients_return_and_no_pod_is_replaced() {
     let before = pods(&world);
     (world.desired.hold, world.template) = (Some(zke_plan::Hold::Manual), crate::template::Template(1));
     world.ask_to_restore(false);
+    // The new members cannot catch up for a while.
+    world.wrong_domain = true;
+    run_until(&mut world, |_, next| matches!(next, Decision::Wait(Reason::CatchingUp { .. })));
+    world.wrong_domain = false;
     run_until(&mut world, |_, next| *next == Decision::Act(Step::SetServing));
     assert_eq!(world.live().unwrap().1.voter_sets[0].len(), 3);
     assert_eq!(pods(&world), before);
