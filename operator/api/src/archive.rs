@@ -1,6 +1,7 @@
 //! Finds the archive that a [`Restore`] names.
 
 use std::fmt;
+use std::path::Path;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -28,6 +29,12 @@ impl StoredArchive {
     /// Returns the URL of the archive. `None` on a claim.
     pub fn url(&self) -> Option<String> {
         Some(format!("{}/{}", self.destination.url()?, self.path))
+    }
+
+    /// Whether both name the same file, whatever their keys.
+    pub fn is_same_file(&self, other: &Self) -> bool {
+        let place = |it: &Self| (it.destination.to_string(), Path::new("/").join(it.file()));
+        place(self) == place(other)
     }
 
     /// Returns the path from the root of the claim or bucket.

@@ -153,5 +153,8 @@ pub struct ServerClaim {
 }
 
 fn sha256(_: &mut SchemaGenerator) -> Schema {
-    name::schema(64, "^[0-9a-fA-F]{64}$", "sha256 must be 64 hex digits, as sha256sum prints them")
+    let mut schema =
+        name::schema(64, "^[0-9a-fA-F]{64}$", "sha256 must be 64 hex digits, as sha256sum prints them");
+    schema.insert("nullable".to_owned(), true.into());
+    schema
 }

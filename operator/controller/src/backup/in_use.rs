@@ -3,8 +3,6 @@
 //! A restore needs the archive until its ensemble has served clients: if the first disk is lost before that, the
 //! archive is copied again. A restore that has failed, or whose ensemble is being deleted, does not need it.
 
-use std::path::Path;
-
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, Client, ResourceExt};
 use serde::Deserialize;
@@ -49,12 +47,11 @@ fn is_named(restore: &Value, request: &Request) -> bool {
 }
 
 fn is_own(archive: &StoredArchive, request: &Request) -> bool {
-    let place = |it: &StoredArchive| (it.destination.to_string(), Path::new("/").join(it.file()));
     request
         .status
         .artifact
         .as_ref()
-        .is_some_and(|artifact| place(&request.stored(&artifact.path)) == place(archive))
+        .is_some_and(|artifact| request.stored(&artifact.path).is_same_file(archive))
 }
 
 fn has_ended(ensemble: &DynamicObject) -> bool {

@@ -24,6 +24,7 @@ use crate::ensemble::claims::capacity;
 pub use crate::ensemble::restore::source::Source;
 use crate::error::Error;
 use crate::job::destination::keys_revision;
+use crate::job::objects::with_writer;
 use crate::job::{obstacle, outcome};
 use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
@@ -354,7 +355,7 @@ async fn find_archive(
     backup: Option<ZkBackup>,
 ) -> Result<ArchiveLookup, Error> {
     let archive = match restore.resolve(backup.as_ref()) {
-        Ok(archive) => archive,
+        Ok(archive) => with_writer(client, &ensemble.names.namespace, archive).await?,
         Err(Unresolved::NotYet(message)) => return Ok(ArchiveLookup::NotYet(message)),
         Err(Unresolved::Never(message)) => return Ok(ArchiveLookup::Never(message)),
     };

@@ -3,12 +3,14 @@
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use kube::api::{DeleteParams, ListParams, Preconditions, PropagationPolicy};
+use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
-use zke_api::ZkEnsemble;
+use zke_api::{StoredArchive, ZkBackup, ZkEnsemble};
 
 use crate::error::Error;
 use crate::job::CONTAINER;
 use crate::kubernetes::apply::post_params;
+use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
 use crate::model::pod_ids::PodIds;
 
@@ -69,6 +71,24 @@ pub async fn delete(client: &Client, job: &Job, propagation: PropagationPolicy) 
 pub async fn image_of_leader(client: &Client, ensemble: &Ensemble) -> Result<Option<String>, Error> {
     let Some(leader) = &ensemble.status.leader else { return Ok(None) };
     Ok(member(client, ensemble, leader).await?.and_then(|pod| server(&pod.spec?)?.image.clone()))
+}
+
+/// Adds the writer of a file on a claim, if its ZkBackup still exists. No other user can read the file.
+pub async fn with_writer(
+    client: &Client,
+    namespace: &str,
+    archive: StoredArchive,
+) -> Result<StoredArchive, Error> {
+    if archive.writer.is_some() || archive.destination.claim().is_none() {
+        return Ok(archive);
+    }
+    let backups: Api<DeserializeGuard<ZkBackup>> = Api::namespaced(client.clone(), namespace);
+    let writer_of = |backup: &DeserializeGuard<ZkBackup>| {
+        backup.0.as_ref().ok()?.archive().filter(|own| own.is_same_file(&archive))?.writer
+    };
+    let found = pages::list(&backups, &ListParams::default(), |backup| writer_of(backup).is_some()).await;
+    let writer = found.map_err(Error::kubernetes("listing the backups"))?.first().and_then(writer_of);
+    Ok(StoredArchive { writer, ..archive })
 }
 
 /// Returns the container that runs `zkd`.

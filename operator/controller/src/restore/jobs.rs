@@ -41,7 +41,7 @@ pub async fn archive(
         Unresolved::Never(message) => Verdict::new(Failed, "BackupFailed", message),
     })?;
     require(client, restore, &archive.destination, "the archive cannot be read").await?;
-    Ok(archive)
+    Ok(objects::with_writer(client, &restore.namespace().unwrap_or_default(), archive).await?)
 }
 
 /// Waits for the claim or the Secrets of a destination. `effect` begins the message.

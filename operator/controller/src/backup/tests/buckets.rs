@@ -268,6 +268,13 @@ async fn a_restore_takes_the_image_and_the_user_from_the_backup() {
     cluster["pods"]["items"][0]["spec"]["securityContext"] = json!({"runAsUser": 1000, "fsGroup": 2000});
     succeed(&mut cluster).await;
     let backup = backup(&cluster);
+    let client = fake_api::client(json!({"zkbackups": [backup]}));
+    for (file, user) in [(path() + ".age", Some(1000)), (path(), None)] {
+        let restore = json!({"persistentVolumeClaim": {"claimName": "vault", "path": file}});
+        let named = serde_json::from_value::<Restore>(restore).unwrap().resolve(None).unwrap();
+        let found = objects::with_writer(&client, "retail", named).await.unwrap();
+        assert_eq!(found.writer.and_then(|writer| writer.run_as_user), user);
+    }
     let pod = |image: Value| {
         let status = json!({"restoredImage": crate::model::image::of_backup(&backup)});
         let spec = json!({"replicas": 1, "storage": {"size": "1Gi"}, "image": image});

@@ -38,7 +38,7 @@ pub async fn hold(client: &Client, ensemble: &mut Ensemble, now: Timestamp) -> R
     let in_use: Vec<_> = in_use.map(|template| template.pods).collect();
     let Some(present) = before_upgrade(ensemble, &in_use) else { return Ok(None) };
     let is_asked = ensemble.restarted_at.is_some() && ensemble.restarted_at != present.restarted_at;
-    let reason = if ensemble.spec.suspend || ensemble.spec.hibernate {
+    let reason = if ensemble.spec.suspend || ensemble.spec.hibernate || ensemble.status.restoring.is_some() {
         None
     } else if is_down(client, ensemble, now).await? {
         return Ok(None);

@@ -131,6 +131,7 @@ async fn a_check_whose_pods_were_all_deleted_runs_again() {
         let client = fake_api::client(json!({
             "jobs": {"metadata": {}, "items": [job]},
             "pods": {"metadata": {}, "items": pods},
+            "zkbackups": [],
         }));
         let seen = Restoration::read(&client, &ensemble, None, None).await.unwrap();
         assert_eq!(seen.check, expected, "{reason}: {pods}");
