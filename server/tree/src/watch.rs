@@ -161,11 +161,6 @@ impl<W: Copy + Eq + Hash> WatchTable<W> {
         })
     }
 
-    /// The approximate memory of all watches.
-    pub fn bytes(&self) -> usize {
-        self.memory.bytes()
-    }
-
     /// Removes all watches of a closed connection. If other threads may be waiting for the table, call
     /// [`remove_some`](Self::remove_some) instead.
     pub fn remove_watcher(&mut self, watcher: W) {
@@ -447,7 +442,7 @@ mod tests {
             allocated += watchers.allocation_size() + REFERENCE_COUNTS_BYTES + path.len();
         }
         allocated += watches.by_path.allocation_size() + watches.by_watcher[&1].allocation_size();
-        assert!(allocated <= memory.bytes(), "{allocated} bytes are counted as {}", memory.bytes());
+        assert!(allocated <= memory.bytes_of(1), "{allocated} bytes are counted as {}", memory.bytes_of(1));
     }
 
     #[test]
@@ -482,7 +477,7 @@ mod tests {
         }
         assert_eq!(left, [MANY + 2 - REMOVED_AT_ONCE, MANY + 2 - 2 * REMOVED_AT_ONCE]);
         assert_eq!((watches.watches(), watches.paths(), watches.watchers()), (1, 1, 1));
-        assert_eq!((watches.bytes(), watches.bytes_of(1)), (bytes_of("/0"), 0));
+        assert_eq!((watches.bytes_of(2), watches.bytes_of(1)), (bytes_of("/0"), 0));
         assert!(!watches.remove_some(1));
     }
 }

@@ -18,7 +18,6 @@ pub trait WatchBudget: Send + Sync {
 }
 
 pub(crate) struct WatchMemory<W> {
-    bytes: usize,
     by_watcher: HashMap<W, Held, FixedState>,
 }
 
@@ -31,7 +30,7 @@ struct Held {
 
 impl<W: Copy + Eq + Hash> WatchMemory<W> {
     pub(crate) fn new() -> Self {
-        Self { bytes: 0, by_watcher: HashMap::default() }
+        Self { by_watcher: HashMap::default() }
     }
 
     pub(crate) fn set_budget(&mut self, watcher: W, budget: Arc<dyn WatchBudget>) {
@@ -52,10 +51,6 @@ impl<W: Copy + Eq + Hash> WatchMemory<W> {
         budget.has_room(*bytes)
     }
 
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes
-    }
-
     pub(crate) fn bytes_of(&self, watcher: W) -> usize {
         self.by_watcher.get(&watcher).map_or(0, |held| held.bytes)
     }
@@ -69,7 +64,6 @@ impl<W: Copy + Eq + Hash> WatchMemory<W> {
     }
 
     fn change(&mut self, watcher: W, changed: impl Fn(usize) -> usize) {
-        self.bytes = changed(self.bytes);
         let Held { budget, bytes } = self.by_watcher.entry(watcher).or_default();
         if let Some(budget) = budget {
             budget.change(*bytes, changed(*bytes));
