@@ -6,6 +6,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use rustix::process::Pid;
 
 use crate::network::NodeNumber;
 
@@ -22,6 +23,17 @@ const WEIGHT: u32 = 8;
 /// The `cgroupRoot` of a node's kubelet.
 pub fn root_of(node: NodeNumber) -> String {
     format!("/{ROOT}/{}", node.name())
+}
+
+/// The processes of a program in all pods of the cluster.
+pub fn processes(program: &str) -> Result<Vec<Pid>> {
+    let entries = fs::read_dir("/proc").context("read /proc")?;
+    let pids = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
+    let read = |pid: i32, file: &str| fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
+    let runs = |pid: &i32| {
+        read(*pid, "comm").trim() == program && read(*pid, "cgroup").contains(&format!("/{ROOT}/"))
+    };
+    Ok(pids.filter(runs).filter_map(Pid::from_raw).collect())
 }
 
 /// Creates the node's cgroup in every hierarchy.

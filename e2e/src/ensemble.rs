@@ -263,11 +263,17 @@ impl Writer<'_> {
     /// Waits until the writer learns that its session has ended. Checks that its first `kept_min` writes exist, and that
     /// only the last ones are lost. Returns a summary.
     pub fn finish_after_recovery(mut self, kept_min: usize) -> Result<String> {
+        self.wait_until_expired()?;
+        let verify = self.ensemble.scenario.script("verify.py").arg(format!("--kept-min={kept_min}"));
+        verify.arg(self.ensemble.service_address()?).arg(&self.path).arg(&self.journal).output()
+    }
+
+    /// Waits until the writer learns that its session has ended. Returns its journal.
+    pub fn wait_until_expired(&mut self) -> Result<PathBuf> {
         wait_for("the end of the writer's session", WRITES_LIMIT, || Ok(self.child.try_wait()?))?;
         let said = fs::read_to_string(&self.log).unwrap_or_default();
         ensure!(said.contains("session LOST"), "the writer failed:\n{said}");
-        let verify = self.ensemble.scenario.script("verify.py").arg(format!("--kept-min={kept_min}"));
-        verify.arg(self.ensemble.service_address()?).arg(&self.path).arg(&self.journal).output()
+        Ok(self.journal.clone())
     }
 
     fn stop(&mut self) -> Result<(String, Duration)> {

@@ -9,6 +9,7 @@
 //! it did not start.
 
 pub mod api_proxy;
+pub mod backups;
 pub mod cert_manager;
 pub mod cgroup;
 pub mod clients;

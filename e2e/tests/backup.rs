@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
+use zke_e2e::backups::{claim, ended, on_claim, why};
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest};
-use zke_e2e::kubectl::{condition, find_condition, wait_for};
-use zke_e2e::scenario::{Scenario, python_pod_spec};
+use zke_e2e::kubectl::{condition, wait_for};
+use zke_e2e::scenario::Scenario;
 use zke_kit::process::Running;
 
 const CLAIM: &str = "zk-backups";
@@ -23,14 +24,6 @@ fn hold_ephemeral_node(scenario: &Scenario, ensemble: &Ensemble<'_>) -> Result<R
     Ok(client)
 }
 
-fn claim(scenario: &Scenario, name: &str, size: &str) -> Result<()> {
-    let claim = json!({
-        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name},
-        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}},
-    });
-    scenario.apply(&claim).map(drop)
-}
-
 fn backup(scenario: &Scenario, name: &str, claim: &str) -> Result<()> {
     let backup = json!({
         "apiVersion": "zkensemble.dev/v1alpha1", "kind": "ZkBackup", "metadata": {"name": name},
@@ -41,30 +34,6 @@ fn backup(scenario: &Scenario, name: &str, claim: &str) -> Result<()> {
         },
     });
     scenario.apply(&backup).map(drop)
-}
-
-/// Waits until a ZkBackup has ended, and returns it.
-fn ended(scenario: &Scenario, name: &str) -> Result<Value> {
-    wait_for(&format!("the end of ZkBackup {name}"), READY_LIMIT, || {
-        let backup = scenario.get(&format!("zkbackups/{name}"))?;
-        let phase = backup["status"]["phase"].as_str().unwrap_or_default();
-        Ok(["Succeeded", "Failed"].contains(&phase).then_some(backup))
-    })
-}
-
-/// The reason and the message of a condition.
-fn why(object: &Value, type_: &str) -> String {
-    let found = find_condition(object, type_).cloned().unwrap_or_default();
-    let text = |key: &str| found[key].as_str().unwrap_or_default().to_owned();
-    format!("{}: {}", text("reason"), text("message"))
-}
-
-/// Runs Python in a pod that has mounted the claim at /backup.
-fn on_claim(scenario: &Scenario, name: &str, claim: &str, program: &str) -> Result<String> {
-    let mut spec = python_pod_spec(&["-c", program]);
-    spec["volumes"] = json!([{"name": "backup", "persistentVolumeClaim": {"claimName": claim}}]);
-    spec["containers"][0]["volumeMounts"] = json!([{"name": "backup", "mountPath": "/backup"}]);
-    scenario.run_pod(name, spec)
 }
 
 fn restoring(name: &str, replicas: u32, restore: &Value) -> Value {
@@ -95,7 +64,7 @@ fn a_backup_under_load_is_the_tree_at_its_zxid_and_restores_it() -> Result<()> {
     let mut writer = ensemble.start_fast_writer("/load")?;
     writer.wait_for_writes(80)?;
     backup(&scenario, "first", CLAIM)?;
-    let first = ended(&scenario, "first")?;
+    let first = ended(&scenario, "zkbackups/first")?;
     ensure!(first["status"]["phase"] == "Succeeded", "{}", why(&first, "Ready"));
     writer.wait_for_writes(80)?;
     writer.finish()?;
@@ -176,7 +145,7 @@ with open('/backup/fill', 'wb', buffering=0) as file:
 print('full')";
     on_claim(&scenario, "fill", "small", fill)?;
     backup(&scenario, "full", "small")?;
-    let full = ended(&scenario, "full")?;
+    let full = ended(&scenario, "zkbackups/full")?;
     println!("full: {}", why(&full, "Ready"));
     ensure!(full["status"]["phase"] == "Failed" && why(&full, "Ready").starts_with("NoSpace"), "{full:#}");
 
@@ -184,7 +153,7 @@ print('full')";
     wait_for("the backup's Job", READY_LIMIT, || {
         scenario.run("delete job killed-backup --cascade=foreground --wait=false").map(Some)
     })?;
-    let killed = ended(&scenario, "killed")?;
+    let killed = ended(&scenario, "zkbackups/killed")?;
     println!("killed: {}", why(&killed, "Ready"));
     ensure!(killed["status"]["phase"] == "Failed" && why(&killed, "Ready").starts_with("Lost"), "{killed:#}");
 

@@ -38,6 +38,10 @@ fn an_ensemble_is_created_scaled_updated_backed_up_and_restored() -> Result<()> 
     run("kubectl apply -f examples/restore.yaml")?;
     run("kubectl wait --for=condition=Ready zke/restored --timeout=5m")?;
     println!("{}", Ensemble::existing(&scenario, "restored").verify("/load", &journal)?);
+
+    run("zke -e quickstart rm --recursive /load")?;
+    run("zke -e quickstart restore first --in-place --yes")?;
+    println!("{}", ensemble.verify("/load", &journal)?);
     Ok(())
 }
 

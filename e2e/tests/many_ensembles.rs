@@ -9,6 +9,7 @@ use std::{fs, thread};
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
+use zke_e2e::cgroup::processes;
 use zke_e2e::ensemble::{Ensemble, manifest};
 use zke_e2e::kubectl::wait_for;
 use zke_e2e::scenario::Scenario;
@@ -101,15 +102,6 @@ fn answer_while_others_hang(scenario: &Scenario) -> Result<Duration> {
     });
     signal(Signal::CONT);
     answered
-}
-
-/// All processes of a program, including those in containers.
-fn processes(program: &str) -> Result<Vec<Pid>> {
-    let entries = fs::read_dir("/proc").context("read /proc")?;
-    let pids = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
-    let runs =
-        |pid: &i32| fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|comm| comm.trim() == program);
-    Ok(pids.filter(runs).filter_map(Pid::from_raw).collect())
 }
 
 /// Returns the name of the pod, which Kubernetes uses as the host name of a container.

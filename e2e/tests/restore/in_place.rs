@@ -1,0 +1,154 @@
+//! Restores in place from a claim. Clients see the old tree or the restored one, and nothing else.
+
+use std::collections::BTreeSet;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use rustix::process::{Signal, kill_process};
+use serde_json::{Value, json};
+use zke_e2e::backups::{claim, on_claim};
+use zke_e2e::cgroup::processes;
+use zke_e2e::ensemble::{Ensemble, READY_LIMIT, uids};
+use zke_e2e::scenario::Scenario;
+
+use crate::reader::Reader;
+use crate::{backup, ensemble_id, expect, restore, text, zke};
+
+const YESTERDAY: &str = "orders,zookeeper";
+const TODAY: &str = "today,zookeeper";
+
+/// Creates an ensemble with the tree `TODAY`, whose backup `yesterday` has the tree `YESTERDAY`.
+fn after_the_accident(scenario: &Scenario, replicas: u32) -> Result<(Ensemble<'_>, Reader)> {
+    claim(scenario, "backups", "300Mi")?;
+    let ensemble = Ensemble::create(scenario, "zk", replicas)?;
+    zke(scenario, "create /orders paid")?;
+    expect(scenario, &backup("yesterday", &on("backups")), "Succeeded")?;
+    zke(scenario, "rm /orders")?;
+    zke(scenario, "create /today new")?;
+    let mut reader = Reader::start(scenario, &ensemble)?;
+    reader.sees_next(TODAY)?;
+    Ok((ensemble, reader))
+}
+
+fn on(claim: &str) -> Value {
+    json!({"persistentVolumeClaim": {"claimName": claim}})
+}
+
+fn from(backup: &str) -> Value {
+    json!({"backupRef": {"name": backup}})
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
+fn a_restore_runs_once_and_its_safety_backup_has_every_acknowledged_write() -> Result<()> {
+    let scenario = Scenario::open("in-place")?;
+    let (ensemble, mut reader) = after_the_accident(&scenario, 3)?;
+    let pods = uids(&ensemble.pods()?);
+    let mut writer = ensemble.start_fast_writer("/today")?;
+    writer.wait_for_writes(80)?;
+    let first = restore(&scenario, "first", from("yesterday"))?;
+    let status = expect(&scenario, &first, "Succeeded")?;
+    println!("clients waited {} s", reader.sees_next(YESTERDAY)?);
+    let journal = writer.wait_until_expired()?;
+
+    scenario.run("delete zkr first")?;
+    expect(&scenario, &first, "Succeeded")?;
+    ensure!(ensemble_id(&scenario)? == status["ensembleID"], "the same manifest was restored twice");
+
+    let epoch = |name: &str| -> Result<u64> {
+        zke(&scenario, &format!("create /orders/{name} x"))?;
+        let status = expect(&scenario, &backup(name, &on("backups")), "Succeeded")?;
+        Ok(u64::from_str_radix(text(&status["artifact"]["zxid"]).trim_start_matches("0x"), 16)? >> 32)
+    };
+    let before = epoch("before")?;
+    expect(&scenario, &restore(&scenario, "second", from("yesterday"))?, "Succeeded")?;
+    reader.sees_next(YESTERDAY)?;
+    ensure!(epoch("after")? > before, "the second restore of one backup has no higher zxid");
+
+    expect(&scenario, &restore(&scenario, "undo", from(text(&status["safetyBackup"])))?, "Succeeded")?;
+    reader.sees_next(TODAY)?;
+    println!("{}", ensemble.verify("/today", &journal)?);
+    ensemble.wait_until_ready()?;
+    ensure!(uids(&ensemble.pods()?) == pods, "a pod was replaced");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
+fn a_damaged_archive_or_a_failed_safety_backup_keeps_the_tree_and_its_sessions() -> Result<()> {
+    let scenario = Scenario::open("refused-restore")?;
+    let (ensemble, mut reader) = after_the_accident(&scenario, 1)?;
+    let cut = "import glob; open('/backup/cut.zks', 'wb').write(open(glob.glob('/backup/*/*.zks')[0], 'rb').read()[:-20])";
+    on_claim(&scenario, "damage", "backups", cut)?;
+    let mut damaged = on("backups");
+    damaged["persistentVolumeClaim"]["path"] = json!("cut.zks");
+    damaged["safetyBackup"] = json!({"destination": on("backups")});
+    expect(&scenario, &restore(&scenario, "damaged", damaged)?, "Corrupt")?;
+
+    // A file cannot be the folder of the safety backup.
+    let mut unsafe_ = from("yesterday");
+    unsafe_["safetyBackup"] = json!({"destination": on("backups")});
+    unsafe_["safetyBackup"]["destination"]["persistentVolumeClaim"]["subPath"] = json!("cut.zks");
+    expect(&scenario, &restore(&scenario, "unsafe", unsafe_)?, "SafetyBackupFailed")?;
+    ensemble.wait_until_ready()?;
+    zke(&scenario, "create /later x")?;
+    reader.sees_next(&format!("later,{TODAY}")).map(drop)
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
+fn without_a_majority_the_user_must_accept_the_loss() -> Result<()> {
+    let scenario = Scenario::open("restore-minority")?;
+    let (ensemble, mut reader) = after_the_accident(&scenario, 3)?;
+    scenario.run("delete pvc/data-zk-0 pvc/data-zk-2 pod/zk-0 pod/zk-2 --wait=false")?;
+    ensemble.wait_for_reason("Stalled", "DisksLost")?;
+    let mut manifest = restore(&scenario, "lost", from("yesterday"))?;
+    manifest["spec"]["minWait"] = json!("0s");
+    scenario.apply(&manifest)?;
+    scenario.run(r#"wait zkr/lost --timeout=2m --for=jsonpath={.status.conditions[?(@.type=="Ready")].reason}=ConsentMissing"#)?;
+    manifest["spec"]["acceptDataLoss"] = json!(true);
+    expect(&scenario, &manifest, "Succeeded")?;
+    reader.sees_next(YESTERDAY)?;
+    ensemble.wait_until_ready()
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
+fn a_restore_goes_forward_if_the_operator_is_killed_at_each_step() -> Result<()> {
+    let scenario = Scenario::open("killed-restore")?;
+    let (ensemble, mut reader) = after_the_accident(&scenario, 3)?;
+    scenario.apply(&restore(&scenario, "killed", from("yesterday"))?)?;
+    let (mut steps, mut progressed) = (BTreeSet::new(), Instant::now());
+    loop {
+        let status = ensemble.object()?["status"].take();
+        let operation = &status["operation"];
+        let step = format!("{} {}", text(&operation["type"]), text(&operation["step"]));
+        if (operation.is_object() || !steps.is_empty()) && steps.insert(step.clone()) {
+            kill_the_operator(&scenario)?;
+            println!("killed at: {step}");
+            progressed = Instant::now();
+            match text(&operation["type"]) {
+                "Restore" => drop(scenario.run("delete zkr killed --ignore-not-found --wait=false")?),
+                "" => break,
+                _ => {}
+            }
+        }
+        ensure!(progressed.elapsed() < READY_LIMIT, "the restore makes no progress: {status:#}");
+        // A step can take only a few calls to the API server.
+        sleep(Duration::from_millis(10));
+    }
+    ensure!(steps.contains("Restore SetAside") && steps.contains("Restore Restore"), "{steps:?}");
+    reader.sees_next(YESTERDAY)?;
+    ensemble.wait_until_ready()
+}
+
+fn kill_the_operator(scenario: &Scenario) -> Result<()> {
+    for operator in processes("zke-operator")? {
+        // The process of an earlier pod may end at the same time.
+        let _ = kill_process(operator, Signal::KILL);
+    }
+    // A new pod starts sooner than a container that has crashed several times.
+    let pods = "--namespace zke-system pod --selector=app.kubernetes.io/name=zke-operator";
+    scenario.kubectl.run(&format!("delete {pods} --grace-period=0 --force")).map(drop)
+}
