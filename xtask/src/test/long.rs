@@ -17,7 +17,7 @@ const fn long(stage: Stage, minutes: u32, paths: &'static str) -> Long {
 }
 
 #[rustfmt::skip]
-const STAGES: [Long; 19] = [
+const STAGES: [Long; 20] = [
     long(Stage::Features, 5, "Cargo. xtask/features/ server/zkd/Cargo. operator/controller/Cargo."),
     long(Stage::LifeCycle, 2, "e2e/src/ e2e/kubernetes/ xtask/src/local xtask/tests/life_cycle"),
     long(Stage::Install, 3, "charts/ xtask/src/up xtask/src/image xtask/tests/install xtask/tests/registry docs/getting-started/install"),
@@ -25,6 +25,7 @@ const STAGES: [Long; 19] = [
     long(Stage::Upgrade, 16, "testing/releases/ e2e/tests/life/release"),
     long(Stage::Ensembles, 16, "operator/ crds/ charts/ e2e/ server/admin/ server/net/"),
     long(Stage::Tasks, 13, "operator/ charts/ cli/ e2e/ examples/ docs/tasks/ docs/getting-started/ docs/reference/backups docs/runbook"),
+    long(Stage::Restores, 12, "operator/ cli/ server/backups/ server/zkd/src/commands/ e2e/tests/restore/ docs/tasks/restore docs/tasks/buckets"),
     long(Stage::AddOns, 20, "operator/ e2e/ server/admin/ server/net/ docs/tasks/"),
     long(Stage::Simulation, 6, "server/ client/ testing/sim/ testing/check/ testing/handle/ docs/internals/simulation"),
     long(Stage::Kazoo, 4, "server/wire/ server/tree/ server/front/ server/net/ server/zkd/ e2e/kazoo/ xtask/src/kazoo"),
@@ -96,7 +97,14 @@ mod tests {
 
     #[test]
     fn the_time_goes_to_the_stage_that_tests_most_and_the_rest_to_one_that_fits() {
-        let changed = ["cli/a", "cli/b", "cli/c", "testing/sim/a", "testing/sim/b", "testing/differential/a"];
+        let changed = [
+            "examples/a",
+            "examples/b",
+            "examples/c",
+            "testing/sim/a",
+            "testing/sim/b",
+            "testing/differential/a",
+        ];
         assert_eq!(chosen(&changed, 14), [Stage::Tasks, Stage::Differences]);
         assert_eq!(chosen(&changed, 0), []);
     }

@@ -45,9 +45,8 @@ impl Machine {
             LifeCycle | Install if self.is_cluster_running => {
                 Some("it would stop the local Kubernetes; run `cargo xtask down` first".to_owned())
             }
-            Images | LifeCycle | Install | MainJob | Cluster | Upgrade | Ensembles | Tasks | AddOns => {
-                root("the local Kubernetes")
-            }
+            Images | LifeCycle | Install | MainJob | Cluster | Upgrade | Ensembles | Tasks | Restores
+            | AddOns => root("the local Kubernetes"),
             Torture | Disks | Tools => root("namespaces and mounts"),
             Buckets | Stores => root("the installation of its programs"),
             Release => root("the installation of a registry"),

@@ -40,6 +40,8 @@ pub enum Stage {
     Ensembles,
     /// Long: test the manual's tasks, backups, alerts and zke on the local Kubernetes.
     Tasks,
+    /// Long: test restores in place and from a bucket on the local Kubernetes.
+    Restores,
     /// Long: test repairs, imports and security, with csi-resizer, kube-router and cert-manager.
     AddOns,
     /// Run a few random seeds of the simulation.
@@ -92,7 +94,9 @@ impl Stage {
         use Stage::*;
         match self {
             Format | Links | Dependencies | Images | Compile | Lints | OtherLints | Features => Use::AllCores,
-            LifeCycle | Install | MainJob | Cluster | Upgrade | Ensembles | Tasks | AddOns => Use::Kubernetes,
+            LifeCycle | Install | MainJob | Cluster | Upgrade | Ensembles | Tasks | Restores | AddOns => {
+                Use::Kubernetes
+            }
             Seeds | Simulation => Use::SpareTime,
             Unit | Kazoo | Torture | Clients | Buckets | Stores | Differences | Migration | Console
             | Gaps | Disks | Release | Tools => Use::Servers,
@@ -101,7 +105,7 @@ impl Stage {
 
     /// Whether the stage keeps all cores so busy that the servers of other stages would miss their time limits.
     pub fn fills_machine(self) -> bool {
-        matches!(self, Self::Upgrade | Self::Ensembles | Self::Tasks | Self::AddOns)
+        matches!(self, Self::Upgrade | Self::Ensembles | Self::Tasks | Self::Restores | Self::AddOns)
     }
 
     /// The name for `--only`.

@@ -28,6 +28,8 @@ const ALONE: [&str; 4] = [
     "a_killed_operator_continues_its_operation",
     "an_ensemble_serves_and_heals_without_its_operator",
 ];
+const KILLED_RESTORE: &str = "in_place::a_restore_goes_forward_if_the_operator_is_killed_at_each_step";
+const RESTORE_BENCHMARK: &str = "benchmark::backup_and_restore";
 const UPGRADE: &str = "release::an_ensemble_of_the_latest_release_is_upgraded_and_reverted_under_load";
 
 /// Tests that change nodes, the operator or the ensemble of the quick start.
@@ -92,6 +94,12 @@ pub fn run(stage: Stage, checkout: &Checkout, progress: &Progress) -> Result<()>
         Stage::Upgrade => on_cluster(named(&[UPGRADE])?, 1),
         Stage::Ensembles => in_namespaces(&ENSEMBLES),
         Stage::Tasks => in_namespaces(&TASKS),
+        Stage::Restores => {
+            let mut tests = programs::ignored(checkout, &["restore"])?;
+            programs::take(&mut tests, &[RESTORE_BENCHMARK])?;
+            let alone = programs::take(&mut tests, &[KILLED_RESTORE])?;
+            on_cluster(tests, ENSEMBLES_AT_A_TIME / 2).and(on_cluster(alone, 1))
+        }
         Stage::AddOns => zke_e2e::go::for_tests(checkout, progress).and_then(|()| in_namespaces(&ADD_ONS)),
         Stage::Seeds => simulate(checkout, &["random::"]),
         Stage::Simulation => simulate(checkout, &[]),
