@@ -110,9 +110,10 @@ pub fn run(stage: Stage, checkout: &Checkout, progress: &Progress) -> Result<()>
             cargo_test_ignored(checkout, "--test=torture", 2)
         }
         Stage::Clients => cargo_test_ignored(checkout, "--test=clients", 2),
-        Stage::Buckets => {
-            cargo_test(checkout, &["--test=archive", "--", "--ignored", "bucket::", "--skip=azure"])
-        }
+        Stage::Buckets => cargo_test(
+            checkout,
+            &["--test=archive", "--test=zke", "--", "--ignored", "bucket::", "--skip=azure"],
+        ),
         Stage::Stores => {
             let seeds = "--config=env.ZKE_STORE_SEEDS='100'";
             cargo_test(checkout, &[seeds, "--test=archive", "--", "--ignored", "azure", "bucket::faults::"])
