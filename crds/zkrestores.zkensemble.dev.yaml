@@ -131,6 +131,7 @@ spec:
                   sha256:
                     description: Expected SHA-256 checksum of the stored bytes, as 64 hex digits.
                     maxLength: 253
+                    nullable: true
                     type: string
                     x-kubernetes-validations:
                     - message: sha256 must be 64 hex digits, as sha256sum prints them
@@ -252,6 +253,7 @@ spec:
                       Expected SHA-256 checksum of the file, as 64 hex digits. When absent, only the archive's own checksums are
                       verified.
                     maxLength: 253
+                    nullable: true
                     type: string
                     x-kubernetes-validations:
                     - message: sha256 must be 64 hex digits, as sha256sum prints them
@@ -338,6 +340,7 @@ spec:
                   sha256:
                     description: Expected SHA-256 checksum of the stored bytes, as 64 hex digits.
                     maxLength: 253
+                    nullable: true
                     type: string
                     x-kubernetes-validations:
                     - message: sha256 must be 64 hex digits, as sha256sum prints them
