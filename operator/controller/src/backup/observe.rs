@@ -83,19 +83,11 @@ impl Observation {
 
     pub fn job_state(&self, request: &Request) -> JobState {
         match (self.own_job(request), &self.job) {
-            (Some(_), _) if self.is_hopeless(request) => JobState::Failed,
+            (Some(_), _) if outcome::lasting_failure(&self.pods).is_some() => JobState::Failed,
             (Some(job), _) => outcome::state(job),
             (None, Some(_)) => JobState::Foreign,
             (None, None) => JobState::Absent,
         }
-    }
-
-    /// Whether no further attempt is awaited. Clients wait for a safety backup, so it does not wait for its destination.
-    fn is_hopeless(&self, request: &Request) -> bool {
-        let of_destination =
-            |failure: JobFailure| ["StoreUnreachable", "NoSpace"].contains(&failure.reason.as_str());
-        outcome::lasting_failure(&self.pods).is_some()
-            || request.is_safety && outcome::last_failure(&self.pods).is_some_and(of_destination)
     }
 
     /// Returns the members of the backup's ensemble, for [`Self::attempt`].

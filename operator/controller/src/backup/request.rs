@@ -99,6 +99,10 @@ impl Request {
 
     /// Returns the `backoffLimit` of the next Job.
     pub fn retries_left(&self) -> i32 {
+        // Clients wait for a safety backup, and the pauses between attempts would last longer than their sessions.
+        if self.is_safety {
+            return 0;
+        }
         i32::try_from(self.failed_members.len()).map_or(0, |used| (BACKOFF_LIMIT - used).max(0))
     }
 

@@ -203,7 +203,9 @@ async fn a_safety_backup_uses_the_leader_of_an_ensemble_that_does_not_serve_and_
     reconcile(&mut without_claim).await;
     assert_eq!(state(&without_claim), "Failed ClaimMissing");
     cluster["vault"] = json!({});
-    assert_eq!(reconcile(&mut cluster).await["metadata"]["annotations"][job::MEMBER_ANNOTATION], "shop-0");
+    let job = reconcile(&mut cluster).await;
+    assert_eq!(job["metadata"]["annotations"][job::MEMBER_ANNOTATION], "shop-0");
+    assert_eq!(job["spec"]["backoffLimit"], 0);
 }
 
 #[tokio::test]
