@@ -45,6 +45,9 @@ impl Machine {
             LifeCycle | Install if self.is_cluster_running => {
                 Some("it would stop the local Kubernetes; run `cargo xtask down` first".to_owned())
             }
+            Buckets | Stores | Restores if !cfg!(target_arch = "x86_64") => {
+                Some("its build of SeaweedFS needs amd64".to_owned())
+            }
             Images | LifeCycle | Install | MainJob | Cluster | Upgrade | Ensembles | Tasks | Restores
             | AddOns => root("the local Kubernetes"),
             Torture | Disks | Tools => root("namespaces and mounts"),
