@@ -63,6 +63,21 @@ pub struct Ensembles {
     pub leadership: Leadership,
 }
 
+#[cfg(test)]
+impl Ensembles {
+    fn for_test() -> Self {
+        Self {
+            holder: String::new(),
+            release: String::new(),
+            pods: Default::default(),
+            memory: Arc::new(Memory::new(Instant::now())),
+            update_slots: UpdateSlots::new(1),
+            backups: Default::default(),
+            leadership: Default::default(),
+        }
+    }
+}
+
 impl Reconciler for Ensembles {
     type Kind = ZkEnsemble;
 

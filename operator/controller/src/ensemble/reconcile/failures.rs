@@ -128,16 +128,12 @@ impl Run<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-    use std::time::Instant;
 
     use axum::http::Method;
     use serde_json::{Value, from_value, json};
 
     use super::*;
-    use crate::ensemble::plan::update_slots::UpdateSlots;
     use crate::ensemble::reconcile::Ensembles;
-    use crate::ensemble::reconcile::memory::Memory;
     use crate::kubernetes::fake_api;
     use crate::runtime::{driver, fake_context};
 
@@ -158,15 +154,7 @@ mod tests {
             "status": shop,
         }));
         let context = fake_context(client).await;
-        let ensembles = Ensembles {
-            holder: String::new(),
-            release: String::new(),
-            pods: Default::default(),
-            memory: Arc::new(Memory::new(Instant::now())),
-            update_slots: UpdateSlots::new(1),
-            backups: Default::default(),
-            leadership: Default::default(),
-        };
+        let ensembles = Ensembles::for_test();
         ensembles.memory.of("u", |known| known.unobserved_since = unobserved_since);
         let _ = driver::reconcile(&ensembles, &context, &from_value(shop).unwrap()).await;
         let writes = writes.lock().unwrap();

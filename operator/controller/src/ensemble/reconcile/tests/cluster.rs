@@ -1,7 +1,6 @@
 //! One ensemble in a [`Store`], with the real reconciler and just enough of Kubernetes' controllers and of the members.
 
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
 
 use serde_json::{Value, from_value, json};
 use zke_admin::v1::{DiskState, LeaderStatusResponse, Member, Progress, Role, StatusResponse, VoterSet};
@@ -9,9 +8,7 @@ use zke_api::{TEMPLATE_ANNOTATION, ZkEnsemble};
 
 use super::store::{self, Store};
 use crate::ensemble::admin::fake_members::ANSWERS;
-use crate::ensemble::plan::update_slots::UpdateSlots;
 use crate::ensemble::reconcile::Ensembles;
-use crate::ensemble::reconcile::memory::Memory;
 use crate::model::ensemble::Ensemble;
 use crate::restore::Restores;
 use crate::runtime::driver::Reconciler;
@@ -102,15 +99,7 @@ impl Cluster {
         let store =
             Arc::new(Mutex::new(Store { refused, writes: Vec::new(), objects: self.store.objects.clone() }));
         let context = fake_context(store::client(store.clone())).await;
-        let ensembles = Ensembles {
-            holder: String::new(),
-            release: String::new(),
-            pods: Default::default(),
-            memory: Arc::new(Memory::new(Instant::now())),
-            update_slots: UpdateSlots::new(1),
-            backups: Default::default(),
-            leadership: Default::default(),
-        };
+        let ensembles = Ensembles::for_test();
         Box::pin(ensembles.reconcile(&context, &self.object())).await.map(drop).unwrap();
         Self { store: std::mem::take(&mut store.lock().unwrap()), ..*self }
     }
