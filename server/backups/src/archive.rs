@@ -10,7 +10,7 @@ use crate::bucket::Bucket;
 use crate::checksum::Checksum;
 use crate::encryption::{Keys, Plaintext};
 use crate::error::{Error, ErrorKind};
-use crate::location::Location;
+use crate::location::{Location, is_archive};
 
 /// A reader of the content of an archive. Use the content only after [`Archive::finish`] has succeeded.
 pub struct Archive {
@@ -53,7 +53,19 @@ impl Location {
 impl Archive {
     /// Reads the header of an archive.
     pub fn open(location: &Location, access: &Access) -> Result<Archive, Error> {
-        Archive::from_stream(location.open(access)?, &location.to_string(), access.keys.as_ref())
+        let name = location.to_string();
+        let opened = location
+            .open(access)
+            .and_then(|stored| Archive::from_stream(stored, &name, access.keys.as_ref()));
+        opened.map_err(|error| match (location, error.kind) {
+            // Some stores answer a prefix with an empty object.
+            (Location::Url(url), ErrorKind::NotFound | ErrorKind::Corrupt) if !is_archive(&url.key) => {
+                let message =
+                    format!("{url} is not an archive: use one of the URLs that `zke backups {url}` lists");
+                Error::new(ErrorKind::NotFound, message)
+            }
+            _ => error,
+        })
     }
 
     /// Reads the header from stored bytes. `name` is used in messages.

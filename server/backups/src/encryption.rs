@@ -110,7 +110,7 @@ impl Plaintext {
                 let problem =
                     if secret.is_empty() { ", and no secret key was given" } else { " with another key" };
                 let message = format!(
-                    "{name} is encrypted{problem}: pass its key with --backup-key-file, or with encryption.secretRef on Kubernetes"
+                    "{name} is encrypted{problem}: pass its key with --backup-key-file. On Kubernetes, name its Secret with --encryption-secret or encryption.secretRef"
                 );
                 Err(Error::new(ErrorKind::WrongKey, message))
             }

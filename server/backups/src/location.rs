@@ -90,6 +90,8 @@ impl FromStr for Location {
     fn from_str(text: &str) -> Result<Location, Error> {
         match text.split_once("://") {
             Some((scheme, _)) if !scheme.contains('/') => text.parse().map(Location::Url),
+            // A mistyped URL must not become a local folder.
+            _ if text.starts_with("s3:") || text.starts_with("az:") => text.parse().map(Location::Url),
             _ => Ok(Location::File(text.into())),
         }
     }
@@ -146,8 +148,15 @@ mod tests {
         for path in ["a.zks", "/b/s3:", "./s3://b"] {
             assert_eq!(path.parse(), Ok(Location::File(path.into())));
         }
-        for bad in ["gs://b/x", "https://host/b", "s3://", "s3://host:9000/b", "s3://b/a/../c", "s3://b/a//c"]
-        {
+        for bad in [
+            "gs://b/x",
+            "s3:/b",
+            "https://host/b",
+            "s3://",
+            "s3://host:9000/b",
+            "s3://b/a/../c",
+            "s3://b/a//c",
+        ] {
             assert_eq!(bad.parse::<Location>().unwrap_err().kind, ErrorKind::InvalidRequest, "{bad}");
         }
     }
