@@ -275,7 +275,11 @@ fn keep_within_schema(_: &mut SchemaGenerator) -> Schema {
 }
 
 fn verify_interval_schema(_: &mut SchemaGenerator) -> Schema {
-    duration::schema_between("10s", "99999h", "verify.interval must be at least 10s, for example 24h")
+    duration::schema_between(
+        "10s",
+        "99999h",
+        "verify.interval must be at least 10s, in the unit s, m or h, such as 24h for a day",
+    )
 }
 
 const fn verify_interval() -> Duration {
