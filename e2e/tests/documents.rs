@@ -20,12 +20,10 @@ const OPERATIONS: [&str; 10] = [
 ];
 
 /// These pages share one backup.
-const BACKUPS: [&str; 7] = [
+const BACKUPS: [&str; 5] = [
     "docs/tasks/back-up.md",
     "docs/tasks/schedule-backups.md",
     "docs/tasks/check-backups.md",
-    "docs/tasks/restore.md",
-    "docs/tasks/restore-subtree.md",
     "docs/tasks/restore-new.md",
     "docs/reference/backups.md",
 ];

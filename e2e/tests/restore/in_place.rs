@@ -41,6 +41,15 @@ fn from(backup: &str) -> Value {
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
+fn every_command_of_the_restore_pages_works() -> Result<()> {
+    let scenario = Scenario::open("restore-pages")?;
+    Ensemble::create(&scenario, "quickstart", 1)?;
+    let pages = ["docs/tasks/back-up.md", "docs/tasks/restore.md", "docs/tasks/restore-subtree.md"];
+    pages.iter().try_for_each(|page| zke_e2e::document::run(&scenario, page))
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_restore_runs_once_and_its_safety_backup_has_every_acknowledged_write() -> Result<()> {
     let scenario = Scenario::open("in-place")?;
     let (ensemble, mut reader) = after_the_accident(&scenario, 3)?;
