@@ -66,6 +66,13 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
         None => asked.bucket.encrypted(usual_destination(managed).await?),
     };
     asked.bucket.expect_key_used(&destination)?;
+    // The operator would wait for a mistyped Secret until the deadline of the backup.
+    for secret in asked.bucket.settings.secrets() {
+        match managed.cluster.expect_exists("", "Secret", secret).await {
+            Err(error) if Exit::of(&error) == Exit::NotFound => return Err(error),
+            _ => {}
+        }
+    }
     let name = name(&managed.name);
     managed
         .cluster

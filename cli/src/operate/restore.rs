@@ -15,13 +15,13 @@ use anyhow::Result;
 use clap::Args;
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
-use zke_backups::{Location, Url};
+use zke_backups::{Archive, Location, Url};
 
 use super::{Wait, data_dir, done, zkd};
 use crate::exit::Exit;
 use crate::output::Format;
 use crate::reach::ConnectOptions;
-use crate::reach::archive::{is_object_name, succeeded};
+use crate::reach::archive::{blocking, is_object_name, succeeded};
 use crate::reach::bucket::BucketOptions;
 use crate::reach::cluster::Cluster;
 
@@ -145,6 +145,13 @@ impl Restore {
             Origin::Object(_) => Ok(self.bucket.encrypted(json!({"backupRef": {"name": self.backup}}))),
             Origin::Bucket(url) => self.bucket.source(url),
         }
+    }
+
+    /// Reads the spec from the header of an archive. Old archives have none.
+    async fn recorded_spec(&self, place: &ConnectOptions, url: &Url) -> Result<Option<String>> {
+        let location = Location::Url(url.clone());
+        let access = self.bucket.access(place, &location, None).await?;
+        blocking(move || Ok(Archive::open(&location, &access)?.header().spec.clone())).await
     }
 
     async fn by_zkd(

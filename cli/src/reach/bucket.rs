@@ -162,6 +162,11 @@ impl BucketOptions {
 }
 
 impl BucketSettings {
+    /// The names of all Secrets in the options.
+    pub fn secrets(&self) -> impl Iterator<Item = &String> {
+        [&self.credentials_secret, &self.ca_secret, &self.encryption_secret].into_iter().flatten()
+    }
+
     /// Whether any option is set that only a bucket uses.
     pub fn names_bucket(&self) -> bool {
         Self { encryption_secret: None, ..self.clone() } != Self::default()

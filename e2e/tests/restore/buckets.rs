@@ -85,6 +85,19 @@ fn a_secured_ensemble_is_restored_from_the_bucket_after_its_namespace_was_delete
     ensure!(credentials(&new)? == old_credentials, "applications need new files");
     let spec = new.get("zkensembles/secure")?["spec"].take();
     ensure!(["tls", "auth", "networkPolicy"].iter().all(|key| spec[key] == old_spec[key]), "{spec:#}");
+
+    let (url, endpoint) = (listed(&new, &store)?.remove(0), store.endpoint());
+    let keys =
+        format!("--endpoint {endpoint} --credentials-secret bucket-keys --encryption-secret backup-key");
+    for (mistake, cause) in [
+        (format!("restore {url} --in-place --yes {keys}"), "a backup of lost-namespace/secure"),
+        (format!("restore s3://backups/production/ --in-place --yes {keys}"), "is not an archive"),
+        (format!("backup --to s3://backups/production --timeout 5s {keys}z"), "backup-keyz"),
+    ] {
+        let said = zke(&new, &format!("{mistake} 2>&1 || echo refused"))?;
+        ensure!(said.contains(cause) && said.contains("refused"), "{mistake}: {said}");
+    }
+    ensure!(new.run("get zkb,zkr --output=name")?.is_empty(), "a refused command has created an object");
     Ok(())
 }
 

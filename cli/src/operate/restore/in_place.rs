@@ -21,7 +21,14 @@ pub async fn run(target: &Target<'_>, asked: &Restore, format: Format) -> Result
             "--in-place needs the operator: use --path, or see docs/tasks/restore.md#without-the-operator",
         )
     })?;
-    let request = Request::new(managed, spec(asked, &asked.origin(&managed.cluster).await?)?)?;
+    let origin = asked.origin(&managed.cluster).await?;
+    let request = Request::new(managed, spec(asked, &origin)?)?;
+    let owner = owner(target, asked, &origin).await?;
+    expect_own_destination(
+        asked,
+        owner.as_deref(),
+        &format!("{}/{}", managed.cluster.namespace, managed.name),
+    )?;
     if asked.dry_run {
         return print_manifest(&managed.cluster.manifest::<ZkRestore>(&request.name, request.spec), format);
     }
@@ -46,6 +53,35 @@ pub async fn run(target: &Target<'_>, asked: &Restore, format: Format) -> Result
         "ensembleID": status["ensembleID"], "safetyBackup": status["safetyBackup"], "wayBack": way_back,
     });
     done(format, result, &format!("{} serves the data of {}\n{advice}", managed.name, asked.backup))
+}
+
+/// Returns `namespace/name` of the ensemble that was backed up, if it is known.
+async fn owner(target: &Target<'_>, asked: &Restore, origin: &Origin) -> Result<Option<String>> {
+    let join = |namespace: &Value, name: &Value| Some(format!("{}/{}", namespace.as_str()?, name.as_str()?));
+    let record = match origin {
+        Origin::Object(backup) => {
+            return Ok(join(&backup["metadata"]["namespace"], &backup["spec"]["ensembleRef"]["name"]));
+        }
+        Origin::Bucket(url) => match asked.recorded_spec(target.place, url).await {
+            Err(error) if Exit::of(&error) == Exit::NotFound => return Err(error),
+            // The Job may reach a bucket that this machine cannot read.
+            record => record.ok().flatten().unwrap_or_default(),
+        },
+    };
+    let record: Value = record.parse().unwrap_or_default();
+    Ok(join(&record["namespace"], &record["name"]))
+}
+
+/// Refuses to put the safety backup among the backups of another ensemble, where it would look like the newest of them.
+fn expect_own_destination(asked: &Restore, owner: Option<&str>, ensemble: &str) -> Result<()> {
+    match owner {
+        Some(owner) if owner != ensemble && asked.whole.safety_backup_to.is_none() => Err(Exit::Usage
+            .because(format!(
+                "nothing was changed, because this is a backup of {owner}, not of {ensemble}. \
+             To restore it anyway, name a place for the present data with --safety-backup-to"
+            ))),
+        _ => Ok(()),
+    }
 }
 
 pub fn spec(asked: &Restore, origin: &Origin) -> Result<Value> {

@@ -4,7 +4,6 @@ use anyhow::{Context as _, Result};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use serde_json::{Value, json};
 use zke_api::{NAME_LABEL, RESTORED_FROM_ANNOTATION, RecordedSpec, ZkEnsemble, ZkUser};
-use zke_backups::{Archive, Location};
 
 use super::needs::{Need, needs};
 use super::spec::{Draft, Sources};
@@ -13,7 +12,6 @@ use crate::exit::{Exit, sentence};
 use crate::operate::readiness;
 use crate::output::{self, Format};
 use crate::reach::ConnectOptions;
-use crate::reach::archive::blocking;
 use crate::reach::cluster::{Cluster, name_of};
 
 pub async fn run(place: &ConnectOptions, asked: &Restore, name: &str, format: Format) -> Result<()> {
@@ -54,10 +52,7 @@ async fn sources(
     let (record, backup) = match origin {
         Origin::Object(backup) => (backup["status"]["ensembleSpec"].as_str().map(str::to_owned), backup),
         Origin::Bucket(url) => {
-            let location = Location::Url(url);
-            let access = asked.bucket.access(place, &location, None).await;
-            let record =
-                blocking(move || Ok(Archive::open(&location, &access?)?.header().spec.clone())).await;
+            let record = asked.recorded_spec(place, &url).await;
             (record.context("cannot read the spec in the backup")?, Value::Null)
         }
     };

@@ -92,7 +92,7 @@ impl<'a> Draft<'a> {
             (_, []) => (Exit::Usage, ""),
             (obstacles, _) => (
                 if obstacles.is_empty() { Exit::Conflict } else { Exit::Usage },
-                "\nTo keep TLS and authentication, provide what is missing. To continue without it, add --accept-insecure; \
+                "\nTo keep all settings of TLS and authentication, provide what is missing. To drop only the settings that need it, add --accept-insecure; \
                  with --dry-run, that prints a manifest which you can complete.",
             ),
         };
