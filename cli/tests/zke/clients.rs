@@ -76,10 +76,10 @@ pub fn observe_and_balance(shell: &Shell, servers: &[SocketAddr]) -> Result<Stri
     })?;
     ensure!(clients[0].moves == 0 && clients.iter().map(|client| client.moves).sum::<usize>() == 7);
 
-    let silent = Client::connect(servers[1], 10_000);
-    let session = silent.id();
     shell.expect("head -c 2000000 /dev/zero | zke set /long -f -", &["zke sessions --ended", "[exit 5]"])?;
     shell.eventually("zke sessions --ended", &["longer than jute.maxbuffer"])?;
+    let silent = Client::connect(servers[1], 10_000);
+    let session = silent.id();
     reading(&mut clients, servers, || {
         shell.eventually(
             &format!("zke sessions --session {session}"),
