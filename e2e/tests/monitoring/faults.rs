@@ -2,8 +2,10 @@
 
 use anyhow::Result;
 use serde_json::{Value, json};
+use zke_e2e::backups::on_claim;
 use zke_e2e::document;
-use zke_e2e::ensemble::Ensemble;
+use zke_e2e::ensemble::{Ensemble, READY_LIMIT};
+use zke_e2e::kubectl::{condition, wait_for};
 use zke_e2e::network::NODES;
 use zke_e2e::scenario::Scenario;
 use zke_kit::process::Running;
@@ -55,7 +57,21 @@ impl Faults<'_, '_> {
         let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
         apply("v1", "PersistentVolumeClaim", "vault", claim)?;
         let backup = json!({"ensembleRef": {"name": NAME}, "destination": destination});
-        apply("zkensemble.dev/v1alpha1", "ZkBackup", "by-hand", backup).map(drop)
+        apply("zkensemble.dev/v1alpha1", "ZkBackup", "by-hand", backup)?;
+
+        let verified = json!({
+            "ensembleRef": {"name": NAME}, "schedule": "0 0 29 2 *", "immediate": true, "verify": {"interval": "10s"},
+            "template": {"destination": destination, "deletionPolicy": "Retain"},
+        });
+        apply("zkensemble.dev/v1alpha1", "ZkBackupSchedule", NAME, verified)?;
+        wait_for("a verified backup", READY_LIMIT, || {
+            let schedule = self.scenario.get(&format!("zkbackupschedules/{NAME}"))?;
+            Ok((condition(&schedule, "Verified") == Some("True")).then_some(()))
+        })?;
+        let cut = "import glob, os\nfor file in glob.glob('/backup/*/*.zks'): os.truncate(file, 100)";
+        on_claim(self.scenario, "damage", "vault", cut)?;
+        self.alerts.expect("the file of a verified backup is damaged")?;
+        self.scenario.run(&format!("delete zkbs {NAME}")).map(drop)
     }
 
     fn full_volume(&mut self) -> Result<()> {
