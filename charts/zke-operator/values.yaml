@@ -1,7 +1,20 @@
 # Only one replica is active. A second one takes over within lease.durationSeconds if the first one fails.
 replicas: 1
 
+# Names the objects of this chart instead of the release.
+fullnameOverride: ""
+# Added to the pods and to all objects except the CRDs.
+commonLabels: {}
+
+# A parent chart shares these with the chart zke.
+global:
+  # Has priority over image.registry.
+  imageRegistry: ""
+  imagePullSecrets: []
+
 image:
+  # Replaces ghcr.io in the default repository, or precedes a repository that names no registry.
+  registry: ""
   # Without a tag or a digest.
   repository: ghcr.io/zkensemble/zke-operator
   # The chart's appVersion when empty.
@@ -58,6 +71,8 @@ podAnnotations: {}
 nodeSelector: {}
 tolerations: []
 affinity: {}
+# A constraint without a labelSelector counts the pods of this release.
+topologySpreadConstraints: []
 priorityClassName: ""
 
 # Needs the Prometheus operator's CRDs.

@@ -1,23 +1,57 @@
-{{- define "zke-operator.fullname" -}}
+{{/* The name of the Lease ignores fullnameOverride, so that a renamed operator waits until the old one has stopped. */}}
+{{- define "zke-operator.lease" -}}
 {{- if contains .Chart.Name .Release.Name }}{{ .Release.Name | trunc 63 | trimSuffix "-" }}
 {{- else }}{{ printf "%s-%s" .Release.Name .Chart.Name | trunc 63 | trimSuffix "-" }}{{ end }}
 {{- end }}
 
+{{- define "zke-operator.fullname" -}}
+{{ .Values.fullnameOverride | default (include "zke-operator.lease" .) }}
+{{- end }}
+
 {{- define "zke-operator.selector" -}}
 app.kubernetes.io/name: {{ .Chart.Name }}
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
 {{- define "zke-operator.labels" -}}
-{{ include "zke-operator.selector" . }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
-app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
+{{ include "zke-operator.labelsWith" (list . dict) }}
+{{- end }}
+
+{{/* The labels of an object, each key once. Arguments: the root, more labels. */}}
+{{- define "zke-operator.labelsWith" -}}
+{{- $root := first . }}
+{{- /* Flux appends "+" and a revision to the version. */}}
+{{- $chart := printf "%s-%s" $root.Chart.Name $root.Chart.Version | replace "+" "_" | trunc 63 | trimAll "-_." }}
+{{- $own := dict "app.kubernetes.io/version" $root.Chart.AppVersion "app.kubernetes.io/managed-by" $root.Release.Service "helm.sh/chart" $chart }}
+{{- merge dict (last . | default dict) (include "zke-operator.selector" $root | fromYaml) $own ($root.Values.commonLabels | default dict) | toYaml }}
+{{- end }}
+
+{{/* A repository that the user has given with its registry stays as it is, as in the chart zke. */}}
+{{- define "zke-operator.repository" -}}
+{{- $repository := .Values.image.repository }}
+{{- $registries := list (.Values.global).imageRegistry .Values.image.registry | compact }}
+{{- if eq $repository "ghcr.io/zkensemble/zke-operator" }}
+  {{- $repository = trimPrefix "ghcr.io/" $repository }}
+  {{- /* Parent charts name Docker Hub for other images. Anybody may own our name there. */}}
+  {{- $registries = append (without $registries "docker.io" "registry-1.docker.io") "ghcr.io" }}
+{{- end }}
+{{- if and $registries (not (regexMatch "^([^/]*[.:][^/]*|localhost)/" $repository)) }}{{ first $registries | trimSuffix "/" }}/{{ end }}
+{{- $repository }}
 {{- end }}
 
 {{- define "zke-operator.image" -}}
-{{- if .Values.image.digest }}{{ .Values.image.repository }}@{{ .Values.image.digest }}
-{{- else }}{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{ end }}
+{{- $tag := .Values.image.tag | default .Chart.AppVersion }}
+{{- include "zke-operator.repository" . }}
+{{- with .Values.image.digest }}@{{ . }}{{ else }}:{{ kindIs "string" $tag | ternary $tag (int64 $tag) }}{{ end }}
+{{- end }}
+
+{{/* The pull secrets as JSON, or nothing. */}}
+{{- define "zke-operator.pullSecrets" -}}
+{{- $secrets := list }}
+{{- range concat ((.Values.global).imagePullSecrets | default list) (.Values.imagePullSecrets | default list) }}
+  {{- $secrets = append $secrets (kindIs "map" . | ternary . (dict "name" .)) | uniq }}
+{{- end }}
+{{- with $secrets }}{{ toJson . }}{{ end }}
 {{- end }}
 
 {{/* The rights of the operator in the namespaces of its ensembles. Every verb is needed; there is no wildcard. */}}

@@ -5,8 +5,7 @@ kind: ConfigMap
 metadata:
   name: {{ include "zke-operator.fullname" $ }}-dashboard
   namespace: {{ .namespace | default $.Release.Namespace }}
-  labels: {{- include "zke-operator.labels" $ | nindent 4 }}
-    {{- with .labels }}{{ toYaml . | nindent 4 }}{{ end }}
+  labels: {{- include "zke-operator.labelsWith" (list $ .labels) | nindent 4 }}
 data:
   zkensemble.json: | {{- $.Files.Get "monitoring/dashboard.json" | nindent 4 }}
 {{- end }}

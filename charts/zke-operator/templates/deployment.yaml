@@ -12,15 +12,14 @@ spec:
     matchLabels: {{- include "zke-operator.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "zke-operator.labels" . | nindent 8 }}
-        {{- with $values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      labels: {{- include "zke-operator.labelsWith" (list . $values.podLabels) | nindent 8 }}
       {{- with $values.podAnnotations }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
       serviceAccountName: {{ $name }}
-      {{- with $values.imagePullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 6 }}
+      {{- with include "zke-operator.pullSecrets" . }}
+      imagePullSecrets: {{ . }}
       {{- end }}
       {{- with $values.priorityClassName }}
       priorityClassName: {{ . }}
@@ -37,7 +36,7 @@ spec:
         args:
         - --http-address=0.0.0.0:8080
         - --app-name={{ .Chart.Name }}
-        - --lease-name={{ $name }}
+        - --lease-name={{ include "zke-operator.lease" . }}
         - --lease-duration-seconds={{ $values.lease.durationSeconds }}
         - --renew-deadline-seconds={{ $values.lease.renewDeadlineSeconds }}
         - --retry-period-seconds={{ $values.lease.retryPeriodSeconds }}
@@ -82,4 +81,11 @@ spec:
       {{- end }}
       {{- with $values.affinity }}
       affinity: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with $values.topologySpreadConstraints }}
+      {{- $own := dict "matchLabels" (include "zke-operator.selector" $ | fromYaml) }}
+      topologySpreadConstraints:
+      {{- range . }}
+      - {{ set (deepCopy .) "labelSelector" (.labelSelector | default $own) | toJson }}
+      {{- end }}
       {{- end }}

@@ -12,7 +12,7 @@ rules:
   verbs: [create]
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
-  resourceNames: [{{ $name }}]
+  resourceNames: [{{ include "zke-operator.lease" . }}]
   verbs: [get, update]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -28,8 +28,7 @@ kind: PrometheusRule
 metadata:
   name: {{ include "zke-operator.fullname" $ }}
   namespace: {{ $.Release.Namespace }}
-  labels: {{- include "zke-operator.labels" $ | nindent 4 }}
-    {{- with .labels }}{{ toYaml . | nindent 4 }}{{ end }}
+  labels: {{- include "zke-operator.labelsWith" (list $ .labels) | nindent 4 }}
 spec:
   groups:
   - name: {{ $group.name }}

@@ -4,8 +4,7 @@ kind: ServiceMonitor
 metadata:
   name: {{ include "zke-operator.fullname" . }}
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "zke-operator.labels" . | nindent 4 }}
-    {{- with .Values.serviceMonitor.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+  labels: {{- include "zke-operator.labelsWith" (list . .Values.serviceMonitor.labels) | nindent 4 }}
 spec:
   selector:
     matchLabels: {{- include "zke-operator.selector" . | nindent 6 }}
