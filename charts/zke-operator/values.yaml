@@ -34,6 +34,11 @@ crds:
   # Install and upgrade the CRDs with this chart. They are kept on uninstall: deleting them deletes every ensemble.
   enabled: true
 
+rbac:
+  # Add the custom resources to Kubernetes' roles: view reads all, edit also writes ZkEnsembles, and admin writes all.
+  # A release with watchNamespaces and without CRDs leaves this to the release that has the CRDs.
+  aggregate: true
+
 # If the API server needs more than two seconds for a call, raise durationSeconds and renewDeadlineSeconds.
 lease:
   durationSeconds: 15
