@@ -1,9 +1,23 @@
-# These values have the names of Bitnami's ZooKeeper chart, except for `ensemble`. Other values cause a warning.
+# These values have the names of Bitnami's ZooKeeper chart, except for `ensemble` and `backup`. Other values cause a warning.
 
 ensemble:
   # Name of the ZkEnsemble, of its pods and of its claims. The full name when empty.
   name: ""
   # Any fields of a ZkEnsemble's spec. They have priority over all other values. A list replaces the whole list.
+  spec: {}
+
+backup:
+  enabled: false
+  # A cron expression, in UTC. The first backup is made at once.
+  schedule: "0 3 * * *"
+  keepLast: 7
+  # The destination of a ZkBackup, such as {s3: {bucket: backups}}. Without one, the chart creates the claim below.
+  destination: {}
+  # The claim FULLNAME-backups. It is kept when the release is uninstalled.
+  persistence:
+    size: 8Gi
+    storageClass: ""
+  # Any fields of a ZkBackupSchedule's spec, such as timeZone and verify. They have priority.
   spec: {}
 
 # The full name is RELEASE-zookeeper, or RELEASE if it contains "zookeeper". The Services have this name.

@@ -9,6 +9,8 @@ used:
     extraEnvVarsSecret, extraVolumes, extraVolumeMounts, sidecars, initContainers, hostAliases, dnsPolicy, dnsConfig,
     podAntiAffinityPreset, nodeAffinityPreset, affinity, nodeSelector, tolerations, topologySpreadConstraints,
     priorityClassName, schedulerName, updateStrategy]
+  backup.: [enabled, schedule, keepLast, destination, spec]
+  backup.persistence.: [size, storageClass]
   image.: [registry, repository, tag, digest, pullPolicy, pullSecrets]
   auth.: &users [enabled, serverUsers, serverPasswords, clientUser, clientPassword, existingSecret]
   auth.client.: *users
