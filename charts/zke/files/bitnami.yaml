@@ -1,6 +1,6 @@
 # How the templates treat the values of Bitnami's chart, in its versions 5 to 13.
 
-# Values with an effect, by their parent. All others cause a warning if they are set.
+# Values with an effect, by their parent. Others cause a warning if they are set and need action.
 used:
   "": [ensemble, enabled, global, nameOverride, fullnameOverride, namespaceOverride, clusterDomain, commonLabels,
     commonAnnotations, extraDeploy, replicaCount, logLevel, maxClientCnxns, fourlwCommandsWhitelist, tickTime,
@@ -28,19 +28,24 @@ used:
   pdb.: [create]
   serviceAccount.: [create, name]
 
+# Values that need no action, because zkd or the operator does their job.
+needless: [autopurge, initLimit, syncLimit, preAllocSize, listenOnAllIPs, podManagementPolicy, revisionHistoryLimit,
+  service.ports.follower, service.ports.election, service.followerPort, service.electionPort, auth.quorum, tls.quorum,
+  livenessProbe, readinessProbe, startupProbe, customLivenessProbe, customReadinessProbe, customStartupProbe,
+  pdb.minAvailable, pdb.maxUnavailable, podDisruptionBudget]
+# Bitnami's defaults, which a copy of its values file contains. Only another value needs action.
+defaults:
+  minServerId: 1
+  resourcesPreset: none
+  persistence.accessModes: [ReadWriteOnce]
+  persistence.dataLogDir: {size: 8Gi, existingClaim: "", selector: {}}
+
 # Why a value has no effect.
 reasons:
-  there is no JVM; set resources: [heapSize, resourcesPreset]
-  old snapshots and logs are deleted automatically: [autopurge]
-  it tunes a part of ZooKeeper that zkd does not have: [initLimit, syncLimit, preAllocSize]
+  there is no JVM; set resources: [heapSize]
+  this chart has no presets; set resources: [resourcesPreset]
   the members form an ensemble of their own, and never join other servers: [minServerId, zooServers]
-  the operator manages the members: [listenOnAllIPs, podManagementPolicy, revisionHistoryLimit,
-    service.ports.follower, service.ports.election, service.followerPort, service.electionPort]
-  members always use mutual TLS with each other: [auth.quorum, tls.quorum]
-  the operator sets probes that fit zkd: [livenessProbe, readinessProbe, startupProbe, customLivenessProbe,
-    customReadinessProbe, customStartupProbe]
   the image has no shell: [command, args, lifecycleHooks, diagnosticMode, image.debug]
-  the budget always protects the quorum: [pdb.minAvailable, pdb.maxUnavailable, podDisruptionBudget]
   each member has one ReadWriteOnce volume for its log and its snapshots: [dataLogDir, persistence.dataLogDir,
     persistence.accessModes]
   fsGroup makes the volume writable: [volumePermissions]

@@ -35,7 +35,7 @@
 {{- $text }}
 {{- end }}
 
-{{/* Prints a line for each value that is set and has no effect. Arguments: the table, the parent's path, its values. */}}
+{{/* Prints a line for each value that has no effect and needs action. Arguments: the table, the parent's path, its values. */}}
 {{- define "zke.unused" -}}
 {{- $table := first . }}
 {{- $parent := index . 1 }}
@@ -43,7 +43,8 @@
   {{- $path := print $parent $key }}
   {{- $isMap := kindIs "map" $value }}
   {{- $isOff := and $isMap (eq (toString $value.enabled) "false") (ne $path "auth") }}
-  {{- if and $value (not $isOff) (not (has $key (get $table.used $parent | default list))) }}
+  {{- $isNeedless := or (has $path $table.needless) (eq (toJson $value) (toJson (get $table.defaults $path))) }}
+  {{- if and $value (not $isOff) (not $isNeedless) (not (has $key (get $table.used $parent | default list))) }}
     {{- $reason := "" }}
     {{- range $text, $paths := $table.reasons }}{{ if has $path $paths }}{{ $reason = $text }}{{ end }}{{ end }}
     {{- if and $isMap (not $reason) }}
