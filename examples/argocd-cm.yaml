@@ -31,9 +31,6 @@ data:
         if is("Initialized", "True") and is("Available", "False") and status.operation == nil then
           return because("Degraded", "Available")
         end
-        if obj.spec.suspend then
-          return {status = "Suspended", message = "spec.suspend is set"}
-        end
         if conditions.Ready == nil or (status.observedGeneration or 0) < (obj.metadata.generation or 0) then
           return {status = "Progressing", message = "the operator has not looked at this generation yet"}
         end
@@ -46,10 +43,8 @@ data:
         if is("Degraded", "True") and status.operation == nil then
           return because("Degraded", "Degraded")
         end
-        if conditions.Ready.reason == "UpdatePending" then
-          return because("Suspended", "Ready")
-        end
-        if is("Ready", "True") then
+        -- An update may wait days for its window. The health Suspended would block later waves for that time.
+        if is("Ready", "True") or conditions.Ready.reason == "UpdatePending" then
           return because("Healthy", "Ready")
         end
         return because("Progressing", "Ready")

@@ -92,7 +92,7 @@ fn the_argo_cd_health_matches_the_conditions() {
         ("Ready=True Available=False Initialized=True", false, true, "Healthy", "WhyReady: m"),
         // The operator cannot reach members that serve.
         ("Ready=Unknown Available=Unknown Initialized=True", false, false, "Progressing", "WhyReady: m"),
-        (well, true, false, "Suspended", "spec.suspend is set"),
+        (well, true, false, "Healthy", "WhyReady: m"),
         ("Ready=False Available=False Initialized=True", true, false, "Degraded", "WhyAvailable: m"),
         // A ZkBackup, and a ZkBackupSchedule.
         ("Ready=True", false, false, "Healthy", "WhyReady: m"),
@@ -113,4 +113,11 @@ fn argo_cd_waits_until_the_operator_has_seen_the_generation() {
     for object in [behind, new] {
         assert_eq!(health(&object).0, "Progressing");
     }
+}
+
+#[test]
+fn an_update_that_waits_for_its_window_does_not_block_a_sync() {
+    let mut waiting = object("Ready=False Available=True Initialized=True", false, false);
+    waiting["status"]["conditions"][0]["reason"] = json!("UpdatePending");
+    assert_eq!(health(&waiting), ("Healthy".to_owned(), "UpdatePending: m".to_owned()));
 }
