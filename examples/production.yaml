@@ -1,0 +1,72 @@
+# An ensemble that survives the loss of a zone, with TLS, logins, verified backups in a bucket, and monitoring.
+#
+# It needs nodes in three zones, the Prometheus operator, and the bucket with its Secrets: see docs/tasks/buckets.md.
+apiVersion: zkensemble.dev/v1alpha1
+kind: ZkEnsemble
+metadata:
+  name: main
+spec:
+  replicas: 3
+  # By default, both rules are only preferences, for which an autoscaler adds no node.
+  scheduling:
+    antiAffinity: Required
+    topologySpreadConstraints:
+    - {topologyKey: topology.kubernetes.io/zone, maxSkew: 1, minDomains: 3, whenUnsatisfiable: DoNotSchedule}
+  # The volume limits the tree, which is held in memory: see docs/reference/sizing.md.
+  storage:
+    size: 4Gi
+  resources:
+    requests: {cpu: 500m, memory: 4Gi}
+    limits: {memory: 4Gi}
+  tls:
+    client:
+      mode: Required
+  auth:
+    requireAuthentication: true
+    superDigestSecretRef: {name: main-admin}
+  networkPolicy:
+    clientFrom:
+    - podSelector:
+        matchLabels: {zookeeper-client: "true"}
+    metricsFrom:
+    - namespaceSelector:
+        matchLabels: {kubernetes.io/metadata.name: monitoring}
+  monitoring:
+    podMonitor: {enabled: true}
+  updatePolicy:
+    snapshotBefore: VersionChange
+---
+apiVersion: zkensemble.dev/v1alpha1
+kind: ZkUser
+metadata:
+  name: admin
+spec:
+  ensembleRef: {name: main}
+  authentication: Password
+  secretName: main-admin
+---
+apiVersion: zkensemble.dev/v1alpha1
+kind: ZkUser
+metadata:
+  name: app
+spec:
+  ensembleRef: {name: main}
+  authentication: Certificate
+---
+apiVersion: zkensemble.dev/v1alpha1
+kind: ZkBackupSchedule
+metadata:
+  name: main
+spec:
+  ensembleRef: {name: main}
+  schedule: "0 */6 * * *"
+  immediate: true
+  retention: {keepLast: 28}
+  verify: {interval: 24h}
+  template:
+    destination:
+      s3:
+        bucket: zk-backups
+        credentialsSecretRef: {name: bucket-keys}
+      encryption:
+        secretRef: {name: backup-key}
