@@ -334,7 +334,34 @@ fn the_chart_warns_if_it_cannot_keep_generated_passwords() -> Result<()> {
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
-fn the_chart_of_the_operator_accepts_the_condition_of_a_parent_chart() -> Result<()> {
-    let scenario = Scenario::open("chart-condition")?;
-    typed(&scenario, "helm template zke-operator charts/zke-operator --set enabled=true").map(drop)
+fn the_chart_warns_only_of_values_that_need_action() -> Result<()> {
+    let scenario = Scenario::open("chart-warnings")?;
+    for (values, warns) in [
+        ("initLimit=10,livenessProbe.periodSeconds=5,autopurge.purgeInterval=1,minServerId=1", false),
+        ("backup.enabled=true,backup.spec.timeZone=UTC,backup.destination.s3.bucket=vault", false),
+        ("backup.enabled=true,backup.keep=3", true),
+        ("minServerId=4", true),
+        ("resourcesPreset=micro", true),
+    ] {
+        let objects = typed(&scenario, &format!("helm template shop charts/zke --set {values}"))?;
+        assert_eq!(objects.contains("chart-warnings"), warns, "{values}");
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
+fn the_first_backup_of_the_chart_ends_helms_wait_and_survives_the_release() -> Result<()> {
+    let scenario = Scenario::open("chart-backup")?;
+    let run = |program: &str, words: &str| typed(&scenario, &format!("{program} -n chart-backup {words}"));
+    let install = "install shop charts/zke --set backup.enabled=true,persistence.enabled=false --wait";
+    run("helm", install)?;
+    run("kubectl", "wait --for=condition=Ready zkb --all --timeout=3m")?;
+    run("helm", "uninstall shop --wait --cascade foreground")?;
+
+    let backup = scenario.json("get zkb")?["items"][0]["metadata"]["name"].take();
+    let claim = scenario.json("get pvc shop-zookeeper-backups")?;
+    ensure!(claim["metadata"]["deletionTimestamp"].is_null(), "{claim}");
+    run("helm", &format!("{install} --set ensemble.spec.bootstrap.restore.backupRef.name={backup}"))?;
+    Ensemble::existing(&scenario, "shop-zookeeper").wait_until_ready()
 }

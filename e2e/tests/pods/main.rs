@@ -2,6 +2,8 @@
 
 mod chart;
 mod compose;
+mod examples;
+mod operator_chart;
 mod template;
 
 use std::io::{Read, Write};
