@@ -67,6 +67,7 @@ spec:
     destination:
       s3:
         bucket: zk-backups
+        region: eu-central-1
         credentialsSecretRef: {name: bucket-keys}
       encryption:
         secretRef: {name: backup-key}
