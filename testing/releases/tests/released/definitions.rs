@@ -65,11 +65,14 @@ fn charts(root: &Path) -> Result<Interface> {
 fn add_schema(interface: &mut Interface, path: &str, schema: &Value, document: &Value) {
     let referred = schema["$ref"].as_str().and_then(|to| document.pointer(to.trim_start_matches('#')));
     let schema = referred.unwrap_or(schema);
-    interface.add(match &schema["type"] {
-        _ if schema["x-kubernetes-int-or-string"] == true => format!("{path}: integer or string"),
-        Value::Null => path.to_owned(),
-        kind => format!("{path}: {}", text(kind)),
-    });
+    match &schema["type"] {
+        _ if schema["x-kubernetes-int-or-string"] == true => {
+            interface.add(format!("{path}: integer or string"))
+        }
+        Value::Null => interface.add(path.to_owned()),
+        Value::Array(kinds) => kinds.iter().for_each(|kind| interface.add(format!("{path}: {}", text(kind)))),
+        kind => interface.add(format!("{path}: {}", text(kind))),
+    }
     for value in items(&schema["enum"]).filter(|value| !value.is_null()) {
         interface.add(format!("{path}: accepts {}", text(value)));
     }
