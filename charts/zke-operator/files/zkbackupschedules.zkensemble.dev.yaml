@@ -427,7 +427,9 @@ spec:
                     maxLength: 11
                     type: string
                     x-kubernetes-validations:
-                    - message: verify.interval must be at least 10s, in the unit s, m or h, such as 24h for a day
+                    - message: >-
+                        verify.interval must be at least 10s, in the unit s, m or h, such as 24h for a
+                        day
                       rule: >-
                         self.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$') && duration(self) >=
                         duration('10s') && duration(self) <= duration('99999h')
