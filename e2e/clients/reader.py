@@ -11,7 +11,6 @@ import time
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
-
 from signals import event_for
 
 

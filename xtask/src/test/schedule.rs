@@ -95,6 +95,6 @@ mod tests {
         }
         order.dedup();
         use Stage::*;
-        assert_eq!(order, [LifeCycle, Install, MainJob, Cluster, Upgrade, Ensembles, Tasks, AddOns]);
+        assert_eq!(order, [LifeCycle, Install, MainJob, Cluster, Upgrade, Ensembles, Tasks, Restores, AddOns]);
     }
 }
