@@ -29,7 +29,7 @@ replicaCount is {{ $asked }}, but {{ $replicas }} members are created: an ensemb
 {{- end }}
 {{- $_ := merge .spec (dict "replicas" $replicas "hibernate" (not $asked)) (pick .values "clusterDomain") }}
 {{- range $amounts := .values.resources }}
-  {{- /* The schema of a custom resource cannot accept 0.5 as a number. */}}
+  {{- /* Helm reads numbers as floats, and a null removes an amount. */}}
   {{- range $name, $amount := $amounts }}{{ $_ := set $amounts $name (toJson $amount | trimAll "\"" | replace "null" "") }}{{ end }}
   {{- include "zke.compact" $amounts }}
 {{- end }}

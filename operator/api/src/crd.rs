@@ -27,7 +27,8 @@ pub fn crds() -> Vec<CustomResourceDefinition> {
     .map(without_empty_names)
     .map(with_protection_from_pruning)
     .map(with_status_of_new_objects)
-    .map(with_bounded_lists_and_maps)
+    .map(|crd| with_each_schema(crd, bound))
+    .map(|crd| with_each_schema(crd, use_signed_format))
     .collect()
 }
 
@@ -78,20 +79,38 @@ fn with_status_of_new_objects(mut crd: CustomResourceDefinition) -> CustomResour
     crd
 }
 
-fn with_bounded_lists_and_maps(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
-    fn bound(schema: &mut JSONSchemaProps) {
+fn bound(schema: &mut JSONSchemaProps) {
+    if schema.items.is_some() {
+        schema.max_items.get_or_insert(ITEMS_MAX);
+    }
+    if let Some(JSONSchemaPropsOrBool::Schema(_)) = schema.additional_properties {
+        schema.max_properties.get_or_insert(ITEMS_MAX);
+    }
+}
+
+/// Kubernetes has no unsigned formats, and warns of them since 1.36.
+fn use_signed_format(schema: &mut JSONSchemaProps) {
+    if schema.format.as_ref().is_some_and(|format| format.starts_with("uint")) {
+        schema.format = Some("int64".to_owned());
+    }
+}
+
+fn with_each_schema(
+    mut crd: CustomResourceDefinition,
+    change: fn(&mut JSONSchemaProps),
+) -> CustomResourceDefinition {
+    let schemas = crd.spec.versions.iter_mut().filter_map(|version| version.schema.as_mut());
+    let mut pending: Vec<_> = schemas.filter_map(|schema| schema.open_api_v3_schema.as_mut()).collect();
+    while let Some(schema) = pending.pop() {
+        change(schema);
         if let Some(JSONSchemaPropsOrArray::Schema(item)) = &mut schema.items {
-            schema.max_items.get_or_insert(ITEMS_MAX);
-            bound(item);
+            pending.push(item);
         }
         if let Some(JSONSchemaPropsOrBool::Schema(value)) = &mut schema.additional_properties {
-            schema.max_properties.get_or_insert(ITEMS_MAX);
-            bound(value);
+            pending.push(value);
         }
-        schema.properties.iter_mut().flat_map(|fields| fields.values_mut()).for_each(bound);
+        pending.extend(schema.properties.iter_mut().flat_map(|fields| fields.values_mut()));
     }
-    let schemas = crd.spec.versions.iter_mut().filter_map(|version| version.schema.as_mut());
-    schemas.filter_map(|schema| schema.open_api_v3_schema.as_mut()).for_each(bound);
     crd
 }
 
@@ -128,6 +147,11 @@ mod tests {
             assert_eq!(annotations["argocd.argoproj.io/sync-options"], "Prune=false,Delete=false");
             assert_eq!(annotations["kustomize.toolkit.fluxcd.io/prune"], "disabled");
         }
+    }
+
+    #[test]
+    fn no_format_is_unsigned() {
+        assert!(!json!(crds()).to_string().contains(r#""format":"uint"#));
     }
 
     #[test]

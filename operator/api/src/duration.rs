@@ -5,16 +5,21 @@ use std::fmt;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use serde_json::{Value, json};
 
-/// A whole number of milliseconds, seconds, minutes or hours, written `500ms`, `2s`, `5m`, `1h`.
+use crate::Quantity;
+
+/// A whole number of milliseconds, written `500ms`, `1.5s`, `1h30m` or `7d`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Duration {
     ms: u64,
 }
 
-/// The pattern allows at most 31 years, because the API server computes in nanoseconds, and 64 bits of them are 292
-/// years.
-const PATTERN: &str = "^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$";
+/// The pattern allows less than 100 years, because the API server computes in nanoseconds, and 64 bits of them are 292
+/// years. Three decimals always give whole milliseconds.
+const PATTERN: &str = "^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$";
+const SPELLING: &str = "must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d";
+const DAY_MS: u64 = 86_400_000;
 
 impl Duration {
     pub const fn from_ms(ms: u64) -> Self {
@@ -25,39 +30,55 @@ impl Duration {
         self.ms
     }
 
-    fn parse(text: &str) -> Option<Self> {
-        let digits = text.find(|c: char| !c.is_ascii_digit())?;
-        let (number, unit) = text.split_at(digits);
-        let unit_ms: u64 = match unit {
-            "ms" => 1,
-            "s" => 1_000,
-            "m" => 60_000,
-            "h" => 3_600_000,
-            _ => return None,
-        };
-        Some(Self { ms: number.parse::<u64>().ok()?.checked_mul(unit_ms)? })
+    fn parse(mut text: &str) -> Option<Self> {
+        let mut ms = 0_u64;
+        loop {
+            let (number, rest) = text.split_at(text.find(char::is_alphabetic)?);
+            let (unit, rest) = rest.split_at(rest.find(|c: char| c.is_ascii_digit()).unwrap_or(rest.len()));
+            let unit_ms = match unit {
+                "ms" => 1,
+                "s" => 1_000,
+                "m" => 60_000,
+                "h" => 3_600_000,
+                "d" => DAY_MS,
+                _ => return None,
+            };
+            let billionths = Quantity(number.to_owned()).as_billionths()?.checked_mul(unit_ms.into())?;
+            ms = ms.checked_add((billionths / 1_000_000_000).try_into().ok()?)?;
+            if rest.is_empty() {
+                return Some(Self { ms });
+            }
+            text = rest;
+        }
     }
 }
 
 /// Returns the schema of a field for durations from `least` to `most`.
 pub(crate) fn schema_between(least: &str, most: &str, message: &str) -> Schema {
-    let is_one = validation_rule("self");
-    let rule =
-        format!("{is_one} && duration(self) >= duration('{least}') && duration(self) <= duration('{most}')");
-    schema(&rule, message)
+    let ms = |bound| Duration::parse(bound).expect("a bound is a duration").ms;
+    let (days_min, days_max) = (ms(least).div_ceil(DAY_MS), ms(most) / DAY_MS);
+    let (is_one, days) = (validation_rule("self"), "int(self.replace('d', ''))");
+    let rule = format!(
+        "!({is_one}) || (self.endsWith('d') ? {days} >= {days_min} && {days} <= {days_max} \
+         : duration(self) >= duration('{least}') && duration(self) <= duration('{most}'))"
+    );
+    schema(Some(json!({"rule": rule, "message": message})))
 }
 
 /// Returns a rule that holds if `field` is a valid duration.
 pub(crate) fn validation_rule(field: &str) -> String {
-    format!("{field}.matches('{PATTERN}')")
+    format!("{field} != '' && {field}.matches('{PATTERN}')")
 }
 
-fn schema(rule: &str, message: &str) -> Schema {
-    json_schema!({
-        "type": "string",
-        "maxLength": 11,
-        "x-kubernetes-validations": [{"rule": rule, "message": message}],
-    })
+/// Returns an expression for the milliseconds of a valid duration. CEL has no unit for days.
+pub(crate) fn ms_expression(field: &str) -> String {
+    format!("duration({field}.replace('d', 'h')).getMilliseconds() * ({field}.endsWith('d') ? 24 : 1)")
+}
+
+fn schema(range: Option<Value>) -> Schema {
+    let spelling = json!({"rule": validation_rule("self"), "message": SPELLING});
+    let rules: Vec<_> = [spelling].into_iter().chain(range).collect();
+    json_schema!({"type": "string", "maxLength": 20, "x-kubernetes-validations": rules})
 }
 
 impl From<Duration> for std::time::Duration {
@@ -86,8 +107,7 @@ impl Serialize for Duration {
 impl<'de> Deserialize<'de> for Duration {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = Cow::<'de, str>::deserialize(deserializer)?;
-        Self::parse(&text)
-            .ok_or_else(|| de::Error::custom(format!("{text:?} is no duration: write 500ms, 2s, 5m or 1h")))
+        Self::parse(&text).ok_or_else(|| de::Error::custom(format!("{text:?} {SPELLING}")))
     }
 }
 
@@ -101,8 +121,7 @@ impl JsonSchema for Duration {
     }
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        let message = "must be a whole number and a unit, at most 31 years: for example 500ms, 2s, 5m or 1h";
-        schema(&validation_rule("self"), message)
+        schema(None)
     }
 }
 
@@ -120,8 +139,15 @@ mod tests {
     }
 
     #[test]
+    fn days_fractions_and_several_units_are_read() {
+        for (text, same) in [("7d", "168h"), ("1.5s", "1500ms"), ("1h30m0s", "90m"), ("0.25h", "15m")] {
+            assert_eq!(Duration::parse(text).unwrap().to_string(), same);
+        }
+    }
+
+    #[test]
     fn invalid_durations_are_refused() {
-        for text in ["", "2", "s", "-1s", "1.5s", "2 s", "99999999999999999999h", "18446744073709551615h"] {
+        for text in ["", "2", "s", "-1s", "1h30", "2 s", "99999999999999999999h", "18446744073709551615h"] {
             assert!(serde_json::from_value::<Duration>(text.into()).is_err(), "{text:?}");
         }
     }

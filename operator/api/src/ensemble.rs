@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::label::{NOT_THE_OPERATORS, THE_OPERATORS};
 use crate::storage::{METADATA_STAYS, SIZE_GROWS};
 use crate::{
-    Auth, Bootstrap, Monitoring, NetworkPolicy, Quantity, ReplacePolicy, Server, Storage, Tls, UpdatePolicy,
-    ZkEnsembleStatus, label,
+    Auth, Bootstrap, Monitoring, NetworkPolicy, Quantity, ReplacePolicy, Resources, Server, Storage, Tls,
+    UpdatePolicy, ZkEnsembleStatus, label, resources,
 };
 
 /// Compares the first two numbers, because the apply level does not change with the third.
@@ -134,11 +134,7 @@ pub struct ZkEnsembleSpec {
     /// Compute resources of the Jobs that make, restore and delete backups. Each amount is both the request and the
     /// limit. By default, Jobs request 50m of CPU and 64Mi of memory, with limits of 1 CPU and 256Mi.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("maxProperties" = 3))]
-    #[x_kube(
-        validation = Rule::new(RESOURCE_NAMES).message(ARE_RESOURCE_NAMES),
-        validation = Rule::new(ENOUGH_MEMORY).message(IS_ENOUGH_MEMORY),
-    )]
+    #[schemars(schema_with = "resources::amounts_schema")]
     pub job_resources: BTreeMap<String, Quantity>,
 
     /// Overrides that are merged last into the members' pod template: labels, variables, volumes, sidecars, affinity,
@@ -330,42 +326,6 @@ pub enum AntiAffinity {
     /// Never share a node.
     Required,
 }
-
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("!has(self.requests) || !has(self.limits) || ['cpu', 'memory', 'ephemeral-storage'].all(name, !(name in self.requests) || !(name in self.limits) || !isQuantity(string(self.requests[name])) || !isQuantity(string(self.limits[name])) || quantity(string(self.requests[name])).compareTo(quantity(string(self.limits[name]))) <= 0)")
-    .message("resources.requests must not be above resources.limits"))]
-pub struct Resources {
-    /// Amounts of compute resources reserved for each member, as in a container.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("maxProperties" = RESOURCES_MAX))]
-    #[x_kube(
-        validation = Rule::new(RESOURCE_NAMES).message(ARE_RESOURCE_NAMES),
-        validation = Rule::new(ENOUGH_MEMORY).message(IS_ENOUGH_MEMORY),
-    )]
-    pub requests: BTreeMap<String, Quantity>,
-    /// Maximum amounts of compute resources for each member, as in a container.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("maxProperties" = RESOURCES_MAX))]
-    #[x_kube(
-        validation = Rule::new(RESOURCE_NAMES).message(ARE_RESOURCE_NAMES),
-        validation = Rule::new(ENOUGH_MEMORY).message(IS_ENOUGH_MEMORY),
-        validation = Rule::new(ENOUGH_STORAGE).message(IS_ENOUGH_STORAGE),
-    )]
-    pub limits: BTreeMap<String, Quantity>,
-}
-
-/// With more entries, Kubernetes 1.30 finds the rules for the quantities too expensive and refuses the definition.
-const RESOURCES_MAX: u32 = 7;
-const RESOURCE_NAMES: &str = "self.all(name, name in ['cpu', 'memory', 'ephemeral-storage'] || name.startsWith('hugepages-') || name.contains('/'))";
-const ARE_RESOURCE_NAMES: &str = "resources must be cpu, memory, ephemeral-storage, hugepages-SIZE, or have a domain, for example example.com/device";
-const ENOUGH_MEMORY: &str = "!('memory' in self) || !isQuantity(string(self['memory'])) || quantity(string(self['memory'])).compareTo(quantity('16Mi')) >= 0";
-const IS_ENOUGH_MEMORY: &str =
-    "memory must be at least 16Mi: write 512Mi for half a gigabyte; 512m is less than one byte";
-/// The kubelet measures this usage only periodically, so the first member can pass an update before it is evicted.
-const ENOUGH_STORAGE: &str = "!('ephemeral-storage' in self) || !isQuantity(string(self['ephemeral-storage'])) || quantity(string(self['ephemeral-storage'])).compareTo(quantity('16Mi')) >= 0";
-const IS_ENOUGH_STORAGE: &str =
-    "ephemeral-storage must be at least 16Mi: write 512Mi for half a gigabyte; 512m is less than one byte";
 
 /// The schema of a pod is larger than a definition may be, so the operator checks the fields.
 fn pod_template_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {

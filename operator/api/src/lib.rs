@@ -27,6 +27,7 @@ mod recorded;
 mod recovery;
 mod reference;
 pub mod request;
+mod resources;
 mod restore;
 mod schedule;
 mod server;
@@ -53,7 +54,7 @@ pub use destination::{
 pub use duration::Duration;
 pub use ensemble::{
     AntiAffinity, ClientService, ClientServiceType, ExtraMetadata, Image, PodDisruptionBudget, PullPolicy,
-    Resources, Scheduling, Services, Spread, ZkEnsemble, ZkEnsembleSpec,
+    Scheduling, Services, Spread, ZkEnsemble, ZkEnsembleSpec,
 };
 pub use extra_config::is_reserved_key;
 pub use monitoring::{Monitoring, PodMonitor};
@@ -67,6 +68,7 @@ pub use recovery::{
     Candidate, LogEnd, Recovered, RecoveryPhase, ZkRecovery, ZkRecoverySpec, ZkRecoveryStatus,
 };
 pub use reference::reference;
+pub use resources::Resources;
 pub use restore::{
     CheckedArchive, RestorePhase, RestoreRecord, RestoredSubtree, Restoring, SafetyBackup, ZkRestore,
     ZkRestoreSpec, ZkRestoreStatus,

@@ -72,10 +72,13 @@ pub(crate) fn schema(rule: &str, message: &str) -> Schema {
         "x-kubernetes-int-or-string": true,
         // This limits the cost of the rule. The longest sensible quantity has about 20 characters.
         "maxLength": 32,
-        "x-kubernetes-validations": [{
-            "rule": format!("isQuantity(string(self)) && {rule}"),
-            "message": message,
-        }],
+        "x-kubernetes-validations": [
+            {
+                "rule": "isQuantity(string(self))",
+                "message": "must be a number with a unit such as Mi, Gi or G, without a space and without B",
+            },
+            {"rule": format!("!isQuantity(string(self)) || {rule}"), "message": message},
+        ],
     })
 }
 
@@ -87,8 +90,8 @@ impl From<&Quantity> for k8s_openapi::apimachinery::pkg::api::resource::Quantity
 
 impl<'de> Deserialize<'de> for Quantity {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct IntOrString;
-        impl de::Visitor<'_> for IntOrString {
+        struct NumberOrString;
+        impl de::Visitor<'_> for NumberOrString {
             type Value = Quantity;
 
             fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -103,11 +106,15 @@ impl<'de> Deserialize<'de> for Quantity {
                 Ok(Quantity(value.to_string()))
             }
 
+            fn visit_f64<E>(self, value: f64) -> Result<Quantity, E> {
+                Ok(Quantity(value.to_string()))
+            }
+
             fn visit_str<E>(self, value: &str) -> Result<Quantity, E> {
                 Ok(Quantity(value.to_owned()))
             }
         }
-        deserializer.deserialize_any(IntOrString)
+        deserializer.deserialize_any(NumberOrString)
     }
 }
 

@@ -275,11 +275,7 @@ fn keep_within_schema(_: &mut SchemaGenerator) -> Schema {
 }
 
 fn verify_interval_schema(_: &mut SchemaGenerator) -> Schema {
-    duration::schema_between(
-        "10s",
-        "99999h",
-        "verify.interval must be at least 10s, in the unit s, m or h, such as 24h for a day",
-    )
+    duration::schema_between("10s", "99999h", "verify.interval must be at least 10s, for example 1d")
 }
 
 const fn verify_interval() -> Duration {

@@ -36,7 +36,7 @@ pub struct Server {
     #[schemars(schema_with = "extra_config::schema")]
     pub extra_config: BTreeMap<String, String>,
 
-    /// ZooKeeper's four letter words that are answered on the client port.
+    /// ZooKeeper's four letter words that are answered on the client port, or "*" for all.
     #[serde(default = "four_letter_words")]
     #[x_kube(merge_strategy = ListMerge::Set)]
     #[schemars(length(max = 20))]
@@ -104,6 +104,8 @@ impl Default for Limits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum FourLetterWord {
+    #[serde(rename = "*")]
+    All,
     Conf,
     Cons,
     Crst,
@@ -198,7 +200,7 @@ fn max_request_bytes_schema(_: &mut SchemaGenerator) -> Schema {
 fn session_timeouts_in_order() -> String {
     let fields = ["self.session.minTimeout", "self.session.maxTimeout"];
     let [least, most] = fields.map(|field| format!("!has({field}) || {}", duration::validation_rule(field)));
-    let ms = |field: &str| format!("duration({field}).getMilliseconds()");
+    let ms = duration::ms_expression;
     let [min_ms, max_ms] = [(fields[0], 2), (fields[1], 20)]
         .map(|(field, ticks)| format!("(has({field}) ? {} : {ticks} * {})", ms(field), ms("self.tickTime")));
     let tick = duration::validation_rule("self.tickTime");

@@ -30,8 +30,9 @@ impl Template {
     /// Renders the template of this operator release, and merges `spec.podTemplate` into it.
     ///
     /// # Errors
-    /// If `spec.podTemplate` is refused.
+    /// If `spec.podTemplate` or the resources are refused.
     pub fn try_render(ensemble: &Ensemble) -> Result<Self, Error> {
+        ensemble.spec.check_resources().map_err(Error::Spec)?;
         let own = Self::render(ensemble);
         let Some(overlay) = &ensemble.spec.pod_template else { return Ok(own) };
         Ok(Self { pods: overlay::apply(&own.pods, overlay)?, ..own })

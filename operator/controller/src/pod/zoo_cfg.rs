@@ -76,6 +76,9 @@ pub fn settings(ensemble: &Ensemble) -> String {
 }
 
 fn words(ensemble: &Ensemble) -> String {
+    if ensemble.spec.server.four_letter_words.contains(&zke_api::FourLetterWord::All) {
+        return "*".to_owned();
+    }
     let words = ensemble.spec.server.four_letter_words.iter();
     words.map(|word| format!("{word:?}").to_lowercase()).collect::<Vec<_>>().join(",")
 }

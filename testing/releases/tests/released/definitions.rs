@@ -73,6 +73,9 @@ fn add_schema(interface: &mut Interface, path: &str, schema: &Value, document: &
         Value::Array(kinds) => kinds.iter().for_each(|kind| interface.add(format!("{path}: {}", text(kind)))),
         kind => interface.add(format!("{path}: {}", text(kind))),
     }
+    if schema["properties"].is_object() && schema["x-kubernetes-preserve-unknown-fields"] == true {
+        interface.add(format!("{path}.*: integer or string"));
+    }
     for value in items(&schema["enum"]).filter(|value| !value.is_null()) {
         interface.add(format!("{path}: accepts {}", text(value)));
     }
