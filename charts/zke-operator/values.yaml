@@ -22,7 +22,10 @@ image:
   # For example sha256:…. If it is set, the tag is ignored.
   digest: ""
   pullPolicy: IfNotPresent
+# Also the default of new ensembles, which need a Secret of the same name in their own namespace.
 imagePullSecrets: []
+# The default repository of new ensembles. Empty: zkd, beside the operator's repository. Existing ensembles keep theirs.
+serverRepository: ""
 
 # Namespaces in which the operator runs ZkEnsembles. Empty: all namespaces. Otherwise, its rights are limited to these.
 watchNamespaces: []

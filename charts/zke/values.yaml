@@ -41,7 +41,8 @@ global:
 
 # An image or a tag of ZooKeeper is ignored.
 image:
-  registry: ghcr.io
+  # Without a registry, the default repository is the one from the operator's chart.
+  registry: ""
   repository: zkensemble/zkd
   # The chart's appVersion when empty.
   tag: ""

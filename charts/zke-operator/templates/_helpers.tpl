@@ -39,6 +39,10 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- $repository }}
 {{- end }}
 
+{{- define "zke-operator.serverRepository" -}}
+{{ .Values.serverRepository | default (regexReplaceAll "[^/]+$" (include "zke-operator.repository" .) "zkd") }}
+{{- end }}
+
 {{- define "zke-operator.image" -}}
 {{- $tag := .Values.image.tag | default .Chart.AppVersion }}
 {{- include "zke-operator.repository" . }}

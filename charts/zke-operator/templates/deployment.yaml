@@ -54,6 +54,12 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.namespace
+        - name: SERVER_REPOSITORY
+          value: {{ include "zke-operator.serverRepository" . | quote }}
+        {{- with include "zke-operator.pullSecrets" . }}
+        - name: SERVER_PULL_SECRETS
+          value: "{{ range $position, $secret := fromJsonArray . }}{{ if $position }},{{ end }}{{ $secret.name }}{{ end }}"
+        {{- end }}
         - name: RUST_LOG
           value: {{ $values.log.level | quote }}
         ports:

@@ -53,19 +53,24 @@ replicaCount is {{ $asked }}, but {{ $replicas }} members are created: an ensemb
   {{- $secrets = append $secrets (kindIs "map" . | ternary . (dict "name" .)) | uniq }}
 {{- end }}
 {{- if or (contains "zookeeper" (base (toString $image.repository))) (regexMatch "^(3[.]|latest$)" (toString $image.tag)) }}
-image is ignored, because it names ZooKeeper or the tag latest: set image.registry and image.repository to your copy of zkd, and remove image.tag.
+image is ignored, because it names ZooKeeper or the tag latest: set image.registry and image.repository to your copy of zkd, and remove image.tag. If zkd has such a tag, set ensemble.spec.image.tag.
   {{- $image = hasSuffix "zkd" (toString $image.repository) | ternary (pick $image "registry" "repository") dict }}
 {{- end }}
 {{- $repository := $image.repository | default "zkensemble/zkd" }}
 {{- if not (regexMatch "^([^/]*[.:][^/]*|localhost)/" $repository) }}
-  {{- $registries := list .values.global.imageRegistry $image.registry "ghcr.io" | compact }}
+  {{- $registries := list .values.global.imageRegistry $image.registry | compact }}
   {{- /* This is the registry of Bitnami's image. Anybody may own our name there. */}}
   {{- if eq $repository "zkensemble/zkd" }}{{ $registries = without $registries "docker.io" "registry-1.docker.io" }}{{ end }}
-  {{- $repository = print (first $registries) "/" $repository }}
+  {{- $isDefault := and (not $registries) (eq $repository "zkensemble/zkd") }}
+  {{- $repository = $isDefault | ternary "" (print (first $registries | default "ghcr.io" | trimSuffix "/") "/" $repository) }}
 {{- end }}
 {{- $_ := set .spec "image" (merge (dict "repository" $repository "pullSecrets" $secrets) (pick $image "digest" "pullPolicy")) }}
+{{- /* Tools that pin images write TAG@DIGEST. */}}
+{{- $tag := $image.tag | default "" | toJson | trimAll "\"" | split "@" }}
+{{- $isVersion := regexMatch "^[0-9]+[.][0-9]+[.][0-9]+([-.][0-9A-Za-z.-]+)?$" $tag._0 }}
+{{- $_ := merge .spec.image (dict "tag" ($isVersion | ternary "" $tag._0) "digest" $tag._1) }}
 {{- include "zke.compact" .spec.image }}
-{{- $_ := set .spec "version" ($image.tag | default .root.Chart.AppVersion) }}
+{{- $_ := set .spec "version" ($isVersion | ternary $tag._0 .root.Chart.AppVersion) }}
 {{- end }}
 
 {{- define "zke.spec.storage" -}}

@@ -47,7 +47,9 @@ const TRANSLATIONS: [(&str, &str, &str); 24] = [
     ("podAnnotations.inject=false", "/podTemplate/metadata/annotations/inject", r#""false""#),
     ("podLabels.build=20250101", "/podTemplate/metadata/labels/build", r#""20250101""#),
     ("global.imageRegistry=r.example", "/image/repository", r#""r.example/zkensemble/zkd""#),
-    ("global.imageRegistry=docker.io", "/image/repository", r#""ghcr.io/zkensemble/zkd""#),
+    ("global.imageRegistry=docker.io", "/image/repository", "null"),
+    ("image.tag=nightly", "/image/tag", r#""nightly""#),
+    ("image.tag=20270115", "/image/tag", r#""20270115""#),
     ("auth.client.enabled=true,auth.client.serverUsers=a", "/auth/requireAuthentication", "true"),
     (
         "auth.client.enabled=true,auth.client.serverUsers=a,ensemble.spec.bootstrap.import.servers=1",

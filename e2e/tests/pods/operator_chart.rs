@@ -23,6 +23,8 @@ fn the_usual_values_reach_the_pod_of_the_operator() -> Result<()> {
         ("global.imageRegistry=b.example,image.repository=c.example/o", image, json!("c.example/o:7")),
         ("global.imageRegistry=docker.io", image, json!("ghcr.io/zkensemble/zke-operator:7")),
         ("image.repository=team/o", image, json!("team/o:7")),
+        ("image.registry=a.example", "/spec/containers/0/env/2/value", json!("a.example/zkensemble/zkd")),
+        ("global.imagePullSecrets={a,b}", "/spec/containers/0/env/3/value", json!("a,b")),
         (
             "global.imagePullSecrets={a,b},imagePullSecrets[0].name=a",
             "/spec/imagePullSecrets",

@@ -109,7 +109,7 @@ pub struct RestoredImage {
     #[serde(flatten)]
     pub image: Image,
 
-    /// Version of the image. The digest applies only to this version.
+    /// Version of the image. The tag and the digest apply only to this version.
     pub version: String,
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::{LocalObjectReference, Toleration, TopologySpreadConstraint};
+use k8s_openapi::api::core::v1::{Toleration, TopologySpreadConstraint};
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::label::{NOT_THE_OPERATORS, THE_OPERATORS};
 use crate::storage::{METADATA_STAYS, SIZE_GROWS};
 use crate::{
-    Auth, Bootstrap, Monitoring, NetworkPolicy, Quantity, ReplacePolicy, Resources, Server, Storage, Tls,
-    UpdatePolicy, ZkEnsembleStatus, label, resources,
+    Auth, Bootstrap, Image, Monitoring, NetworkPolicy, Quantity, ReplacePolicy, Resources, Server, Storage,
+    Tls, UpdatePolicy, ZkEnsembleStatus, label, resources,
 };
 
 /// Compares the first two numbers, because the apply level does not change with the third.
@@ -179,45 +179,6 @@ pub struct ZkEnsembleSpec {
     pub progress_deadline_seconds: u32,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Image {
-    /// Image repository. The tag is taken from `version`.
-    #[serde(default = "image_repository")]
-    #[schemars(length(max = 255))]
-    #[x_kube(validation = Rule::new("self.matches('^(([-A-Za-z0-9.]+|\\\\[[0-9A-Fa-f:]+\\\\])(:[0-9]+)?/)?[a-z0-9]+([-._/]+[a-z0-9]+)*$')")
-        .message("image.repository must be a name without tag and digest, for example ghcr.io/zkensemble/zkd: the tag is spec.version, the digest is image.digest"))]
-    pub repository: String,
-
-    /// Image digest to use instead of the tag, for example sha256:….
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 71))]
-    #[x_kube(validation = Rule::new("self.matches('^sha256:[0-9a-f]{64}$')")
-        .message("digest must be sha256: and 64 hex digits"))]
-    pub digest: Option<String>,
-
-    /// Image pull policy. When absent, the default of Kubernetes applies.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub pull_policy: Option<PullPolicy>,
-
-    /// Secrets in the same namespace that let the nodes pull the image.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub pull_secrets: Vec<LocalObjectReference>,
-}
-
-impl Default for Image {
-    fn default() -> Self {
-        Self { repository: image_repository(), digest: None, pull_policy: None, pull_secrets: Vec::new() }
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum PullPolicy {
-    Always,
-    IfNotPresent,
-    Never,
-}
-
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ExtraMetadata {
@@ -330,10 +291,6 @@ pub enum AntiAffinity {
 /// The schema of a pod is larger than a definition may be, so the operator checks the fields.
 fn pod_template_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
     schemars::json_schema!({"type": "object", "x-kubernetes-preserve-unknown-fields": true})
-}
-
-fn image_repository() -> String {
-    "ghcr.io/zkensemble/zkd".to_owned()
 }
 
 fn cluster_domain() -> String {

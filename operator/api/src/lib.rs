@@ -17,6 +17,7 @@ mod destination;
 mod duration;
 mod ensemble;
 mod extra_config;
+mod image;
 mod label;
 mod monitoring;
 mod name;
@@ -53,10 +54,11 @@ pub use destination::{
 };
 pub use duration::Duration;
 pub use ensemble::{
-    AntiAffinity, ClientService, ClientServiceType, ExtraMetadata, Image, PodDisruptionBudget, PullPolicy,
-    Scheduling, Services, Spread, ZkEnsemble, ZkEnsembleSpec,
+    AntiAffinity, ClientService, ClientServiceType, ExtraMetadata, PodDisruptionBudget, Scheduling, Services,
+    Spread, ZkEnsemble, ZkEnsembleSpec,
 };
 pub use extra_config::is_reserved_key;
+pub use image::{DefaultImage, Image, PullPolicy};
 pub use monitoring::{Monitoring, PodMonitor};
 pub use network_policy::NetworkPolicy;
 pub use policy::{

@@ -77,6 +77,9 @@ pub struct ZkEnsembleStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_image: Option<crate::RestoredImage>,
 
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_image: Option<crate::DefaultImage>,
+
     /// Apply level in use: the version of the rules by which members execute writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub apply_level: Option<u32>,

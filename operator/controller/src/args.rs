@@ -9,6 +9,7 @@ use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
+use zke_api::DefaultImage;
 
 use crate::ensemble::build::network_policy::OperatorPods;
 use crate::runtime::lease::LeaseTimes;
@@ -31,6 +32,14 @@ pub struct Args {
 
     #[command(flatten)]
     pub pods: OperatorPods,
+
+    /// Image repository for new ensembles whose spec names none.
+    #[arg(long, env = "SERVER_REPOSITORY", default_value_t = DefaultImage::default().repository)]
+    server_repository: String,
+
+    /// Pull secret for that repository, in the namespace of each ensemble; repeat for more.
+    #[arg(long = "server-pull-secret", env = "SERVER_PULL_SECRETS", value_delimiter = ',')]
+    server_pull_secrets: Vec<String>,
 
     /// Namespace of the Lease that decides which replica is active.
     #[arg(long, env = "POD_NAMESPACE", default_value = "default")]
@@ -67,6 +76,13 @@ pub enum LogFormat {
 }
 
 impl Args {
+    pub fn default_image(&self) -> DefaultImage {
+        DefaultImage {
+            repository: self.server_repository.clone(),
+            pull_secrets: self.server_pull_secrets.clone(),
+        }
+    }
+
     pub fn lease_times(&self) -> LeaseTimes {
         LeaseTimes::from_seconds(
             self.lease_duration_seconds,

@@ -119,6 +119,7 @@ async fn watch(args: &Args, clients: &Clients, metrics: &Metrics, memory: &Arc<M
         holder: args.identity.clone(),
         release: second_operator::manager(&args.lease_namespace, &args.lease_name),
         pods: args.pods.clone(),
+        default_image: args.default_image(),
         memory: Arc::clone(memory),
         update_slots: UpdateSlots::new(args.max_concurrent_updates),
         backups: Default::default(),

@@ -22,7 +22,7 @@ use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 use kube::{Api, Client, ResourceExt};
 use prometheus::HistogramTimer;
-use zke_api::{ZkEnsemble, ZkEnsembleStatus};
+use zke_api::{DefaultImage, ZkEnsemble, ZkEnsembleStatus};
 use zke_plan::{OperationKind, Step};
 
 use crate::ensemble::act::Actor;
@@ -57,6 +57,7 @@ pub struct Ensembles {
     /// The field manager under which this release writes statuses.
     pub release: String,
     pub pods: OperatorPods,
+    pub default_image: DefaultImage,
     pub memory: Arc<Memory>,
     pub update_slots: UpdateSlots,
     pub backups: Backups,
@@ -70,6 +71,7 @@ impl Ensembles {
             holder: String::new(),
             release: String::new(),
             pods: Default::default(),
+            default_image: Default::default(),
             memory: Arc::new(Memory::new(Instant::now())),
             update_slots: UpdateSlots::new(1),
             backups: Default::default(),
@@ -141,10 +143,13 @@ impl Run<'_> {
     /// Resolves the remaining inputs of the pod template. While the template is refused, the pods keep their version.
     async fn resolve_pods(&mut self) -> Result<(), Error> {
         let ensemble = &mut self.ensemble;
-        if !ensemble.has_begun() {
-            let mut object = self.object.clone();
-            object.status.get_or_insert_default().restored_image =
-                restored_image(&self.context.client, ensemble).await?;
+        if !ensemble.is_initialized() {
+            let (mut object, default) = (self.object.clone(), &self.ensembles.default_image);
+            let status = object.status.get_or_insert_default();
+            status.default_image = Some(default.clone());
+            if !ensemble.has_begun() {
+                status.restored_image = restored_image(&self.context.client, ensemble, default).await?;
+            }
             *ensemble = Ensemble::resolve(object);
         }
         ensemble.pod_ids = PodIds::read(&self.context.client, &ensemble.names.namespace).await?;

@@ -15,7 +15,8 @@ use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, PostParams
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;
 use zke_api::{
-    Bootstrap, Restore, RestoredImage, ServerClaim, StoredArchive, Unresolved, ZkBackup, ZkEnsemble,
+    Bootstrap, DefaultImage, Restore, RestoredImage, ServerClaim, StoredArchive, Unresolved, ZkBackup,
+    ZkEnsemble,
 };
 use zke_plan::backup::JobState as OfJob;
 use zke_plan::{EnsembleId, JobState, MemberId};
@@ -317,9 +318,16 @@ enum ArchiveLookup {
 }
 
 /// Returns the image that a new ensemble takes from the ZkBackup in its spec.
-pub async fn restored_image(client: &Client, ensemble: &Ensemble) -> Result<Option<RestoredImage>, Error> {
+pub async fn restored_image(
+    client: &Client,
+    ensemble: &Ensemble,
+    default: &DefaultImage,
+) -> Result<Option<RestoredImage>, Error> {
     let Some(bootstrap) = &ensemble.spec.bootstrap else { return Ok(None) };
-    Ok(named_backup(client, ensemble, bootstrap).await?.as_ref().and_then(image::of_backup))
+    Ok(named_backup(client, ensemble, bootstrap)
+        .await?
+        .as_ref()
+        .and_then(|backup| image::of_backup(backup, default)))
 }
 
 async fn named_backup(

@@ -35,7 +35,7 @@ pub struct Ensemble {
     pub spec: ZkEnsembleSpec,
     /// The status as it was read, with limits on its counts and lists. The next status replaces it.
     pub status: ZkEnsembleStatus,
-    /// The version of the servers: from the spec, otherwise the one that this ensemble already has, otherwise the
+    /// The version of the servers: from the spec, otherwise the one that this ensemble has run, otherwise the
     /// operator's version.
     pub version: String,
     /// Every change of this value restarts all members.
@@ -60,17 +60,20 @@ impl Ensemble {
         status.templates.truncate(TEMPLATES_MAX);
         status.kept_volumes.truncate(HISTORY_MAX);
         status.restored_image.take_if(|_| spec.image != Image::default());
+        let has_run = status.replicas.is_some() || status.current_version.is_some();
         let version = spec
             .version
             .clone()
             .or_else(|| status.settled_version.clone())
             .or_else(|| Some(status.restored_image.as_ref()?.version.clone()))
-            .or_else(|| status.target_version.clone())
+            .or_else(|| status.target_version.clone().filter(|_| has_run))
             .unwrap_or_else(|| env!("CARGO_PKG_VERSION").to_owned());
         if let Some(restored) = &status.restored_image {
             spec.image = restored.image.clone();
             spec.image.digest.take_if(|_| version != restored.version);
+            spec.image.tag.take_if(|_| version != restored.version);
         }
+        spec.image = status.default_image.clone().unwrap_or_default().complete(spec.image);
         let annotation = |name| metadata.annotations.as_ref().and_then(|all| all.get(name)).cloned();
         Self {
             restarted_at: annotation(RESTARTED_AT_ANNOTATION),
@@ -96,10 +99,10 @@ impl Ensemble {
 
     /// The image that members run.
     pub fn image(&self) -> String {
-        let repository = &self.spec.image.repository;
+        let repository = self.spec.image.repository.as_deref().unwrap_or_default();
         match &self.spec.image.digest {
             Some(digest) => format!("{repository}@{digest}"),
-            None => format!("{repository}:{}", self.version),
+            None => format!("{repository}:{}", self.spec.image.tag.as_ref().unwrap_or(&self.version)),
         }
     }
 

@@ -1,15 +1,22 @@
 //! Takes the image of an ensemble from a container or from a backup. Pure.
 
-use zke_api::{Image, RestoredImage, ZkBackup};
+use zke_api::{DefaultImage, Image, RestoredImage, ZkBackup};
 
-/// Sets the repository and the digest from the image of a container. Returns its tag, if that is a version.
+/// Makes `image` name the image of a container. A tag that stands for the version is returned instead of set.
 pub fn adopt<'a>(image: &mut Image, reference: &'a str) -> Option<&'a str> {
     let (name, digest) =
         reference.split_once('@').map_or((reference, None), |(name, digest)| (name, Some(digest)));
     let (repository, tag) = name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((name, ""));
-    image.repository = repository.to_owned();
+    image.repository = Some(repository.to_owned());
     image.digest = digest.map(str::to_owned);
-    (numbers(tag).len() == 3).then_some(tag)
+    let is_version = image.tag.as_deref() != Some(tag)
+        && numbers(tag).len() == 3
+        && tag.split('-').next().is_some_and(|start| start.matches('.').count() >= 2)
+        && !tag.contains('_');
+    if digest.is_none() {
+        image.tag = (!is_version && !tag.is_empty()).then(|| tag.to_owned());
+    }
+    is_version.then_some(tag)
 }
 
 /// Returns the numbers by which versions are ordered.
@@ -18,11 +25,31 @@ pub fn numbers(version: &str) -> Vec<u64> {
 }
 
 /// Returns the image that made a backup. `None` if the default image can replace it.
-pub fn of_backup(backup: &ZkBackup) -> Option<RestoredImage> {
+pub fn of_backup(backup: &ZkBackup, default: &DefaultImage) -> Option<RestoredImage> {
     let status = backup.status.as_ref()?;
     let artifact = status.artifact.as_ref()?;
     let mut image = backup.recorded_spec().map(|record| record.spec.image).unwrap_or_default();
     let version = adopt(&mut image, status.image.as_ref()?).unwrap_or(&artifact.server_version).to_owned();
     let is_newer = numbers(&version) > numbers(env!("CARGO_PKG_VERSION"));
-    (is_newer || image != Image::default()).then_some(RestoredImage { image, version })
+    (is_newer || image != default.complete(Image::default())).then_some(RestoredImage { image, version })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tag_is_either_the_version_or_kept_in_the_image() {
+        for (tag, is_version) in [
+            ("1.2.3", true),
+            ("1.2.3-rc.1", true),
+            ("nightly", false),
+            ("2027-01-15", false),
+            ("4.5.6", false),
+        ] {
+            let mut image = Image { tag: Some("4.5.6".to_owned()), ..Image::default() };
+            assert_eq!(adopt(&mut image, &format!("own:5000/zkd:{tag}")), is_version.then_some(tag));
+            assert_eq!(image.tag.as_deref(), (!is_version).then_some(tag));
+        }
+    }
 }

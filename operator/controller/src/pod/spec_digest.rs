@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use zke_api::{Image, Resources, Scheduling, Server, ZkEnsembleSpec};
+use zke_api::{DefaultImage, Image, Resources, Scheduling, Server, ZkEnsembleSpec};
 
 use crate::model::ensemble::Ensemble;
 use crate::pod::live;
@@ -65,7 +65,7 @@ pub fn digest_with_live_settings(ensemble: &Ensemble) -> String {
         "restartedAt": null,
         "podTemplate": null,
         "access": null,
-        "image": Image::default(),
+        "image": DefaultImage::default().complete(Image::default()),
         "server": Server::default(),
         "scheduling": Scheduling::default(),
         "resources": Resources::default(),

@@ -250,7 +250,7 @@ async fn the_spec_is_recorded_with_the_running_image_and_without_secrets() {
     assert!(!text.contains("hunter2") && !text.contains('$'), "{text}");
     let zke_api::RecordedSpec { spec, omitted, .. } = backup(&cluster).recorded_spec().unwrap();
     assert_eq!(
-        (spec.image.repository.as_str(), spec.version.as_deref()),
+        (spec.image.repository.as_deref().unwrap(), spec.version.as_deref()),
         ("r.example:5000/zkd", Some("1.2.3"))
     );
     assert_eq!(
@@ -278,7 +278,7 @@ async fn a_restore_takes_the_image_and_the_user_from_the_backup() {
         assert_eq!(found.writer.and_then(|writer| writer.run_as_user), user);
     }
     let pod = |image: Value| {
-        let status = json!({"restoredImage": crate::model::image::of_backup(&backup)});
+        let status = json!({"restoredImage": crate::model::image::of_backup(&backup, &Default::default())});
         let spec = json!({"replicas": 1, "storage": {"size": "1Gi"}, "image": image});
         let new = Ensemble::resolve(
             serde_json::from_value(json!({"metadata": {}, "spec": spec, "status": status})).unwrap(),

@@ -2,6 +2,7 @@
 //! the order of the writes, which ones a refusal prevents, and what the status says.
 
 mod cluster;
+mod images;
 mod restores;
 mod store;
 

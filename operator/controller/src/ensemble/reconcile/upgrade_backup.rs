@@ -62,14 +62,19 @@ fn before_upgrade(ensemble: &Ensemble, in_use: &[PodTemplateSpec]) -> Option<Ens
     let image_of = |pods: &PodTemplateSpec| objects::server(pods.spec.as_ref()?)?.image.clone();
     let (status, latched) = (&ensemble.status, in_use.first()?);
     let mut present = ensemble.clone();
-    image::adopt(&mut present.spec.image, &image_of(latched)?);
     present.version = status.target_version.clone()?;
+    if let Some(tag) =
+        image::adopt(&mut present.spec.image, &image_of(latched)?).filter(|tag| *tag != present.version)
+    {
+        present.spec.image.tag = Some(tag.to_owned());
+    }
     // Other changes may need the new version, and would restart each healthy member twice.
     present.restarted_at = restarted_at(latched);
     present.spec.update_policy.type_ = PolicyType::Manual;
 
-    let is_changed =
-        present.version != ensemble.version || present.spec.image.digest != ensemble.spec.image.digest;
+    let is_changed = present.version != ensemble.version
+        || present.spec.image.digest != ensemble.spec.image.digest
+        || present.spec.image.tag != ensemble.spec.image.tag;
     let is_revert = image::numbers(&ensemble.version) < image::numbers(&present.version)
         || in_use.iter().any(|pods| image_of(pods) == Some(ensemble.image()));
     let is_running = status.operation.as_ref().is_some_and(|it| it.type_ == OperationKind::Update.name())

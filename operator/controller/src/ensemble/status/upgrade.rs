@@ -31,9 +31,13 @@ pub(super) fn report_upgrade(
         revertible_until: Time(end(ensemble, since)),
     });
     // A new ensemble begins at the newest level of its version. That version is certain only when every member runs it,
-    // and an image digest may refer to any version.
+    // and an image tag or digest may refer to any version.
     let has_begun = *decision == Decision::Done && ensemble.status.settled_version.is_none();
-    if has_begun && status.upgrade.is_none() && ensemble.spec.image.digest.is_none() {
+    if has_begun
+        && status.upgrade.is_none()
+        && ensemble.spec.image.digest.is_none()
+        && ensemble.spec.image.tag.is_none()
+    {
         finalize(status, ensemble);
     }
 }

@@ -24,6 +24,8 @@ pub struct Cluster {
     pub members: u32,
     /// Changes the answer of each member.
     pub change: fn(&mut StatusResponse),
+    /// The operator's default for new ensembles.
+    pub repository: &'static str,
 }
 
 impl Cluster {
@@ -40,7 +42,7 @@ impl Cluster {
             ENSEMBLE,
             json!({"apiVersion": "zkensemble.dev/v1alpha1", "kind": "ZkEnsemble", "spec": spec}),
         );
-        Self { store, members: 3, change: |_| {} }
+        Self { store, members: 3, change: |_| {}, repository: "ghcr.io/zkensemble/zkd" }
     }
 
     pub fn status(&self) -> &Value {
@@ -99,7 +101,8 @@ impl Cluster {
         let store =
             Arc::new(Mutex::new(Store { refused, writes: Vec::new(), objects: self.store.objects.clone() }));
         let context = fake_context(store::client(store.clone())).await;
-        let ensembles = Ensembles::for_test();
+        let mut ensembles = Ensembles::for_test();
+        ensembles.default_image.repository = self.repository.to_owned();
         Box::pin(ensembles.reconcile(&context, &self.object())).await.map(drop).unwrap();
         Self { store: std::mem::take(&mut store.lock().unwrap()), ..*self }
     }
