@@ -98,7 +98,9 @@ persistence:
   # The size also limits the tree, which is held in memory: 8Gi allows 2.8 GiB, which need about 3.7 GiB of memory.
   # 1Gi allows 304 MiB, which need about 400 MiB. See "Memory" in docs/reference/sizing.md.
   size: 8Gi
+  # "-" for prepared volumes without a class.
   storageClass: ""
+  selector: {}
   labels: {}
   annotations: {}
 

@@ -76,17 +76,14 @@ image is ignored, because it names ZooKeeper or the tag latest: set image.regist
 {{- define "zke.spec.storage" -}}
 {{- $persistence := .values.persistence }}
 {{- $class := coalesce .values.global.storageClass $persistence.storageClass .values.global.defaultStorageClass }}
-{{- if eq (toString $class) "-" }}
-persistence.storageClass "-" is ignored: the claims get the default class, if the cluster has one.
-  {{- $class = "" }}
-{{- end }}
-{{- $storage := dict "size" ($persistence.size | default "8Gi") "storageClassName" $class "claimMetadata" (pick $persistence "labels" "annotations") }}
+{{- $storage := dict "size" ($persistence.size | default "8Gi") "storageClassName" $class "selector" $persistence.selector "claimMetadata" (pick $persistence "labels" "annotations") }}
 {{- if eq (toString $persistence.enabled) "false" }}
 persistence.enabled is false, but members need volumes: claims are created, and deleted with the release.
   {{- $_ := set $storage "retention" (dict "whenDeleted" "Delete" "whenScaled" "Delete") }}
 {{- end }}
 {{- include "zke.compact" $storage.claimMetadata }}
 {{- include "zke.compact" $storage }}
+{{- if eq (toString $class) "-" }}{{ $_ := set $storage "storageClassName" "" }}{{ end }}
 {{- $_ := set .spec "storage" $storage }}
 
 {{- /* Applications must never find an empty tree under the old names. Helm stops here before it deletes any server. */}}

@@ -48,6 +48,8 @@ const TRANSLATIONS: [(&str, &str, &str); 24] = [
     ("podLabels.build=20250101", "/podTemplate/metadata/labels/build", r#""20250101""#),
     ("global.imageRegistry=r.example", "/image/repository", r#""r.example/zkensemble/zkd""#),
     ("global.imageRegistry=docker.io", "/image/repository", "null"),
+    ("persistence.storageClass=-", "/storage/storageClassName", r#""""#),
+    ("persistence.selector.matchLabels.disk=ssd", "/storage/selector/matchLabels/disk", r#""ssd""#),
     ("image.tag=nightly", "/image/tag", r#""nightly""#),
     ("image.tag=20270115", "/image/tag", r#""20270115""#),
     ("auth.client.enabled=true,auth.client.serverUsers=a", "/auth/requireAuthentication", "true"),

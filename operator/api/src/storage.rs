@@ -1,5 +1,6 @@
 //! The storage of a member, and what happens to it when it is no longer needed.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
@@ -33,11 +34,15 @@ pub struct Storage {
     #[schemars(schema_with = "size_schema")]
     pub size: Quantity,
 
-    /// Storage class of the volumes. Defaults to the cluster's default class. A change replaces the members one at a
-    /// time. Removing the field replaces no member.
+    /// Storage class of the volumes. Defaults to the cluster's default class; "" means no class. A change
+    /// replaces the members one at a time. Removing the field replaces no member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 253))]
+    #[schemars(length(max = 253))]
     pub storage_class_name: Option<String>,
+
+    /// Labels of the prepared PersistentVolumes that the claims may use. A change affects no claim that has a volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub selector: Option<LabelSelector>,
 
     /// VolumeAttributesClass of the volumes, for example for more IOPS. A change is applied in place. When absent,
     /// volumes keep their current class.

@@ -10,6 +10,7 @@ use zke_api::{Quantity, REPLACE_ANNOTATION, Storage};
 
 use crate::model::ensemble::Ensemble;
 use crate::model::names::INSTANCE_LABEL;
+use crate::text::digest;
 
 /// Annotation on a claim: the class, size and attributes that the spec asked for at its creation. A claim that a
 /// webhook has changed would otherwise be replaced again and again.
@@ -26,7 +27,17 @@ pub fn created_for(storage: &Storage) -> String {
         name(&storage.storage_class_name),
         storage.size.0,
         name(&storage.volume_attributes_class_name)
-    )
+    ) + &choice_of_volumes(storage)
+}
+
+/// Returns the end of both annotations. It is empty unless the spec asks for prepared volumes.
+fn choice_of_volumes(storage: &Storage) -> String {
+    let is_prepared = storage.selector.is_some() || storage.storage_class_name.as_deref() == Some("");
+    if is_prepared {
+        format!("/{}/{}", storage.storage_class_name.is_some(), digest(&storage.selector))
+    } else {
+        String::new()
+    }
 }
 
 /// Describes a request for more than the size of the claim's volume.
@@ -130,7 +141,11 @@ pub fn is_from_template(claim: &PersistentVolumeClaim) -> bool {
 /// Whether the claim has no volume yet, or has a volume that was created empty for it, at any time.
 fn began_empty(claim: &PersistentVolumeClaim) -> bool {
     let Some(spec) = &claim.spec else { return false };
-    let is_chosen = spec.data_source.is_some() || spec.data_source_ref.is_some() || spec.selector.is_some();
+    // The selector of the spec describes spare volumes. Any other may name a restored one.
+    let asked = claim.annotations().get(CREATED_FOR_ANNOTATION);
+    let is_selected =
+        spec.selector.is_some() && !asked.is_some_and(|asked| asked.ends_with(&digest(&spec.selector)));
+    let is_chosen = spec.data_source.is_some() || spec.data_source_ref.is_some() || is_selected;
     !is_chosen && (spec.volume_name.is_none() || is_provisioned(claim))
 }
 
@@ -142,7 +157,7 @@ pub fn has_outdated_claims(ensemble: &Ensemble, set: &StatefulSet) -> bool {
     // Release 0.1 did not write the annotation.
     let settings = |claim: &PersistentVolumeClaim| {
         let spec = claim.spec.clone().unwrap_or_default();
-        (requested_bytes(claim), spec.storage_class_name, spec.volume_attributes_class_name)
+        (requested_bytes(claim), spec.storage_class_name, spec.volume_attributes_class_name, spec.selector)
     };
     let template = set.spec.as_ref().and_then(|spec| spec.volume_claim_templates.as_ref()?.first());
     template.is_some_and(|template| settings(template) != settings(&claim_template(ensemble)))
@@ -154,7 +169,7 @@ pub fn claim_settings(ensemble: &Ensemble) -> String {
     let asked = (&storage.size, &storage.storage_class_name, &metadata.labels, &metadata.annotations);
     // Without attributes, the text is the same as in earlier releases.
     let attributes = storage.volume_attributes_class_name.as_deref().unwrap_or_default();
-    serde_json::to_string(&asked).expect("a spec is plain data") + attributes
+    serde_json::to_string(&asked).expect("a spec is plain data") + attributes + &choice_of_volumes(storage)
 }
 
 pub fn claim_template(ensemble: &Ensemble) -> PersistentVolumeClaim {
@@ -174,6 +189,7 @@ pub fn claim_template(ensemble: &Ensemble) -> PersistentVolumeClaim {
         spec: Some(PersistentVolumeClaimSpec {
             access_modes: Some(vec!["ReadWriteOnce".to_owned()]),
             storage_class_name: storage.storage_class_name.clone(),
+            selector: storage.selector.clone(),
             volume_attributes_class_name: storage.volume_attributes_class_name.clone(),
             resources: Some(VolumeResourceRequirements {
                 requests: Some([("storage".to_owned(), (&storage.size).into())].into()),

@@ -77,7 +77,7 @@ impl Volumes {
         let needed_class = storage
             .storage_class_name
             .as_ref()
-            .filter(|class| claims.count() > 0 && !has_static_volume(class));
+            .filter(|class| !class.is_empty() && claims.count() > 0 && !has_static_volume(class));
         let class_missing = match needed_class {
             Some(class) => {
                 matches!(Api::<StorageClass>::all(client.clone()).get_metadata_opt(class).await, Ok(None))
