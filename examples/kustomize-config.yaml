@@ -52,6 +52,7 @@ nameReference:
   - {kind: ZkRestore, path: spec/safetyBackup/destination/encryption/secretRef/name}
   - {kind: ZkRestore, path: spec/safetyBackup/destination/s3/caSecretRef/name}
   - {kind: ZkRestore, path: spec/safetyBackup/destination/s3/credentialsSecretRef/name}
+  - {kind: ZkUser, path: spec/passwordSecretRef/name}
   - {kind: ZkEnsemble, path: spec/podTemplate/spec/volumes/secret/secretName}
   - {kind: ZkEnsemble, path: spec/podTemplate/spec/containers/env/valueFrom/secretKeyRef/name}
   - {kind: ZkEnsemble, path: spec/podTemplate/spec/containers/envFrom/secretRef/name}

@@ -11,10 +11,16 @@ auth: clients without a password are refused, because auth.client.serverUsers is
 auth: as with Bitnami's chart, clients without a password can connect. To refuse them, set ensemble.spec.auth.requireAuthentication.
   {{- end }}
   {{- $client := .values.auth.client }}
+  {{- if and $client.existingSecret (not (.own.auth).usersSecretRef) }}
+    {{- $names := regexFindAll "[^,;\\s]+" (join "," ($client.serverUsers | default $client.clientUser)) -1 }}
+    {{- if not $names }}{{ fail "auth.client has no user: set clientUser or serverUsers" }}{{ end }}
+    {{- $_ := set .spec.auth.usersSecretRef "name" (tpl $client.existingSecret .root) }}
+    {{- $_ := set .spec.auth "usersInKey" (dict "names" $names "key" (empty $client.serverUsers | ternary "client-password" "server-password")) }}
+  {{- end }}
   {{- $areGiven := or (.own.auth).usersSecretRef $client.existingSecret (and $client.clientPassword (or $client.serverPasswords (not $client.serverUsers))) }}
   {{- /* Without a cluster, `lookup` does not even return an empty list. */}}
   {{- if not (or $areGiven (lookup "v1" "Service" (include "zke.namespace" .root) "")) }}
-auth: generated passwords change with each render, because helm template and Argo CD read no Secrets. Set auth.client.clientPassword and serverPasswords, or ensemble.spec.auth.usersSecretRef.name.
+auth: generated passwords change with each render, because helm template and Argo CD read no Secrets. Set auth.client.existingSecret, or auth.client.clientPassword and serverPasswords.
   {{- end }}
 {{- else if or (.values.auth.client).serverUsers (.values.auth.client).clientUser }}
 The users of auth.client are ignored: set auth.client.enabled.

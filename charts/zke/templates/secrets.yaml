@@ -8,9 +8,8 @@
 {{- if and $auth.existingSecret (hasSuffix "-client-auth" $secret) (include "zke.isOwn" (list . $live)) (not $isKept) }}
   {{- fail (print "cannot use Secret " $secret " as auth.client.existingSecret: the chart has created it, so Helm would delete it. Run `kubectl --namespace " (include "zke.namespace" .) " annotate secret " $secret " helm.sh/resource-policy=keep`, and then this command again") }}
 {{- end }}
-{{- if and $auth.existingSecret (not $found) }}
-  {{- fail (print "cannot read Secret " $secret ", which auth.client.existingSecret names: create it first. helm template and Argo CD read no Secrets: there, set ensemble.spec.auth.usersSecretRef.name") }}
-{{- end }}
+{{- /* With an existingSecret, the Secret with names is only a copy for applications. */}}
+{{- if or $found (not $auth.existingSecret) }}
 {{- range $key, $value := pick $auth "clientPassword" "serverPasswords" }}
   {{- if kindIs "float64" $value }}{{ $_ := set $auth $key (toJson $value) }}{{ end }}
 {{- end }}
@@ -62,4 +61,5 @@ data:
   {{- if or (gt (len $password) 512) (regexMatch "\\p{Cc}" $password) }}{{ fail (print "auth.client: the password of " $user " must have at most 512 bytes, and no tab or line break") }}{{ end }}
   {{ quote $user }}: {{ b64enc $password | quote }}
   {{- end }}
+{{- end }}
 {{- end }}

@@ -19,6 +19,10 @@ pub struct Auth {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub users_secret_ref: Option<SecretRef>,
 
+    /// Read the passwords from one key of usersSecretRef, as in the Secret of Bitnami's chart. Other keys are ignored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub users_in_key: Option<UsersInKey>,
+
     /// Accept service account tokens with the audience zkensemble://NAMESPACE/NAME of this ensemble: `addauth k8s TOKEN`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service_accounts: Option<ServiceAccounts>,
@@ -39,12 +43,23 @@ impl Default for Auth {
         Self {
             super_digest_secret_ref: None,
             users_secret_ref: None,
+            users_in_key: None,
             service_accounts: None,
             require_authentication: false,
             require_client_cert: false,
             enforce_acl: true,
         }
     }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UsersInKey {
+    /// The key. Several passwords are separated by commas, semicolons or spaces.
+    #[schemars(length(min = 1, max = 253))]
+    pub key: String,
+    /// The users, in the order of their passwords.
+    #[schemars(length(min = 1), inner(length(max = 253), pattern("^[-._a-zA-Z0-9]+$")))]
+    pub names: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

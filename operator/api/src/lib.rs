@@ -39,7 +39,7 @@ mod tls;
 mod user;
 
 pub use archive::{StoredArchive, Unresolved};
-pub use auth::{AccessStatus, Auth, ServiceAccounts};
+pub use auth::{AccessStatus, Auth, ServiceAccounts, UsersInKey};
 pub use backup::{
     Artifact, BackupPhase, BackupSource, DeletionPolicy, EnsembleRef, JobUser, ZkBackup, ZkBackupSpec,
     ZkBackupStatus,
@@ -87,7 +87,7 @@ pub use status::{
 pub use storage::{Retention, RetentionPolicy, Storage};
 pub use store::{AzureStore, S3Store, STORE_CA_KEY, StoreAccess};
 pub use tls::{CaPhase, InternalTls, InternalTlsStatus, SecretRef, Tls, TlsStatus};
-pub use user::{Authentication, ZkUser, ZkUserSpec, ZkUserStatus};
+pub use user::{Authentication, PasswordRef, ZkUser, ZkUserSpec, ZkUserStatus};
 
 /// The API group of every kind.
 pub const GROUP: &str = "zkensemble.dev";

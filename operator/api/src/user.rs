@@ -26,7 +26,12 @@ use crate::{EnsembleRef, name};
         .message("in ZooKeeper, the user super has the rights of all SASL users: choose another name"),
     validation = Rule::new("!(has(self.spec.secretName) ? self.spec.secretName : self.metadata.name).matches('-(access|ca|(peer|operator|backup|restore|issued)-tls)$')")
         .message("the Secrets of ensembles have names with this ending: choose another spec.secretName"),
-    validation = Rule::new("self.spec == oldSelf.spec").message("the spec cannot change: create another ZkUser"),
+    validation = Rule::new("self.spec.ensembleRef == oldSelf.spec.ensembleRef && (!has(self.spec.authentication) || self.spec.authentication == oldSelf.spec.authentication) && (has(self.spec.secretName) ? self.spec.secretName : '') == (has(oldSelf.spec.secretName) ? oldSelf.spec.secretName : '')")
+        .message("only passwordSecretRef can change: create another ZkUser"),
+    validation = Rule::new("!has(self.spec.passwordSecretRef) || has(self.spec.authentication) && self.spec.authentication == 'Password'")
+        .message("passwordSecretRef needs authentication: Password"),
+    validation = Rule::new("!has(self.spec.passwordSecretRef) || self.spec.passwordSecretRef.name != (has(self.spec.secretName) ? self.spec.secretName : self.metadata.name)")
+        .message("the operator creates a Secret of its own for this user: set spec.secretName to another name than passwordSecretRef has"),
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].status"),
     printcolumn(name = "Reason", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].reason"),
     printcolumn(name = "Ensemble", type_ = "string", json_path = ".spec.ensembleRef.name"),
@@ -48,6 +53,26 @@ pub struct ZkUserSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "name::of_secret")]
     pub secret_name: Option<String>,
+
+    /// Existing Secret with the password. The operator only reads it, and follows its changes. When absent, a password
+    /// is generated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password_secret_ref: Option<PasswordRef>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PasswordRef {
+    /// Name of the Secret.
+    #[schemars(schema_with = "name::of_secret")]
+    pub name: String,
+    /// Key of the password.
+    #[serde(default = "password_key")]
+    #[schemars(length(min = 1, max = 253))]
+    pub key: String,
+}
+
+fn password_key() -> String {
+    "password".to_owned()
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -59,7 +59,7 @@ pub enum Error {
     #[error("members need a certificate before they can serve TLS: {0}")]
     NoCertificate(String),
     #[error(
-        "Secret {secret} exists and does not belong to this ZkUser: nothing was changed. Delete it, or create the ZkUser with another spec.secretName"
+        "Secret {secret} exists and does not belong to this ZkUser: nothing was changed. Delete it, or create the ZkUser with another spec.secretName. To use its password, name it in spec.passwordSecretRef"
     )]
     SecretTaken { secret: String },
     #[error(

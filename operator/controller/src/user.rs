@@ -127,7 +127,13 @@ async fn provide(
     if access.is_none() || ensemble.client_tls().is_some() && files.server.is_none() {
         return Ok(State::NotPassed);
     }
-    let known = secrets::data(found.as_ref());
+    let mut known = secrets::data(found.as_ref());
+    if let Some(source) = &user.spec.password_secret_ref {
+        let Some(secret) = secrets::read(client, &namespace, &source.name).await? else {
+            return Ok(State::NoPassword(source.name.clone()));
+        };
+        credentials::copy_password(secret, source, &mut known)?;
+    }
     let mut data = if needs_ca {
         let Some(ca) = secrets::read_own(client, &ensemble, &names.users_ca_secret()).await? else {
             return Ok(State::NotPassed);

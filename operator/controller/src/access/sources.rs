@@ -9,11 +9,11 @@ use kube::ResourceExt;
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use zke_admin::users::SuperUser;
-use zke_api::USER_LABEL;
+use zke_api::{USER_LABEL, UsersInKey};
 use zke_net::pem::{self, PemError};
 
 use crate::access::files::ServerCertificate;
-use crate::certificates::secrets::{Data, text};
+use crate::certificates::secrets::{Data, bytes, text};
 use crate::certificates::signing::{Pair, Renew, is_due};
 
 /// The maximum size of one source. All sources together must fit into one Secret of 1 MiB, and the CAs into a TLS
@@ -30,6 +30,7 @@ pub enum Field {
     Certificate,
     CertManager,
     ClientCas,
+    Password,
 }
 
 impl Field {
@@ -41,6 +42,7 @@ impl Field {
             Field::Certificate => "tls.client.secretRef",
             Field::CertManager => "tls.client.certManager",
             Field::ClientCas => "tls.client.clientCASecretRef",
+            Field::Password => "passwordSecretRef",
         }
     }
 }
@@ -95,7 +97,28 @@ pub fn passwords(data: &Data) -> Result<BTreeMap<String, String>, String> {
     data.keys().map(|user| Ok((user.clone(), password(data, user)?))).collect()
 }
 
+pub fn passwords_in_key(
+    data: &Data,
+    UsersInKey { key, names }: &UsersInKey,
+) -> Result<BTreeMap<String, String>, String> {
+    let list = text(data, key).ok_or_else(|| format!("it needs a text in the key {key}"))?;
+    let separators: &[char] =
+        if names.len() == 1 { &['\r', '\n'] } else { &['\r', '\n', '\t', ' ', ',', ';'] };
+    let listed: Vec<_> = list.split(separators).filter(|part| !part.is_empty()).map(bytes).collect();
+    if listed.len() != names.len() {
+        return Err(format!(
+            "its key {key} needs one password for each user, {} in total, but has {}",
+            names.len(),
+            listed.len()
+        ));
+    }
+    passwords(&names.iter().cloned().zip(listed).collect())
+}
+
 pub fn password(data: &Data, key: &str) -> Result<String, String> {
+    if !data.contains_key(key) {
+        return Err(format!("it has no key {key}"));
+    }
     let is_valid =
         |text: &String| (1..=PASSWORD_MAX_BYTES).contains(&text.len()) && !text.contains(char::is_control);
     text(data, key).filter(is_valid).ok_or_else(|| {
@@ -238,5 +261,20 @@ mod tests {
             assert!(content(written.clone(), field).unwrap_err().contains("ZkUser eve"));
             assert!(content(Secret::default(), field).is_ok());
         }
+    }
+
+    #[test]
+    fn one_key_can_list_the_passwords_of_several_users() {
+        let read = |names: &[&str]| {
+            let users = UsersInKey {
+                key: "list".to_owned(),
+                names: names.iter().map(|name| name.to_string()).collect(),
+            };
+            format!("{:?}", passwords_in_key(&[("list".to_owned(), bytes("one, two\n"))].into(), &users))
+        };
+        assert_eq!(read(&["b", "a"]), r#"Ok({"a": "two", "b": "one"})"#);
+        assert_eq!(read(&["a"]), r#"Ok({"a": "one, two"})"#);
+        assert!(read(&["a", "b", "c"]).contains("3 in total, but has 2"));
+        assert!(read(&["a", "super"]).contains("rights of all users"));
     }
 }

@@ -1,12 +1,13 @@
 //! The content of a ZkUser's Secret. Pure, apart from the randomness of the keys.
 
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
-use zke_api::{TlsMode, ZkUser};
+use zke_api::{PasswordRef, TlsMode, ZkUser};
 
 use crate::access::files::Files;
-use crate::access::sources;
+use crate::access::sources::{self, Field};
 use crate::access::users::secret_name;
 use crate::certificates::secrets::{Data, bytes, insert, pair};
 use crate::certificates::signing::{Pair, join_pem, not_after};
@@ -38,6 +39,19 @@ pub fn with_password(user: &ZkUser, known: &Data, random: u128) -> Result<Data, 
     );
     let entries = [("username", name), ("password", password), ("jaas.conf", jaas)];
     Ok(entries.map(|(key, value)| (key.to_owned(), bytes(&value))).into())
+}
+
+/// Replaces the known password by that of the Secret which `source` names.
+pub fn copy_password(secret: Secret, source: &PasswordRef, known: &mut Data) -> Result<(), Error> {
+    let password = sources::content(secret, Field::Password)
+        .and_then(|data| sources::password(&data, &source.key))
+        .map_err(|problem| Error::Source {
+            secret: source.name.clone(),
+            field: Field::Password.path(),
+            problem,
+        })?;
+    known.insert("password".to_owned(), bytes(&password));
+    Ok(())
 }
 
 /// Adds the addresses and the CA with which a client finds and trusts the members.

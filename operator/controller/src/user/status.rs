@@ -13,6 +13,8 @@ use crate::error::Error;
 #[derive(Debug)]
 pub enum State {
     NoEnsemble,
+    /// The Secret with the password does not exist. Another controller may still create it.
+    NoPassword(String),
     /// The ensemble does not accept this kind of credentials.
     NotOffered,
     /// The credentials are not in the members' Secret.
@@ -80,6 +82,10 @@ impl State {
         let ensemble = format!("ZkEnsemble {}", user.spec.ensemble_ref.name);
         match self {
             Self::NoEnsemble => ("EnsembleNotFound", format!("there is no {ensemble} in this namespace")),
+            Self::NoPassword(secret) => (
+                "PasswordNotFound",
+                format!("there is no Secret {secret}: create it, or correct spec.passwordSecretRef"),
+            ),
             Self::NotOffered if user.spec.authentication == Authentication::Certificate => {
                 ("TLSDisabled", format!("a certificate needs TLS: set spec.tls.client.mode in {ensemble}"))
             }

@@ -119,9 +119,13 @@ impl Reader<'_> {
     }
 
     async fn read_users(&self, auth: &Auth, Files { users, .. }: &mut Files) -> [Result<(), Error>; 4] {
+        let passwords = |data: &Data| match &auth.users_in_key {
+            Some(list) => sources::passwords_in_key(data, list),
+            None => sources::passwords(data),
+        };
         let (super_user, listed, tokens, requested) = tokio::join!(
             self.named(Field::SuperUser, &auth.super_digest_secret_ref, sources::super_user),
-            self.named(Field::Users, &auth.users_secret_ref, sources::passwords),
+            self.named(Field::Users, &auth.users_secret_ref, passwords),
             self.read_tokens(auth.service_accounts.as_ref(), &mut users.tokens),
             users::credentials_of_all(self.client, self.ensemble),
         );
