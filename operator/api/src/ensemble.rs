@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::label::{NOT_THE_OPERATORS, THE_OPERATORS};
 use crate::storage::{METADATA_STAYS, SIZE_GROWS};
 use crate::{
-    Auth, Bootstrap, Image, Monitoring, NetworkPolicy, Quantity, ReplacePolicy, Resources, Server, Storage,
-    Tls, UpdatePolicy, ZkEnsembleStatus, label, resources,
+    Auth, Bootstrap, Image, Monitoring, NetworkPolicy, Quantity, ReplacePolicy, Resources, Server, Services,
+    Storage, Tls, UpdatePolicy, ZkEnsembleStatus, label, resources,
 };
 
 /// Compares the first two numbers, because the apply level does not change with the third.
@@ -194,44 +194,6 @@ pub struct ExtraMetadata {
     pub annotations: BTreeMap<String, String>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Services {
-    /// The Service that clients use.
-    #[serde(default)]
-    pub client: ClientService,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct ClientService {
-    /// Type of the Service.
-    #[serde(default, rename = "type")]
-    pub type_: ClientServiceType,
-    /// Annotations of the Service, for example for a load balancer.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(schema_with = "label::annotations")]
-    pub annotations: BTreeMap<String, String>,
-    /// Port of the Service. The port of the pods does not change.
-    #[serde(default = "client_port")]
-    #[schemars(range(min = 1, max = 65_535))]
-    pub port: u16,
-}
-
-impl Default for ClientService {
-    fn default() -> Self {
-        Self { type_: ClientServiceType::default(), annotations: BTreeMap::new(), port: client_port() }
-    }
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum ClientServiceType {
-    #[default]
-    ClusterIP,
-    NodePort,
-    LoadBalancer,
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PodDisruptionBudget {
@@ -295,10 +257,6 @@ fn pod_template_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
 
 fn cluster_domain() -> String {
     "cluster.local".to_owned()
-}
-
-const fn client_port() -> u16 {
-    2181
 }
 
 const fn enabled() -> bool {

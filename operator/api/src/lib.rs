@@ -32,6 +32,7 @@ mod resources;
 mod restore;
 mod schedule;
 mod server;
+mod services;
 mod status;
 mod storage;
 mod store;
@@ -54,8 +55,7 @@ pub use destination::{
 };
 pub use duration::Duration;
 pub use ensemble::{
-    AntiAffinity, ClientService, ClientServiceType, ExtraMetadata, PodDisruptionBudget, Scheduling, Services,
-    Spread, ZkEnsemble, ZkEnsembleSpec,
+    AntiAffinity, ExtraMetadata, PodDisruptionBudget, Scheduling, Spread, ZkEnsemble, ZkEnsembleSpec,
 };
 pub use extra_config::is_reserved_key;
 pub use image::{DefaultImage, Image, PullPolicy};
@@ -80,6 +80,7 @@ pub use schedule::{
     ZkBackupScheduleSpec, ZkBackupScheduleStatus,
 };
 pub use server::{Console, FourLetterWord, Limits, LogFormat, LogLevel, Logging, Server, Session};
+pub use services::{ClientService, ClientServiceType, ExternalEndpoint, Services, TrafficPolicy};
 pub use status::{
     Endpoints, Expectation, LastBackup, MemberRole, MemberState, MemberStatus, OperationStatus,
     RejectedTemplate, RemovalStatus, TemplateStatus, UpgradeStatus, ZkEnsembleStatus,

@@ -193,6 +193,8 @@ pub struct Endpoints {
     pub client: String,
     /// ConfigMap with the connection string.
     pub config_map: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external: Option<crate::ExternalEndpoint>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

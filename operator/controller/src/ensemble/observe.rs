@@ -5,6 +5,7 @@
 
 mod backoff;
 mod backups;
+mod external;
 pub mod labels;
 pub mod leadership;
 pub mod pod_state;
@@ -23,7 +24,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::ListParams;
 use kube::{Api, Client, Resource, ResourceExt};
 use zke_admin::v1::{self, LeaderStatusResponse, StatusResponse};
-use zke_api::{NAME_LABEL, ZkBackup};
+use zke_api::{ExternalEndpoint, NAME_LABEL, ZkBackup};
 use zke_net::tls::ClientIdentity;
 use zke_plan::{Consent, ORDINALS_MAX, Resize};
 
@@ -66,6 +67,7 @@ pub struct Observation {
     /// The ordinal of the leader, and its answer.
     pub leader: Option<(u32, LeaderStatusResponse)>,
     pub volumes: Volumes,
+    pub external: Option<ExternalEndpoint>,
     /// The consent to a recovery. It is read only while there is no leader.
     pub consent: Option<Consent>,
     /// The pods that may get the wanted template in place. Empty until that template is chosen.
@@ -157,6 +159,7 @@ impl Observation {
             backups,
             leader: None,
             volumes: Volumes::default(),
+            external: None,
             consent: None,
             resizes: BTreeMap::new(),
             lowering_failure: None,
@@ -165,6 +168,7 @@ impl Observation {
         };
         observation.unlabelled = labels::read(&pod_api, names, observation.ordinals_without_pod()).await;
         observation.volumes = Volumes::read(client, ensemble, &observation).await;
+        observation.external = external::read(client, ensemble, &observation).await;
         observation.ask_leader(ensemble).await;
         if observation.leader.is_none() {
             observation.consent = recoveries::consent(client, ensemble).await;

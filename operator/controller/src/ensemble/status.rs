@@ -62,6 +62,7 @@ pub fn next(
             ensemble.spec.services.client.port
         ),
         config_map: names.discovery(),
+        external: observation.external.clone(),
     });
     status.target_version = Some(ensemble.version.clone());
     if *decision == Decision::Done {

@@ -62,7 +62,8 @@ pub async fn follow(
         return Ok(None);
     }
     let before = Files::read(&secrets::data(found.as_ref()));
-    let (mut files, reader) = (before.clone(), Reader { client, ensemble: &used, now });
+    let external_hosts = observation.external.as_ref().map_or(&[][..], |external| &external.hosts);
+    let (mut files, reader) = (before.clone(), Reader { client, ensemble: &used, external_hosts, now });
     let mut outcomes = Vec::new();
     if let Some(tls) = used.client_tls() {
         outcomes.extend(reader.read_certificates(tls, &mut files).await);
@@ -101,6 +102,7 @@ pub fn part(outcome: &Result<Option<Report>, Error>) -> Part {
 struct Reader<'a> {
     client: &'a Client,
     ensemble: &'a Ensemble,
+    external_hosts: &'a [String],
     now: Timestamp,
 }
 
@@ -162,7 +164,8 @@ impl Reader<'_> {
         known: Option<&ServerCertificate>,
     ) -> Result<Option<ServerCertificate>, Error> {
         let read = |data: &Data| sources::server_certificate(data, self.now);
-        let hosts = [self.ensemble.names.client_host_names(), tls.extra_host_names.clone()].concat();
+        let mut hosts = [self.ensemble.names.client_host_names(), tls.extra_host_names.clone()].concat();
+        hosts.extend(self.external_hosts.iter().filter(|host| !tls.extra_host_names.contains(host)).cloned());
         if let Some(manager) = &tls.cert_manager {
             let issued =
                 cert_manager::request(self.client, self.ensemble, &manager.issuer_ref, &hosts).await?;

@@ -18,6 +18,10 @@ pub fn discovery(ensemble: &Ensemble, observation: &Observation) -> ConfigMap {
     if let Some((_, port)) = secure_port(ensemble, observation) {
         data.insert("ZOOKEEPER_TLS_HOSTS".to_owned(), hosts(ensemble, port));
     }
+    if let Some(external) = observation.external.clone() {
+        data.insert("ZOOKEEPER_EXTERNAL_HOSTS".to_owned(), external.client);
+        data.extend(external.tls.map(|hosts| ("ZOOKEEPER_EXTERNAL_TLS_HOSTS".to_owned(), hosts)));
+    }
     ConfigMap {
         metadata: ensemble.metadata(ensemble.names.discovery()),
         data: Some(data),

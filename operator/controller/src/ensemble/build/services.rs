@@ -43,14 +43,21 @@ pub fn client(ensemble: &Ensemble, observation: &Observation) -> Service {
         ClientServiceType::NodePort => "NodePort",
         ClientServiceType::LoadBalancer => "LoadBalancer",
     };
-    let mut ports = vec![service_port(CLIENT_PORT, i32::from(client.port))];
-    ports.extend(secure_port(ensemble, observation).map(|port| service_port(port, port.1)));
+    let on_nodes = |port, fixed: Option<u16>| ServicePort { node_port: fixed.map(i32::from), ..port };
+    let mut ports = vec![on_nodes(service_port(CLIENT_PORT, i32::from(client.port)), client.node_port)];
+    ports.extend(
+        secure_port(ensemble, observation)
+            .map(|port| on_nodes(service_port(port, port.1), client.tls_node_port)),
+    );
+    let ranges = &client.load_balancer_source_ranges;
     Service {
         metadata,
         spec: Some(ServiceSpec {
             type_: Some(type_.to_owned()),
             selector: Some(selector(ensemble)),
             ports: Some(ports),
+            load_balancer_source_ranges: (!ranges.is_empty()).then(|| ranges.clone()),
+            external_traffic_policy: client.external_traffic_policy.map(|policy| format!("{policy:?}")),
             ..ServiceSpec::default()
         }),
         ..Service::default()
