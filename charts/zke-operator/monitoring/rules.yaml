@@ -93,6 +93,15 @@ groups:
       summary: "The operator needs your help with {{ $labels.namespace }}/{{ $labels.ensemble }} ({{ $labels.reason }})."
       runbook_url: https://github.com/zkensemble/zkensemble/blob/main/docs/runbook.md#zkestalled
 
+  - alert: ZkeMajorityColocated
+    expr: |
+      group by (namespace, ensemble, reason) (zke_operator_ensemble_condition{type="MajorityColocated", status="True"})
+    for: 30m
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $labels.namespace }}/{{ $labels.ensemble }} stops if a single node or zone fails ({{ $labels.reason }})."
+      runbook_url: https://github.com/zkensemble/zkensemble/blob/main/docs/runbook.md#zkemajoritycolocated
+
   - alert: ZkeBackupTooOld
     expr: |
       max by (namespace, ensemble) (zke_operator_backup_due_timestamp_seconds)

@@ -32,7 +32,7 @@ metadata:
   name: {{ $name }}
   labels: {{- include "zke-operator.labels" . | nindent 4 }}
 rules: {{- include "zke-operator.rules" . | nindent 2 }}
-  # To replace a member: find out whether its node is lost and the new class exists, and keep its old volume.
+  # To find the zones of members. To replace a member: find out whether its node is lost and the new class exists, and keep its old volume.
   - apiGroups: [""]
     resources: [nodes]
     verbs: [list]

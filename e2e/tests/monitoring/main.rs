@@ -54,6 +54,7 @@ fn monitored_ensemble(scenario: &Scenario) -> Result<Ensemble<'_>> {
     let mut manifest = manifest(NAME, 3);
     manifest["spec"]["monitoring"] = json!({"podMonitor": {"enabled": true}});
     manifest["spec"]["server"] = json!({"limits": {"maxClientConnections": 10}});
+    manifest["spec"]["scheduling"] = json!({"antiAffinity": "Required"});
     // A smaller volume is short of space at almost the same time at which it is 80 % full.
     manifest["spec"]["storage"]["size"] = json!("3Gi");
     let ensemble = Ensemble::of_manifest(scenario, &manifest)?;

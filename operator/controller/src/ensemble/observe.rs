@@ -8,6 +8,7 @@ mod backups;
 mod external;
 pub mod labels;
 pub mod leadership;
+pub mod placement;
 pub mod pod_state;
 pub mod policies;
 mod recoveries;
@@ -31,6 +32,7 @@ use zke_plan::{Consent, ORDINALS_MAX, Resize};
 use crate::ensemble::admin::Member;
 pub use crate::ensemble::observe::backoff::Backoff;
 pub use crate::ensemble::observe::backups::Backups;
+use crate::ensemble::observe::placement::Placement;
 use crate::ensemble::observe::policies::Policies;
 use crate::ensemble::observe::volumes::Volumes;
 use crate::ensemble::restore::in_place::InPlace;
@@ -67,6 +69,8 @@ pub struct Observation {
     /// The ordinal of the leader, and its answer.
     pub leader: Option<(u32, LeaderStatusResponse)>,
     pub volumes: Volumes,
+    /// `None` if it is unknown, or an operation may still change it.
+    pub placement: Option<Placement>,
     pub external: Option<ExternalEndpoint>,
     /// The consent to a recovery. It is read only while there is no leader.
     pub consent: Option<Consent>,
@@ -159,6 +163,7 @@ impl Observation {
             backups,
             leader: None,
             volumes: Volumes::default(),
+            placement: None,
             external: None,
             consent: None,
             resizes: BTreeMap::new(),
@@ -168,7 +173,10 @@ impl Observation {
         };
         observation.unlabelled = labels::read(&pod_api, names, observation.ordinals_without_pod()).await;
         observation.volumes = Volumes::read(client, ensemble, &observation).await;
-        observation.external = external::read(client, ensemble, &observation).await;
+        (observation.external, observation.placement) = tokio::join!(
+            external::read(client, ensemble, &observation),
+            placement::read(client, ensemble, &observation)
+        );
         observation.ask_leader(ensemble).await;
         if observation.leader.is_none() {
             observation.consent = recoveries::consent(client, ensemble).await;

@@ -8,6 +8,7 @@ pub mod events;
 mod latch;
 mod members;
 pub mod metrics;
+mod placement;
 mod restores;
 pub mod second_operator;
 mod template_edits;
@@ -90,6 +91,9 @@ pub fn next(
     status.members = members;
     if let Some(backups) = &observation.backups {
         report_backups(&mut status, backups, now);
+    }
+    if let Some(placement) = &observation.placement {
+        placement::report_placement(&mut status, ensemble, placement, now);
     }
     for failure in failures {
         failure.report(&mut status, now);
