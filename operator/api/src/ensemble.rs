@@ -64,6 +64,7 @@ const VERSION_CAN_RUN: &str = "!has(self.spec.version) || !has(self.status) || !
         priority = 1
     ),
     printcolumn(name = "Op", type_ = "string", json_path = ".status.operation.type", priority = 1),
+    printcolumn(name = "Reason", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].reason"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
 #[serde(rename_all = "camelCase")]

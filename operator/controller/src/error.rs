@@ -231,6 +231,9 @@ impl Error {
                     other => chain(other),
                 };
                 match kind_of(source) {
+                    Kind::Refused if said.contains("must support resize") => format!(
+                        "{what}: {said}. Revert spec.storage.size, or replace each member: annotate its claim with zkensemble.dev/replace=true"
+                    ),
                     Kind::Refused => format!(
                         "{what}: the API server refuses it: {said}. Correct the spec, or the rule that is named here"
                     ),

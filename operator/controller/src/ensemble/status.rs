@@ -13,6 +13,7 @@ mod restores;
 pub mod second_operator;
 mod template_edits;
 mod upgrade;
+mod words;
 
 use jiff::Timestamp;
 use zke_api::{Endpoints, ZkEnsembleStatus};

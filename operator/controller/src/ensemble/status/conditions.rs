@@ -12,9 +12,10 @@ use crate::ensemble::observe::Observation;
 use crate::ensemble::status::diagnosis::group_by_cause;
 use crate::ensemble::status::members::accepts_clients;
 use crate::ensemble::status::template_edits;
+use crate::ensemble::status::words::describe_operation;
 use crate::model::ensemble::Ensemble;
 use crate::runtime::failure::OVERDUE;
-use crate::text::{pluralize, shortened};
+use crate::text::shortened;
 
 /// The operator cannot reach members whose pods are Ready.
 const UNREACHABLE: &str = "MembersUnreachable";
@@ -162,7 +163,13 @@ impl Report<'_> {
             }
             None if well * 2 > all => (ConditionStatus::Unknown, UNREACHABLE, self.explain_unreachable()),
             None if answers * 2 > all => {
-                let message = format!("{answers} of {all} members answer, and they have no leader yet");
+                let state = match self.waits_for() {
+                    Some(reason) if reason.needs_help() => {
+                        "but they have no leader and need your help: see the condition Stalled"
+                    }
+                    _ => "and they have no leader yet",
+                };
+                let message = format!("{answers} of {all} members answer, {state}");
                 (ConditionStatus::No, "NoLeader", message)
             }
             None => {
@@ -430,23 +437,6 @@ fn kind_reason(operation: &OperationStatus) -> &'static str {
         Some(OperationKind::PrepareRestore | OperationKind::Restore) => "Restoring",
         None => "Reconciling",
     }
-}
-
-fn describe_operation(operation: &OperationStatus) -> String {
-    let way = match OperationKind::from_name(&operation.type_) {
-        Some(OperationKind::Update | OperationKind::Hibernate | OperationKind::Wake) => "of",
-        Some(OperationKind::Replace | OperationKind::Recover) => "in an ensemble of",
-        Some(kind) if kind.is_restore() => "of",
-        _ => "to",
-    };
-    let mut text = format!("{} {way} {}", operation.type_, pluralize(operation.replicas as usize, "member"));
-    if let Some(step) = &operation.step {
-        text += &format!(", step {step}");
-    }
-    if let Some(target) = &operation.target {
-        text += &format!(" ({target})");
-    }
-    text
 }
 
 fn phase(

@@ -4,8 +4,8 @@ use kube::runtime::events::{Event, EventType};
 use zke_api::{CaPhase, ZkEnsembleStatus, condition};
 use zke_plan::{Reason, Step};
 
+use crate::ensemble::status::words::describe_step;
 use crate::kubernetes::events::event;
-use crate::text::pluralize;
 
 /// Returns the events for changed conditions.
 pub fn of_change(before: &ZkEnsembleStatus, after: &ZkEnsembleStatus) -> Vec<Event> {
@@ -76,18 +76,7 @@ pub fn of_change(before: &ZkEnsembleStatus, after: &ZkEnsembleStatus) -> Vec<Eve
 
 /// Returns the event for a step that was taken.
 pub fn of_step(step: &Step, target: Option<&str>) -> Event {
-    let note = match (step, target) {
-        (Step::Begin(operation), _) => {
-            let members = pluralize(operation.replicas as usize, "member");
-            format!("the operation {} begins: {members}", operation.kind.name())
-        }
-        (Step::Finish { replicas, .. }, _) => {
-            format!("the operation is done: {}", pluralize(*replicas as usize, "member"))
-        }
-        (step, Some(target)) => format!("{}: {target}", step.name()),
-        (step, None) => step.name().to_owned(),
-    };
-    event(EventType::Normal, step.name(), note)
+    event(EventType::Normal, step.name(), describe_step(step, target))
 }
 
 #[cfg(test)]

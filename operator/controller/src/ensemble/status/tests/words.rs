@@ -43,7 +43,7 @@ fn claims_without_a_volume_are_reported_with_the_reason() {
         format!(
             "Available=False Bootstrapping: the ensemble has not served clients yet\n\
              Ready=False PodsPending: waiting for members 0, 1, 2 to start. {why}\n\
-             Reconciling=True Bootstrapping: Bootstrap to 3 members: waiting for members 0, 1, 2 to start. {why}\n"
+             Reconciling=True Bootstrapping: creating 3 members: waiting for members 0, 1, 2 to start. {why}\n"
         )
     );
 }
@@ -213,7 +213,7 @@ fn the_status_of_a_hibernated_ensemble_explains_how_to_wake_it() {
         said(&status),
         "Available=False Hibernated: spec.hibernate is set, so no member runs\n\
          Ready=False PodsEnding: waiting for the pods to end\n\
-         Reconciling=True Hibernating: Hibernate of 3 members: waiting for the pods to end\n"
+         Reconciling=True Hibernating: stopping 3 members: waiting for the pods to end\n"
     );
     seen.pods.clear();
     // The operation stays in the status, and is not reported as overdue.
