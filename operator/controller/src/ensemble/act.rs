@@ -7,6 +7,7 @@ pub mod access;
 pub mod balance;
 mod disks;
 mod live_settings;
+pub mod missing_pods;
 pub mod monitoring;
 pub mod network_policies;
 pub mod passive;

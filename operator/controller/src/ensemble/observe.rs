@@ -222,7 +222,7 @@ impl Observation {
     }
 
     /// Returns the members of the StatefulSet whose pods were not found. A healthy ensemble has none.
-    fn ordinals_without_pod(&self) -> Vec<u32> {
+    pub fn ordinals_without_pod(&self) -> Vec<u32> {
         let members = self.replicas().unwrap_or(0).min(MEMBERS_MAX);
         (0..members).filter(|ordinal| !self.pods.contains_key(ordinal)).collect()
     }

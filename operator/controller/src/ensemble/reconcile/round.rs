@@ -17,7 +17,7 @@ use crate::certificates::secrets;
 use crate::ensemble::act::balance::close_connections;
 use crate::ensemble::act::passive::{apply_for_clients, apply_passive};
 use crate::ensemble::act::storage::{self, patch_claim_owners};
-use crate::ensemble::act::{access, monitoring, network_policies, resize, set_renewal};
+use crate::ensemble::act::{access, missing_pods, monitoring, network_policies, resize, set_renewal};
 use crate::ensemble::observe::Observation;
 use crate::ensemble::plan::template::{Revisions, WantedTemplate, effective_ensemble};
 use crate::ensemble::reconcile::requeue;
@@ -154,13 +154,15 @@ impl Run<'_> {
         if status::has_relevant_change(&ensemble.status, &next) && !doubtful {
             self.write(&next).await?;
         }
+        let retry =
+            missing_pods::retry(&self.context.client, ensemble, &round.observation, unchanged, now).await;
         let arriving = certificates.is_some_and(|certificates| certificates.is_pending);
         let interval = requeue::after(&round.decision, &next, unchanged, arriving, rand::random(), now);
         let attempts = failures.iter().map(|failure| failure.wait(now).max(AFTER_STEP));
         let outdated = (round.step().is_some() && !is_recent).then_some(AFTER_STEP);
         let again = doubtful.then_some(AFTER_MISSED_ANSWER);
         let sources = round.access.and_then(|_| access::Report::requeue_after(&next, now));
-        Ok(attempts.chain(sources).chain(outdated).chain(again).fold(interval, Duration::min))
+        Ok(attempts.chain(sources).chain(outdated).chain(again).chain(retry).fold(interval, Duration::min))
     }
 
     async fn next_status(
