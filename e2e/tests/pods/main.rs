@@ -4,6 +4,9 @@ mod chart;
 mod compose;
 mod examples;
 mod operator_chart;
+mod outside;
+mod own_parts;
+mod placement;
 mod template;
 
 use std::io::{Read, Write};

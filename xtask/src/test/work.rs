@@ -21,8 +21,9 @@ const ENSEMBLES: [&str; 4] = ["operations", "ensemble", "pods", "fields"];
 const TASKS: [&str; 4] = ["documents", "zke", "backup", "monitoring"];
 const ADD_ONS: [&str; 5] = ["life", "certificates", "network", "security", "import"];
 
-/// Their tests that stop or change the operator, or stop a node. They would disturb the other tests.
-const ALONE: [&str; 4] = [
+/// Their tests that stop or change the operator or a node. They would disturb the other tests.
+const ALONE: [&str; 5] = [
+    "placement::a_majority_on_one_node_or_in_one_zone_of_several_is_reported",
     "limits::the_operator_respects_watch_namespaces_and_max_concurrent_updates",
     "replace::a_member_whose_node_is_lost_gets_a_volume_on_another_node",
     "a_killed_operator_continues_its_operation",

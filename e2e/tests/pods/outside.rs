@@ -1,0 +1,55 @@
+//! Tests clients on this machine, which cannot resolve the names of the members.
+
+use std::fs;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::json;
+use zke_e2e::document::typed;
+use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest, uids};
+use zke_e2e::kubectl::wait_for;
+use zke_e2e::scenario::Scenario;
+use zke_kit::java::Java;
+use zke_kit::process::Running;
+use zke_kit::program::Program;
+use zke_kit::progress::Progress;
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
+fn a_client_outside_keeps_its_session_during_an_update() -> Result<()> {
+    let scenario = Scenario::open("outside")?;
+    let java = Java::build(&scenario.checkout.path("e2e/java"), &Progress::default())?;
+    let mut object = manifest("zk", 3);
+    // Kubernetes assigns the lowest node ports only on request.
+    object["spec"]["services"] = json!({"client": {"type": "NodePort", "nodePort": 30021, "tlsNodePort": 30022, "externalTrafficPolicy": "Local"}});
+    object["spec"]["tls"] = json!({"client": {"mode": "Optional"}});
+    let ensemble = Ensemble::of_manifest(&scenario, &object)?;
+    let discovery = scenario.get("configmaps/zk-discovery")?;
+    let hosts = |key: &str| discovery["data"][key].as_str().with_context(|| format!("{key} is missing"));
+    let (plain, secure) = (hosts("ZOOKEEPER_EXTERNAL_HOSTS")?, hosts("ZOOKEEPER_EXTERNAL_TLS_HOSTS")?);
+    ensure!(plain.ends_with(":30021") && secure.ends_with(":30022"), "{discovery}");
+    assert_eq!(ensemble.object()?["status"]["endpoints"]["external"]["client"], plain);
+    let ca = scenario.file("ca.crt");
+    fs::write(&ca, scenario.get("configmaps/zk-trust")?["data"]["ca.crt"].as_str().unwrap_or_default())?;
+    let list = format!("zke --hosts {secure} --ca '{}' ls /", ca.display());
+    wait_for("a verified connection", READY_LIMIT, || typed(&scenario, &list).map(Some))?;
+
+    let (command, log) = (java.command("dev.zkensemble.e2e.Outside"), scenario.fresh_file("curator.log")?);
+    let _client = Running(Program::new(&command[0]).args(&command[1..]).arg(plain).spawn(&log)?);
+    let next_write = || {
+        let seen = fs::read_to_string(&log)?.lines().count();
+        wait_for("a write of Curator", READY_LIMIT, || {
+            Ok(fs::read_to_string(&log)?
+                .lines()
+                .skip(seen)
+                .find(|line| line.starts_with("wrote "))
+                .map(str::to_owned))
+        })
+    };
+    let (first, pods) = (next_write()?, uids(&ensemble.pods()?));
+    ensure!(first.ends_with(plain), "{first}");
+    ensemble.patch(&json!({"spec": {"podTemplate": {"metadata": {"labels": {"updated": "yes"}}}}}))?;
+    ensemble.wait_until_ready()?;
+    ensure!(uids(&ensemble.pods()?).iter().all(|pod| !pods.contains(pod)), "a member was not restarted");
+    assert_eq!(next_write()?, first);
+    Ok(())
+}
