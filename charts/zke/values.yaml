@@ -175,3 +175,7 @@ tolerations: []
 topologySpreadConstraints: []
 priorityClassName: ""
 schedulerName: ""
+
+test:
+  # Labels with which the pod of `helm test` passes your network policies.
+  podLabels: {}

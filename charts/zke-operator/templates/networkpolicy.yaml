@@ -21,6 +21,7 @@ spec:
     - {port: 8080, protocol: TCP}
     {{- with .Values.networkPolicy.metricsFrom }}
     from: {{- toYaml . | nindent 4 }}
+    - podSelector: {matchLabels: {app.kubernetes.io/name: zke-operator-test}}
     {{- end }}
   {{- end }}
 {{- end }}

@@ -25,6 +25,7 @@ used:
   metrics.: [enabled]
   metrics.service.: [type, port, annotations]
   metrics.serviceMonitor.: [enabled, interval, additionalLabels, selector]
+  test.: [podLabels]
   pdb.: [create]
   serviceAccount.: [create, name]
 

@@ -36,7 +36,7 @@ secure.sendall(b'ruok')
 assert secure.recv(4) == b'imok'";
 
 /// Test cases: an argument of `--set`, a path in the spec, and the expected value there.
-const TRANSLATIONS: [(&str, &str, &str); 24] = [
+const TRANSLATIONS: [(&str, &str, &str); 28] = [
     ("replicaCount=2", "/replicas", "3"),
     ("replicaCount=0", "/hibernate", "true"),
     (
@@ -154,6 +154,13 @@ fn applications_of_bitnamis_chart_connect_unchanged() -> Result<()> {
     let ensembles =
         releases.map(|(release, _)| Ensemble::existing(&scenario, &format!("{release}-zookeeper")));
     ensembles.iter().try_for_each(Ensemble::wait_until_ready)?;
+    for (release, expected) in
+        [("bitnami kafka", "Mode: "), ("zke-system zke-operator", "accepts connections")]
+    {
+        let said = typed(&scenario, &format!("helm test --logs --namespace {release}"))?;
+        ensure!(said.contains(expected), "{said}");
+    }
+    scenario.kubectl.run("delete pod zke-operator-test --namespace zke-system")?;
     let upgrade = |values: &str| {
         let helm = "helm upgrade --namespace bitnami --dry-run=server --reuse-values";
         typed(&scenario, &format!("{helm} --set {values} kafka charts/zke"))

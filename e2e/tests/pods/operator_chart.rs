@@ -63,8 +63,9 @@ fn kubernetes_accepts_the_chart_with_a_version_of_flux() -> Result<()> {
         &scenario,
         &format!("helm package charts/zke-operator --version {version} --destination '{folder}'"),
     )?;
-    let render =
-        format!("helm template other '{folder}/zke-operator-{version}.tgz' --set crds.enabled=false");
+    let render = format!(
+        "helm template other '{folder}/zke-operator-{version}.tgz' --skip-tests --set crds.enabled=false"
+    );
     let created = typed(&scenario, &format!("{render} | kubectl create --dry-run=server --filename -"))?;
     ensure!(created.contains("deployment.apps/other-zke-operator"), "{created}");
     Ok(())

@@ -12,6 +12,7 @@ mod import;
 mod inspect;
 mod member;
 mod prune;
+mod reach;
 mod recover;
 mod replay;
 mod report;
@@ -60,6 +61,8 @@ pub enum Command {
     Check { file: PathBuf },
     /// Print the state of the running server with this configuration. The exit code is 1 if it does not accept writes
     Status(config::Arguments),
+    /// Wait until another server accepts writes. The exit code is 1 after the timeout
+    Reach(reach::Reach),
 }
 
 /// The destination of a command's report, besides stderr.
@@ -83,6 +86,7 @@ pub fn run(command: Command) -> ExitCode {
         Command::Inspect(inspect) => return run_inspect(&inspect),
         Command::Check { file } => return check(&file),
         Command::Status(arguments) => return status::run(&arguments),
+        Command::Reach(reach) => return status::print(reach.run()),
     };
     let report = outcome.unwrap_or_else(|failure| Report::from(*failure));
     let written = report.print_and_write(report_to.report.as_deref());

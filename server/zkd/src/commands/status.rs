@@ -2,7 +2,7 @@
 //! to its port for clients. It changes no file.
 
 use std::io::{Read as _, Write as _};
-use std::net::{TcpStream, ToSocketAddrs as _};
+use std::net::{TcpStream, ToSocketAddrs};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -16,7 +16,11 @@ use crate::ports::listener;
 const LIMIT: Duration = Duration::from_secs(10);
 
 pub fn run(arguments: &Arguments) -> ExitCode {
-    match ask(arguments) {
+    print(ask(arguments))
+}
+
+pub(super) fn print(answer: Result<String>) -> ExitCode {
+    match answer {
         Ok(answer) => {
             // A reader that stopped early, such as head, is not an error.
             let _ = std::io::stdout().write_all(answer.as_bytes());
@@ -35,10 +39,19 @@ fn ask(arguments: &Arguments) -> Result<String> {
     let port = config.clients.filter(|_| !config.security.requires_tls);
     let port = port.context("this server accepts only TLS: use /readyz on its HTTP port instead")?;
     let host = port.host.as_ref().filter(|host| !host.is_unspecified());
+    let address = (host.map_or("127.0.0.1", |host| host.as_str()), port.port);
+    ask_at(address, &port.to_string())
+}
+
+pub(super) fn connect(address: impl ToSocketAddrs) -> Result<TcpStream> {
+    let address = listener::preferred(address.to_socket_addrs()?).context("the name has no address")?;
+    Ok(TcpStream::connect_timeout(&address, LIMIT)?)
+}
+
+/// Like [`ask`]. `port` names the server in errors.
+pub(super) fn ask_at(address: impl ToSocketAddrs, port: &str) -> Result<String> {
     let exchange = || {
-        let found = (host.map_or("127.0.0.1", |host| host.as_str()), port.port).to_socket_addrs()?;
-        let address = listener::preferred(found).context("the name has no address")?;
-        let mut connection = TcpStream::connect_timeout(&address, LIMIT)?;
+        let mut connection = connect(address)?;
         connection.set_read_timeout(Some(LIMIT))?;
         connection.write_all(b"srvr")?;
         let mut answer = String::new();
