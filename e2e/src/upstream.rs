@@ -91,6 +91,14 @@ pub fn kubectl(progress: &Progress) -> Result<PathBuf> {
     Ok(folder.join("kubectl"))
 }
 
+/// Returns the only program of a package, after downloading it once per machine.
+pub fn program(package: Package, progress: &Progress) -> Result<PathBuf> {
+    let name = package.programs[0];
+    let folder = cache()?.join(format!("{name}-{}", key([package.sha256.as_bytes()])));
+    make_once(&folder, |folder| download(name, &[package], folder, progress))?;
+    Ok(folder.join(name))
+}
+
 struct Project {
     name: &'static str,
     packages: &'static [Package],

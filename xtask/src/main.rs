@@ -56,6 +56,10 @@ enum Command {
     /// Make all files of a release: images for amd64 and arm64, charts, the command line; see
     /// docs/internals/release.md.
     Release(release::Options),
+    /// Push the files of a release to a registry, and to GitHub.
+    Publish(release::publish::Options),
+    /// Write target/zke-operator.yaml, which installs the operator without Helm.
+    Manifest(release::manifest::Options),
     /// Compare the speed of zkd and Apache ZooKeeper; see docs/reference/benchmarks.md.
     Bench(bench::Options),
     /// Measure how long writes stop when a member fails, for zkd and Apache ZooKeeper; see
@@ -122,6 +126,8 @@ fn run() -> Result<()> {
             image::write(&checkout, profile, push_dir.as_deref(), &progress)
         }
         Command::Release(options) => release::run(&checkout, &options, &progress),
+        Command::Publish(options) => release::publish::run(&checkout, &options, &progress),
+        Command::Manifest(options) => release::manifest::run(&checkout, &options, &progress),
         Command::Bench(options) => bench::run(&checkout, &options, &progress),
         Command::Gaps(options) => gaps::run(&checkout, &options, &progress),
         Command::Console(task) => console::run(&checkout, task, &progress),

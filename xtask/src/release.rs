@@ -3,6 +3,8 @@
 //! The quick checks run before the builds. The folder is renamed to its final name last, so it is never incomplete.
 
 mod krew;
+pub mod manifest;
+pub mod publish;
 mod sbom;
 
 use std::fs;
@@ -22,6 +24,8 @@ use crate::image::{self, Architecture, OPERATOR, Profile, SERVER, VERSION};
 
 const REPOSITORY: &str = env!("CARGO_PKG_REPOSITORY");
 const COMMAND_LINE: &str = "zke";
+/// The place of the images that the charts name by default.
+const REGISTRY: &str = "ghcr.io/zkensemble";
 const PROGRAMS: [&str; 3] = [SERVER, OPERATOR, COMMAND_LINE];
 const CHARTS: [&str; 2] = ["charts/zke-operator", "charts/zke"];
 
@@ -55,6 +59,7 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
     let changelog = fs::read_to_string(checkout.path("CHANGELOG.md")).context("read CHANGELOG.md")?;
     write(&folder.join("NOTES.md"), notes(&changelog, VERSION)?)?;
     pack_charts(checkout, folder, progress)?;
+    manifest::write(checkout, REGISTRY, folder, progress)?;
     let builds = build(checkout, options, progress)?;
     progress.step("pack the images", |_| pack_images(checkout, &builds, folder))?;
     progress.step("pack the command line", |_| krew::pack(checkout, &builds, folder))?;
@@ -85,8 +90,12 @@ fn notes(changelog: &str, version: &str) -> Result<String> {
     Ok(notes.trim_start().replace("](docs/", &format!("]({REPOSITORY}/blob/v{version}/docs/")))
 }
 
+fn helm(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
+    find("helm").map_or_else(|| upstream::helm(checkout, progress), Ok)
+}
+
 fn pack_charts(checkout: &Checkout, folder: &Path, progress: &Progress) -> Result<()> {
-    let helm = find("helm").map_or_else(|| upstream::helm(checkout, progress), Ok)?;
+    let helm = helm(checkout, progress)?;
     let helm = || Program::new(&helm).directory(checkout.root());
     for chart in CHARTS {
         // Argo CD and Flux install the charts from Git, so their versions must be right there too.

@@ -1,5 +1,4 @@
-//! Packs a release, pushes it to a registry on this machine with the commands of docs/internals/release.md, and pulls
-//! it again.
+//! Packs a release, publishes it to a registry on this machine, and pulls it again.
 //!
 //! The programs are only ELF headers, because compiling them for two architectures would double the time of all tests.
 
@@ -10,11 +9,10 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use serde_json::Value;
 use zke_e2e::upstream;
 use zke_kit::checkout::Checkout;
-use zke_kit::document::{commands, section};
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 
@@ -50,8 +48,15 @@ fn a_release_can_be_pushed_and_pulled_for_both_architectures() -> Result<()> {
             .output()
     };
     shell("sha256sum --check SHA256SUMS; grep 'Upgrade notes' NOTES.md")?;
-    let page = fs::read_to_string(checkout.path("docs/internals/release.md"))?;
-    shell(&commands(section(&page, "### Images and charts").context("the section is missing")?).concat())?;
+    let publish = || {
+        Program::new(env!("CARGO_BIN_EXE_xtask"))
+            .within(LIMIT)
+            .args(["publish", "--plain-http", "--registry", &format!("{address}/zkensemble"), "--folder"])
+            .arg(folder.join(format!("zkensemble-{VERSION}")))
+    };
+    let mistagged = publish().arg("--tag=v0.0.0").run().unwrap_err();
+    ensure!(format!("{mistagged:#}").contains("differs from Cargo.toml"), "{mistagged:#}");
+    publish().run()?;
 
     for chart in ["zke", "zke-operator"] {
         let show = |what: &str| {

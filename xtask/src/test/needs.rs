@@ -10,6 +10,7 @@ use crate::local;
 pub const PYTHON: &str = "python3 with venv";
 pub const JAVA: &str = "a JDK with Maven";
 pub const GO: &str = "Go";
+pub const UNPACKERS: &str = "bzip2, curl, unzip and zstd";
 const CHROMIUM: &str = "Chromium with chromedriver";
 
 pub struct Machine {
@@ -26,6 +27,7 @@ impl Machine {
             (PYTHON, Program::new("python3").args(["-c", "import ensurepip"]).succeeds()),
             (JAVA, has(&["java", "javac", "mvn"])),
             (GO, has(&["go"])),
+            (UNPACKERS, has(&["bzip2", "curl", "unzip", "zstd"])),
             (CHROMIUM, has(&["chromium", "chromedriver"])),
         ];
         let is_root = rustix::process::geteuid().is_root();

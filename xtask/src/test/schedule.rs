@@ -95,6 +95,9 @@ mod tests {
         }
         order.dedup();
         use Stage::*;
-        assert_eq!(order, [LifeCycle, Install, MainJob, Cluster, Upgrade, Ensembles, Tasks, Restores, AddOns]);
+        assert_eq!(
+            order,
+            [LifeCycle, Install, MainJob, Cluster, Upgrade, Ensembles, Tasks, Restores, AddOns]
+        );
     }
 }

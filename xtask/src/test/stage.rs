@@ -22,7 +22,7 @@ pub enum Stage {
     Compile,
     /// Run Clippy. A warning is a failure.
     Lints,
-    /// Run the linters for Python, Go, shell and Java.
+    /// Run the linters for Python, Go, shell, Java and workflows.
     OtherLints,
     /// Long: check that the server and the operator compile without the features that other crates enable.
     Features,

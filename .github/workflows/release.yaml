@@ -1,0 +1,27 @@
+name: Release
+on:
+  push: {tags: ["v*"]}
+permissions: {contents: read}
+jobs:
+  test:
+    uses: ./.github/workflows/test.yaml
+  publish:
+    needs: test
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    permissions: {contents: write, packages: write}
+    steps:
+    - uses: actions/checkout@v5
+      with: {persist-credentials: false}
+    # The installation of the cross compiler needs root.
+    - run: sudo --preserve-env env "PATH=$PATH" cargo xtask release --profile pgo
+    # skopeo and Helm read Docker's login.
+    - uses: docker/login-action@v3
+      with:
+        registry: ghcr.io
+        username: ${{ github.actor }}
+        password: ${{ github.token }}
+    - run: sudo --preserve-env env "PATH=$PATH" cargo xtask publish --registry "ghcr.io/${GITHUB_REPOSITORY_OWNER,,}" --tag "$GITHUB_REF_NAME"
+      env:
+        GH_REPO: ${{ github.repository }}
+        GH_TOKEN: ${{ github.token }}

@@ -1,0 +1,18 @@
+name: Test
+on:
+  push: {branches: [main]}
+  pull_request:
+  workflow_call:
+permissions: {contents: read}
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    env: {CARGO_INCREMENTAL: 0}
+    steps:
+    - uses: actions/checkout@v5
+      with: {persist-credentials: false}
+    - uses: actions/setup-go@v6
+      with: {go-version-file: e2e/kubernetes/go.mod, cache: false}
+    # The local Kubernetes needs root.
+    - run: sudo --preserve-env env "PATH=$PATH" cargo xtask test
