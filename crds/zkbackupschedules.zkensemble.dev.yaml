@@ -92,13 +92,13 @@ spec:
                   failedHistoryLimit:
                     default: 3
                     description: Number of the newest failed backups to keep. The last backup is always kept.
-                    format: uint32
+                    format: int64
                     maximum: 100.0
                     minimum: 0.0
                     type: integer
                   keepLast:
                     description: Minimum number of the newest successful backups to keep.
-                    format: uint32
+                    format: int64
                     maximum: 1000.0
                     minimum: 1.0
                     nullable: true
@@ -107,15 +107,17 @@ spec:
                     description: >-
                       Keep every successful backup that is not older than this duration, for example
                       168h.
-                    maxLength: 11
+                    maxLength: 20
                     type: string
                     x-kubernetes-validations:
+                    - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
+                      rule: >-
+                        self != '' &&
+                        self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
                     - message: >-
                         keepWithin must be at least 1s, for example 168h; leave it out to keep backups
                         whatever their age
-                      rule: >-
-                        self.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$') && duration(self) >=
-                        duration('1s') && duration(self) <= duration('99999h')
+                      rule: "!(self != '' && self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')) || (self.endsWith('d') ? int(self.replace('d', '')) >= 1 && int(self.replace('d', '')) <= 4166 : duration(self) >= duration('1s') && duration(self) <= duration('99999h'))"
                   whenDeleted:
                     default: Retain
                     description: |-
@@ -144,7 +146,7 @@ spec:
                 description: |-
                   Deadline in seconds for starting a backup after its scheduled time. A run that cannot start in time counts as
                   missed. When absent, there is no deadline.
-                format: uint32
+                format: int64
                 maximum: 604800.0
                 minimum: 10.0
                 nullable: true
@@ -163,7 +165,7 @@ spec:
                     description: >-
                       Time limit for each backup in seconds, including the time it waits. The backup
                       fails when the limit is exceeded.
-                    format: uint32
+                    format: int64
                     maximum: 86400.0
                     minimum: 10.0
                     type: integer
@@ -424,15 +426,15 @@ spec:
                   interval:
                     default: 24h
                     description: Time from the end of one verification to the start of the next. At least 10s.
-                    maxLength: 11
+                    maxLength: 20
                     type: string
                     x-kubernetes-validations:
-                    - message: >-
-                        verify.interval must be at least 10s, in the unit s, m or h, such as 24h for a
-                        day
+                    - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
                       rule: >-
-                        self.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$') && duration(self) >=
-                        duration('10s') && duration(self) <= duration('99999h')
+                        self != '' &&
+                        self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
+                    - message: verify.interval must be at least 10s, for example 1d
+                      rule: "!(self != '' && self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')) || (self.endsWith('d') ? int(self.replace('d', '')) >= 1 && int(self.replace('d', '')) <= 4166 : duration(self) >= duration('10s') && duration(self) <= duration('99999h'))"
                 type: object
             required:
             - ensembleRef
@@ -539,7 +541,7 @@ spec:
                     type: string
                   nodes:
                     description: Number of nodes in the tree. Absent after a failure.
-                    format: uint64
+                    format: int64
                     minimum: 0.0
                     nullable: true
                     type: integer
@@ -547,7 +549,7 @@ spec:
                     description: >-
                       Seconds for reading the archive and loading its tree, rounded up. Absent after
                       a failure.
-                    format: uint32
+                    format: int64
                     minimum: 0.0
                     nullable: true
                     type: integer
@@ -797,18 +799,20 @@ spec:
                         rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
                     keepLast:
                       description: The value of spec.retention.keepLast.
-                      format: uint32
+                      format: int64
                       minimum: 0.0
                       nullable: true
                       type: integer
                     keepWithin:
                       description: The value of spec.retention.keepWithin.
-                      maxLength: 11
+                      maxLength: 20
                       nullable: true
                       type: string
                       x-kubernetes-validations:
-                      - message: "must be a whole number and a unit, at most 31 years: for example 500ms, 2s, 5m or 1h"
-                        rule: self.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$')
+                      - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
+                        rule: >-
+                          self != '' &&
+                          self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
                     replacedTime:
                       description: Time at which these settings were replaced. Absent for the present settings.
                       format: date-time

@@ -37,6 +37,9 @@ spec:
       name: Op
       priority: 1
       type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].reason
+      name: Reason
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -102,6 +105,30 @@ spec:
                           rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
                     required:
                     - name
+                    type: object
+                  usersInKey:
+                    description: >-
+                      Read the passwords from one key of usersSecretRef, as in the Secret of
+                      Bitnami's chart. Other keys are ignored.
+                    nullable: true
+                    properties:
+                      key:
+                        description: The key. Several passwords are separated by commas, semicolons or spaces.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      names:
+                        description: The users, in the order of their passwords.
+                        items:
+                          maxLength: 253
+                          pattern: ^[-._a-zA-Z0-9]+$
+                          type: string
+                        maxItems: 1024
+                        minItems: 1
+                        type: array
+                    required:
+                    - key
+                    - names
                     type: object
                   usersSecretRef:
                     description: |-
@@ -181,7 +208,7 @@ spec:
                         x-kubernetes-list-type: map
                       servers:
                         description: Number of servers in the ZooKeeper ensemble, not counting observers.
-                        format: uint32
+                        format: int64
                         maximum: 15.0
                         minimum: 1.0
                         type: integer
@@ -471,8 +498,7 @@ spec:
                   when this is set to false.
                 type: boolean
               image:
-                default:
-                  repository: ghcr.io/zkensemble/zkd
+                default: {}
                 description: Container image of the servers.
                 properties:
                   digest:
@@ -508,14 +534,24 @@ spec:
                     maxItems: 1024
                     type: array
                   repository:
-                    default: ghcr.io/zkensemble/zkd
-                    description: Image repository. The tag is taken from `version`.
+                    description: >-
+                      Image repository. Defaults to status.defaultImage, which comes from the
+                      operator's chart.
                     maxLength: 255
+                    nullable: true
                     type: string
                     x-kubernetes-validations:
-                    - message: "image.repository must be a name without tag and digest, for example ghcr.io/zkensemble/zkd: the tag is spec.version, the digest is image.digest"
+                    - message: "image.repository must be a name without tag and digest, for example ghcr.io/zkensemble/zkd: the tag is spec.version or image.tag, the digest is image.digest"
                       rule: >-
                         self.matches('^(([-A-Za-z0-9.]+|\\[[0-9A-Fa-f:]+\\])(:[0-9]+)?/)?[a-z0-9]+([-._/]+[a-z0-9]+)*$')
+                  tag:
+                    description: >-
+                      Image tag, if it differs from `version`. Set `version` to the version of this
+                      image.
+                    maxLength: 128
+                    nullable: true
+                    pattern: ^[A-Za-z0-9_][-A-Za-z0-9_.]*$
+                    type: string
                 type: object
               inheritedMetadata:
                 description: |-
@@ -557,26 +593,26 @@ spec:
                         ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
                 type: object
               jobResources:
-                additionalProperties:
-                  maxLength: 32
-                  x-kubernetes-int-or-string: true
-                  x-kubernetes-validations:
-                  - message: "must be a quantity above zero: a number and a unit, for example 20Gi, 512Mi or 500m"
-                    rule: isQuantity(string(self)) && quantity(string(self)).isGreaterThan(quantity('0'))
                 description: |-
                   Compute resources of the Jobs that make, restore and delete backups. Each amount is both the request and the
                   limit. By default, Jobs request 50m of CPU and 64Mi of memory, with limits of 1 CPU and 256Mi.
-                maxProperties: 3
+                maxProperties: 7
+                properties:
+                  cpu:
+                    description: Number of cores, for example 2, 0.5 or 500m.
+                    x-kubernetes-preserve-unknown-fields: true
+                  memory:
+                    description: Number of bytes, for example 512Mi.
+                    maxLength: 32
+                    nullable: true
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: must be a number with a unit such as Mi, Gi or G, without a space and without B
+                      rule: isQuantity(string(self))
+                    - message: "memory must be at least 16Mi: write 512Mi for half a gigabyte; 512m is less than one byte"
+                      rule: "!isQuantity(string(self)) || quantity(string(self)).compareTo(quantity('16Mi')) >= 0"
                 type: object
-                x-kubernetes-validations:
-                - message: >-
-                    resources must be cpu, memory, ephemeral-storage, hugepages-SIZE, or have a
-                    domain, for example example.com/device
-                  rule: >-
-                    self.all(name, name in ['cpu', 'memory', 'ephemeral-storage'] ||
-                    name.startsWith('hugepages-') || name.contains('/'))
-                - message: "memory must be at least 16Mi: write 512Mi for half a gigabyte; 512m is less than one byte"
-                  rule: "!('memory' in self) || !isQuantity(string(self['memory'])) || quantity(string(self['memory'])).compareTo(quantity('16Mi')) >= 0"
+                x-kubernetes-preserve-unknown-fields: true
               monitoring:
                 default:
                   podMonitor:
@@ -596,13 +632,15 @@ spec:
                         type: boolean
                       interval:
                         description: Interval between scrapes. Defaults to 30s.
-                        maxLength: 11
+                        maxLength: 20
                         type: string
                         x-kubernetes-validations:
-                        - message: "interval must be from 1s to 1m, for example 30s: the alerts need a sample every minute"
+                        - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
                           rule: >-
-                            self.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$') && duration(self) >=
-                            duration('1s') && duration(self) <= duration('1m')
+                            self != '' &&
+                            self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
+                        - message: "interval must be from 1s to 1m, for example 30s: the alerts need a sample every minute"
+                          rule: "!(self != '' && self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')) || (self.endsWith('d') ? int(self.replace('d', '')) >= 1 && int(self.replace('d', '')) <= 0 : duration(self) >= duration('1s') && duration(self) <= duration('1m'))"
                       labels:
                         additionalProperties:
                           maxLength: 63
@@ -858,7 +896,7 @@ spec:
                 description: |-
                   Time in seconds after which an unfinished operation is reported as stalled. The operator continues to retry it.
                   An update is rolled back if its first member is not ready within this time.
-                format: uint32
+                format: int64
                 maximum: 86400.0
                 minimum: 10.0
                 type: integer
@@ -873,13 +911,15 @@ spec:
                     description: |-
                       Time for which a node may be NotReady before its member is replaced. At least 10s. A lost disk is replaced after
                       two minutes.
-                    maxLength: 11
+                    maxLength: 20
                     type: string
                     x-kubernetes-validations:
-                    - message: nodeLostAfter must be at least 10s, for example 30m
+                    - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
                       rule: >-
-                        self.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$') && duration(self) >=
-                        duration('10s') && duration(self) <= duration('99999h')
+                        self != '' &&
+                        self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
+                    - message: nodeLostAfter must be at least 10s, for example 30m
+                      rule: "!(self != '' && self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')) || (self.endsWith('d') ? int(self.replace('d', '')) >= 1 && int(self.replace('d', '')) <= 4166 : duration(self) >= duration('10s') && duration(self) <= duration('99999h'))"
                   type:
                     default: Automatic
                     description: |-
@@ -892,7 +932,7 @@ spec:
                 type: object
               replicas:
                 description: "Number of members: 1, 3, 5 or 7."
-                format: uint32
+                format: int64
                 minimum: 0.0
                 type: integer
                 x-kubernetes-validations:
@@ -906,49 +946,57 @@ spec:
                   little CPU looks like one with a slow disk.
                 properties:
                   limits:
-                    additionalProperties:
-                      maxLength: 32
-                      x-kubernetes-int-or-string: true
-                      x-kubernetes-validations:
-                      - message: "must be a quantity above zero: a number and a unit, for example 20Gi, 512Mi or 500m"
-                        rule: isQuantity(string(self)) && quantity(string(self)).isGreaterThan(quantity('0'))
                     description: Maximum amounts of compute resources for each member, as in a container.
                     maxProperties: 7
+                    properties:
+                      cpu:
+                        description: Number of cores, for example 2, 0.5 or 500m.
+                        x-kubernetes-preserve-unknown-fields: true
+                      ephemeral-storage:
+                        description: Number of bytes, for example 512Mi.
+                        maxLength: 32
+                        nullable: true
+                        x-kubernetes-int-or-string: true
+                        x-kubernetes-validations:
+                        - message: must be a number with a unit such as Mi, Gi or G, without a space and without B
+                          rule: isQuantity(string(self))
+                        - message: "ephemeral-storage must be at least 16Mi: write 512Mi for half a gigabyte; 512m is less than one byte"
+                          rule: "!isQuantity(string(self)) || quantity(string(self)).compareTo(quantity('16Mi')) >= 0"
+                      memory:
+                        description: Number of bytes, for example 512Mi.
+                        maxLength: 32
+                        nullable: true
+                        x-kubernetes-int-or-string: true
+                        x-kubernetes-validations:
+                        - message: must be a number with a unit such as Mi, Gi or G, without a space and without B
+                          rule: isQuantity(string(self))
+                        - message: "memory must be at least 16Mi: write 512Mi for half a gigabyte; 512m is less than one byte"
+                          rule: "!isQuantity(string(self)) || quantity(string(self)).compareTo(quantity('16Mi')) >= 0"
                     type: object
-                    x-kubernetes-validations:
-                    - message: >-
-                        resources must be cpu, memory, ephemeral-storage, hugepages-SIZE, or have a
-                        domain, for example example.com/device
-                      rule: >-
-                        self.all(name, name in ['cpu', 'memory', 'ephemeral-storage'] ||
-                        name.startsWith('hugepages-') || name.contains('/'))
-                    - message: "memory must be at least 16Mi: write 512Mi for half a gigabyte; 512m is less than one byte"
-                      rule: "!('memory' in self) || !isQuantity(string(self['memory'])) || quantity(string(self['memory'])).compareTo(quantity('16Mi')) >= 0"
-                    - message: "ephemeral-storage must be at least 16Mi: write 512Mi for half a gigabyte; 512m is less than one byte"
-                      rule: "!('ephemeral-storage' in self) || !isQuantity(string(self['ephemeral-storage'])) || quantity(string(self['ephemeral-storage'])).compareTo(quantity('16Mi')) >= 0"
+                    x-kubernetes-preserve-unknown-fields: true
                   requests:
-                    additionalProperties:
-                      maxLength: 32
-                      x-kubernetes-int-or-string: true
-                      x-kubernetes-validations:
-                      - message: "must be a quantity above zero: a number and a unit, for example 20Gi, 512Mi or 500m"
-                        rule: isQuantity(string(self)) && quantity(string(self)).isGreaterThan(quantity('0'))
                     description: Amounts of compute resources reserved for each member, as in a container.
                     maxProperties: 7
+                    properties:
+                      cpu:
+                        description: Number of cores, for example 2, 0.5 or 500m.
+                        x-kubernetes-preserve-unknown-fields: true
+                      memory:
+                        description: Number of bytes, for example 512Mi.
+                        maxLength: 32
+                        nullable: true
+                        x-kubernetes-int-or-string: true
+                        x-kubernetes-validations:
+                        - message: must be a number with a unit such as Mi, Gi or G, without a space and without B
+                          rule: isQuantity(string(self))
+                        - message: "memory must be at least 16Mi: write 512Mi for half a gigabyte; 512m is less than one byte"
+                          rule: "!isQuantity(string(self)) || quantity(string(self)).compareTo(quantity('16Mi')) >= 0"
                     type: object
-                    x-kubernetes-validations:
-                    - message: >-
-                        resources must be cpu, memory, ephemeral-storage, hugepages-SIZE, or have a
-                        domain, for example example.com/device
-                      rule: >-
-                        self.all(name, name in ['cpu', 'memory', 'ephemeral-storage'] ||
-                        name.startsWith('hugepages-') || name.contains('/'))
-                    - message: "memory must be at least 16Mi: write 512Mi for half a gigabyte; 512m is less than one byte"
-                      rule: "!('memory' in self) || !isQuantity(string(self['memory'])) || quantity(string(self['memory'])).compareTo(quantity('16Mi')) >= 0"
+                    x-kubernetes-preserve-unknown-fields: true
                 type: object
                 x-kubernetes-validations:
                 - message: resources.requests must not be above resources.limits
-                  rule: "!has(self.requests) || !has(self.limits) || ['cpu', 'memory', 'ephemeral-storage'].all(name, !(name in self.requests) || !(name in self.limits) || !isQuantity(string(self.requests[name])) || !isQuantity(string(self.limits[name])) || quantity(string(self.requests[name])).compareTo(quantity(string(self.limits[name]))) <= 0)"
+                  rule: "!has(self.requests) || !has(self.limits) || !has(self.requests.memory) || !has(self.limits.memory) || !isQuantity(string(self.requests.memory)) || !isQuantity(string(self.limits.memory)) || quantity(string(self.requests.memory)).compareTo(quantity(string(self.limits.memory))) <= 0"
               scheduling:
                 default:
                   antiAffinity: Preferred
@@ -1202,9 +1250,12 @@ spec:
                     - srvr
                     - mntr
                     - stat
-                    description: ZooKeeper's four letter words that are answered on the client port.
+                    description: >-
+                      ZooKeeper's four letter words that are answered on the client port, or "*" for
+                      all.
                     items:
                       enum:
+                      - "*"
                       - conf
                       - cons
                       - crst
@@ -1238,7 +1289,7 @@ spec:
                         description: >-
                           Maximum number of connections from one client address to one member. 0 means no
                           limit.
-                        format: uint32
+                        format: int64
                         maximum: 100000.0
                         minimum: 0.0
                         type: integer
@@ -1250,10 +1301,10 @@ spec:
                         nullable: true
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
+                        - message: must be a number with a unit such as Mi, Gi or G, without a space and without B
+                          rule: isQuantity(string(self))
                         - message: maxRequestBytes must be at least 1Ki and less than 2Gi, for example 4Mi
-                          rule: >-
-                            isQuantity(string(self)) && quantity(string(self)).compareTo(quantity('1Ki'))
-                            >= 0 && quantity(string(self)).isLessThan(quantity('2Gi'))
+                          rule: "!isQuantity(string(self)) || quantity(string(self)).compareTo(quantity('1Ki')) >= 0 && quantity(string(self)).isLessThan(quantity('2Gi'))"
                     type: object
                   logging:
                     default:
@@ -1285,39 +1336,45 @@ spec:
                     properties:
                       maxTimeout:
                         description: Maximum session timeout. Defaults to 20 ticks.
-                        maxLength: 11
+                        maxLength: 20
                         type: string
                         x-kubernetes-validations:
-                        - message: a session timeout must be from 1ms to 596h, for example 40s
+                        - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
                           rule: >-
-                            self.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$') && duration(self) >=
-                            duration('1ms') && duration(self) <= duration('596h')
+                            self != '' &&
+                            self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
+                        - message: a session timeout must be from 1ms to 596h, for example 40s
+                          rule: "!(self != '' && self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')) || (self.endsWith('d') ? int(self.replace('d', '')) >= 1 && int(self.replace('d', '')) <= 24 : duration(self) >= duration('1ms') && duration(self) <= duration('596h'))"
                       minTimeout:
                         description: Minimum session timeout. Defaults to 2 ticks.
-                        maxLength: 11
+                        maxLength: 20
                         type: string
                         x-kubernetes-validations:
-                        - message: a session timeout must be from 1ms to 596h, for example 40s
+                        - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
                           rule: >-
-                            self.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$') && duration(self) >=
-                            duration('1ms') && duration(self) <= duration('596h')
+                            self != '' &&
+                            self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
+                        - message: a session timeout must be from 1ms to 596h, for example 40s
+                          rule: "!(self != '' && self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')) || (self.endsWith('d') ? int(self.replace('d', '')) >= 1 && int(self.replace('d', '')) <= 24 : duration(self) >= duration('1ms') && duration(self) <= duration('596h'))"
                     type: object
                   tickTime:
                     default: 2s
                     description: ZooKeeper's basic unit of time; session timeouts default to 2 and 20 times this.
-                    maxLength: 11
+                    maxLength: 20
                     type: string
                     x-kubernetes-validations:
-                    - message: tickTime must be from 1ms to 29h, for example 2s
+                    - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
                       rule: >-
-                        self.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$') && duration(self) >=
-                        duration('1ms') && duration(self) <= duration('29h')
+                        self != '' &&
+                        self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
+                    - message: tickTime must be from 1ms to 29h, for example 2s
+                      rule: "!(self != '' && self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')) || (self.endsWith('d') ? int(self.replace('d', '')) >= 1 && int(self.replace('d', '')) <= 1 : duration(self) >= duration('1ms') && duration(self) <= duration('29h'))"
                 type: object
                 x-kubernetes-validations:
                 - message: >-
                     session.minTimeout must not be above session.maxTimeout; if one of them is
                     absent, it is 2 or 20 times tickTime
-                  rule: "!(self.tickTime.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$') && (!has(self.session.minTimeout) || self.session.minTimeout.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$')) && (!has(self.session.maxTimeout) || self.session.maxTimeout.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$'))) || (has(self.session.minTimeout) ? duration(self.session.minTimeout).getMilliseconds() : 2 * duration(self.tickTime).getMilliseconds()) <= (has(self.session.maxTimeout) ? duration(self.session.maxTimeout).getMilliseconds() : 20 * duration(self.tickTime).getMilliseconds())"
+                  rule: "!(self.tickTime != '' && self.tickTime.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$') && (!has(self.session.minTimeout) || self.session.minTimeout != '' && self.session.minTimeout.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')) && (!has(self.session.maxTimeout) || self.session.maxTimeout != '' && self.session.maxTimeout.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$'))) || (has(self.session.minTimeout) ? duration(self.session.minTimeout.replace('d', 'h')).getMilliseconds() * (self.session.minTimeout.endsWith('d') ? 24 : 1) : 2 * duration(self.tickTime.replace('d', 'h')).getMilliseconds() * (self.tickTime.endsWith('d') ? 24 : 1)) <= (has(self.session.maxTimeout) ? duration(self.session.maxTimeout.replace('d', 'h')).getMilliseconds() * (self.session.maxTimeout.endsWith('d') ? 24 : 1) : 20 * duration(self.tickTime.replace('d', 'h')).getMilliseconds() * (self.tickTime.endsWith('d') ? 24 : 1))"
                 - message: "a key of extraConfig is also set by tickTime, session, limits or fourLetterWords: remove one of the two"
                   rule: "!has(self.extraConfig) || !('tickTime' in self.extraConfig && self.tickTime != '2s' || 'minSessionTimeout' in self.extraConfig && has(self.session.minTimeout) || 'maxSessionTimeout' in self.extraConfig && has(self.session.maxTimeout) || 'jute.maxbuffer' in self.extraConfig && has(self.limits.maxRequestBytes) || 'maxClientCnxns' in self.extraConfig && self.limits.maxClientConnections != 60 || '4lw.commands.whitelist' in self.extraConfig && self.fourLetterWords != ['ruok', 'srvr', 'mntr', 'stat'])"
               services:
@@ -1344,12 +1401,54 @@ spec:
                           rule: >-
                             self.all(key,
                             key.matches('^([a-z0-9]((-*|[.])[a-z0-9]){0,252}/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                      externalHost:
+                        description: >-
+                          Name or IP address that outside clients use. Defaults to the load balancer, or
+                          to the nodes of the members.
+                        maxLength: 253
+                        nullable: true
+                        pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?|[0-9a-f:]+)$
+                        type: string
+                      externalTrafficPolicy:
+                        description: >-
+                          With Local, members see the addresses of outside clients instead of those of
+                          nodes. Defaults to Cluster.
+                        enum:
+                        - Cluster
+                        - Local
+                        - null
+                        nullable: true
+                        type: string
+                      loadBalancerSourceRanges:
+                        description: >-
+                          Networks that may use the load balancer, for example 192.0.2.0/24. When absent,
+                          all may.
+                        items:
+                          maxLength: 49
+                          pattern: ^[0-9A-Fa-f.:]+/[0-9]+$
+                          type: string
+                        maxItems: 1024
+                        type: array
+                      nodePort:
+                        description: Port on the nodes. When absent, Kubernetes chooses one.
+                        format: int64
+                        maximum: 65535.0
+                        minimum: 0.0
+                        nullable: true
+                        type: integer
                       port:
                         default: 2181
                         description: Port of the Service. The port of the pods does not change.
-                        format: uint16
+                        format: int64
                         maximum: 65535.0
                         minimum: 1.0
+                        type: integer
+                      tlsNodePort:
+                        description: Port on the nodes for TLS. When absent, Kubernetes chooses one.
+                        format: int64
+                        maximum: 65535.0
+                        minimum: 0.0
+                        nullable: true
                         type: integer
                       type:
                         default: ClusterIP
@@ -1360,6 +1459,13 @@ spec:
                         - LoadBalancer
                         type: string
                     type: object
+                    x-kubernetes-validations:
+                    - message: "loadBalancerSourceRanges needs type: LoadBalancer"
+                      rule: "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || has(self.type) && self.type == 'LoadBalancer'"
+                    - message: "nodePort, tlsNodePort, externalTrafficPolicy and externalHost need type: NodePort or LoadBalancer"
+                      rule: >-
+                        has(self.type) && self.type != 'ClusterIP' || !(has(self.nodePort) ||
+                        has(self.tlsNodePort) || has(self.externalTrafficPolicy) || has(self.externalHost))
                 type: object
               storage:
                 description: The volume of each member.
@@ -1428,6 +1534,55 @@ spec:
                         - Delete
                         type: string
                     type: object
+                  selector:
+                    description: >-
+                      Labels of the prepared PersistentVolumes that the claims may use. A change
+                      affects no claim that has a volume.
+                    nullable: true
+                    properties:
+                      matchExpressions:
+                        description: >-
+                          matchExpressions is a list of label selector requirements. The requirements are
+                          ANDed.
+                        items:
+                          description: >-
+                            A label selector requirement is a selector that contains values, a key, and an
+                            operator that relates the key and values.
+                          properties:
+                            key:
+                              description: key is the label key that the selector applies to.
+                              type: string
+                            operator:
+                              description: >-
+                                operator represents a key's relationship to a set of values. Valid operators
+                                are In, NotIn, Exists and DoesNotExist.
+                              type: string
+                            values:
+                              description: >-
+                                values is an array of string values. If the operator is In or NotIn, the values
+                                array must be non-empty. If the operator is Exists or DoesNotExist, the values
+                                array must be empty. This array is replaced during a strategic merge patch.
+                              items:
+                                type: string
+                              maxItems: 1024
+                              type: array
+                          required:
+                          - key
+                          - operator
+                          type: object
+                        maxItems: 1024
+                        type: array
+                      matchLabels:
+                        additionalProperties:
+                          type: string
+                        description: >-
+                          matchLabels is a map of {key,value} pairs. A single {key,value} in the
+                          matchLabels map is equivalent to an element of matchExpressions, whose key field is
+                          "key", the operator is "In", and the values array contains only "value". The
+                          requirements are ANDed.
+                        maxProperties: 1024
+                        type: object
+                    type: object
                   size:
                     description: >-
                       Size of each member's volume, for example 20Gi. Volumes grow in place if their
@@ -1435,16 +1590,15 @@ spec:
                     maxLength: 32
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
+                    - message: must be a number with a unit such as Mi, Gi or G, without a space and without B
+                      rule: isQuantity(string(self))
                     - message: "storage.size must be at least 64Mi: a number and a unit, for example 20Gi"
-                      rule: >-
-                        isQuantity(string(self)) && quantity(string(self)).compareTo(quantity('64Mi'))
-                        >= 0
+                      rule: "!isQuantity(string(self)) || quantity(string(self)).compareTo(quantity('64Mi')) >= 0"
                   storageClassName:
                     description: |-
-                      Storage class of the volumes. Defaults to the cluster's default class. A change replaces the members one at a
-                      time. Removing the field replaces no member.
+                      Storage class of the volumes. Defaults to the cluster's default class; "" means no class. A change
+                      replaces the members one at a time. Removing the field replaces no member.
                     maxLength: 253
-                    minLength: 1
                     nullable: true
                     type: string
                   volumeAttributesClassName:
@@ -1601,11 +1755,13 @@ spec:
                     description: |-
                       Period in which an upgrade to a version with a higher apply level can be reverted. It starts when all members
                       run the new version.
-                    maxLength: 11
+                    maxLength: 20
                     type: string
                     x-kubernetes-validations:
-                    - message: "must be a whole number and a unit, at most 31 years: for example 500ms, 2s, 5m or 1h"
-                      rule: self.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$')
+                    - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
+                      rule: >-
+                        self != '' &&
+                        self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
                   maintenanceWindows:
                     description: |-
                       Time windows in which healthy members may restart. When empty, they may restart at any time. A change of the
@@ -1614,13 +1770,15 @@ spec:
                       properties:
                         duration:
                           description: Length of the window, from 5m to 168h.
-                          maxLength: 11
+                          maxLength: 20
                           type: string
                           x-kubernetes-validations:
-                          - message: the duration of a window must be from 5m to 168h, for example 2h
+                          - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
                             rule: >-
-                              self.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$') && duration(self) >=
-                              duration('5m') && duration(self) <= duration('168h')
+                              self != '' &&
+                              self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
+                          - message: the duration of a window must be from 5m to 168h, for example 2h
+                            rule: "!(self != '' && self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')) || (self.endsWith('d') ? int(self.replace('d', '')) >= 1 && int(self.replace('d', '')) <= 7 : duration(self) >= duration('5m') && duration(self) <= duration('168h'))"
                         schedule:
                           description: "Start of the window in cron format, as in a CronJob: \"0 3 * * 6\" is Saturday at 03:00."
                           maxLength: 120
@@ -1652,7 +1810,7 @@ spec:
                     description: >-
                       Minimum number of seconds for which an updated member must be ready before the
                       next member is restarted.
-                    format: uint32
+                    format: int64
                     maximum: 3600.0
                     minimum: 0.0
                     type: integer
@@ -1955,7 +2113,7 @@ spec:
                 type: object
               applyLevel:
                 description: "Apply level in use: the version of the rules by which members execute writes."
-                format: uint32
+                format: int64
                 minimum: 0.0
                 nullable: true
                 type: integer
@@ -1980,7 +2138,7 @@ spec:
                 type: object
               commitIndex:
                 description: The leader's last committed log entry when this status was written.
-                format: uint64
+                format: int64
                 minimum: 0.0
                 nullable: true
                 type: integer
@@ -2040,7 +2198,7 @@ spec:
                 description: |-
                   Log index of the membership at the end of the last operation. The operator ignores reports of an older
                   membership.
-                format: uint64
+                format: int64
                 minimum: 0.0
                 nullable: true
                 type: integer
@@ -2048,6 +2206,24 @@ spec:
                 description: Version that every member runs. Absent while members run different versions.
                 nullable: true
                 type: string
+              defaultImage:
+                description: |-
+                  The operator's defaults for spec.image when this ensemble first served clients. They never change after that. When
+                  absent, the repository is ghcr.io/zkensemble/zkd.
+                nullable: true
+                properties:
+                  pullSecrets:
+                    description: Names of the pull secrets for this repository.
+                    items:
+                      type: string
+                    maxItems: 1024
+                    type: array
+                  repository:
+                    description: Image repository.
+                    type: string
+                required:
+                - repository
+                type: object
               endpoints:
                 description: Endpoints for client connections.
                 nullable: true
@@ -2058,6 +2234,27 @@ spec:
                   configMap:
                     description: ConfigMap with the connection string.
                     type: string
+                  external:
+                    description: The address of a NodePort or LoadBalancer Service outside the cluster.
+                    nullable: true
+                    properties:
+                      client:
+                        description: Connection string.
+                        type: string
+                      hosts:
+                        description: Host names and IP addresses. The certificate for clients includes them.
+                        items:
+                          type: string
+                        maxItems: 1024
+                        type: array
+                      tls:
+                        description: Connection string for TLS.
+                        nullable: true
+                        type: string
+                    required:
+                    - client
+                    - hosts
+                    type: object
                 required:
                 - client
                 - configMap
@@ -2096,7 +2293,7 @@ spec:
                       type: string
                     lagEntries:
                       description: Number of log entries by which the member lags the leader's commit index.
-                      format: uint64
+                      format: int64
                       minimum: 0.0
                       nullable: true
                       type: integer
@@ -2106,12 +2303,12 @@ spec:
                       properties:
                         index:
                           description: Log index of the entry.
-                          format: uint64
+                          format: int64
                           minimum: 0.0
                           type: integer
                         term:
                           description: Raft term of the entry.
-                          format: uint64
+                          format: int64
                           minimum: 0.0
                           type: integer
                       required:
@@ -2203,7 +2400,7 @@ spec:
                   attempts:
                     default: 0
                     description: Number of attempts of the current step.
-                    format: uint32
+                    format: int64
                     minimum: 0.0
                     type: integer
                   deadline:
@@ -2220,7 +2417,7 @@ spec:
                         type: string
                       configIndex:
                         description: Log index of the membership.
-                        format: uint64
+                        format: int64
                         minimum: 0.0
                         nullable: true
                         type: integer
@@ -2249,7 +2446,7 @@ spec:
                         description: >-
                           Commit index of the leader when the pod was removed. The disk of the
                           replacement pod must contain this entry.
-                        format: uint64
+                        format: int64
                         minimum: 0.0
                         type: integer
                       memberID:
@@ -2269,7 +2466,7 @@ spec:
                     type: object
                   replicas:
                     description: Target number of members.
-                    format: uint32
+                    format: int64
                     minimum: 0.0
                     type: integer
                   seedMemberID:
@@ -2318,7 +2515,7 @@ spec:
                 type: string
               readyReplicas:
                 description: Number of voters that accept clients.
-                format: uint32
+                format: int64
                 minimum: 0.0
                 nullable: true
                 type: integer
@@ -2334,12 +2531,12 @@ spec:
                       properties:
                         index:
                           description: Log index of the entry.
-                          format: uint64
+                          format: int64
                           minimum: 0.0
                           type: integer
                         term:
                           description: Raft term of the entry.
-                          format: uint64
+                          format: int64
                           minimum: 0.0
                           type: integer
                       required:
@@ -2350,7 +2547,7 @@ spec:
                       description: >-
                         The number of later log entries that are known to have been committed. More may
                         be lost.
-                      format: uint64
+                      format: int64
                       minimum: 0.0
                       type: integer
                     previousEnsembleID:
@@ -2388,7 +2585,7 @@ spec:
                     description: |-
                       Value of spec.progressDeadlineSeconds when the template failed. If that field is increased, the template is
                       tried again.
-                    format: uint32
+                    format: int64
                     minimum: 0.0
                     nullable: true
                     type: integer
@@ -2413,7 +2610,7 @@ spec:
                 type: object
               replicas:
                 description: Number of members at the end of the last finished operation.
-                format: uint32
+                format: int64
                 minimum: 0.0
                 nullable: true
                 type: integer
@@ -2456,16 +2653,26 @@ spec:
                     maxItems: 1024
                     type: array
                   repository:
-                    default: ghcr.io/zkensemble/zkd
-                    description: Image repository. The tag is taken from `version`.
+                    description: >-
+                      Image repository. Defaults to status.defaultImage, which comes from the
+                      operator's chart.
                     maxLength: 255
+                    nullable: true
                     type: string
                     x-kubernetes-validations:
-                    - message: "image.repository must be a name without tag and digest, for example ghcr.io/zkensemble/zkd: the tag is spec.version, the digest is image.digest"
+                    - message: "image.repository must be a name without tag and digest, for example ghcr.io/zkensemble/zkd: the tag is spec.version or image.tag, the digest is image.digest"
                       rule: >-
                         self.matches('^(([-A-Za-z0-9.]+|\\[[0-9A-Fa-f:]+\\])(:[0-9]+)?/)?[a-z0-9]+([-._/]+[a-z0-9]+)*$')
+                  tag:
+                    description: >-
+                      Image tag, if it differs from `version`. Set `version` to the version of this
+                      image.
+                    maxLength: 128
+                    nullable: true
+                    pattern: ^[A-Za-z0-9_][-A-Za-z0-9_.]*$
+                    type: string
                   version:
-                    description: Version of the image. The digest applies only to this version.
+                    description: Version of the image. The tag and the digest apply only to this version.
                     type: string
                 required:
                 - version
@@ -2528,7 +2735,7 @@ spec:
                     description: >-
                       The highest epoch or term that clients may have seen. The restored ensemble
                       begins above it.
-                    format: uint64
+                    format: int64
                     minimum: 0.0
                     type: integer
                   source:
@@ -2867,7 +3074,7 @@ spec:
                 x-kubernetes-list-type: map
               term:
                 description: Raft term of the leader.
-                format: uint64
+                format: int64
                 minimum: 0.0
                 nullable: true
                 type: integer
@@ -2918,7 +3125,7 @@ spec:
                 properties:
                   applyLevel:
                     description: The apply level that every member supports.
-                    format: uint32
+                    format: int64
                     minimum: 0.0
                     type: integer
                   revertibleUntil:
@@ -2942,7 +3149,7 @@ spec:
                 type: object
               voters:
                 description: Number of members with a vote.
-                format: uint32
+                format: int64
                 minimum: 0.0
                 nullable: true
                 type: integer

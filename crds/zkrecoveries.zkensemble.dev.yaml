@@ -78,11 +78,13 @@ spec:
                 description: >-
                   Minimum time for which the ensemble must have been unavailable before it is
                   recovered.
-                maxLength: 11
+                maxLength: 20
                 type: string
                 x-kubernetes-validations:
-                - message: "must be a whole number and a unit, at most 31 years: for example 500ms, 2s, 5m or 1h"
-                  rule: self.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$')
+                - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
+                  rule: >-
+                    self != '' &&
+                    self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
               survivor:
                 description: Name of the pod whose data is kept. Defaults to the pod with the newest log.
                 maxLength: 63
@@ -108,12 +110,12 @@ spec:
                       properties:
                         index:
                           description: Log index of the entry.
-                          format: uint64
+                          format: int64
                           minimum: 0.0
                           type: integer
                         term:
                           description: Raft term of the entry.
-                          format: uint64
+                          format: int64
                           minimum: 0.0
                           type: integer
                       required:
@@ -206,12 +208,12 @@ spec:
                     properties:
                       index:
                         description: Log index of the entry.
-                        format: uint64
+                        format: int64
                         minimum: 0.0
                         type: integer
                       term:
                         description: Raft term of the entry.
-                        format: uint64
+                        format: int64
                         minimum: 0.0
                         type: integer
                     required:
@@ -222,7 +224,7 @@ spec:
                     description: >-
                       The number of later log entries that are known to have been committed. More may
                       be lost.
-                    format: uint64
+                    format: int64
                     minimum: 0.0
                     type: integer
                   previousEnsembleID:

@@ -69,6 +69,28 @@ spec:
                 required:
                 - name
                 type: object
+              passwordSecretRef:
+                description: |-
+                  Existing Secret with the password. The operator only reads it, and follows its changes. When absent, a password
+                  is generated.
+                nullable: true
+                properties:
+                  key:
+                    default: password
+                    description: Key of the password.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  name:
+                    description: Name of the Secret.
+                    maxLength: 253
+                    type: string
+                    x-kubernetes-validations:
+                    - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                      rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                required:
+                - name
+                type: object
               secretName:
                 description: >-
                   Name of the Secret that the operator creates. Defaults to the name of the
@@ -168,8 +190,12 @@ spec:
           rule: self.metadata.name != 'super'
         - message: "the Secrets of ensembles have names with this ending: choose another spec.secretName"
           rule: "!(has(self.spec.secretName) ? self.spec.secretName : self.metadata.name).matches('-(access|ca|(peer|operator|backup|restore|issued)-tls)$')"
-        - message: "the spec cannot change: create another ZkUser"
-          rule: self.spec == oldSelf.spec
+        - message: "only passwordSecretRef can change: create another ZkUser"
+          rule: "self.spec.ensembleRef == oldSelf.spec.ensembleRef && (!has(self.spec.authentication) || self.spec.authentication == oldSelf.spec.authentication) && (has(self.spec.secretName) ? self.spec.secretName : '') == (has(oldSelf.spec.secretName) ? oldSelf.spec.secretName : '')"
+        - message: "passwordSecretRef needs authentication: Password"
+          rule: "!has(self.spec.passwordSecretRef) || has(self.spec.authentication) && self.spec.authentication == 'Password'"
+        - message: "the operator creates a Secret of its own for this user: set spec.secretName to another name than passwordSecretRef has"
+          rule: "!has(self.spec.passwordSecretRef) || self.spec.passwordSecretRef.name != (has(self.spec.secretName) ? self.spec.secretName : self.metadata.name)"
     served: true
     storage: true
     subresources:

@@ -29,7 +29,7 @@ fn each_way_to_install_gives_a_ready_ensemble() -> Result<()> {
         .try_for_each(|way| empty_cluster::with(|empty| install(empty, way)))
 }
 
-fn install(empty: &EmptyCluster, commands: &str) -> Result<()> {
+fn install(empty: &EmptyCluster<'_>, commands: &str) -> Result<()> {
     let prelude = r#"skopeo() { command skopeo "$@" --dest-tls-verify=false; }"#;
     // A release build would take a quarter of an hour.
     let commands = commands

@@ -64,7 +64,7 @@ spec:
                 description: >-
                   Time limit for the backup in seconds, including the time it waits. The backup
                   fails when the limit is exceeded.
-                format: uint32
+                format: int64
                 maximum: 86400.0
                 minimum: 10.0
                 type: integer
@@ -339,12 +339,12 @@ spec:
                     type: string
                   formatVersion:
                     description: Version of the archive's format.
-                    format: uint32
+                    format: int64
                     minimum: 0.0
                     type: integer
                   index:
                     description: Index of the last log entry in the archive.
-                    format: uint64
+                    format: int64
                     minimum: 0.0
                     type: integer
                   memberID:
@@ -361,12 +361,12 @@ spec:
                     type: string
                   sizeBytes:
                     description: Size of the file.
-                    format: uint64
+                    format: int64
                     minimum: 0.0
                     type: integer
                   term:
                     description: Raft term of the last log entry in the archive.
-                    format: uint64
+                    format: int64
                     minimum: 0.0
                     type: integer
                   zxid:
@@ -468,8 +468,10 @@ spec:
                   maxLength: 32
                   x-kubernetes-int-or-string: true
                   x-kubernetes-validations:
+                  - message: must be a number with a unit such as Mi, Gi or G, without a space and without B
+                    rule: isQuantity(string(self))
                   - message: "must be a quantity above zero: a number and a unit, for example 20Gi, 512Mi or 500m"
-                    rule: isQuantity(string(self)) && quantity(string(self)).isGreaterThan(quantity('0'))
+                    rule: "!isQuantity(string(self)) || quantity(string(self)).isGreaterThan(quantity('0'))"
                 description: |-
                   The `jobResources` of the ensemble when the Job started. The Job that later deletes the file uses them if the
                   ensemble no longer exists.

@@ -207,11 +207,13 @@ spec:
                 description: >-
                   Minimum time for which an ensemble without a majority must have been
                   unavailable before it is restored.
-                maxLength: 11
+                maxLength: 20
                 type: string
                 x-kubernetes-validations:
-                - message: "must be a whole number and a unit, at most 31 years: for example 500ms, 2s, 5m or 1h"
-                  rule: self.matches('^([0-9]{1,9}m?s|[0-9]{1,7}m|[0-9]{1,5}h)$')
+                - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
+                  rule: >-
+                    self != '' &&
+                    self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
               overwrite:
                 default: false
                 description: |-
@@ -965,7 +967,7 @@ spec:
                   created:
                     default: 0
                     description: Number of missing nodes that were created.
-                    format: uint64
+                    format: int64
                     minimum: 0.0
                     type: integer
                   dryRun:
@@ -975,7 +977,7 @@ spec:
                   overwritten:
                     default: 0
                     description: Number of existing nodes that were overwritten.
-                    format: uint64
+                    format: int64
                     minimum: 0.0
                     type: integer
                   paths:
@@ -988,7 +990,7 @@ spec:
                   skipped:
                     default: 0
                     description: Number of nodes in the backup's subtree that were not restored.
-                    format: uint64
+                    format: int64
                     minimum: 0.0
                     type: integer
                 type: object

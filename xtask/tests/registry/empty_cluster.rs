@@ -30,7 +30,7 @@ pub struct EmptyCluster<'a> {
 }
 
 /// Starts the cluster, runs the test, and stops the cluster.
-pub fn with(test: impl FnOnce(&EmptyCluster) -> Result<()>) -> Result<()> {
+pub fn with(test: impl FnOnce(&EmptyCluster<'_>) -> Result<()>) -> Result<()> {
     Program::new(XTASK).args(["cluster", "up"]).within(LIMIT).run()?;
     let run = || {
         let (checkout, progress, folder) = (Checkout::find()?, Progress::default(), tempfile::tempdir()?);

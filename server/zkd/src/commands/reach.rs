@@ -8,7 +8,7 @@ use super::status;
 
 const PAUSE: Duration = Duration::from_secs(1);
 
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 pub struct Reach {
     #[arg(value_name = "HOST:PORT")]
     address: String,

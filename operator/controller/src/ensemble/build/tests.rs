@@ -65,7 +65,7 @@ fn objects_match_the_golden_file() {
 #[test]
 fn a_new_operator_keeps_the_version_of_an_existing_ensemble() {
     let manifest = MANIFEST.replace("  version: 9.8.7\n", "");
-    let before = ensemble(&format!("{manifest}status: {{targetVersion: 0.0.1}}\n"));
+    let before = ensemble(&format!("{manifest}status: {{targetVersion: 0.0.1, replicas: 3}}\n"));
     assert_eq!(before.image(), "ghcr.io/zkensemble/zkd:0.0.1");
     // The ensemble keeps its settled version, not the version that failed.
     let failed = ensemble(&format!("{manifest}status: {{targetVersion: 0.0.2, settledVersion: 0.0.1}}\n"));
