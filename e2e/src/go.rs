@@ -23,6 +23,9 @@ const PROGRAMS: [&str; 2] = ["volumes", "pause"];
 const FLAGS: [&str; 3] = ["-v", "-trimpath", "-buildvcs=false"];
 
 const CERT_MANAGER: &str = "e2e/kubernetes/cert-manager";
+pub const FLUX: &str = "e2e/kubernetes/flux";
+/// Flux needs a newer Go than the other modules. Go downloads it like a module.
+const FLUX_TOOLCHAIN: &str = "go1.27.3";
 
 /// Build flags for programs that are almost idle, where build time matters more than speed.
 const UNOPTIMISED: [&str; 2] = ["-gcflags=all=-N -l -dwarf=false", "-gcflags=std="];
@@ -64,10 +67,25 @@ pub fn cert_manager(checkout: &Checkout, progress: &Progress) -> Result<PathBuf>
 
 /// Returns the folder with the CRDs in the sources of cert-manager.
 pub fn cert_manager_crds(checkout: &Checkout) -> Result<PathBuf> {
-    let go = Program::new("go").directory(&checkout.path(CERT_MANAGER)).within(BUILD_LIMIT);
-    let module = go.args(["mod", "download", "-json", "github.com/cert-manager/cert-manager"]).output()?;
-    let module: serde_json::Value = serde_json::from_str(&module).context("parse the output of go")?;
-    Ok(Path::new(module["Dir"].as_str().context("find the sources of cert-manager")?).join("deploy/crds"))
+    Ok(sources(checkout, CERT_MANAGER, "github.com/cert-manager/cert-manager")?.join("deploy/crds"))
+}
+
+/// Downloads the sources of `dependency`, and returns their folder. Without `@VERSION`, `module` chooses the version.
+pub fn sources(checkout: &Checkout, module: &str, dependency: &str) -> Result<PathBuf> {
+    let found = go(&checkout.path(module)).args(["mod", "download", "-json", dependency]).output()?;
+    let found: serde_json::Value = serde_json::from_str(&found).context("parse the output of go")?;
+    Ok(found["Dir"].as_str().with_context(|| format!("find the sources of {dependency}"))?.into())
+}
+
+/// Builds the controllers of Flux unless they exist, and returns their folder. Only tests need them.
+pub fn flux(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
+    build(checkout, FLUX, &["tool".to_owned()], &UNOPTIMISED, "build Flux (once per machine)", progress)
+}
+
+/// Builds a server for Git unless it exists, and returns the program. Only tests need it.
+pub fn git_server(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
+    let (packages, step) = (["./git-server".to_owned()], "build a Git server (once per machine)");
+    Ok(build(checkout, "e2e/kubernetes", &packages, &UNOPTIMISED, step, progress)?.join("git-server"))
 }
 
 /// Builds the firewall of kube-router unless it exists, and returns the program. Only tests need it.
@@ -114,6 +132,7 @@ pub fn vet(folder: &Path) -> Program {
 fn go(folder: &Path) -> Program {
     // Static programs work in images and on any distribution.
     let go = Program::new("go").env("CGO_ENABLED", "0").directory(folder).within(BUILD_LIMIT);
+    let go = if folder.ends_with(FLUX) { go.env("GOTOOLCHAIN", FLUX_TOOLCHAIN) } else { go };
     // The compiler is faster with fewer garbage collections.
     go.env("GOGC", "300").env("GOMEMLIMIT", "2GiB")
 }
@@ -127,7 +146,7 @@ fn log(checkout: &Checkout, module: &str) -> PathBuf {
 }
 
 fn source_key(sources: &Path, packages: &[String], flags: &[&str]) -> Result<String> {
-    let mut parts = vec![Program::new("go").directory(sources).arg("version").output()?.into_bytes()];
+    let mut parts = vec![go(sources).arg("version").output()?.into_bytes()];
     parts.extend(FLAGS.iter().chain(flags).map(|flag| flag.as_bytes().to_vec()));
     let mut files: Vec<_> = ["go.mod", "go.sum"].map(|file| sources.join(file)).into();
     for program in packages.iter().filter_map(|package| package.strip_prefix("./")) {

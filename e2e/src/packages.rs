@@ -27,7 +27,7 @@ const NEEDS: [(&str, &str); 15] = [
 ];
 
 /// The programs whose packages start a system service on installation.
-const SERVICES: [&str; 4] = ["etcd", "containerd", "prometheus", "docker-registry"];
+const SERVICES: [&str; 5] = ["redis-server", "etcd", "containerd", "prometheus", "docker-registry"];
 
 /// Installs the missing packages of the cluster.
 pub fn install_missing(progress: &Progress) -> Result<()> {

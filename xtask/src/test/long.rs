@@ -17,10 +17,11 @@ const fn long(stage: Stage, minutes: u32, paths: &'static str) -> Long {
 }
 
 #[rustfmt::skip]
-const STAGES: [Long; 20] = [
+const STAGES: [Long; 21] = [
     long(Stage::Features, 5, "Cargo. xtask/features/ server/zkd/Cargo. operator/controller/Cargo."),
     long(Stage::LifeCycle, 2, "e2e/src/ e2e/kubernetes/ xtask/src/local xtask/tests/life_cycle"),
     long(Stage::Install, 5, "charts/ xtask/src/up xtask/src/image xtask/tests/install xtask/tests/registry docs/getting-started/install"),
+    long(Stage::GitOps, 28, "examples/gitops/ examples/argocd xtask/tests/gitops/ e2e/kubernetes/flux/ docs/tasks/gitops"),
     long(Stage::Cluster, 14, "operator/ charts/ e2e/ xtask/src/up"),
     long(Stage::Upgrade, 16, "testing/releases/ e2e/tests/life/release"),
     long(Stage::Ensembles, 16, "operator/ crds/ charts/ e2e/ server/admin/ server/net/"),

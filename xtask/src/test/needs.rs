@@ -44,14 +44,15 @@ impl Machine {
         let root = |purpose: &str| (!self.is_root).then(|| format!("it needs root, for {purpose}"));
         match stage {
             Format | Compile | Lints | Features | Seeds | Simulation | Unit | Gaps => None,
-            LifeCycle | Install if self.is_cluster_running => {
+            LifeCycle | Install | GitOps if self.is_cluster_running => {
                 Some("it would stop the local Kubernetes; run `cargo xtask down` first".to_owned())
             }
             Buckets | Stores | Restores if !cfg!(target_arch = "x86_64") => {
                 Some("its build of SeaweedFS needs amd64".to_owned())
             }
-            Images | LifeCycle | Install | MainJob | Cluster | Upgrade | Ensembles | Tasks | Restores
-            | AddOns => root("the local Kubernetes"),
+            GitOps if !cfg!(target_arch = "x86_64") => Some("its build of Argo CD needs amd64".to_owned()),
+            Images | LifeCycle | Install | GitOps | MainJob | Cluster | Upgrade | Ensembles | Tasks
+            | Restores | AddOns => root("the local Kubernetes"),
             Torture | Disks | Tools => root("namespaces and mounts"),
             Buckets | Stores => root("the installation of its programs"),
             Release => root("the installation of a registry"),

@@ -79,7 +79,7 @@ mod tests {
         assert_eq!(select(&Request::All, &ROOT).unwrap().stages, Stage::value_variants());
         let running = Machine { is_cluster_running: true, ..ROOT };
         let skipped = select(&Request::All, &running).unwrap().skipped;
-        assert!(matches!(skipped[..], [(LifeCycle, _), (Install, _)]), "{skipped:?}");
+        assert!(matches!(skipped[..], [(LifeCycle, _), (Install, _), (GitOps, _)]), "{skipped:?}");
         let error = select(&Request::Only(vec![LifeCycle]), &running).unwrap_err();
         assert!(error.to_string().contains("cargo xtask down"));
     }

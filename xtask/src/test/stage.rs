@@ -30,6 +30,8 @@ pub enum Stage {
     LifeCycle,
     /// Long: install from a registry into an empty cluster, as the manual says.
     Install,
+    /// Long: install and operate an ensemble by commits, with Argo CD and with Flux.
+    GitOps,
     /// Create, scale, update, back up and restore an ensemble on the local Kubernetes.
     MainJob,
     /// Long: test the local Kubernetes, the operator and the quick start.
@@ -94,9 +96,8 @@ impl Stage {
         use Stage::*;
         match self {
             Format | Links | Dependencies | Images | Compile | Lints | OtherLints | Features => Use::AllCores,
-            LifeCycle | Install | MainJob | Cluster | Upgrade | Ensembles | Tasks | Restores | AddOns => {
-                Use::Kubernetes
-            }
+            LifeCycle | Install | GitOps | MainJob | Cluster | Upgrade | Ensembles | Tasks | Restores
+            | AddOns => Use::Kubernetes,
             Seeds | Simulation => Use::SpareTime,
             Unit | Kazoo | Torture | Clients | Buckets | Stores | Differences | Migration | Console
             | Gaps | Disks | Release | Tools => Use::Servers,

@@ -89,6 +89,11 @@ pub fn run(stage: Stage, checkout: &Checkout, progress: &Progress) -> Result<()>
             up::build(checkout, progress)?;
             cargo_test_ignored(checkout, "--test=install", 1)
         }
+        Stage::GitOps => {
+            up::build(checkout, progress)?;
+            zke_e2e::go::flux(checkout, progress)?;
+            cargo_test_ignored(checkout, "--test=gitops", 1)
+        }
         Stage::MainJob => on_cluster(programs::ignored(checkout, &["main_job"])?, 1),
         // Losing a node also disturbs the quick start ensemble, so the quick start tests run first.
         Stage::Cluster => on_cluster([programs::ignored(checkout, &CLUSTER)?, named(&ALONE)?].concat(), 1),

@@ -1,0 +1,27 @@
+# Never pruned, because it holds the backups.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: backups
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    kustomize.toolkit.fluxcd.io/prune: disabled
+spec:
+  accessModes: [ReadWriteOnce]
+  resources:
+    requests: {storage: 8Gi}
+---
+apiVersion: zkensemble.dev/v1alpha1
+kind: ZkBackupSchedule
+metadata:
+  name: nightly
+spec:
+  ensembleRef: {name: main}
+  schedule: "0 3 * * *"
+  # Most claims are pending until the first backup, and the sync waits for them.
+  immediate: true
+  retention: {keepLast: 14}
+  template:
+    destination:
+      persistentVolumeClaim: {claimName: backups}

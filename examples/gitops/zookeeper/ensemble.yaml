@@ -1,0 +1,12 @@
+# Pruning this object keeps the volumes. For placement and resources, see examples/production.yaml.
+apiVersion: zkensemble.dev/v1alpha1
+kind: ZkEnsemble
+metadata:
+  name: main
+spec:
+  replicas: 3
+  version: 0.2.0
+  storage: {size: 4Gi}
+  tls:
+    client: {mode: Required}
+  auth: {requireAuthentication: true}
