@@ -15,7 +15,9 @@ pub fn list(checkout: &Checkout) -> Result<Vec<PathBuf>> {
         for entry in fs::read_dir(&whole).with_context(|| format!("list {}", whole.display()))? {
             let entry = entry?;
             let (name, kind) = (entry.file_name(), entry.file_type()?);
-            if name == "target" || name != ".ci" && name.to_string_lossy().starts_with('.') {
+            if name == "target"
+                || name != ".ci" && name != ".github" && name.to_string_lossy().starts_with('.')
+            {
                 continue;
             }
             if kind.is_dir() {
