@@ -596,7 +596,7 @@ spec:
                 description: |-
                   Compute resources of the Jobs that make, restore and delete backups. Each amount is both the request and the
                   limit. By default, Jobs request 50m of CPU and 64Mi of memory, with limits of 1 CPU and 256Mi.
-                maxProperties: 7
+                maxProperties: 3
                 properties:
                   cpu:
                     description: Number of cores, for example 2, 0.5 or 500m.

@@ -135,7 +135,7 @@ pub struct ZkEnsembleSpec {
     /// Compute resources of the Jobs that make, restore and delete backups. Each amount is both the request and the
     /// limit. By default, Jobs request 50m of CPU and 64Mi of memory, with limits of 1 CPU and 256Mi.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(schema_with = "resources::amounts_schema")]
+    #[schemars(schema_with = "resources::amounts_schema", extend("maxProperties" = 3))]
     pub job_resources: BTreeMap<String, Quantity>,
 
     /// Overrides that are merged last into the members' pod template: labels, variables, volumes, sidecars, affinity,
