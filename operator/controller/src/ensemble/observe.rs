@@ -172,8 +172,8 @@ impl Observation {
             is_next_set_refused: false,
         };
         observation.unlabelled = labels::read(&pod_api, names, observation.ordinals_without_pod()).await;
-        observation.volumes = Volumes::read(client, ensemble, &observation).await;
-        (observation.external, observation.placement) = tokio::join!(
+        (observation.volumes, observation.external, observation.placement) = tokio::join!(
+            Volumes::read(client, ensemble, &observation),
             external::read(client, ensemble, &observation),
             placement::read(client, ensemble, &observation)
         );
