@@ -16,7 +16,7 @@ use zke_e2e::image::{Archive, Image};
 use zke_e2e::upstream;
 use zke_kit::checkout::Checkout;
 use zke_kit::document::section;
-use zke_kit::program::{Program, find};
+use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 
 use crate::folder::Folder;
@@ -90,12 +90,8 @@ fn notes(changelog: &str, version: &str) -> Result<String> {
     Ok(notes.trim_start().replace("](docs/", &format!("]({REPOSITORY}/blob/v{version}/docs/")))
 }
 
-fn helm(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
-    find("helm").map_or_else(|| upstream::helm(checkout, progress), Ok)
-}
-
 fn pack_charts(checkout: &Checkout, folder: &Path, progress: &Progress) -> Result<()> {
-    let helm = helm(checkout, progress)?;
+    let helm = upstream::any_helm(checkout, progress)?;
     let helm = || Program::new(&helm).directory(checkout.root());
     for chart in CHARTS {
         // Argo CD and Flux install the charts from Git, so their versions must be right there too.

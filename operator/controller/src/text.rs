@@ -1,4 +1,4 @@
-//! Digests, and parts of messages. Pure.
+//! Digests, addresses, and parts of messages. Pure.
 
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -18,6 +18,11 @@ pub fn digest(value: &impl Serialize) -> String {
 pub fn pluralize(number: usize, what: &str) -> String {
     let plural = if number == 1 { "" } else { "s" };
     format!("{number} {what}{plural}")
+}
+
+/// Returns `host:port`, with brackets around an IPv6 address.
+pub fn host_and_port(host: &str, port: i32) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 /// Shortens a text from another program, which may have any length.

@@ -1,11 +1,11 @@
 //! Downloads programs from conda-forge. A package is unpacked only if it has the expected checksum.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::checkout::verify_sha256;
+use crate::checkout::{cache, key, make_once, verify_sha256};
 use crate::packages::install_programs;
 use crate::program::Program;
 use crate::progress::Progress;
@@ -35,6 +35,14 @@ pub struct Package {
 }
 
 impl Package {
+    /// Returns the first program, after downloading the package once per machine.
+    pub fn program(self, progress: &Progress) -> Result<PathBuf> {
+        let name = self.programs[0];
+        let folder = cache()?.join(format!("{name}-{}", key([self.sha256.as_bytes()])));
+        make_once(&folder, |folder| download(name, &[self], folder, progress))?;
+        Ok(folder.join(name))
+    }
+
     fn install(&self, channel: &str, folder: &Path) -> Result<()> {
         let scratch = tempfile::tempdir_in(folder).context("create a folder for the download")?;
         let tool = |name| Program::new(name).directory(scratch.path()).within(DOWNLOAD_LIMIT);

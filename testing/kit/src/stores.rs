@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use tempfile::TempDir;
 
 use crate::checkout::{cache, key, make_once};
-use crate::conda::{Package, download};
+use crate::conda::Package;
 use crate::packages::install_programs;
 use crate::ports::free_ports;
 use crate::process::{Running, attached};
@@ -71,15 +71,14 @@ impl Store {
 
     /// Starts SeaweedFS with S3 at this address of the machine. Its other servers listen on loopback.
     pub fn s3_on(ip: Ipv4Addr) -> Result<Store> {
-        let programs = cache()?.join(format!("seaweedfs-{}", key([SEAWEEDFS.sha256.as_bytes()])));
-        make_once(&programs, |folder| download("SeaweedFS", &[SEAWEEDFS], folder, &Progress::default()))?;
+        let weed = SEAWEEDFS.program(&Progress::default())?;
         let folder = TempDir::new()?;
         let keys = format!(r#"[{{"accessKey": "{ACCESS_KEY}", "secretKey": "{SECRET_KEY}"}}]"#);
         let users =
             format!(r#"{{"identities": [{{"name": "test", "credentials": {keys}, "actions": ["Admin"]}}]}}"#);
         fs::write(folder.path().join("users.json"), users)?;
         let mut weed = Program::from(attached())
-            .arg(programs.join("weed"))
+            .arg(weed)
             .args([
                 "-logtostderr",
                 "server",

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use clap::Args;
+use zke_e2e::upstream;
 use zke_kit::checkout::Checkout;
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
@@ -33,7 +34,7 @@ pub(super) fn write(
     folder: &Path,
     progress: &Progress,
 ) -> Result<PathBuf> {
-    let objects = Program::new(super::helm(checkout, progress)?)
+    let objects = Program::new(upstream::any_helm(checkout, progress)?)
         .directory(checkout.root())
         .args(["template", "zke-operator", "charts/zke-operator", "--skip-tests", "--namespace", NAMESPACE])
         .arg(format!("--set-string=image.repository={}/zke-operator", registry.trim_end_matches('/')))

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use zke_e2e::upstream;
 use zke_kit::checkout::Checkout;
 use zke_kit::packages::install_programs;
 use zke_kit::program::Program;
@@ -49,7 +50,7 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
     checked
         .with_context(|| format!("{} has no intact release: run `cargo xtask release`", folder.display()))?;
     install_programs(&[("skopeo", "skopeo")], progress)?;
-    let helm = super::helm(checkout, progress)?;
+    let helm = upstream::any_helm(checkout, progress)?;
     for name in [SERVER, OPERATOR] {
         let copy = in_folder(Program::new("skopeo"))
             .args(["copy", "--all", &format!("--dest-tls-verify={}", !plain_http)])

@@ -14,7 +14,7 @@ use zke_e2e::kubectl::Kubectl;
 use zke_e2e::{clients, upstream};
 use zke_kit::checkout::Checkout;
 use zke_kit::process::Running;
-use zke_kit::program::{Program, find};
+use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 use zke_kit::python::{self, Python};
 use zke_kit::{packages, ports};
@@ -34,10 +34,7 @@ pub fn up(checkout: &Checkout, kubeconfig: &Path, registry: Option<&str>, progre
     let kubectl = Kubectl::new(python::kubectl(progress)?, kubeconfig.clone());
     let context = kubectl.run("config current-context").context("read the kubeconfig")?;
     progress.step(&format!("check the cluster {}", context.trim()), |_| check(&kubectl, registry))?;
-    let helm = match find("helm") {
-        Some(helm) => helm,
-        None => upstream::helm(checkout, progress)?,
-    };
+    let helm = upstream::any_helm(checkout, progress)?;
     let python = Python::prepare(progress)?;
     let pushed = match registry {
         Some(registry) => Some(build_and_push(checkout, registry, progress)?),

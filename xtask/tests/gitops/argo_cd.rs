@@ -2,8 +2,8 @@
 
 use anyhow::{Result, ensure};
 use serde_json::json;
+use zke_e2e::go;
 use zke_e2e::packages::install_without_services;
-use zke_e2e::{go, upstream};
 use zke_kit::conda::Package;
 use zke_kit::progress::Progress;
 
@@ -23,7 +23,7 @@ const SOURCES: &str = "github.com/argoproj/argo-cd/v3@v3.4.3";
 
 fn start(site: &mut Site<'_>) -> Result<()> {
     install_without_services(&[("redis-server", "redis-server")], &Progress::default())?;
-    let program = upstream::program(PROGRAM, &Progress::default())?;
+    let program = PROGRAM.program(&Progress::default())?;
     let sources = go::sources(&site.empty.checkout, ".", SOURCES)?;
     let project = json!({
         "apiVersion": "argoproj.io/v1alpha1", "kind": "AppProject", "metadata": {"name": "default"},

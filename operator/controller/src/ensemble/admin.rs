@@ -20,6 +20,7 @@ use zke_net::tls::connect;
 use crate::ensemble::admin::fake_members::connect;
 use crate::error::Error;
 use crate::model::names::{ADMIN_PORT, Names};
+use crate::text::host_and_port;
 
 /// The time limit for status calls. A member answers from memory; a slower one counts as unreachable in this
 /// reconciliation.
@@ -55,11 +56,7 @@ impl Member {
         address: &str,
         identity: &ClientIdentity,
     ) -> Result<(Self, StatusResponse), Error> {
-        let address = if address.contains(':') {
-            format!("[{address}]:{}", ADMIN_PORT.1)
-        } else {
-            format!("{address}:{}", ADMIN_PORT.1)
-        };
+        let address = host_and_port(address, ADMIN_PORT.1);
         let silent = |source| Error::Silent { call: "Status", pod: pod.to_owned(), source };
         let asking = async {
             let channel = connect(&address, &names.uri(pod), identity).await;

@@ -11,6 +11,7 @@ use zke_api::{ClientServiceType, ExternalEndpoint};
 use crate::ensemble::observe::Observation;
 use crate::model::ensemble::Ensemble;
 use crate::model::names::{CLIENT_PORT, SECURE_CLIENT_PORT};
+use crate::text::host_and_port;
 
 /// Some load balancers list every node. The certificate must fit into a TLS handshake.
 const HOSTS_MAX: usize = 32;
@@ -59,10 +60,7 @@ fn endpoint(ensemble: &Ensemble, service: Service, nodes: Vec<Option<String>>) -
     let connection_string = |(name, _): (&str, i32)| {
         let port = ports.iter().find(|port| port.name.as_deref() == Some(name))?;
         let port = if is_balanced { port.port } else { port.node_port? };
-        let address = |host: &String| {
-            if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-        };
-        hosts.iter().map(address).reduce(|list, next| format!("{list},{next}"))
+        hosts.iter().map(|host| host_and_port(host, port)).reduce(|list, next| format!("{list},{next}"))
     };
     Some(ExternalEndpoint {
         client: connection_string(CLIENT_PORT)?,
