@@ -12,7 +12,7 @@ use zke_test_client::raw::{self, Raw};
 
 use crate::shell::Shell;
 
-const COMMANDS: [&str; 17] = [
+const COMMANDS: [&str; 16] = [
     "set /app/text hello",
     "set /app/binary --file binary",
     "get /app/text",
@@ -26,7 +26,6 @@ const COMMANDS: [&str; 17] = [
     "import nodes.yaml",
     "cp /app/text /copy",
     "rm /copy",
-    "sessions --all",
     "report --file report.tgz",
     "console --no-browser --port 9",
     "balance",
@@ -50,6 +49,8 @@ fn released_json_fields_keep_their_types() -> Result<()> {
         output.add(command)?;
         ensure!(client.call(raw::exists("/app")).is_ok());
     }
+    // A member lists an ended session only after its next periodic check.
+    output.add_when("sessions --all", |sessions| !sessions["ended"][0].is_null())?;
     output.add_live_commands(&mut client)?;
 
     let archive = output.add("backup --to backups")?["file"].take();
