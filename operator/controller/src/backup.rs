@@ -154,7 +154,7 @@ impl Run<'_> {
             }
             Verdict::Restart if !observation.is_job_being_deleted() => {
                 if !self.context.held.is_held() {
-                    return Err(Error::LeaseLost { step: "RestartBackup" });
+                    return Err(Error::LeaseLost);
                 }
                 // The status is written first, because a backup is lost if its status names a Job that does not exist.
                 self.write(&status::next(request, &observation, &Verdict::Restart, now)).await?;
@@ -184,7 +184,7 @@ impl Run<'_> {
         let (client, request) = (&self.context.client, &self.request);
         let Some(ensemble) = &observation.ensemble else { return Ok(()) };
         if !self.context.held.is_held() {
-            return Err(Error::LeaseLost { step: "StartBackup" });
+            return Err(Error::LeaseLost);
         }
         if request.spec.deletion_policy == DeletionPolicy::Delete {
             finalizer::add_finalizer(client, &self.object).await?;

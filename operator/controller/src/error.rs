@@ -97,12 +97,10 @@ pub enum Error {
     Budget { pod: String, message: String },
     #[error("the bootstrap data of {ensemble} has just been deleted: checking again")]
     ArchiveGone { ensemble: String },
-    #[error(
-        "this operator lost its Lease and skipped the step {step}; the new holder of the Lease continues"
-    )]
-    LeaseLost { step: &'static str },
-    #[error("the step {step} was skipped because the observation had become too old: observing again")]
-    ObservationOutdated { step: &'static str },
+    #[error("this operator lost its Lease before its next change; the new holder of the Lease continues")]
+    LeaseLost,
+    #[error("a change was skipped, because checking the members took too long: checking them again")]
+    ObservationOutdated,
     #[error(
         "the reconciliation failed because of a bug in the operator: {0}. Report it with the operator's log"
     )]
@@ -150,8 +148,8 @@ impl Error {
             Self::Silent { .. } => "MemberSilent",
             Self::Budget { .. } => "EvictionRefused",
             Self::ArchiveGone { .. } => "ArchiveGone",
-            Self::LeaseLost { .. } => "LeaseLost",
-            Self::ObservationOutdated { .. } => "ObservationOutdated",
+            Self::LeaseLost => "LeaseLost",
+            Self::ObservationOutdated => "ObservationOutdated",
             Self::Panic(_) => "InternalError",
         }
     }
@@ -167,8 +165,8 @@ impl Error {
             | Self::UpgradeWaits(_)
             | Self::Budget { .. }
             | Self::ArchiveGone { .. }
-            | Self::ObservationOutdated { .. }
-            | Self::LeaseLost { .. } => Kind::Temporary,
+            | Self::ObservationOutdated
+            | Self::LeaseLost => Kind::Temporary,
             Self::Invalid(_) | Self::Spec(_) | Self::NameTaken { .. } => Kind::Refused,
             Self::Secret { .. }
             | Self::CaSecret { .. }
@@ -207,8 +205,8 @@ impl Error {
             | Self::OwnerDeleted { .. }
             | Self::Budget { .. }
             | Self::ArchiveGone { .. }
-            | Self::ObservationOutdated { .. }
-            | Self::LeaseLost { .. } => true,
+            | Self::ObservationOutdated
+            | Self::LeaseLost => true,
             _ => false,
         }
     }

@@ -211,7 +211,7 @@ impl Run<'_> {
     /// Creates the backup of a slot, or finds it if it exists. `None` if a backup that is not ours has its name.
     async fn start(&self, slot: Timestamp) -> Result<Option<ZkBackup>, Error> {
         if !self.context.held.is_held() {
-            return Err(Error::LeaseLost { step: "MakeBackup" });
+            return Err(Error::LeaseLost);
         }
         let backup = backup_of(&self.schedule, slot);
         let name = backup.name_any();
@@ -263,7 +263,7 @@ impl Run<'_> {
         for backup in backups {
             let name = backup.name_any();
             if !self.context.held.is_held() {
-                return Err(Error::LeaseLost { step: "RemoveBackup" });
+                return Err(Error::LeaseLost);
             }
             // The backup is deleted only at the observed version, because after a change the reason may no longer hold.
             let seen = Preconditions { uid: backup.uid(), resource_version: backup.resource_version() };

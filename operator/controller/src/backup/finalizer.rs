@@ -61,7 +61,7 @@ pub(super) async fn finalize(run: &Run<'_>) -> Result<Action, Error> {
     };
     let step = removal(&deleting, Timestamp::now());
     if !context.held.is_held() {
-        return Err(Error::LeaseLost { step: "RemoveArchive" });
+        return Err(Error::LeaseLost);
     }
     let path = archive.as_deref().unwrap_or_default();
     match step {

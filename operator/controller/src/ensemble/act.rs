@@ -288,7 +288,7 @@ impl Actor<'_> {
         config_index: u64,
     ) -> Result<(), Error> {
         let request = AddLearnerRequest {
-            control_epoch: self.control_epoch("AddLearner").await?,
+            control_epoch: self.control_epoch().await?,
             expect_config_index: config_index,
             member: Some(self.admin_member(ordinal, member_id)),
         };
@@ -306,7 +306,7 @@ impl Actor<'_> {
         retire: &BTreeSet<MemberId>,
     ) -> Result<(), Error> {
         let request = ChangeVotersRequest {
-            control_epoch: self.control_epoch("ChangeVoters").await?,
+            control_epoch: self.control_epoch().await?,
             expect_config_index: config_index,
             voter_member_ids: voters.iter().map(|id| id.0).collect(),
             retire_member_ids: retire.iter().map(|id| id.0).collect(),
@@ -318,7 +318,7 @@ impl Actor<'_> {
 
     async fn transfer_leadership(&mut self, to: MemberId, term: u64) -> Result<(), Error> {
         let request = TransferLeadershipRequest {
-            control_epoch: self.control_epoch("TransferLeadership").await?,
+            control_epoch: self.control_epoch().await?,
             expect_term: term,
             to_member_id: to.0,
         };
@@ -329,7 +329,7 @@ impl Actor<'_> {
 
     async fn set_serving(&mut self, step: &Step) -> Result<(), Error> {
         let request = SetServingRequest {
-            control_epoch: self.control_epoch(step.name()).await?,
+            control_epoch: self.control_epoch().await?,
             serving: *step == Step::SetServing,
         };
         let leader = self.leader("SetServing")?;
@@ -340,8 +340,7 @@ impl Actor<'_> {
     }
 
     async fn raise_apply_level(&mut self, to: u32) -> Result<(), Error> {
-        let request =
-            RaiseApplyLevelRequest { control_epoch: self.control_epoch("RaiseApplyLevel").await?, to };
+        let request = RaiseApplyLevelRequest { control_epoch: self.control_epoch().await?, to };
         let leader = self.leader("RaiseApplyLevel")?;
         let call = |mut client: AdminClient<_>| async move { client.raise_apply_level(request).await };
         leader.change("RaiseApplyLevel", call).await.map(drop)
@@ -349,7 +348,7 @@ impl Actor<'_> {
 
     /// Returns the control epoch for calls that change the ensemble. The leader refuses calls with an earlier
     /// operator's epoch.
-    async fn control_epoch(&mut self, step: &'static str) -> Result<u64, Error> {
+    async fn control_epoch(&mut self) -> Result<u64, Error> {
         if let Some(epoch) = *self.control_epoch {
             return Ok(epoch);
         }
@@ -361,10 +360,10 @@ impl Actor<'_> {
         // An operator that was paused before the call has now taken a newer epoch than its successor. The leader would
         // accept its old step.
         if !self.held.is_held() {
-            return Err(Error::LeaseLost { step });
+            return Err(Error::LeaseLost);
         }
         if Instant::now() >= self.outdated_at {
-            return Err(Error::ObservationOutdated { step });
+            return Err(Error::ObservationOutdated);
         }
         Ok(epoch)
     }

@@ -169,7 +169,7 @@ impl Run<'_> {
     ) -> Result<Duration, Error> {
         let context = self.context;
         if !context.held.is_held() {
-            return Err(Error::LeaseLost { step: step.name() });
+            return Err(Error::LeaseLost);
         }
         self.write(&next).await?;
         if !context.held.is_held() || begun.elapsed() >= OBSERVATION_AGE_MAX {

@@ -292,7 +292,7 @@ status:
     #[test]
     fn a_schedule_is_not_ready_while_its_finalizer_cannot_be_written() {
         let (mut schedule, seen) = (schedule(), observation(Vec::new()));
-        let error = Error::LeaseLost { step: "any" };
+        let error = Error::LeaseLost;
         let failed = next(&schedule, &seen, ScheduleAction::Rest, None, Some(&error), at(1));
         assert!(!condition::is_true(&failed.conditions, condition::READY));
         assert_eq!(events_for_change(&ZkBackupScheduleStatus::default(), &failed)[0].reason, error.reason());
