@@ -1,7 +1,7 @@
 //! The application controller and the repository server of Argo CD, with Redis.
 
 use anyhow::{Result, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 use zke_e2e::go;
 use zke_e2e::packages::install_without_services;
 use zke_kit::conda::Package;
@@ -79,14 +79,30 @@ fn expect(site: &Site<'_>, revision: &str, health: Health) -> Result<()> {
     Ok(())
 }
 
+/// Compares Git with the cluster twice more. Drift would show as `OutOfSync`, or start a sync that heals it.
 fn expect_no_drift(site: &Site<'_>) -> Result<()> {
-    for application in site.empty.cluster.kubectl().items("get applications --namespace argocd")? {
-        let status = &application["status"];
-        let has_healed = status["operationState"]["operation"]["sync"]["autoHealAttemptsCount"].is_number();
-        ensure!(
-            status["sync"]["status"] == "Synced" && status["health"]["status"] == "Healthy" && !has_healed,
-            "{status:#}"
-        );
-    }
+    let syncs_after_refresh = || -> Result<Vec<Value>> {
+        site.run(
+            r#"a() { kubectl --namespace argocd "$@"; }
+            a annotate applications --all --overwrite argocd.argoproj.io/refresh=hard
+            for _ in $(seq 120); do
+                a get applications -o jsonpath='{..metadata.annotations}' | grep -q /refresh || exit 0
+                sleep 1
+            done
+            exit 1"#,
+        )?;
+        let applications = site.empty.cluster.kubectl().items("get applications --namespace argocd")?;
+        let last_sync = |application: &Value| {
+            let status = &application["status"];
+            ensure!(
+                status["sync"]["status"] == "Synced" && status["health"]["status"] == "Healthy",
+                "{status:#}"
+            );
+            Ok(status["operationState"]["startedAt"].clone())
+        };
+        applications.iter().map(last_sync).collect()
+    };
+    let (before, after) = (syncs_after_refresh()?, syncs_after_refresh()?);
+    ensure!(before == after, "Argo CD has synced again without a commit: {before:?}, then {after:?}");
     Ok(())
 }
