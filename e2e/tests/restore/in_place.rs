@@ -107,6 +107,21 @@ fn a_damaged_archive_or_a_failed_safety_backup_keeps_the_tree_and_its_sessions()
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
+fn a_restored_ensemble_is_adopted_beside_the_claims_of_removed_members() -> Result<()> {
+    let scenario = Scenario::open("restore-adopt")?;
+    let (ensemble, _reader) = after_the_accident(&scenario, 3)?;
+    ensemble.scale(1)?;
+    ensemble.wait_until_ready()?;
+    for name in ["first", "second"] {
+        expect(&scenario, &restore(&scenario, name, from("yesterday"))?, "Succeeded")?;
+    }
+    scenario.run("delete zke zk --cascade=foreground")?;
+    let ensemble = Ensemble::create(&scenario, "zk", 3)?;
+    Reader::start(&scenario, &ensemble)?.sees_next(YESTERDAY).map(drop)
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn without_a_majority_the_user_must_accept_the_loss() -> Result<()> {
     let scenario = Scenario::open("restore-minority")?;
     let (ensemble, mut reader) = after_the_accident(&scenario, 3)?;

@@ -119,6 +119,10 @@ pub const INITIALIZED_ANNOTATION: &str = "zkensemble.dev/initialized";
 /// On a claim: `true` asks the operator to give its member a new volume. It acts once, because the claim is deleted.
 pub const REPLACE_ANNOTATION: &str = "zkensemble.dev/replace";
 
+/// On a claim: the ids that it had before restores and recoveries, the newest first, separated by commas. A volume that
+/// no pod has mounted since then still has the data of one of them.
+pub const FORMER_IDS_ANNOTATION: &str = "zkensemble.dev/former-ensemble-ids";
+
 /// On a claim: the archive that its ensemble began with, if it was restored.
 pub const RESTORED_FROM_ANNOTATION: &str = "zkensemble.dev/restored-from";
 

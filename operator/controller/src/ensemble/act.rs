@@ -31,11 +31,14 @@ use zke_admin::v1::{
     AddLearnerRequest, BootstrapRequest, ChangeVotersRequest, JoinRequest, Member as AdminMember,
     RaiseApplyLevelRequest, SetServingRequest, TakeControlRequest, TransferLeadershipRequest,
 };
-use zke_api::{ENSEMBLE_ID_ANNOTATION, INITIALIZED_ANNOTATION, RESTORED_FROM_ANNOTATION};
+use zke_api::{
+    ENSEMBLE_ID_ANNOTATION, FORMER_IDS_ANNOTATION, INITIALIZED_ANNOTATION, RESTORED_FROM_ANNOTATION,
+};
 use zke_plan::{ClaimMark, EnsembleId, MemberId, OperationKind, Revision, Step};
 
 use crate::ensemble::admin::Member;
 use crate::ensemble::build;
+use crate::ensemble::claims::next_former_ids;
 use crate::ensemble::observe::Observation;
 use crate::ensemble::plan::template::WantedTemplate;
 use crate::error::Error;
@@ -199,10 +202,12 @@ impl Actor<'_> {
             }
         }
         for mark in claims {
-            let seen = self.observation.claims.get(&mark.ordinal).and_then(ResourceExt::resource_version);
+            let seen = self.observation.claims.get(&mark.ordinal);
+            annotations[FORMER_IDS_ANNOTATION] =
+                json!(seen.and_then(|claim| next_former_ids(self.ensemble, claim)));
             let patch = json!({"metadata": {
                 "uid": mark.uid,
-                "resourceVersion": seen,
+                "resourceVersion": seen.and_then(ResourceExt::resource_version),
                 "annotations": annotations,
             }});
             let params = patch_params();

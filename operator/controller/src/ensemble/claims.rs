@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{
 };
 use kube::ResourceExt;
 use kube::api::ObjectMeta;
-use zke_api::{Quantity, REPLACE_ANNOTATION, Storage};
+use zke_api::{ENSEMBLE_ID_ANNOTATION, FORMER_IDS_ANNOTATION, Quantity, REPLACE_ANNOTATION, Storage};
 
 use crate::model::ensemble::Ensemble;
 use crate::model::names::INSTANCE_LABEL;
@@ -18,6 +18,23 @@ pub const CREATED_FOR_ANNOTATION: &str = "zkensemble.dev/created-for";
 /// Annotation on the StatefulSet: the claim settings in the spec at its creation. The claim templates cannot show them,
 /// because a webhook may have changed them.
 pub const CLAIMS_ANNOTATION: &str = "zkensemble.dev/claims";
+
+/// The most ids in [`FORMER_IDS_ANNOTATION`]: less than 4 KiB, and enough for two years of weekly restores.
+const FORMER_IDS_MAX: usize = 104;
+
+/// Returns the ids in [`FORMER_IDS_ANNOTATION`].
+pub fn former_ids(claim: &PersistentVolumeClaim) -> impl Iterator<Item = &str> {
+    claim.annotations().get(FORMER_IDS_ANNOTATION).into_iter().flat_map(|ids| ids.split(','))
+}
+
+/// Returns the value of [`FORMER_IDS_ANNOTATION`] for a claim that gets a new mark. The status has these ids too, but
+/// only the claims outlive the ZkEnsemble.
+pub fn next_former_ids(ensemble: &Ensemble, claim: &PersistentVolumeClaim) -> Option<String> {
+    let mark = claim.annotations().get(ENSEMBLE_ID_ANNOTATION);
+    let replaced = ensemble.former_ids().find(|id| Some(*id) == mark).map(String::as_str);
+    let ids: Vec<_> = replaced.into_iter().chain(former_ids(claim)).take(FORMER_IDS_MAX).collect();
+    (!ids.is_empty()).then(|| ids.join(","))
+}
 
 /// Returns the value of [`CREATED_FOR_ANNOTATION`].
 pub fn created_for(storage: &Storage) -> String {

@@ -85,7 +85,7 @@ impl Observation {
                 .iter()
                 .filter_map(|(ordinal, answer)| Some((*ordinal, observed_log(answer)?)))
                 .collect(),
-            former_ids: ensemble.former_ids().filter_map(|id| id.parse().ok()).collect(),
+            former_ids: self.former_ids(ensemble).filter_map(|id| id.parse().ok()).collect(),
             in_place: zke_plan::InPlace {
                 has_ready_member: self.answers.values().any(|answer| answer.ready),
                 ..self.in_place.observed(ensemble, wall_clock)
@@ -105,6 +105,15 @@ impl Observation {
             || template.pod_revision.as_ref() == Some(&revision);
         let noticed = status.observed_generation >= set.metadata.generation;
         (carried && noticed).then_some(revision)
+    }
+
+    fn former_ids<'a>(&'a self, ensemble: &'a Ensemble) -> impl Iterator<Item = &'a str> {
+        let ours = self.claims.values().filter(|claim| ensemble.has_marked(*claim));
+        // A user can return to the data of a former id, by removing the marks from the claims.
+        let noted = ours
+            .flat_map(claims::former_ids)
+            .filter(|id| Some(*id) != ensemble.status.ensemble_id.as_deref());
+        ensemble.former_ids().map(String::as_str).chain(noted)
     }
 
     fn outdated_set(&self, ensemble: &Ensemble) -> Option<String> {
