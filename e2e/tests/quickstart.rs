@@ -79,7 +79,7 @@ fn kubectl_wait_and_get_work_for_an_ensemble() -> Result<()> {
     println!("{table}");
     let (header, row) = table.split_once('\n').context("no row")?;
     let columns: Vec<_> = header.split_whitespace().collect();
-    assert_eq!(columns, ["NAME", "READY", "REPLICAS", "LEADER", "VERSION", "AGE"]);
+    assert_eq!(columns, ["NAME", "READY", "REPLICAS", "LEADER", "VERSION", "REASON", "AGE"]);
     let cells: Vec<_> = row.split_whitespace().collect();
     assert_eq!(cells[..3], ["quickstart", "True", "3"]);
     assert!(cells[3].starts_with("quickstart-"), "{row}");
