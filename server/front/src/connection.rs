@@ -29,13 +29,14 @@ mod unsent;
 use std::fmt;
 use std::mem;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use parking_lot::Mutex;
 use zke_consensus::Busy;
 use zke_tree::WatchTable;
+use zke_wire::keeper::LongXids;
 use zke_wire::{ConnectRequest, Id, Response, SessionId, Zxid};
 
 use self::accounting::Transfer;
@@ -93,6 +94,10 @@ pub struct Connection {
     pub sent: Counter,
     /// Whether the client has sent anything since the last report to the leader.
     touched: AtomicBool,
+    /// Whether the client has read Keeper's feature flags.
+    pub(crate) has_read_flags: AtomicBool,
+    /// Set if the client has 64-bit xids.
+    pub(crate) long_xids: OnceLock<Box<Mutex<LongXids>>>,
     last_in_ms: AtomicU64,
     inner: Mutex<Inner>,
     signals: Signals,
@@ -225,6 +230,8 @@ impl Connection {
             received: Counter::default(),
             sent: Counter::default(),
             touched: AtomicBool::new(false),
+            has_read_flags: AtomicBool::new(false),
+            long_xids: OnceLock::new(),
             last_in_ms: AtomicU64::new(0),
             inner: Mutex::new(Inner {
                 ending: CloseStage::Open,

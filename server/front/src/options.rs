@@ -3,6 +3,8 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use zke_wire::keeper::Dialect;
+
 use crate::admission::limits::Limits;
 use crate::admission::throttle::ConnectionThrottle;
 use crate::auth::secret::Secret;
@@ -27,6 +29,8 @@ pub struct Options {
     pub ephemeral_nodes: bool,
     /// `readonlymode.enabled`: without a quorum, clients that ask for read-only mode may connect and read.
     pub read_only_mode: bool,
+    /// `keeperExtensions`: whether ClickHouse Keeper's requests are served.
+    pub dialect: Dialect,
     /// `jute.maxbuffer`: the longest message a client may send, in bytes.
     pub max_message_len: usize,
     pub limits: Limits,

@@ -5,9 +5,14 @@
 //! connection. A request that this server does not serve is answered Unimplemented, and the connection continues. A
 //! request that no real client would send gets the same answer, and then the connection ends.
 
+pub mod keeper;
+
 use bytes::{Buf, Bytes};
 use zke_tree::{Reconfig, WatchKind, WriteOp};
+use zke_wire::keeper::{Dialect, ListFilter};
 use zke_wire::{CreateMode, ErrorCode, OpCode, Request, Zxid};
+
+use self::keeper::KeeperRead;
 
 /// The way in which a request is handled.
 #[derive(Debug)]
@@ -78,6 +83,13 @@ pub enum Read {
     MultiRead {
         ops: Vec<ReadOp>,
     },
+    /// Keeper's list of only the persistent or the ephemeral children.
+    FilteredList {
+        list: KeeperRead,
+        watch: bool,
+    },
+    /// A getData of Keeper's feature flags.
+    FeatureFlags,
     /// A refused request. Its error is sent after the answers to earlier requests.
     Refused(ErrorCode),
 }
@@ -88,9 +100,9 @@ impl Read {
         match self {
             Self::Ping => "PING",
             Self::Exists { .. } => "EXIS",
-            Self::GetData { .. } => "GETD",
+            Self::GetData { .. } | Self::FeatureFlags => "GETD",
             Self::GetAcl { .. } => "GETA",
-            Self::GetChildren { .. } => "GETC",
+            Self::GetChildren { .. } | Self::FilteredList { .. } => "GETC",
             Self::GetAllChildrenNumber { .. } => "GETACN",
             Self::GetEphemerals { .. } => "GETE",
             Self::Sync { .. } => "SYNC",
@@ -109,7 +121,8 @@ impl Read {
     /// Returns the total length of the paths in the request.
     pub fn path_bytes(&self) -> usize {
         match self {
-            Self::Ping | Self::WhoAmI | Self::Close | Self::Refused(_) => 0,
+            Self::Ping | Self::WhoAmI | Self::Close | Self::FeatureFlags | Self::Refused(_) => 0,
+            Self::FilteredList { list, .. } => list.path.len(),
             Self::Exists { path, .. }
             | Self::GetData { path, .. }
             | Self::GetAcl { path }
@@ -121,12 +134,7 @@ impl Read {
             | Self::RemoveWatches { path, .. } => path.len(),
             Self::GetEphemerals { prefix } => prefix.as_ref().map_or(0, String::len),
             Self::SetWatches(watches) => watches.lists().into_iter().flatten().map(String::len).sum(),
-            Self::MultiRead { ops } => ops
-                .iter()
-                .map(|op| match op {
-                    ReadOp::GetData { path } | ReadOp::GetChildren { path } => path.len(),
-                })
-                .sum(),
+            Self::MultiRead { ops } => ops.iter().map(|op| op.path().len()).sum(),
         }
     }
 }
@@ -184,6 +192,23 @@ impl SetWatches {
 pub enum ReadOp {
     GetData { path: String },
     GetChildren { path: String },
+    Keeper(KeeperRead),
+}
+
+impl ReadOp {
+    pub fn path(&self) -> &str {
+        let (Self::GetData { path } | Self::GetChildren { path } | Self::Keeper(KeeperRead { path, .. })) =
+            self;
+        path
+    }
+
+    pub fn op(&self) -> OpCode {
+        match self {
+            Self::GetData { .. } => OpCode::GetData,
+            Self::GetChildren { .. } => OpCode::GetChildren,
+            Self::Keeper(read) => read.op,
+        }
+    }
 }
 
 /// The reason why a request gets no answer and its connection is closed.
@@ -201,17 +226,18 @@ pub enum RequestError {
 ///
 /// # Errors
 /// [`RequestError`]. Any other body that cannot be decoded is answered MarshallingError.
-pub fn decode(mut frame: Bytes) -> Result<(i32, Action), RequestError> {
+pub fn decode(mut frame: Bytes, dialect: Dialect) -> Result<(i32, Action), RequestError> {
     let xid = frame.try_get_i32().map_err(|_| RequestError::NoHeader)?;
     let op = frame.try_get_i32().map_err(|_| RequestError::NoHeader)?;
-    let Some(op) = OpCode::from_i32(op).filter(|op| *op != OpCode::Check) else {
+    let is_known = |op: &OpCode| *op != OpCode::Check && (dialect == Dialect::Keeper || !op.is_extension());
+    let Some(op) = OpCode::from_i32(op).filter(is_known) else {
         return Ok((xid, Action::Foreign));
     };
     let action = match Request::decode(op, frame) {
         Ok(Request::Sasl { token: None }) => return Err(RequestError::Credentials),
-        Ok(request) => sort(request),
+        Ok(request) if dialect == Dialect::Keeper || request.dialect() == dialect => sort(request),
         Err(_) if matches!(op, OpCode::Auth | OpCode::Sasl) => return Err(RequestError::Credentials),
-        Err(_) => Action::Read(Read::Refused(ErrorCode::MarshallingError)),
+        _ => Action::Read(Read::Refused(ErrorCode::MarshallingError)),
     };
     Ok((xid, action))
 }
@@ -238,6 +264,21 @@ fn sort(request: Request) -> Action {
             Some(ops) => return Action::Write(WriteOp::Multi { ops }),
             None => Read::Refused(ErrorCode::MarshallingError),
         },
+        Request::CheckNotExists { path, version } => {
+            return Action::Write(WriteOp::CheckNotExists { path, version });
+        }
+        Request::CreateIfNotExists { path, data, acl, flags } => {
+            return Action::Write(WriteOp::CreateIfNotExists { path, data, acl, flags });
+        }
+        Request::RemoveRecursive { path, limit } => {
+            return Action::Write(WriteOp::RemoveRecursive { path, limit });
+        }
+        Request::FilteredList { path, watch, filter: ListFilter::All } => {
+            Read::GetChildren { path, watch, with_stat: true }
+        }
+        Request::FilteredList { path, watch, filter } => {
+            Read::FilteredList { list: KeeperRead { op: OpCode::FilteredList, path, filter }, watch }
+        }
         Request::Close => return Action::Close,
         Request::Sync { path } => return Action::Sync { path },
         Request::Auth { scheme, auth } => return Action::Auth { scheme, auth },
@@ -327,9 +368,14 @@ fn create_in_multi(request: Request) -> Option<WriteOp> {
 
 /// Converts one operation of a multiRead. Returns `None` for a request that it cannot contain.
 fn part_of_multi_read(request: Request) -> Option<ReadOp> {
+    let op = request.op();
     match request {
         Request::GetData { path, .. } => Some(ReadOp::GetData { path }),
-        Request::GetChildren { path, .. } => Some(ReadOp::GetChildren { path }),
+        Request::GetChildren { path, with_stat: false, .. } => Some(ReadOp::GetChildren { path }),
+        Request::GetChildren { path, .. } | Request::Exists { path, .. } => {
+            Some(ReadOp::Keeper(KeeperRead { op, path, filter: ListFilter::All }))
+        }
+        Request::FilteredList { path, filter, .. } => Some(ReadOp::Keeper(KeeperRead { op, path, filter })),
         _ => None,
     }
 }
@@ -339,6 +385,10 @@ mod tests {
     use bytes::{BufMut, BytesMut};
 
     use super::*;
+
+    fn decode(frame: Bytes) -> Result<(i32, Action), RequestError> {
+        super::decode(frame, Dialect::ZooKeeper)
+    }
 
     fn frame(xid: i32, op: i32, body: &[u8]) -> Bytes {
         let mut frame = BytesMut::new();
@@ -350,7 +400,7 @@ mod tests {
 
     #[test]
     fn opcodes_that_are_not_client_requests_are_decoded_as_foreign() {
-        for op in [0, -1, -10, 13, 20, 999] {
+        for op in [0, -1, -10, 13, 20, 500, 501, 502, 503, 999] {
             // A path and a version, so that known requests can be decoded.
             let body = [0, 0, 0, 1, b'/', 255, 255, 255, 255];
             let (xid, action) = decode(frame(7, op, &body)).unwrap();

@@ -19,6 +19,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use zke_consensus::{AsyncRuntime, Serving};
 use zke_net::turn::end_turn;
 use zke_wire::ConnectRequest;
+use zke_wire::keeper::{Dialect, LONG_XIDS_VERSION};
 
 use crate::clients::Clients;
 use crate::connection::client_origin::ClientOrigin;
@@ -89,6 +90,12 @@ async fn begin<R: AsyncRuntime>(
         clients.refusal_log.log(Some(client_origin.peer.ip()), &Reason::Throttled);
         return None;
     }
+    let has_long_xids = request.protocol_version == LONG_XIDS_VERSION;
+    if has_long_xids && clients.options.dialect != Dialect::Keeper {
+        clients.stats.connections_rejected.add(1);
+        clients.refusal_log.log(Some(client_origin.peer.ip()), &Reason::LongXids);
+        return None;
+    }
     let may_read_only = request.read_only == Some(true);
     let Some(connection) = clients.admission_queue.admit(clients, &client_origin, may_read_only).await else {
         clients.stats.connections_rejected.add(1);
@@ -105,6 +112,9 @@ async fn begin<R: AsyncRuntime>(
         clients.stats.auth_failures.add(1);
         clients.hub.forget(&connection);
         return None;
+    }
+    if has_long_xids {
+        connection.long_xids.get_or_init(Box::default);
     }
     connection.choose_account(&clients.hub.watches);
     // The certificate may have been revoked since the TLS handshake.

@@ -303,6 +303,10 @@ pub const KEYS: &[(&str, Effect)] = &[
     ("com.sun.management.", NotNeeded("there is no JMX")),
     // Keys that only zkd has. A ZkEnsemble refuses those that begin with `zke.`.
     (
+        "keeperExtensions",
+        Differs("only zkd has this key: true serves the additional requests of ClickHouse Keeper"),
+    ),
+    (
         "memoryLimitInKb",
         Differs(
             "only zkd has this key: the memory from which a server derives its limits for clients, by default the \

@@ -244,6 +244,7 @@ impl WriteOp {
         match self {
             Self::Create { acl, .. }
             | Self::CreateContainer { acl, .. }
+            | Self::CreateIfNotExists { acl, .. }
             | Self::CreateTtl { acl, .. }
             | Self::SetAcl { acl, .. } => {
                 if lists.stored_form(acl, requester).is_err() {
@@ -251,7 +252,12 @@ impl WriteOp {
                 }
             }
             Self::Multi { ops } => ops.iter_mut().for_each(|op| op.empty_lists(lists, requester)),
-            Self::Delete { .. } | Self::SetData { .. } | Self::Check { .. } | Self::Reconfig(_) => {}
+            Self::Delete { .. }
+            | Self::SetData { .. }
+            | Self::Check { .. }
+            | Self::CheckNotExists { .. }
+            | Self::RemoveRecursive { .. }
+            | Self::Reconfig(_) => {}
         }
     }
 }

@@ -37,7 +37,7 @@ pub use entries::command::{Command, RAISE_EPOCH_MAX, WriteOp};
 pub use entries::configuration::{CONFIG_PATH, Configuration, Reconfig};
 pub use entries::ids::{EnsembleId, LogIndex, MemberId, Origin, ParseIdError, Term};
 pub use entries::level::{
-    ApplyLevelTooNew, OLDEST_APPLY_LEVEL, SUBTREE_LEVEL, expect_apply_level, newest_apply_level,
+    ApplyLevelTooNew, KEEPER_LEVEL, OLDEST_APPLY_LEVEL, SUBTREE_LEVEL, expect_apply_level, newest_apply_level,
 };
 pub use entries::proposal::{CorruptProposal, Proposal, Settings};
 pub use migration::builder::{InvalidNode, StateBuilder, is_session_id};

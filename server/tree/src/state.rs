@@ -368,6 +368,7 @@ impl State {
             undo: None,
             apply_level: self.facts.apply_level,
             lists: BoundedLists::default(),
+            removed_weight: 0,
             overwritten_config: &mut self.facts.overwritten_config,
         }
     }

@@ -221,6 +221,14 @@ impl Tree {
         iter::successors(self.extra(parent).first_child, next)
     }
 
+    /// Like [`children`](Self::children), with their names and places.
+    pub fn child_places(&self, parent: Place) -> impl Iterator<Item = (&str, Place)> {
+        self.children(parent.slot).map(move |slot| {
+            let name = self.nodes[slot].name();
+            (name, parent.child(slot, name.as_bytes()))
+        })
+    }
+
     /// A handle to the names of all children, if there are very many.
     pub fn many_children(&self, parent: Slot) -> Option<ChildNames> {
         self.wide.names(parent)

@@ -5,6 +5,7 @@ use bytes::{Bytes, BytesMut};
 use crate::frame;
 use crate::ids::{SessionId, Zxid};
 use crate::jute::{DecodeError, Reader, Record, Writer};
+use crate::keeper::LONG_XIDS_VERSION;
 
 /// The length of a session's password in every [`ConnectResponse`].
 pub const PASSWORD_LEN: usize = 16;
@@ -32,8 +33,13 @@ impl Record for ConnectRequest {
     const MIN_LEN: usize = 28;
 
     fn read(from: &mut Reader) -> Result<Self, DecodeError> {
+        let protocol_version = from.int("protocolVersion")?;
+        // After this refusal, ClickHouse connects again without compression.
+        if protocol_version == LONG_XIDS_VERSION && from.bool("compression")? {
+            return Err(DecodeError::UnknownValue { field: "compression", value: 1 });
+        }
         Ok(Self {
-            protocol_version: from.int("protocolVersion")?,
+            protocol_version,
             last_zxid_seen: Zxid(from.long("lastZxidSeen")?),
             timeout_ms: from.int("timeOut")?,
             session_id: SessionId(from.long("sessionId")?),
@@ -44,6 +50,9 @@ impl Record for ConnectRequest {
 
     fn write(&self, to: &mut Writer<'_>) {
         to.int(self.protocol_version);
+        if self.protocol_version == LONG_XIDS_VERSION {
+            to.bool(false);
+        }
         to.long(self.last_zxid_seen.0);
         to.int(self.timeout_ms);
         to.long(self.session_id.0);

@@ -4,6 +4,7 @@
 use bytes::{Buf, Bytes, BytesMut};
 
 use crate::jute::Writer;
+use crate::keeper::correct_handshake_length;
 
 const LENGTH_LEN: usize = 4;
 
@@ -61,6 +62,7 @@ impl FrameDecoder {
             buffer.advance(word.len());
             return Ok(Some(FirstBytes::FourLetter(word)));
         }
+        correct_handshake_length(buffer);
         Ok(self.next(buffer)?.map(FirstBytes::Frame))
     }
 

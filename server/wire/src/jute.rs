@@ -69,6 +69,10 @@ impl Reader {
         Ok(self.rest.try_get_u8().map_err(|_| DecodeError::Truncated { field })? != 0)
     }
 
+    pub fn byte(&mut self, field: &'static str) -> Result<u8, DecodeError> {
+        self.rest.try_get_u8().map_err(|_| DecodeError::Truncated { field })
+    }
+
     pub fn int(&mut self, field: &'static str) -> Result<i32, DecodeError> {
         self.rest.try_get_i32().map_err(|_| DecodeError::Truncated { field })
     }
@@ -141,6 +145,10 @@ impl<'a> Writer<'a> {
 
     pub fn bool(&mut self, value: bool) {
         self.out.put_u8(value.into());
+    }
+
+    pub fn byte(&mut self, value: u8) {
+        self.out.put_u8(value);
     }
 
     pub fn int(&mut self, value: i32) {

@@ -23,6 +23,7 @@ pub mod frame;
 mod header;
 mod ids;
 pub mod jute;
+pub mod keeper;
 mod multi;
 mod opcode;
 pub mod path;

@@ -12,9 +12,10 @@ use crate::header::read_error;
 use crate::jute::{DecodeError, Reader, Record, Writer};
 use crate::opcode::OpCode;
 use crate::request::Request;
+use crate::response::Response;
 use crate::stat::Stat;
 
-/// Operations that a multi can contain.
+/// Operations that a multi can contain, in any dialect.
 pub(crate) const WRITES: &[OpCode] = &[
     OpCode::Create,
     OpCode::Create2,
@@ -23,10 +24,14 @@ pub(crate) const WRITES: &[OpCode] = &[
     OpCode::Delete,
     OpCode::SetData,
     OpCode::Check,
+    OpCode::CheckNotExists,
+    OpCode::CreateIfNotExists,
+    OpCode::RemoveRecursive,
 ];
 
-/// Operations that a multiRead can contain.
-pub(crate) const READS: &[OpCode] = &[OpCode::GetChildren, OpCode::GetData];
+/// Operations that a multiRead can contain, in any dialect.
+pub(crate) const READS: &[OpCode] =
+    &[OpCode::GetChildren, OpCode::GetData, OpCode::Exists, OpCode::GetChildren2, OpCode::FilteredList];
 
 /// The header type of a failed element, and of the end of the list.
 const NO_OP: i32 = -1;
@@ -59,6 +64,11 @@ pub enum MultiResult {
     Error(ErrorCode),
     /// The operation was valid, but a later one failed. Encoded as an error result with the code 0.
     RolledBack,
+    /// A result that only Keeper has, like the reply to the same request alone. An error keeps the opcode, and has no body.
+    Keeper {
+        op: OpCode,
+        response: Box<Response>,
+    },
 }
 
 /// Reads operations up to the end of the list.
@@ -85,8 +95,8 @@ pub(crate) fn write_ops(to: &mut Writer<'_>, ops: &[Request]) {
 /// Reads results up to the end of the list.
 pub(crate) fn read_results(from: &mut Reader) -> Result<Vec<MultiResult>, DecodeError> {
     let mut results = Vec::new();
-    while let Header { number, done: false, .. } = Header::read(from)? {
-        results.push(MultiResult::read(number, from)?);
+    while let Header { number, done: false, err } = Header::read(from)? {
+        results.push(MultiResult::read(number, err, from)?);
     }
     Ok(results)
 }
@@ -99,11 +109,16 @@ pub(crate) fn write_results(to: &mut Writer<'_>, results: impl Iterator<Item: Bo
 }
 
 impl MultiResult {
-    fn read(number: i32, from: &mut Reader) -> Result<Self, DecodeError> {
+    pub fn keeper(op: OpCode, response: Response) -> Self {
+        Self::Keeper { op, response: Box::new(response) }
+    }
+
+    fn read(number: i32, err: i32, from: &mut Reader) -> Result<Self, DecodeError> {
         if number == NO_OP {
             return Ok(read_error(from.int("error of an operation")?)?.map_or(Self::RolledBack, Self::Error));
         }
         Ok(match OpCode::from_i32(number) {
+            Some(op) if let Some(code) = ErrorCode::from_code(err) => Self::keeper(op, Response::Error(code)),
             Some(OpCode::Create) => Self::Create { path: from.string("path")? },
             Some(OpCode::Create2) => Self::Create2 { path: from.string("path")?, stat: Stat::read(from)? },
             Some(OpCode::Delete) => Self::Delete,
@@ -111,6 +126,9 @@ impl MultiResult {
             Some(OpCode::Check) => Self::Check,
             Some(OpCode::GetChildren) => Self::Children { children: from.vec("children")? },
             Some(OpCode::GetData) => Self::Data { data: from.buffer("data")?, stat: Stat::read(from)? },
+            Some(op) if op.is_extension() || READS.contains(&op) => {
+                Self::keeper(op, Response::read(op, from)?)
+            }
             _ => {
                 return Err(DecodeError::UnknownValue {
                     field: "type of a result in a multi",
@@ -131,6 +149,7 @@ impl MultiResult {
             Self::Data { .. } => (OpCode::GetData.number(), 0),
             Self::Error(code) => (NO_OP, code.code()),
             Self::RolledBack => (NO_OP, 0),
+            Self::Keeper { op, response } => (op.number(), response.error().map_or(0, ErrorCode::code)),
         };
         Header { number, done: false, err }.write(to);
         match self {
@@ -147,6 +166,7 @@ impl MultiResult {
                 stat.write(to);
             }
             Self::Error(_) | Self::RolledBack => to.int(err),
+            Self::Keeper { response, .. } => response.write(to),
         }
     }
 }

@@ -37,6 +37,17 @@ numbered! {
         AddWatch = 106,
         WhoAmI = 107,
         CloseSession = -11,
+        FilteredList = 500,
+        CheckNotExists = 501,
+        CreateIfNotExists = 502,
+        RemoveRecursive = 503,
+    }
+}
+
+impl OpCode {
+    /// Whether ClickHouse Keeper has this operation, and ZooKeeper does not.
+    pub const fn is_extension(self) -> bool {
+        self.number() >= Self::FilteredList.number()
     }
 }
 

@@ -7,6 +7,7 @@ use crate::frame;
 use crate::header::RequestHeader;
 use crate::ids::Zxid;
 use crate::jute::{DecodeError, Reader, Record, Writer};
+use crate::keeper::{Dialect, ListFilter};
 use crate::multi;
 use crate::opcode::OpCode;
 
@@ -85,12 +86,12 @@ pub enum Request {
         path: String,
         version: i32,
     },
-    /// Applies all operations or none. Only `Create`, `CreateContainer`, `CreateTtl`, `Delete`,
-    /// `SetData` and `Check` are allowed.
+    /// Applies all operations or none. ZooKeeper allows `Create`, `CreateContainer`, `CreateTtl`, `Delete`,
+    /// `SetData` and `Check`.
     Multi {
         ops: Vec<Request>,
     },
-    /// Several independent reads. Only `GetChildren` without stat and `GetData` are allowed.
+    /// Several independent reads. ZooKeeper allows `GetChildren` without stat and `GetData`.
     MultiRead {
         ops: Vec<Request>,
     },
@@ -141,6 +142,29 @@ pub enum Request {
     RemoveWatches {
         path: String,
         kind: i32,
+    },
+    /// Keeper's getChildren2 with a filter. Keeper also allows it in a multiRead, as well as exists and getChildren2.
+    FilteredList {
+        path: String,
+        watch: bool,
+        filter: ListFilter,
+    },
+    /// Keeper's opposite of `Check`. It is allowed alone and in a multi, like the next two.
+    CheckNotExists {
+        path: String,
+        version: i32,
+    },
+    /// Keeper's create, for which an existing node is a success.
+    CreateIfNotExists {
+        path: String,
+        data: Option<Bytes>,
+        acl: Vec<Acl>,
+        flags: i32,
+    },
+    /// Keeper's deletion of a subtree with at most `limit` nodes.
+    RemoveRecursive {
+        path: String,
+        limit: u32,
     },
 }
 
@@ -195,7 +219,23 @@ impl Request {
             Self::AddWatch { .. } => OpCode::AddWatch,
             Self::CheckWatches { .. } => OpCode::CheckWatches,
             Self::RemoveWatches { .. } => OpCode::RemoveWatches,
+            Self::FilteredList { .. } => OpCode::FilteredList,
+            Self::CheckNotExists { .. } => OpCode::CheckNotExists,
+            Self::CreateIfNotExists { .. } => OpCode::CreateIfNotExists,
+            Self::RemoveRecursive { .. } => OpCode::RemoveRecursive,
         }
+    }
+
+    /// The smallest dialect that has this request.
+    pub fn dialect(&self) -> Dialect {
+        let is_extension = match self {
+            Self::Multi { ops } => ops.iter().any(|op| op.op().is_extension()),
+            Self::MultiRead { ops } => {
+                !ops.iter().all(|op| matches!(op.op(), OpCode::GetData | OpCode::GetChildren))
+            }
+            other => other.op().is_extension(),
+        };
+        if is_extension { Dialect::Keeper } else { Dialect::ZooKeeper }
     }
 
     /// Reads the record of `op`.
@@ -272,6 +312,24 @@ impl Request {
             OpCode::RemoveWatches => {
                 Self::RemoveWatches { path: from.string("path")?, kind: from.int("type")? }
             }
+            OpCode::FilteredList => {
+                let (path, watch, value) =
+                    (from.string("path")?, from.bool("watch")?, from.byte("filter")?.into());
+                let filter = ListFilter::from_i32(value)
+                    .ok_or(DecodeError::UnknownValue { field: "filter", value })?;
+                Self::FilteredList { path, watch, filter }
+            }
+            OpCode::CheckNotExists => {
+                Self::CheckNotExists { path: from.string("path")?, version: from.int("version")? }
+            }
+            OpCode::CreateIfNotExists => {
+                let (path, data, acl, flags) = read_node(from)?;
+                Self::CreateIfNotExists { path, data, acl, flags }
+            }
+            OpCode::RemoveRecursive => Self::RemoveRecursive {
+                path: from.string("path")?,
+                limit: from.int("limit")?.cast_unsigned(),
+            },
         })
     }
 
@@ -279,6 +337,7 @@ impl Request {
     pub(crate) fn write(&self, to: &mut Writer<'_>) {
         match self {
             Self::Create { path, data, acl, flags, .. }
+            | Self::CreateIfNotExists { path, data, acl, flags }
             | Self::CreateContainer { path, data, acl, flags } => {
                 write_node(to, path, data.as_deref(), acl, *flags);
             }
@@ -288,6 +347,7 @@ impl Request {
             }
             Self::Delete { path, version: number }
             | Self::Check { path, version: number }
+            | Self::CheckNotExists { path, version: number }
             | Self::AddWatch { path, mode: number }
             | Self::CheckWatches { path, kind: number }
             | Self::RemoveWatches { path, kind: number } => {
@@ -299,6 +359,15 @@ impl Request {
             | Self::GetChildren { path, watch, .. } => {
                 to.string(path);
                 to.bool(*watch);
+            }
+            Self::FilteredList { path, watch, filter } => {
+                to.string(path);
+                to.bool(*watch);
+                to.byte(*filter as u8);
+            }
+            Self::RemoveRecursive { path, limit } => {
+                to.string(path);
+                to.int(limit.cast_signed());
             }
             Self::SetData { path, data, version } => {
                 to.string(path);

@@ -142,9 +142,9 @@ impl Response {
         Ok((header, response))
     }
 
-    fn read(op: OpCode, from: &mut Reader) -> Result<Self, DecodeError> {
+    pub(crate) fn read(op: OpCode, from: &mut Reader) -> Result<Self, DecodeError> {
         Ok(match op {
-            OpCode::Create => Self::Create { path: from.string("path")? },
+            OpCode::Create | OpCode::CreateIfNotExists => Self::Create { path: from.string("path")? },
             OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl => {
                 Self::Create2 { path: from.string("path")?, stat: Stat::read(from)? }
             }
@@ -154,7 +154,7 @@ impl Response {
             }
             OpCode::GetAcl => Self::Acl { acl: from.vec("acl")?, stat: Stat::read(from)? },
             OpCode::GetChildren => Self::Children { children: from.vec("children")? },
-            OpCode::GetChildren2 => {
+            OpCode::GetChildren2 | OpCode::FilteredList => {
                 Self::Children2 { children: from.vec("children")?, stat: Stat::read(from)? }
             }
             OpCode::GetAllChildrenNumber => Self::ChildrenNumber(from.int("totalNumber")?),
@@ -169,6 +169,8 @@ impl Response {
             }
             OpCode::Delete
             | OpCode::Check
+            | OpCode::CheckNotExists
+            | OpCode::RemoveRecursive
             | OpCode::Ping
             | OpCode::CloseSession
             | OpCode::Auth

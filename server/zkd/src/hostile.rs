@@ -13,6 +13,7 @@ use zke_front::connection::{ConnectionId, Watches};
 use zke_front::requests::{self, Action};
 use zke_front::telemetry::stats::{Amounts, Namespaces};
 use zke_tree::{Applied, Command, LogIndex, MemberId, Now, Origin, Proposal, Settings, State, Term};
+use zke_wire::keeper::Dialect;
 use zke_wire::{FrameDecoder, Id, SessionId};
 
 use crate::access::jaas;
@@ -87,7 +88,7 @@ impl Server {
     /// Handles one frame. Returns whether the connection stays open.
     fn handle_frame(&mut self, frame: bytes::Bytes) -> bool {
         self.out.clear();
-        let Ok((xid, action)) = requests::decode(frame) else { return false };
+        let Ok((xid, action)) = requests::decode(frame, Dialect::Keeper) else { return false };
         match action {
             Action::Write(op) => {
                 let identities = self.identities.clone();

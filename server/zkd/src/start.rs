@@ -40,7 +40,7 @@ use crate::config::{
 };
 use crate::daemon::Daemon;
 use crate::existing_data::neighbours::Neighbours;
-use crate::existing_data::{conversion, old_data};
+use crate::existing_data::{conversion, keeper_node, old_data};
 use crate::monitoring::{http, metrics};
 use crate::ports::accept::PortProtocol;
 use crate::ports::workers::{self, Workers};
@@ -255,6 +255,10 @@ async fn serve(
         Some(requested) = requested_resets.recv() => {
             reset = Some(requested);
             Ok(StopReason::Restart)
+        }
+        refusal = keeper_node::refusal(clients) => {
+            leave(&member, clients).await;
+            Err(refusal)
         }
         reason = member.failed() => Err(anyhow::anyhow!("this server must stop: {reason}")),
     };

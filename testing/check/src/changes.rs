@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use crate::event::{EventKind, NodeKind, Op, SessionState, parent};
+use crate::event::{EventKind, NodeKind, Op, SessionState, is_within, parent};
 use crate::history::{History, Item, Operation};
 
 /// The acknowledged changes, and what is uncertain.
@@ -17,6 +17,8 @@ pub(crate) struct Changes {
     open: HashSet<String>,
     /// Prefixes of names that a sequential create of unknown outcome may have created.
     open_prefixes: HashSet<String>,
+    /// The tops of subtrees that may have been deleted.
+    open_trees: HashSet<String>,
     /// The parents of the nodes in `open` and `open_prefixes`.
     open_parents: HashSet<String>,
     /// Acknowledged writes in the order of their replies. Each entry has the time of the reply, the largest zxid until
@@ -80,7 +82,11 @@ impl Changes {
             match (operation.answer(), operation.place()) {
                 (Some(_), Some(zxid)) => {
                     changes.writes.entry(zxid).or_insert(index);
-                    changes.add(operation, index, zxid);
+                    if operation.op.is_conditional() {
+                        changes.leave_open(operation);
+                    } else {
+                        changes.add(operation, index, zxid);
+                    }
                 }
                 (Some(_), None) => changes.leave_open(operation),
                 (None, _) if operation.is_unknown() => changes.leave_open(operation),
@@ -128,6 +134,7 @@ impl Changes {
     /// Whether an operation of unknown outcome may have changed this node.
     pub fn is_open(&self, path: &str) -> bool {
         self.open.contains(path)
+            || self.is_in_open_tree(path)
             || path
                 .char_indices()
                 .nth_back(9)
@@ -147,7 +154,11 @@ impl Changes {
 
     /// Whether an operation of unknown outcome may have created or deleted children of this node.
     pub fn has_open_children(&self, path: &str) -> bool {
-        self.open_parents.contains(path)
+        self.open_parents.contains(path) || self.is_in_open_tree(path)
+    }
+
+    fn is_in_open_tree(&self, path: &str) -> bool {
+        self.open_trees.iter().any(|top| is_within(path, top))
     }
 
     /// The write with the largest zxid among those that were acknowledged before `at_us`.
@@ -190,7 +201,11 @@ impl Changes {
                         parent => parent.to_owned(),
                     }));
                 }
-                Op::Create { path, .. } | Op::Delete { path, .. } => {
+                Op::RemoveRecursive { path, .. } => {
+                    self.open_trees.insert(path.clone());
+                    self.open_parents.extend(parent(path).map(str::to_owned));
+                }
+                Op::Create { path, .. } | Op::CreateIfNotExists { path, .. } | Op::Delete { path, .. } => {
                     self.open.insert(path.clone());
                     self.open_parents.extend(parent(path).map(str::to_owned));
                 }

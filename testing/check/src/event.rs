@@ -170,6 +170,20 @@ pub enum Op {
         path: String,
         version: i32,
     },
+    /// Keeper's check that a node is missing.
+    CheckNotExists {
+        path: String,
+    },
+    /// Keeper's create of a persistent node that may exist. It must not exist before the history.
+    CreateIfNotExists {
+        path: String,
+        data: Arc<str>,
+    },
+    /// Keeper's deletion of a subtree with at most `limit` nodes. It must not exist before the history.
+    RemoveRecursive {
+        path: String,
+        limit: u32,
+    },
     Multi {
         ops: Vec<Op>,
     },
@@ -271,11 +285,22 @@ impl Op {
 
     /// Whether the operation has a position in the order of writes.
     pub(crate) fn is_write(&self) -> bool {
-        use Op::{Check, Close, Create, Delete, Multi, SetData};
+        use Op::{Check, CheckNotExists, Close, Create, Delete, Multi, SetData};
         matches!(
             self,
-            Create { .. } | Delete { .. } | SetData { .. } | Check { .. } | Multi { .. } | Close {}
-        )
+            Create { .. }
+                | Delete { .. }
+                | SetData { .. }
+                | Check { .. }
+                | CheckNotExists { .. }
+                | Multi { .. }
+                | Close {}
+        ) || self.is_conditional()
+    }
+
+    /// Whether a success does not show which nodes have changed. Only LIN can tell, from the state before it.
+    pub(crate) fn is_conditional(&self) -> bool {
+        self.parts().iter().any(|op| matches!(op, Op::CreateIfNotExists { .. } | Op::RemoveRecursive { .. }))
     }
 
     pub(crate) fn is_read(&self) -> bool {
@@ -290,6 +315,11 @@ pub(crate) fn parent(path: &str) -> Option<&str> {
         ("", _) => Some("/"),
         (parent, _) => Some(parent),
     }
+}
+
+/// Whether `path` is `top` or below it.
+pub(crate) fn is_within(path: &str, top: &str) -> bool {
+    path.strip_prefix(top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// The path of a child.

@@ -374,6 +374,9 @@ fn describe(op: &Op) -> String {
         Op::Delete { path, version } => versioned("delete", path, *version),
         Op::SetData { path, version, .. } => versioned("setData", path, *version),
         Op::Check { path, version } => versioned("check", path, *version),
+        Op::CheckNotExists { path } => format!("checkNotExists {path}"),
+        Op::CreateIfNotExists { path, .. } => format!("createIfNotExists {path}"),
+        Op::RemoveRecursive { path, .. } => format!("removeRecursive {path}"),
         Op::Multi { ops } => {
             let shown: Vec<String> = ops.iter().take(4).map(describe).collect();
             let more = if ops.len() > 4 { format!(", {} more", ops.len() - 4) } else { String::new() };

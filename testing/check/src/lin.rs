@@ -162,6 +162,7 @@ fn explain_otherwise(why: &Difference, paths: &Paths, path: &str, by: &str, is_k
         Difference::NumChildren { is, seen } => format!("{path} had {is} children, not {seen}"),
         Difference::HasChild(child) => format!("{path} had the child {}", paths.text(*child)),
         Difference::LacksChild(child) => format!("{path} had no child {}", paths.text(*child)),
+        Difference::SubtreeSize(nodes) => format!("the subtree of {path} had {nodes} nodes"),
         Difference::HasNoChildren => format!("{path} had no children"),
         Difference::Number { is, seen } => format!("the next number below {path} was {is}, not {seen}"),
         Difference::NotEphemeral => format!("{path} was not ephemeral{by}"),
@@ -188,7 +189,12 @@ impl UnionFind {
             if step.is_undone {
                 ties.unite(&nodes_of(&step.facts));
             }
-            for fact in step.facts.iter().filter(|fact| matches!(fact, Fact::EndSession { .. })) {
+            for fact in step.facts.iter().filter(|fact| {
+                matches!(
+                    fact,
+                    Fact::EndSession { .. } | Fact::CreateIfAbsent { .. } | Fact::RemoveTree { .. }
+                )
+            }) {
                 ties.unite(&nodes_of(std::slice::from_ref(fact)));
             }
         }

@@ -131,11 +131,13 @@ fn other_writes(
             // Other checks cover the ephemeral nodes that a close deletes.
             Operation { op: Op::Close {}, .. } => field == "pzxid",
             operation => operation.answered().into_iter().any(|(op, answer)| match op {
-                Op::Create { path: asked, .. } => {
+                Op::Create { path: asked, .. } | Op::CreateIfNotExists { path: asked, .. } => {
                     let made = answer.path.as_ref().unwrap_or(asked);
                     made == path || field == "pzxid" && parent(made) == Some(path)
                 }
-                Op::Delete { path: gone, .. } => field == "pzxid" && parent(gone) == Some(path),
+                Op::Delete { path: gone, .. } | Op::RemoveRecursive { path: gone, .. } => {
+                    field == "pzxid" && parent(gone) == Some(path)
+                }
                 Op::SetData { path: set, .. } => field == "mzxid" && set == path,
                 _ => false,
             }),

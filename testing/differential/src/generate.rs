@@ -266,6 +266,10 @@ impl Generator<'_> {
             OpCode::RemoveWatches => Request::RemoveWatches { path: self.path(), kind: self.watch_kind() },
             // Membership changes are not compared here.
             OpCode::Ping | OpCode::CloseSession | OpCode::Reconfig => Request::Ping,
+            OpCode::FilteredList
+            | OpCode::CheckNotExists
+            | OpCode::CreateIfNotExists
+            | OpCode::RemoveRecursive => unreachable!("ZooKeeper has no {op:?}"),
         }
     }
 
@@ -416,7 +420,7 @@ mod tests {
                 _ => None,
             })
             .collect();
-        let not_here = |op: &OpCode| !asked.contains(&op.number());
+        let not_here = |op: &OpCode| !op.is_extension() && !asked.contains(&op.number());
         let missing: Vec<OpCode> = OpCode::ALL.iter().copied().filter(not_here).collect();
         assert_eq!(missing, [OpCode::Reconfig]);
     }

@@ -15,6 +15,8 @@ pub const TIMEOUTS_MS: std::ops::Range<i32> = 2_000..5_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Habit {
     Everything,
+    /// Like `Everything`, with Keeper's writes.
+    Keeper,
     /// Sends only reads, and `sync` on some connections.
     Looks,
 }
@@ -41,7 +43,10 @@ impl Choices {
     /// The next request. `tag` makes its data unique.
     pub fn op(&mut self, tag: &str) -> Op {
         match self.habit {
-            Habit::Everything => requests::random_op(&mut self.random, tag),
+            Habit::Keeper if self.random.random_bool(0.3) => {
+                requests::random_keeper_op(&mut self.random, tag)
+            }
+            Habit::Everything | Habit::Keeper => requests::random_op(&mut self.random, tag),
             Habit::Looks => requests::random_read(&mut self.random, self.syncs),
         }
     }

@@ -50,6 +50,21 @@ pub(crate) fn random_read(random: &mut StdRng, syncs: bool) -> Op {
     }
 }
 
+/// A random write of Keeper, alone or in a multi.
+pub(crate) fn random_keeper_op(random: &mut StdRng, tag: &str) -> Op {
+    let path = any_path(random);
+    let op = match random.random_range(0..10) {
+        0..2 => Op::CheckNotExists { path },
+        2..7 => Op::CreateIfNotExists { path, data: tag.into() },
+        _ => Op::RemoveRecursive { path, limit: random.random_range(1..5) },
+    };
+    if random.random_bool(0.6) {
+        op
+    } else {
+        Op::Multi { ops: vec![op, random_write(random, &format!("{tag}-1"))] }
+    }
+}
+
 fn any_path(random: &mut StdRng) -> String {
     (*PATHS.choose(random).expect("there are paths")).to_owned()
 }
@@ -112,6 +127,14 @@ pub fn to_wire(op: &Op) -> Request {
             Request::SetData { path, data: Some(Bytes::copy_from_slice(data.as_bytes())), version }
         }
         Op::Check { path, version } => Request::Check { path, version },
+        Op::CheckNotExists { path } => Request::CheckNotExists { path, version: -1 },
+        Op::CreateIfNotExists { path, data } => Request::CreateIfNotExists {
+            path,
+            data: Some(data.to_string().into()),
+            acl: vec![Acl::open()],
+            flags: 0,
+        },
+        Op::RemoveRecursive { path, limit } => Request::RemoveRecursive { path, limit },
         Op::Multi { ops } => Request::Multi { ops: ops.iter().map(to_wire).collect() },
         Op::Exists { path, watch } => Request::Exists { path, watch },
         Op::GetData { path, watch } => Request::GetData { path, watch },

@@ -18,6 +18,7 @@ use zke_front::clients::Random;
 use zke_front::connection::client_origin::ClientOrigin;
 use zke_front::options::{Options, SessionTimeoutBounds};
 use zke_front::socket::{self, handshake};
+use zke_wire::keeper::Dialect;
 use zke_wire::{ConnectRequest, FirstBytes, FrameDecoder};
 
 use crate::world::Process;
@@ -52,6 +53,7 @@ pub fn options(session_timeout_ms_min: u64) -> Options {
         ttl_nodes: true,
         ephemeral_nodes: true,
         read_only_mode: false,
+        dialect: Dialect::ZooKeeper,
         max_message_len: FrameDecoder::DEFAULT_MAX_LEN,
         limits: Limits::default(),
         required_schemes: Vec::new(),

@@ -15,6 +15,7 @@ use zke_consensus::{AsyncRuntime, Options};
 use zke_handle::{Habit, requests};
 use zke_tree::State;
 use zke_wire::Id;
+use zke_wire::keeper::Dialect;
 
 use crate::chronicle::{self, Chronicle, Line};
 use crate::client::{self, Client, Load};
@@ -48,10 +49,15 @@ pub struct Outcome {
 
 /// Runs one seed and judges it.
 pub fn run(seed: u64) -> Outcome {
+    run_with(seed, Habit::Everything)
+}
+
+/// Like [`run`], with this habit for the clients that write.
+pub fn run_with(seed: u64, writers: Habit) -> Outcome {
     let mut random = StdRng::seed_from_u64(seed);
     let options = options(&mut random);
     let shape = Shape::draw(&mut random);
-    judged(seed, options, move |world| story(world, shape))
+    judged(seed, options, move |world| story(world, shape, writers))
 }
 
 /// Runs a scenario and judges what its clients saw.
@@ -145,14 +151,17 @@ fn options(random: &mut StdRng) -> Options {
     }
 }
 
-async fn story(world: World, shape: Shape) {
+async fn story(world: World, shape: Shape, writers: Habit) {
+    if writers == Habit::Keeper {
+        world.configure_front(|options| options.dialect = Dialect::Keeper);
+    }
     world.note(format!("seed {}: {shape:?}", world.seed()));
     world.set_segment_bytes(shape.segment_bytes);
     world.start_members(shape.members).await;
     world.wait_all_serving(START_DEADLINE).await;
     ttl::begin(&world).await;
     stranger::write(&world);
-    let mut habits = vec![Habit::Everything; shape.clients];
+    let mut habits = vec![writers; shape.clients];
     habits.resize(shape.clients + shape.lookers, Habit::Looks);
     let crowd = Crowd::of(&world, &habits);
     limits::test(&world, habits.len() + 1).await;

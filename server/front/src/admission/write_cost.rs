@@ -16,9 +16,9 @@ const COUNTED_MIN_BYTES: usize = 4 << 10;
 const LEVEL_BYTES: usize = 16;
 /// Added for each operation of a multi, because the check of its ACL can take 10 µs.
 const OPERATION_BYTES: usize = 128;
-/// Added for each ephemeral node that the end of a session deletes. A session with the maximum number takes up to
+/// Added for each node that the end of a session deletes, or that removeRecursive may delete. The maximum number takes up to
 /// 200 ms, and needs nearly all the room of its account.
-const EPHEMERAL_BYTES: usize = 256;
+const DELETED_NODE_BYTES: usize = 256;
 
 /// The bytes that a write must reserve after `pending` requests of its connection. 0 if it needs no reservation.
 pub fn counted_bytes(length: usize, extra_bytes: usize, pending: usize, allowance: usize) -> usize {
@@ -28,19 +28,28 @@ pub fn counted_bytes(length: usize, extra_bytes: usize, pending: usize, allowanc
 
 /// The bytes that a write counts in addition to its length.
 pub fn extra_bytes_of_write(op: &WriteOp) -> usize {
+    bytes_of_paths(op) + DELETED_NODE_BYTES * op.removed_nodes_max()
+}
+
+fn bytes_of_paths(op: &WriteOp) -> usize {
     match op {
         WriteOp::Create { path, .. }
         | WriteOp::CreateContainer { path, .. }
+        | WriteOp::CreateIfNotExists { path, .. }
         | WriteOp::CreateTtl { path, .. }
         | WriteOp::Delete { path, .. }
+        | WriteOp::RemoveRecursive { path, .. }
         | WriteOp::SetData { path, .. } => LEVEL_BYTES * path.bytes().filter(|byte| *byte == b'/').count(),
-        WriteOp::Multi { ops } => ops.iter().map(|op| OPERATION_BYTES + extra_bytes_of_write(op)).sum(),
+        WriteOp::Multi { ops } => ops.iter().map(|op| OPERATION_BYTES + bytes_of_paths(op)).sum(),
         // These trigger no watch.
-        WriteOp::SetAcl { .. } | WriteOp::Check { .. } | WriteOp::Reconfig(_) => 0,
+        WriteOp::SetAcl { .. }
+        | WriteOp::Check { .. }
+        | WriteOp::CheckNotExists { .. }
+        | WriteOp::Reconfig(_) => 0,
     }
 }
 
 /// The bytes that the end of a session counts in addition to its length.
 pub fn extra_bytes_of_close(session: &Session) -> usize {
-    EPHEMERAL_BYTES * session.weighted_ephemerals()
+    DELETED_NODE_BYTES * session.weighted_ephemerals()
 }

@@ -1,15 +1,18 @@
 //! Answers to requests that do not need the log. A request is evaluated against this member's state, the reply is
 //! encoded and the watch is armed in one step, so that the apply thread cannot change the state in between.
 
-use bytes::{Bytes, BytesMut};
-use zke_tree::{Children, Missed, Reads, State, WIDE_FROM};
+mod parts;
+
+use bytes::BytesMut;
+use zke_tree::{Children, Missed, State, WIDE_FROM};
 use zke_wire::{
-    ChildrenReply, ClientInfo, ErrorCode, Id, MultiResult, Response, SessionId, Zxid, encode_event, xid,
+    ChildrenReply, ClientInfo, ErrorCode, Id, OpCode, Response, SessionId, Zxid, encode_event, xid,
 };
 
+use self::parts::{filtered_bytes, has_filter, keeper_read, multi_read_bytes, read_one};
 use crate::connection::fifo::CHEAP_COST_MAX;
 use crate::connection::{ChildrenText, ConnectionId, DataText, LongText, Watches};
-use crate::requests::{Read, ReadOp, SetWatches};
+use crate::requests::{Read, ReadOp, SetWatches, keeper};
 use crate::telemetry::stats::{Amounts, Namespaces};
 
 /// Maximum size of the data and names in the answer to a multiRead, since a small request can ask for one large node
@@ -100,6 +103,7 @@ pub fn cost(read: &Read, state: &State) -> usize {
         Read::Ping
         | Read::Refused(_)
         | Read::Close
+        | Read::FeatureFlags
         | Read::Sync { .. }
         | Read::Exists { .. }
         | Read::AddWatch { .. }
@@ -107,6 +111,8 @@ pub fn cost(read: &Read, state: &State) -> usize {
         | Read::RemoveWatches { .. } => 0,
         Read::GetData { path, .. } => state.extent(path).data_bytes,
         Read::GetChildren { path, .. } => cost_of_children(path, state),
+        // A filter checks the ACL of each child.
+        Read::FilteredList { .. } => usize::MAX,
         Read::GetAllChildrenNumber { .. } => 0,
         // Pending writes may add thousands of ephemeral nodes, and each path has to be built.
         Read::GetEphemerals { .. } => usize::MAX,
@@ -115,9 +121,11 @@ pub fn cost(read: &Read, state: &State) -> usize {
         Read::WhoAmI => COST_OF_IDENTITIES,
         Read::MultiRead { ops } if ops.len() > FEW_READS => usize::MAX,
         Read::MultiRead { ops } => ops.iter().fold(0, |sum: usize, op| {
-            let more = match op {
-                ReadOp::GetData { path } => state.extent(path).data_bytes,
-                ReadOp::GetChildren { path } => cost_of_children(path, state),
+            let more = match op.op() {
+                OpCode::Exists => 0,
+                OpCode::GetData => state.extent(op.path()).data_bytes,
+                _ if has_filter(op) => usize::MAX,
+                _ => cost_of_children(op.path(), state),
             };
             sum.saturating_add(more).saturating_add(COST_OF_PATH)
         }),
@@ -129,9 +137,9 @@ pub fn cost(read: &Read, state: &State) -> usize {
 /// read is answered, and the read cannot be postponed once a later write is proposed. Data may grow too, but need not
 /// be copied.
 pub fn cost_after_write(read: &Read, state: &State) -> usize {
-    let of_op = |op: &ReadOp| match op {
-        ReadOp::GetData { .. } => COST_OF_ACL_CHECK,
-        ReadOp::GetChildren { .. } => COST_OF_GROWING_LIST,
+    let of_op = |op: &ReadOp| match op.op() {
+        OpCode::Exists | OpCode::GetData => COST_OF_ACL_CHECK,
+        _ => COST_OF_GROWING_LIST,
     };
     let minimum = match read {
         Read::Exists { .. } | Read::GetData { .. } | Read::GetAllChildrenNumber { .. } => COST_OF_ACL_CHECK,
@@ -205,6 +213,19 @@ pub fn answer(
                     return ReadOutcome::Whole(1);
                 }
             }
+        }
+        Read::FeatureFlags => keeper::feature_flags(),
+        Read::FilteredList { list, watch } => {
+            let reads = state.reads_of(context.identities);
+            let response = match filtered_bytes(&reads, &list.path) {
+                bytes if bytes > MULTI_READ_MAX_BYTES => Response::Error(ErrorCode::MarshallingError),
+                bytes if bytes + AROUND_BYTES > max_bytes => return ReadOutcome::TooLong,
+                _ => keeper_read(&reads, list, context),
+            };
+            if *watch && !matches!(response, Response::Error(_)) {
+                context.watches.lock().arm_child(&list.path, context.connection);
+            }
+            response
         }
         Read::Exists { path, watch } => exists(state, context, path, *watch),
         Read::GetData { path, watch } => match state.data(path, context.identities) {
@@ -311,7 +332,10 @@ pub fn extent_of(children: &Children<&[u8]>) -> (usize, usize) {
 
 fn sets_watches(read: &Read) -> bool {
     match read {
-        Read::Exists { watch, .. } | Read::GetData { watch, .. } | Read::GetChildren { watch, .. } => *watch,
+        Read::Exists { watch, .. }
+        | Read::GetData { watch, .. }
+        | Read::GetChildren { watch, .. }
+        | Read::FilteredList { watch, .. } => *watch,
         Read::AddWatch { .. } | Read::SetWatches(_) => true,
         _ => false,
     }
@@ -347,45 +371,6 @@ fn exists(state: &State, context: &ReadContext<'_>, path: &str, watch: bool) -> 
         context.count(path, 0);
     }
     found.map_or_else(Response::Error, Response::Stat)
-}
-
-/// Returns the number of bytes of data and names in the answer, before anything is copied. Stops early if there are too
-/// many.
-fn multi_read_bytes(reads: &Reads<'_>, ops: &[ReadOp]) -> usize {
-    let mut bytes = 0;
-    for op in ops {
-        bytes += match op {
-            ReadOp::GetData { path } => reads.data(path).map_or(0, |(data, _)| data.map_or(0, <[u8]>::len)),
-            ReadOp::GetChildren { path } => reads.child_names(path).map_or(0, |names| counted_bytes(&names)),
-        };
-        if bytes > MULTI_READ_MAX_BYTES {
-            break;
-        }
-    }
-    bytes
-}
-
-/// Returns the length of a list in the answer to a multiRead. Short names count more than their length, because writes
-/// wait while each name is copied. The names of a node that is not wide must also be looked up.
-fn counted_bytes(children: &Children<&[u8]>) -> usize {
-    let (count, name_bytes) = extent_of(children);
-    let name_min_bytes = if count < WIDE_FROM as usize { 96 } else { 32 };
-    (name_bytes + count * size_of::<i32>()).max(count * name_min_bytes)
-}
-
-/// Executes one read of a multiRead. If it fails, its result is the error.
-fn read_one(reads: &Reads<'_>, op: &ReadOp, context: &ReadContext<'_>) -> MultiResult {
-    let result = match op {
-        ReadOp::GetData { path } => reads.get_data(path).map(|(data, stat)| {
-            context.count(path, data.as_ref().map_or(0, Bytes::len));
-            MultiResult::Data { data, stat }
-        }),
-        ReadOp::GetChildren { path } => reads.get_children(path).map(|(children, _)| {
-            context.count(path, children.iter().map(String::len).sum());
-            MultiResult::Children { children }
-        }),
-    };
-    result.unwrap_or_else(MultiResult::Error)
 }
 
 fn who_am_i(identities: &[Id]) -> Response {

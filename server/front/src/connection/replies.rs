@@ -5,7 +5,7 @@
 use std::cmp::Ordering;
 
 use zke_tree::{Applied, Reply, WriteOp};
-use zke_wire::{ErrorCode, MultiResult, Response};
+use zke_wire::{ErrorCode, MultiResult, OpCode, Response};
 
 /// Returns the reply to a write. The reply to a failed multi is not an error: it contains one for each operation.
 pub fn of_write(applied: &Applied<'_>) -> Response {
@@ -30,6 +30,9 @@ pub fn of_write(applied: &Applied<'_>) -> Response {
             Response::Multi { results: results.collect() }
         }
         Ok(Reply::Reconfigured { text, stat }) => Response::Data { data: Some(text.clone()), stat: *stat },
+        Ok(Reply::Done) if let Some(WriteOp::CreateIfNotExists { path, .. }) = op => {
+            Response::Create { path: path.clone() }
+        }
         // Sessions and control epochs are not written by clients.
         Ok(Reply::Done | Reply::Session { .. } | Reply::ControlEpoch(_) | Reply::Restored(_)) => {
             Response::Empty
@@ -55,6 +58,11 @@ fn ops_of(op: Option<&WriteOp>) -> &[WriteOp] {
 /// Returns the result of one operation of a multi that succeeded.
 fn result(op: &WriteOp, reply: &Reply) -> MultiResult {
     match (op, reply) {
+        (WriteOp::CheckNotExists { .. }, _) => MultiResult::keeper(OpCode::CheckNotExists, Response::Empty),
+        (WriteOp::CreateIfNotExists { path, .. }, _) => {
+            MultiResult::keeper(OpCode::CreateIfNotExists, Response::Create { path: path.clone() })
+        }
+        (WriteOp::RemoveRecursive { .. }, _) => MultiResult::keeper(OpCode::RemoveRecursive, Response::Empty),
         (op, Reply::Created { path, stat }) if wants_stat(op) => {
             MultiResult::Create2 { path: path.clone(), stat: *stat }
         }

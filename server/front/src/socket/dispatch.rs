@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use zke_consensus::AsyncRuntime;
 use zke_tree::WriteOp;
+use zke_wire::keeper::Dialect;
 use zke_wire::{CreateMode, ErrorCode};
 
 use crate::admission::pool::Reservation;
@@ -14,7 +15,7 @@ use crate::clients::Clients;
 use crate::connection::{Arrival, Blocked, CloseStage, Connection};
 use crate::endings::{Cause, CloseReason};
 use crate::options::Options;
-use crate::requests::{self, Action, Read};
+use crate::requests::{self, Action, Read, keeper};
 use crate::socket::read_buffer::release_buffer;
 use crate::telemetry::refusal_log::Reason;
 
@@ -106,7 +107,7 @@ pub(super) fn handle<R: AsyncRuntime>(
         return Ok(Some(Stop::NoMore));
     }
     let bytes = frame.len();
-    let Ok((xid, action)) = requests::decode(frame) else {
+    let Ok((xid, mut action)) = requests::decode(frame, clients.options.dialect) else {
         connection.record_cause(Cause::Member(CloseReason::Invalid));
         return Ok(Some(Stop::HungUp));
     };
@@ -119,6 +120,11 @@ pub(super) fn handle<R: AsyncRuntime>(
         return Ok(Some(Stop::NoMore));
     }
     clients.busy_paths.note(&action);
+    if clients.options.dialect == Dialect::Keeper {
+        action = keeper::adapt(action, &connection.has_read_flags, &|| {
+            clients.member.state().read().apply_level()
+        });
+    }
     let op = match read_only(connection, served(&clients.options, action)) {
         Action::Read(Read::Close) => {
             let state = clients.member.state().read();
@@ -205,7 +211,9 @@ fn refusal(options: &Options, op: &WriteOp) -> Option<ErrorCode> {
     let is_ephemeral = |flags| CreateMode::from_flags(flags).is_ok_and(CreateMode::is_ephemeral);
     match op {
         WriteOp::CreateTtl { .. } if !options.ttl_nodes => Some(ErrorCode::Unimplemented),
-        WriteOp::Create { flags, .. } if !options.ephemeral_nodes && is_ephemeral(*flags) => {
+        WriteOp::Create { flags, .. } | WriteOp::CreateIfNotExists { flags, .. }
+            if !options.ephemeral_nodes && is_ephemeral(*flags) =>
+        {
             Some(ErrorCode::EphemeralOnLocalSession)
         }
         WriteOp::Multi { ops } => ops.iter().find_map(|op| refusal(options, op)),
@@ -219,6 +227,7 @@ fn empty_unserved_lists(op: &mut WriteOp, is_unserved: &dyn Fn(&str) -> bool) {
     match op {
         WriteOp::Create { acl, .. }
         | WriteOp::CreateContainer { acl, .. }
+        | WriteOp::CreateIfNotExists { acl, .. }
         | WriteOp::CreateTtl { acl, .. }
         | WriteOp::SetAcl { acl, .. }
             if acl.iter().any(|entry| is_unserved(&entry.id.scheme)) =>

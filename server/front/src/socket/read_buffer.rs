@@ -18,12 +18,18 @@ pub(crate) fn release_buffer(op: &mut WriteOp, request_bytes: usize, buffer_byte
     match op {
         WriteOp::Create { data, .. }
         | WriteOp::CreateContainer { data, .. }
+        | WriteOp::CreateIfNotExists { data, .. }
         | WriteOp::CreateTtl { data, .. }
         | WriteOp::SetData { data, .. } => *data = data.as_deref().map(Bytes::copy_from_slice),
         WriteOp::Multi { ops } => {
             ops.iter_mut().for_each(|op| release_buffer(op, request_bytes, buffer_bytes))
         }
-        WriteOp::Delete { .. } | WriteOp::SetAcl { .. } | WriteOp::Check { .. } | WriteOp::Reconfig(_) => {}
+        WriteOp::Delete { .. }
+        | WriteOp::SetAcl { .. }
+        | WriteOp::Check { .. }
+        | WriteOp::CheckNotExists { .. }
+        | WriteOp::RemoveRecursive { .. }
+        | WriteOp::Reconfig(_) => {}
     }
 }
 

@@ -120,10 +120,14 @@ impl<'a, R: AsyncRuntime, S: AsyncRead + Unpin + Send> Reader<'a, R, S> {
     }
 
     fn next_frame(&mut self) -> Result<Option<Bytes>, Stop> {
-        self.clients.frames.next(&mut self.input.buffer).map_err(|error| {
+        let frame = self.clients.frames.next(&mut self.input.buffer).map_err(|error| {
             self.clients.refusal_log.log(Some(self.connection.peer().ip()), &error.into());
             self.connection.record_cause(Cause::Member(CloseReason::TooLong));
             Stop::HungUp
+        })?;
+        Ok(match self.connection.long_xids.get() {
+            Some(xids) => frame.map(|frame| xids.lock().shorten(&frame)),
+            None => frame,
         })
     }
 

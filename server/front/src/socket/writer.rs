@@ -22,6 +22,9 @@ pub(super) async fn write<R: AsyncRuntime>(
             Outbox::Yield => end_turn().await,
             Outbox::End => return true,
             Outbox::Write => {
+                if let Some(xids) = connection.long_xids.get() {
+                    out = xids.lock().lengthen(&out);
+                }
                 let mut rest = &out[..];
                 while !rest.is_empty() {
                     match to.write(rest).await {

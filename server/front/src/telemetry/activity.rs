@@ -89,11 +89,14 @@ impl Activity {
 pub fn operation_of(command: &Command) -> &'static str {
     match command {
         Command::Client { op, .. } | Command::Write { op, .. } => match op {
-            WriteOp::Create { .. } | WriteOp::CreateContainer { .. } | WriteOp::CreateTtl { .. } => "CREA",
-            WriteOp::Delete { .. } => "DELE",
+            WriteOp::Create { .. }
+            | WriteOp::CreateContainer { .. }
+            | WriteOp::CreateIfNotExists { .. }
+            | WriteOp::CreateTtl { .. } => "CREA",
+            WriteOp::Delete { .. } | WriteOp::RemoveRecursive { .. } => "DELE",
             WriteOp::SetData { .. } => "SETD",
             WriteOp::SetAcl { .. } => "SETA",
-            WriteOp::Check { .. } => "CHEC",
+            WriteOp::Check { .. } | WriteOp::CheckNotExists { .. } => "CHEC",
             WriteOp::Multi { .. } => "MULT",
             WriteOp::Reconfig(_) => "RECO",
         },

@@ -165,7 +165,7 @@ fn lines(
     let Some((session, op)) = command.client_write() else { return };
     let who = LazyCell::new(|| format!("session=0x{:x}\tuser={}\tip={ip}", session.0, user(identities, ip)));
     let line = |fields: &str, result: &str| format!("{}\t{fields}\tresult={result}", *who);
-    let changes = |op: &WriteOp| !matches!(op, WriteOp::Check { .. });
+    let changes = |op: &WriteOp| !matches!(op, WriteOp::Check { .. } | WriteOp::CheckNotExists { .. });
     match (op, outcome) {
         (WriteOp::Multi { ops }, Ok(Reply::Multi(replies))) => {
             for (op, reply) in ops.iter().zip(replies).filter(|(op, _)| changes(op)) {
@@ -187,6 +187,9 @@ fn operation_fields(op: &WriteOp, reply: Option<&Reply>) -> String {
         | WriteOp::CreateContainer { path, .. }
         | WriteOp::CreateTtl { path, .. } => ("create", path),
         WriteOp::Delete { path, .. } => ("delete", path),
+        WriteOp::CheckNotExists { path, .. } => ("checkNotExists", path),
+        WriteOp::CreateIfNotExists { path, .. } => ("createIfNotExists", path),
+        WriteOp::RemoveRecursive { path, .. } => ("removeRecursive", path),
         WriteOp::SetData { path, .. } => ("setData", path),
         WriteOp::SetAcl { path, .. } => ("setAcl", path),
         WriteOp::Reconfig(_) => return "operation=reconfig".to_owned(),
@@ -198,7 +201,9 @@ fn operation_fields(op: &WriteOp, reply: Option<&Reply>) -> String {
     let path = if let Some(Reply::Created { path, .. }) = reply { path } else { path };
     let mut text = format!("operation={operation}\tznode={}", escaped(path));
     let more = match op {
-        WriteOp::Create { flags, .. } | WriteOp::CreateTtl { flags, .. } => {
+        WriteOp::Create { flags, .. }
+        | WriteOp::CreateTtl { flags, .. }
+        | WriteOp::CreateIfNotExists { flags, .. } => {
             CreateMode::from_flags(*flags).ok().map(|mode| ("znode_type", name_of(mode).to_owned()))
         }
         WriteOp::CreateContainer { .. } => Some(("znode_type", "container".to_owned())),

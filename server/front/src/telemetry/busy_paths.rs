@@ -7,7 +7,7 @@ use std::mem;
 use parking_lot::Mutex;
 use zke_tree::WriteOp;
 
-use crate::requests::{Action, Read, ReadOp};
+use crate::requests::{Action, Read};
 use crate::telemetry::stats::Gauge;
 
 /// Maximum number of counted paths. Above it, the less busy half is dropped.
@@ -49,9 +49,10 @@ impl BusyPaths {
                 | Read::GetChildren { path, .. }
                 | Read::GetAllChildrenNumber { path },
             ) => self.count(path, |uses| uses.reads += 1),
+            Action::Read(Read::FilteredList { list, .. }) => self.count(&list.path, |uses| uses.reads += 1),
             Action::Read(Read::MultiRead { ops }) => {
-                for ReadOp::GetData { path } | ReadOp::GetChildren { path } in ops {
-                    self.count(path, |uses| uses.reads += 1);
+                for op in ops {
+                    self.count(op.path(), |uses| uses.reads += 1);
                 }
             }
             _ => {}
@@ -62,12 +63,14 @@ impl BusyPaths {
         match op {
             WriteOp::Create { path, .. }
             | WriteOp::CreateContainer { path, .. }
+            | WriteOp::CreateIfNotExists { path, .. }
             | WriteOp::CreateTtl { path, .. }
             | WriteOp::Delete { path, .. }
+            | WriteOp::RemoveRecursive { path, .. }
             | WriteOp::SetData { path, .. }
             | WriteOp::SetAcl { path, .. } => self.count(path, |uses| uses.writes += 1),
             WriteOp::Multi { ops } => ops.iter().for_each(|op| self.note_write(op)),
-            WriteOp::Check { .. } | WriteOp::Reconfig(_) => {}
+            WriteOp::Check { .. } | WriteOp::CheckNotExists { .. } | WriteOp::Reconfig(_) => {}
         }
     }
 

@@ -74,6 +74,8 @@ pub enum Reason {
     /// A password was ignored. The client is not refused, because the current password may follow.
     #[error("the password is wrong or outdated, or its user was removed")]
     IgnoredPassword,
+    #[error("the client uses 64-bit xids: set keeperExtensions=true, or remove use_xid_64 from ClickHouse")]
+    LongXids,
     #[error("the client sent an invalid request")]
     Foreign,
 }

@@ -161,6 +161,23 @@ pub enum WriteOp {
         path: String,
         version: i32,
     },
+    /// `NodeExists` if the node exists and has the version. This and the next two need apply level 7.
+    CheckNotExists {
+        path: String,
+        version: i32,
+    },
+    /// Like `Create`, but an existing node stays as it is, with the reply `Done`. A sequential mode is `BadArguments`.
+    CreateIfNotExists {
+        path: String,
+        data: Option<Bytes>,
+        acl: Vec<Acl>,
+        flags: i32,
+    },
+    /// Deletes a subtree, if it exists. `NotEmpty` if it has more than `limit` nodes, or too many for one request.
+    RemoveRecursive {
+        path: String,
+        limit: u32,
+    },
     /// Changes the servers of the ensemble. Not allowed in a multi.
     Reconfig(Reconfig),
     /// Applies all operations or none, at one zxid. Each operation sees the effects of those before
@@ -180,8 +197,12 @@ impl WriteOp {
         let fields = match self {
             Self::Create { path, data, acl, .. }
             | Self::CreateContainer { path, data, acl, .. }
+            | Self::CreateIfNotExists { path, data, acl, .. }
             | Self::CreateTtl { path, data, acl, .. } => path.len() + data_bytes(data) + acl_bytes(acl),
-            Self::Delete { path, .. } | Self::Check { path, .. } => path.len(),
+            Self::Delete { path, .. }
+            | Self::Check { path, .. }
+            | Self::CheckNotExists { path, .. }
+            | Self::RemoveRecursive { path, .. } => path.len(),
             Self::SetData { path, data, .. } => path.len() + data_bytes(data),
             Self::SetAcl { path, acl, .. } => path.len() + acl_bytes(acl),
             Self::Reconfig(Reconfig { joining, leaving, new_members, .. }) => {

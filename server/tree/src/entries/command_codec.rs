@@ -24,6 +24,9 @@ mod tag {
     pub const RECONFIG: u8 = 9;
     /// A write without identities. The tag of the write itself follows.
     pub const WRITE: u8 = 10;
+    pub const CHECK_NOT_EXISTS: u8 = 11;
+    pub const CREATE_IF_NOT_EXISTS: u8 = 12;
+    pub const REMOVE_RECURSIVE: u8 = 13;
     pub const CREATE_SESSION: u8 = 32;
     pub const ATTACH_SESSION: u8 = 33;
     pub const CLOSE_SESSION: u8 = 34;
@@ -125,7 +128,7 @@ impl Command {
     pub(crate) fn read(from: &mut Reader) -> Result<Self, Malformed> {
         let tag = from.u8("command tag")?;
         Ok(match tag {
-            tag::CREATE..=tag::RECONFIG => Self::Client {
+            tag::CREATE..=tag::RECONFIG | tag::CHECK_NOT_EXISTS..=tag::REMOVE_RECURSIVE => Self::Client {
                 session: read_session(from)?,
                 attach_epoch: from.u32("attach epoch")?,
                 identities: from.ids()?,
@@ -190,6 +193,9 @@ impl WriteOp {
             Self::SetData { .. } => tag::SET_DATA,
             Self::SetAcl { .. } => tag::SET_ACL,
             Self::Check { .. } => tag::CHECK,
+            Self::CheckNotExists { .. } => tag::CHECK_NOT_EXISTS,
+            Self::CreateIfNotExists { .. } => tag::CREATE_IF_NOT_EXISTS,
+            Self::RemoveRecursive { .. } => tag::REMOVE_RECURSIVE,
             Self::Reconfig(_) => tag::RECONFIG,
             Self::Multi { .. } => tag::MULTI,
         }
@@ -201,16 +207,23 @@ impl WriteOp {
                 write_new(out, path, data.as_deref(), acl, *flags);
                 out.put_u8((*with_stat).into());
             }
-            Self::CreateContainer { path, data, acl, flags } => {
+            Self::CreateContainer { path, data, acl, flags }
+            | Self::CreateIfNotExists { path, data, acl, flags } => {
                 write_new(out, path, data.as_deref(), acl, *flags)
             }
             Self::CreateTtl { path, data, acl, flags, ttl_ms } => {
                 write_new(out, path, data.as_deref(), acl, *flags);
                 out.put_i64(*ttl_ms);
             }
-            Self::Delete { path, version } | Self::Check { path, version } => {
+            Self::Delete { path, version }
+            | Self::Check { path, version }
+            | Self::CheckNotExists { path, version } => {
                 out.put_bytes_with_len(path.as_bytes());
                 out.put_i32(*version);
+            }
+            Self::RemoveRecursive { path, limit } => {
+                out.put_bytes_with_len(path.as_bytes());
+                out.put_u32(*limit);
             }
             Self::SetData { path, data, version } => {
                 out.put_bytes_with_len(path.as_bytes());
@@ -279,6 +292,14 @@ impl WriteOp {
             tag::SET_DATA => Self::SetData { path, data: read_data(from)?, version: from.i32("version")? },
             tag::SET_ACL => Self::SetAcl { path, acl: from.acl()?, version: from.i32("version")? },
             tag::CHECK => Self::Check { path, version: from.i32("version")? },
+            tag::CHECK_NOT_EXISTS => Self::CheckNotExists { path, version: from.i32("version")? },
+            tag::CREATE_IF_NOT_EXISTS => Self::CreateIfNotExists {
+                path,
+                data: read_data(from)?,
+                acl: from.acl()?,
+                flags: from.i32("flags")?,
+            },
+            tag::REMOVE_RECURSIVE => Self::RemoveRecursive { path, limit: from.u32("limit")? },
             _ => return Err(from.malformed("unknown write tag")),
         })
     }

@@ -13,6 +13,7 @@
 //! | 4 | clients can write the data of `/zookeeper/config`; access control lists can contain the scheme `key` |
 //! | 5 | access control lists can contain the scheme `k8s` |
 //! | 6 | a subtree can be restored from a backup; snapshots contain the progress of these restores |
+//! | 7 | the writes of ClickHouse Keeper: checkNotExists, createIfNotExists and removeRecursive |
 
 /// The level of a new ensemble, until all its members have reported that they support a higher one.
 pub const OLDEST_APPLY_LEVEL: u32 = 1;
@@ -24,7 +25,7 @@ pub(crate) const AGE_LEVEL: u32 = 2;
 pub(crate) const IDENTITIES_LEVEL: u32 = 2;
 
 /// The highest level that this program supports.
-pub(crate) const NEWEST_APPLY_LEVEL: u32 = 6;
+pub(crate) const NEWEST_APPLY_LEVEL: u32 = 7;
 
 /// The first level that refuses requests whose cost to apply could be out of proportion to their size.
 pub(crate) const BOUNDED_APPLY_LEVEL: u32 = 2;
@@ -37,6 +38,9 @@ pub(crate) const CONFIG_DATA_LEVEL: u32 = 4;
 
 /// The first level at which a subtree can be restored.
 pub const SUBTREE_LEVEL: u32 = 6;
+
+/// The first level at which Keeper's writes may be proposed. Earlier versions cannot decode them.
+pub const KEEPER_LEVEL: u32 = 7;
 
 /// The level from which access control lists can contain this scheme.
 pub(crate) fn scheme_level(scheme: &str) -> u32 {

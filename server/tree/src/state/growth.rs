@@ -45,6 +45,7 @@ fn op_bytes(op: &WriteOp, state: Option<&State>) -> u64 {
     match op {
         WriteOp::Create { path, data, acl, .. }
         | WriteOp::CreateContainer { path, data, acl, .. }
+        | WriteOp::CreateIfNotExists { path, data, acl, .. }
         | WriteOp::CreateTtl { path, data, acl, .. } => {
             NODE_BYTES + path.len() as u64 + SUFFIX_BYTES + data_bytes(data) + acl_bytes(acl)
         }
@@ -54,7 +55,11 @@ fn op_bytes(op: &WriteOp, state: Option<&State>) -> u64 {
             data_bytes(data).saturating_sub(u64::try_from(there.unwrap_or(0)).unwrap_or(0))
         }
         // A reconfig is allowed: the server list is short, and a new member may provide the missing space.
-        WriteOp::Delete { .. } | WriteOp::Check { .. } | WriteOp::Reconfig(_) => 0,
+        WriteOp::Delete { .. }
+        | WriteOp::Check { .. }
+        | WriteOp::CheckNotExists { .. }
+        | WriteOp::RemoveRecursive { .. }
+        | WriteOp::Reconfig(_) => 0,
         WriteOp::Multi { ops } => ops.iter().map(|op| op_bytes(op, state)).sum(),
     }
 }

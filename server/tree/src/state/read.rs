@@ -6,6 +6,7 @@
 use std::iter;
 
 use bytes::Bytes;
+use zke_wire::keeper::ListFilter;
 use zke_wire::{Acl, ErrorCode, Id, SessionId, Stat, perms};
 
 use crate::acl::{self, Requester};
@@ -253,6 +254,29 @@ impl<'a> Reads<'a> {
     pub fn get_children(&self, path: &str) -> Result<(Vec<String>, Stat), ErrorCode> {
         let (children, stat) = self.children(path)?;
         Ok((children.into_names(), stat))
+    }
+
+    /// Like [`State::get_children`], with Keeper's filter. A filter shows the kind of each child, so all must be readable.
+    ///
+    /// # Errors
+    /// `NoNode`, `NoAuth`.
+    pub fn filtered_children(
+        &self,
+        path: &str,
+        filter: ListFilter,
+    ) -> Result<(Vec<String>, Stat), ErrorCode> {
+        if filter == ListFilter::All {
+            return self.get_children(path);
+        }
+        let (tree, mut names) = (&self.state.tree, Vec::new());
+        let place = self.state.readable(path, perms::READ, &self.requester)?;
+        for (name, child) in tree.child_places(place) {
+            self.requester.check(tree.acl(child), perms::READ)?;
+            if tree.extra(child.slot).owner().session().is_some() == (filter == ListFilter::Ephemeral) {
+                names.push(name.to_owned());
+            }
+        }
+        Ok((names, tree.stat(place)))
     }
 
     /// Like [`State::children`].

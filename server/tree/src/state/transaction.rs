@@ -5,6 +5,8 @@
 //! the zxid. The operations of a multi change the tree one by one, and are rolled back if one
 //! fails.
 
+mod keeper;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -39,6 +41,8 @@ pub(crate) struct Transaction<'a> {
     pub undo: Option<Vec<Undo>>,
     pub apply_level: u32,
     pub lists: BoundedLists,
+    /// The weight of the nodes that removeRecursive has deleted.
+    pub removed_weight: usize,
     /// The ensemble's server list, while a client has overwritten its node: see `Facts::overwritten_config`.
     pub overwritten_config: &'a mut Option<Bytes>,
 }
@@ -162,6 +166,11 @@ impl Transaction<'_> {
             }
             WriteOp::SetAcl { path, acl, version } => self.set_acl(client, path, acl, *version),
             WriteOp::Check { path, version } => self.check(client, path, *version),
+            WriteOp::CheckNotExists { path, version } => self.check_not_exists(client, path, *version),
+            WriteOp::CreateIfNotExists { path, data, acl, flags } => {
+                self.create_if_not_exists(client, path, data.as_deref(), acl, *flags)
+            }
+            WriteOp::RemoveRecursive { path, limit } => self.remove_recursive(client, path, *limit),
             WriteOp::Multi { .. } | WriteOp::Reconfig(_) => Err(ErrorCode::BadArguments),
         }
     }
@@ -301,7 +310,7 @@ impl Transaction<'_> {
     fn delete(&mut self, client: Client<'_, '_>, path: &str, version: i32) -> Result<Reply, ErrorCode> {
         self.sessions.check(client.session, client.attach_epoch)?;
         let (parent_path, _) = split(path)?;
-        if matches!(path, "/" | "/zookeeper" | "/zookeeper/quota" | "/zookeeper/config") {
+        if is_permanent(path) {
             return Err(ErrorCode::BadArguments);
         }
         let parent = self.tree.find(parent_path).ok_or(ErrorCode::NoNode)?;
@@ -463,6 +472,11 @@ impl Transaction<'_> {
 /// checks.
 fn split(path: &str) -> Result<(&str, &str), ErrorCode> {
     path.rsplit_once('/').filter(|_| !path.contains('\0')).ok_or(ErrorCode::BadArguments)
+}
+
+/// Whether no client may delete this node.
+fn is_permanent(path: &str) -> bool {
+    matches!(path, "/" | "/zookeeper" | "/zookeeper/quota" | "/zookeeper/config")
 }
 
 fn check_version(actual: i32, expected: i32) -> Result<(), ErrorCode> {

@@ -147,6 +147,9 @@ impl Model {
                 self.check(session, attach_epoch)?;
                 self.create(path, data.clone(), (expiry, mode.is_sequential()), session, zxid, time_ms)
             }
+            WriteOp::CheckNotExists { .. }
+            | WriteOp::CreateIfNotExists { .. }
+            | WriteOp::RemoveRecursive { .. } => panic!("the checker models the writes of Keeper"),
             WriteOp::Reconfig(_) => panic!("the generator does not create reconfigs here"),
             WriteOp::CreateContainer { path, data, flags, .. } => {
                 let sequential = CreateMode::from_flags(*flags)?.is_sequential();

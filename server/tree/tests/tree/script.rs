@@ -11,6 +11,7 @@
 //! | `epoch NAME ATTACH_EPOCH` | sets the attach epoch of that client's connection |
 //! | `auth NAME SCHEME:ID` | adds an identity to that client's connection |
 //! | `NAME create PATH [DATA] [e] [s] [container] [ttl=MS] [flags=N] [data=DATA] [acl=PERMS@SCHEME:ID,…]` | a write; also `delete PATH [VERSION]`, `set PATH DATA [VERSION]`, `setacl PATH ACL [VERSION]` |
+//! | `NAME absent PATH [VERSION]` · `NAME ensure PATH …` · `NAME rmr PATH LIMIT` | Keeper's checkNotExists, createIfNotExists and removeRecursive |
 //! | `NAME check PATH [VERSION]` · `NAME multi WRITE ; WRITE ; …` | WRITE is one of the above without its NAME |
 //! | `NAME get·exists·stat·ls·getacl·below PATH` · `NAME ephemerals PREFIX` | reads |
 //! | `NAME watch data·exist·child·persistent·recursive PATH` · `NAME armed·unwatch KIND PATH` (a number of the protocol) · `NAME setwatches ZXID [data=PATH] [exist=PATH] [child=PATH]` | watches |
@@ -329,6 +330,17 @@ fn parse_write(words: &[&str]) -> Option<WriteOp> {
             WriteOp::SetData { path: path.into(), data: parse_data(data), version: version(rest)? }
         }
         ["check", path, ref rest @ ..] => WriteOp::Check { path: path.into(), version: version(rest)? },
+        ["absent", path, ref rest @ ..] => {
+            WriteOp::CheckNotExists { path: path.into(), version: version(rest)? }
+        }
+        ["ensure", ref rest @ ..] => {
+            let WriteOp::Create { path, data, acl, flags, .. } = parse_write(&[&["create"], rest].concat())?
+            else {
+                return None;
+            };
+            WriteOp::CreateIfNotExists { path, data, acl, flags }
+        }
+        ["rmr", path, limit] => WriteOp::RemoveRecursive { path: path.into(), limit: limit.parse().ok()? },
         ["reconfig", ref options @ ..] => {
             let given = |key| options.iter().find_map(|option| option.strip_prefix(key).map(str::to_owned));
             WriteOp::Reconfig(Reconfig {

@@ -321,6 +321,11 @@ impl Display for OpSummary<'_> {
             WriteOp::SetData { path, data, .. } => write!(f, "setData {path:?} {} bytes", size(data)),
             WriteOp::SetAcl { path, .. } => write!(f, "setACL {path:?}"),
             WriteOp::Check { path, .. } => write!(f, "check {path:?}"),
+            WriteOp::CheckNotExists { path, .. } => write!(f, "checkNotExists {path:?}"),
+            WriteOp::CreateIfNotExists { path, data, .. } => {
+                write!(f, "createIfNotExists {path:?} {} bytes", size(data))
+            }
+            WriteOp::RemoveRecursive { path, .. } => write!(f, "removeRecursive {path:?}"),
             WriteOp::Reconfig(_) => write!(f, "reconfig"),
             WriteOp::Multi { ops } => {
                 f.write_str("multi(")?;

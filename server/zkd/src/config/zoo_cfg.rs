@@ -8,6 +8,7 @@ use zke_console::Mode;
 use zke_front::admission::limits::Limits;
 use zke_front::admission::throttle::ConnectionThrottle;
 use zke_front::options::{Options, SessionTimeoutBounds};
+use zke_wire::keeper::Dialect;
 use zke_wire::{FrameDecoder, Host, Listen, Role, Server, ServerId};
 
 use super::managed::Managed;
@@ -282,6 +283,10 @@ fn take_client_options(
         ttl_nodes: settings.take_as("extendedTypesEnabled", Setting::bool)?.unwrap_or(true),
         ephemeral_nodes: take_ephemeral_nodes(settings, ensemble)?,
         read_only_mode: settings.take_as("readonlymode.enabled", Setting::bool)?.unwrap_or(false),
+        dialect: match settings.take_as("keeperExtensions", Setting::bool)? {
+            Some(true) => Dialect::Keeper,
+            _ => Dialect::ZooKeeper,
+        },
         max_message_len: take_max_buffer(settings)?,
         limits: take_limits(settings)?,
         required_schemes: security.required_schemes.clone(),

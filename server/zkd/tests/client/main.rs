@@ -8,6 +8,7 @@ mod fetch;
 mod garbage;
 mod http;
 mod identities;
+mod keeper;
 mod limits;
 mod many;
 mod multi;

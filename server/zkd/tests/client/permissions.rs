@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use zke_test_client::raw::{self, Raw, new_session, same_session};
+use zke_wire::keeper::ListFilter;
 use zke_wire::{Acl, ErrorCode, EventKind, Id, MultiResult, OpCode, Request, Response, Zxid, perms};
 
 use crate::server::Server;
@@ -16,6 +17,8 @@ enum RequiredPermission {
     Node(i32),
     /// Any of these permissions on the parent, regardless of the node's own ACL.
     Parent(i32),
+    /// The permission on the parent and on the node.
+    Both(i32),
     /// No permission: the operation only concerns the connection or the session.
     Nothing,
     /// The permissions of the operations in a multi, each checked separately.
@@ -26,10 +29,13 @@ enum RequiredPermission {
 
 fn needs(op: OpCode) -> RequiredPermission {
     match op {
-        OpCode::Create | OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl => {
-            RequiredPermission::Parent(perms::CREATE)
-        }
+        OpCode::Create
+        | OpCode::Create2
+        | OpCode::CreateContainer
+        | OpCode::CreateTtl
+        | OpCode::CreateIfNotExists => RequiredPermission::Parent(perms::CREATE),
         OpCode::Delete => RequiredPermission::Parent(perms::DELETE),
+        OpCode::RemoveRecursive => RequiredPermission::Both(perms::DELETE),
         OpCode::SetData => RequiredPermission::Node(perms::WRITE),
         OpCode::SetAcl => RequiredPermission::Node(perms::ADMIN),
         OpCode::GetAcl => RequiredPermission::Node(perms::READ | perms::ADMIN),
@@ -37,6 +43,8 @@ fn needs(op: OpCode) -> RequiredPermission {
         | OpCode::GetData
         | OpCode::GetChildren
         | OpCode::GetChildren2
+        | OpCode::FilteredList
+        | OpCode::CheckNotExists
         | OpCode::GetAllChildrenNumber => RequiredPermission::Node(perms::READ),
         // The permission to see an event is checked when the event occurs.
         OpCode::AddWatch
@@ -86,6 +94,10 @@ fn request(op: OpCode, dir: &str) -> Request {
         }
         OpCode::GetAllChildrenNumber => Request::GetAllChildrenNumber { path },
         OpCode::Check => Request::Check { path, version: -1 },
+        OpCode::FilteredList => Request::FilteredList { path, watch: false, filter: ListFilter::Ephemeral },
+        OpCode::CheckNotExists => Request::CheckNotExists { path, version: 7 },
+        OpCode::CreateIfNotExists => Request::CreateIfNotExists { path, data, acl: list, flags: 0 },
+        OpCode::RemoveRecursive => Request::RemoveRecursive { path, limit: 1 },
         OpCode::AddWatch => Request::AddWatch { path, mode: 1 },
         OpCode::CheckWatches => Request::CheckWatches { path, kind: 3 },
         OpCode::RemoveWatches => Request::RemoveWatches { path, kind: 3 },
@@ -130,7 +142,7 @@ const SUPER_DIGEST: (&str, &str) =
 
 impl Fixture {
     fn new() -> Fixture {
-        let server = Server::start_with(&[("zookeeper.maxClientCnxns", "0"), SUPER_DIGEST]);
+        let server = crate::keeper::start(&[("zookeeper.maxClientCnxns", "0"), SUPER_DIGEST]);
         let (mut root, _) = Raw::connect(server.address);
         root.call(raw::auth("digest", "super:secret")).unwrap();
         Fixture { server, root, made: 0 }
@@ -167,6 +179,7 @@ fn allowed(needs: RequiredPermission, dir_perms: i32, node_perms: i32) -> bool {
     match needs {
         RequiredPermission::Node(any) => node_perms & any != 0,
         RequiredPermission::Parent(any) => dir_perms & any != 0,
+        RequiredPermission::Both(any) => dir_perms & node_perms & any != 0,
         RequiredPermission::Nothing | RequiredPermission::Parts => true,
         RequiredPermission::Refused(_) => false,
     }
@@ -217,6 +230,9 @@ fn each_operation_of_a_multi_has_its_own_acl_check() {
         OpCode::Delete,
         OpCode::SetData,
         OpCode::Check,
+        OpCode::CheckNotExists,
+        OpCode::CreateIfNotExists,
+        OpCode::RemoveRecursive,
     ];
     for op in writes {
         for (dir_perms, node_perms) in Fixture::cases() {

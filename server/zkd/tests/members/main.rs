@@ -11,6 +11,7 @@ mod encryption;
 #[path = "../client/fetch.rs"]
 #[allow(dead_code, reason = "shared with the tests of one server")]
 mod fetch;
+mod keeper;
 mod local_sessions;
 mod manual;
 mod members;

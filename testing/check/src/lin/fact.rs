@@ -51,6 +51,21 @@ pub(super) enum Fact {
         nodes: Arc<[(Node, Node)]>,
         below: Arc<[Node]>,
     },
+    /// Creates the node as a child of `parent`, unless it exists.
+    CreateIfAbsent {
+        node: Node,
+        parent: Node,
+        data: Arc<str>,
+    },
+    /// Deletes a subtree if it exists, or finds that it has more than `limit` nodes. `within` lists all paths of the
+    /// history at and below `node`.
+    RemoveTree {
+        node: Node,
+        parent: Node,
+        within: Arc<[Node]>,
+        limit: u32,
+        is_refused: bool,
+    },
     Absent {
         node: Node,
     },
@@ -94,6 +109,8 @@ impl Fact {
             Fact::Create { node, .. }
             | Fact::Delete { node, .. }
             | Fact::Set { node, .. }
+            | Fact::CreateIfAbsent { node, .. }
+            | Fact::RemoveTree { node, .. }
             | Fact::Absent { node }
             | Fact::Present { node, .. }
             | Fact::Children { node, .. }

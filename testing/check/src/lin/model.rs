@@ -151,6 +151,24 @@ impl<'p> State<'p> {
                 }
                 Ok(())
             }
+            Fact::CreateIfAbsent { node, parent, data } => {
+                if self.life(*node).scalars.presence == Presence::Present {
+                    return Ok(());
+                }
+                self.apply(&Fact::Create { node: *node, data: data.clone(), owner: 0 }, by, place)?;
+                self.child_created(*parent, *node, None, place)
+            }
+            Fact::RemoveTree { node, parent, limit, is_refused, within: _ } => {
+                let nodes = self.subtree(*node, *parent);
+                if *is_refused != (nodes.len() > *limit as usize) {
+                    return self.mismatch(*node, Difference::SubtreeSize(nodes.len()));
+                }
+                for (node, parent) in nodes.into_iter().filter(|_| !is_refused) {
+                    self.apply(&Fact::Delete { node, version: -1 }, by, place)?;
+                    self.child_deleted(parent, node, place)?;
+                }
+                Ok(())
+            }
             Fact::Absent { node } => self.absent(*node),
             Fact::Present { node, stat, data } => self.seen(*node, stat.as_ref(), data.as_ref()),
             Fact::Children { node, names } => self.seen_children(*node, names),
@@ -179,6 +197,15 @@ impl<'p> State<'p> {
                 if owner == Some(0) { self.mismatch(*node, Difference::NotEphemeral) } else { Ok(()) }
             }
         }
+    }
+
+    /// Returns the existing nodes of a subtree with their parents, children first.
+    fn subtree(&mut self, top: Node, parent: Node) -> Vec<(Node, Node)> {
+        if self.life(top).scalars.presence != Presence::Present {
+            return Vec::new();
+        }
+        let children = self.life(top).children.clone();
+        children.into_iter().flat_map(|child| self.subtree(child, top)).chain([(top, parent)]).collect()
     }
 
     fn life(&mut self, node: Node) -> &mut NodeState {

@@ -80,6 +80,7 @@ pub(super) enum Difference {
     HasChild(Node),
     LacksChild(Node),
     HasNoChildren,
+    SubtreeSize(usize),
     Number {
         is: i64,
         seen: i64,

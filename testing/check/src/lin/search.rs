@@ -294,6 +294,14 @@ impl Footprint {
                         touch(parent, EXISTENCE, 0, CHILDREN);
                     }
                 }
+                Fact::CreateIfAbsent { node, parent, .. } => {
+                    touch(*node, EXISTENCE, ALL, 0);
+                    touch(*parent, EXISTENCE, 0, CHILDREN);
+                }
+                Fact::RemoveTree { parent, within, .. } => {
+                    within.iter().for_each(|node| touch(*node, EXISTENCE | CHILDREN, ALL, 0));
+                    touch(*parent, EXISTENCE, 0, CHILDREN);
+                }
                 Fact::Absent { node } | Fact::Present { node, stat: None, data: None } => {
                     touch(*node, EXISTENCE, 0, 0);
                 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::fact::{Fact, Node};
 use super::paths::Paths;
-use crate::event::{Answer, NodeKind, Op, Outcome, SessionState, child, parent};
+use crate::event::{Answer, NodeKind, Op, Outcome, SessionState, child, is_within, parent};
 use crate::history::{History, Item, Operation};
 
 /// The facts to check at one position in the order.
@@ -114,6 +114,7 @@ impl Steps {
         }
         steps.sessions(history, &ephemerals, &ended);
         steps.name_sequential();
+        steps.name_subtrees();
         steps.floating.retain(|floating| !floating.step.facts.is_empty());
         steps.pinned.retain(|pinned| !pinned.step.facts.is_empty());
         steps.pinned.sort_by_key(|pinned| (pinned.zxid, !pinned.is_write));
@@ -178,6 +179,12 @@ impl Steps {
                 facts.extend(stat.map(|stat| Fact::Present { node, stat: Some(stat), data: None }));
                 facts
             }
+            Op::CheckNotExists { path } => vec![Fact::Absent { node: self.paths.number(path) }],
+            Op::CreateIfNotExists { path, data } => {
+                let (node, parent) = (self.paths.number(path), self.paths.number(parent_of_prefix(path)));
+                vec![Fact::CreateIfAbsent { node, parent, data: data.clone() }]
+            }
+            Op::RemoveRecursive { path, limit } => vec![self.removal(path, *limit, None)],
             Op::Check { path, version } => {
                 vec![Fact::HasVersion { node: self.paths.number(path), version: *version }]
             }
@@ -216,12 +223,16 @@ impl Steps {
     /// The facts that explain this error code.
     fn refusal(&mut self, op: &Op, code: &str) -> Vec<Fact> {
         let fact = match (op, code) {
-            (Op::Create { path, .. }, "NoNode" | "NoChildrenForEphemerals") => {
+            (
+                Op::Create { path, .. } | Op::CreateIfNotExists { path, .. },
+                "NoNode" | "NoChildrenForEphemerals",
+            ) => {
                 let Some(parent) = parent(path) else { return Vec::new() };
                 let node = self.paths.number(parent);
                 if code == "NoNode" { Fact::Absent { node } } else { Fact::IsEphemeral { node } }
             }
-            (Op::Create { path, sequential: false, .. }, "NodeExists") => {
+            (Op::RemoveRecursive { path, limit }, "NotEmpty") => self.removal(path, *limit, Some(code)),
+            (Op::Create { path, sequential: false, .. } | Op::CheckNotExists { path }, "NodeExists") => {
                 Fact::Present { node: self.paths.number(path), stat: None, data: None }
             }
             (
@@ -243,6 +254,26 @@ impl Steps {
             _ => return Vec::new(),
         };
         vec![fact]
+    }
+
+    fn removal(&mut self, path: &str, limit: u32, refusal: Option<&str>) -> Fact {
+        let (node, parent) = (self.paths.number(path), self.paths.number(parent_of_prefix(path)));
+        Fact::RemoveTree { node, parent, within: Arc::from([]), limit, is_refused: refusal.is_some() }
+    }
+
+    /// Adds the possible nodes of subtrees. Call this when all names in the history are known.
+    fn name_subtrees(&mut self) {
+        let steps = self
+            .floating
+            .iter_mut()
+            .map(|it| &mut it.step)
+            .chain(self.pinned.iter_mut().map(|it| &mut it.step));
+        for fact in steps.flat_map(|step| &mut step.facts) {
+            let Fact::RemoveTree { node, within, .. } = fact else { continue };
+            let top = self.paths.text(*node);
+            *within =
+                self.paths.all().filter(|(_, path)| is_within(path, top)).map(|(node, _)| node).collect();
+        }
     }
 
     /// The end of each session that may have had ephemeral nodes.

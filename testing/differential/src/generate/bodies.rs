@@ -35,7 +35,9 @@ impl Generator<'_> {
         // docs/reference/differences.md.
         let is_write =
             |op: &OpCode| HAVE_LISTS.contains(op) || matches!(op, OpCode::Delete | OpCode::SetData);
-        let is_compared = |op: &OpCode| !NOT_HERE.contains(op) && (self.members == 1 || !is_write(op));
+        let is_compared = |op: &OpCode| {
+            !op.is_extension() && !NOT_HERE.contains(op) && (self.members == 1 || !is_write(op))
+        };
         let ops: Vec<OpCode> = OpCode::ALL.iter().copied().filter(is_compared).collect();
         let op = *ops.choose(&mut self.random).unwrap_or(&OpCode::Exists);
         let mut body = self.body(op);

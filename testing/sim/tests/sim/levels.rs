@@ -3,9 +3,14 @@
 
 use std::time::Duration;
 
+use zke_client::new_session;
 use zke_consensus::Options;
 use zke_sim::commands::create;
+use zke_sim::connection::Connection;
 use zke_sim::{World, world};
+use zke_tree::KEEPER_LEVEL;
+use zke_wire::keeper::Dialect;
+use zke_wire::{ErrorCode, Request};
 
 const DEADLINE: Duration = Duration::from_secs(10);
 /// The time until the level rises. The leader checks twice a second.
@@ -137,5 +142,26 @@ fn a_blank_member_without_the_apply_level_cannot_join() {
         world.boot(blank).await;
         world.wait_serving(blank, DEADLINE).await;
         world.wait_equal(DEADLINE).await;
+    });
+}
+
+#[test]
+fn keepers_writes_are_announced_and_accepted_when_the_last_member_was_upgraded() {
+    world::run_with(1, Options { newest_apply_level: KEEPER_LEVEL - 1, ..old() }, |world| async move {
+        world.configure_front(|options| options.dialect = Dialect::Keeper);
+        world.start_with_session(MEMBERS).await;
+        let remove = Request::RemoveRecursive { path: "/a".to_owned(), limit: 1 };
+        let flags = Request::GetData { path: "/keeper/feature_flags".to_owned(), watch: false };
+        let requests = [flags, remove.clone(), Request::Multi { ops: vec![remove] }];
+        for member in 0..MEMBERS {
+            world.install(member, KEEPER_LEVEL);
+            world.restart(member).await;
+            world.sleep(DEADLINE).await;
+            let mut client = Connection::open(&world, 0, 0, new_session(10_000)).await.expect("it serves");
+            let errors: Vec<_> =
+                client.call(&requests).await.into_iter().map(|reply| reply.result.err()).collect();
+            let refusals = [ErrorCode::NoNode, ErrorCode::Unimplemented, ErrorCode::Unimplemented];
+            assert_eq!(errors, refusals.map(|code| (member < MEMBERS - 1).then_some(code)));
+        }
     });
 }

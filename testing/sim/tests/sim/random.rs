@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use zke_consensus::Options;
+use zke_handle::Habit;
 use zke_sim::random;
 
 fn number(variable: &str, default: u64) -> u64 {
@@ -20,10 +21,19 @@ pub fn seeds(count: u64) -> Range<u64> {
 
 #[test]
 fn no_seed_shows_clients_incorrect_behavior() {
+    run_all(seeds(6), Habit::Everything);
+}
+
+#[test]
+fn no_seed_breaks_the_writes_of_keeper() {
+    run_all(seeds(3), Habit::Keeper);
+}
+
+fn run_all(seeds: Range<u64>, writers: Habit) {
     let mut failed = Vec::new();
-    for seed in seeds(6) {
+    for seed in seeds {
         let begun = Instant::now();
-        let outcome = random::run(seed);
+        let outcome = random::run_with(seed, writers);
         println!("seed {seed}: {} ({} ms)", outcome.summary, begun.elapsed().as_millis());
         if !outcome.findings.is_empty() {
             println!("{outcome}");
