@@ -14,7 +14,7 @@ jobs:
     - uses: actions/checkout@v5
       with: {persist-credentials: false}
     # The installation of the cross compiler needs root.
-    - run: sudo --preserve-env env "PATH=$PATH" cargo xtask release --profile pgo
+    - run: sudo --preserve-env env "PATH=$PATH" cargo xtask release --profile pgo --kerberos
     # skopeo and Helm read Docker's login.
     - uses: docker/login-action@v3
       with:

@@ -26,8 +26,17 @@ const NEEDS: [(&str, &str); 15] = [
     ("setsid", "util-linux"),
 ];
 
-/// The programs whose packages start a system service on installation.
-const SERVICES: [&str; 5] = ["redis-server", "etcd", "containerd", "prometheus", "docker-registry"];
+/// The programs whose packages start a system service on installation, with its name.
+const SERVICES: [(&str, &str); 8] = [
+    ("redis-server", "redis-server"),
+    ("etcd", "etcd"),
+    ("containerd", "containerd"),
+    ("prometheus", "prometheus"),
+    ("docker-registry", "docker-registry"),
+    ("krb5kdc", "krb5-kdc"),
+    ("kadmin.local", "krb5-admin-server"),
+    ("clickhouse-server", "clickhouse-server"),
+];
 
 /// Installs the missing packages of the cluster.
 pub fn install_missing(progress: &Progress) -> Result<()> {
@@ -36,11 +45,11 @@ pub fn install_missing(progress: &Progress) -> Result<()> {
 
 /// Installs missing packages. Stops the services that they start, because the cluster and the tests run their own.
 pub fn install_without_services(needs: &[(&'static str, &'static str)], progress: &Progress) -> Result<()> {
-    let programs = needs.iter().map(|(program, _)| program);
-    let started: Vec<_> =
-        programs.filter(|program| SERVICES.contains(program) && find(program).is_none()).collect();
+    let is_new =
+        |program: &str| needs.iter().any(|(needed, _)| *needed == program) && find(program).is_none();
+    let started: Vec<_> = SERVICES.into_iter().filter(|(program, _)| is_new(program)).collect();
     install_programs(needs, progress)?;
-    for service in started {
+    for (_, service) in started {
         if Path::new("/run/systemd/system").is_dir() {
             Program::new("systemctl").args(["disable", "--now", &format!("{service}.service")]).run()?;
         }

@@ -2,12 +2,14 @@
 //! one layer.
 
 mod compile;
+pub mod kerberos;
 pub mod quick;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use clap::Args;
 use zke_e2e::image::{Archive, Image};
 use zke_kit::checkout::Checkout;
 use zke_kit::progress::Progress;
@@ -42,19 +44,31 @@ fn with_official_paths(image: Image) -> Image {
     image.link("usr/local/bin/zkServer.sh", Path::new(SERVER))
 }
 
-/// Builds both images and writes them to `target/image/*.tar`. If `push_dir` is set, also writes
-/// each as a folder in the OCI layout.
-pub fn write(
-    checkout: &Checkout,
+#[derive(Args, Debug)]
+pub struct Options {
+    /// How much the programs are optimised.
+    #[arg(long, value_enum, default_value = "release")]
     profile: Profile,
-    push_dir: Option<&Path>,
-    progress: &Progress,
-) -> Result<()> {
-    let images = build(checkout, profile, progress)?;
-    for (program, image) in [(SERVER, &images.server), (OPERATOR, &images.operator)] {
+    /// Also write each image to a folder below this one in the OCI layout, for `crane push` or `skopeo copy`.
+    #[arg(long)]
+    push_dir: Option<PathBuf>,
+    /// Build only the server image with Kerberos.
+    #[arg(long)]
+    kerberos: bool,
+}
+
+/// Builds the images and writes them to `target/image/*.tar`.
+pub fn write(checkout: &Checkout, options: &Options, progress: &Progress) -> Result<()> {
+    let images = if options.kerberos {
+        vec![("zkd-kerberos", kerberos::describe(&kerberos::compile(checkout, options.profile, progress)?)?)]
+    } else {
+        let Images { server, operator } = build(checkout, options.profile, progress)?;
+        vec![(SERVER, server), (OPERATOR, operator)]
+    };
+    for (program, image) in &images {
         let (file, archive) = save(checkout, program, image)?;
         progress.say(&format!("{} {}\n  {}", image.name(), archive.digest, file.display()));
-        if let Some(push_dir) = push_dir {
+        if let Some(push_dir) = &options.push_dir {
             let layout = push_dir.join(program);
             archive.write_layout(&layout)?;
             progress.say(&format!("  {} (OCI layout)", layout.display()));

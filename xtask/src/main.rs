@@ -1,7 +1,7 @@
 //! The development commands: `cargo xtask --help`.
 
 use std::ffi::OsStr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::Result;
@@ -44,15 +44,7 @@ enum Command {
     /// Run the usual tests. With --all, run the long stages too.
     Test(test::Options),
     /// Build the images of the server and the operator into target/image, without Docker.
-    Image {
-        /// How much the programs are optimised.
-        #[arg(long, value_enum, default_value = "release")]
-        profile: image::Profile,
-        /// Also write each image to a folder below this one in the OCI layout, for `crane push` or
-        /// `skopeo copy`.
-        #[arg(long)]
-        push_dir: Option<PathBuf>,
-    },
+    Image(image::Options),
     /// Make all files of a release: images for amd64 and arm64, charts, the command line; see
     /// docs/internals/release.md.
     Release(release::Options),
@@ -122,9 +114,7 @@ fn run() -> Result<()> {
         Command::Up(options) => up::up(&checkout, &options, &progress),
         Command::Down => local::down(&checkout, &progress),
         Command::Test(options) => test::test(&checkout, &options, &progress),
-        Command::Image { profile, push_dir } => {
-            image::write(&checkout, profile, push_dir.as_deref(), &progress)
-        }
+        Command::Image(options) => image::write(&checkout, &options, &progress),
         Command::Release(options) => release::run(&checkout, &options, &progress),
         Command::Publish(options) => release::publish::run(&checkout, &options, &progress),
         Command::Manifest(options) => release::manifest::run(&checkout, &options, &progress),

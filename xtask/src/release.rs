@@ -20,7 +20,7 @@ use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 
 use crate::folder::Folder;
-use crate::image::{self, Architecture, OPERATOR, Profile, SERVER, VERSION};
+use crate::image::{self, Architecture, OPERATOR, Profile, SERVER, VERSION, kerberos};
 
 const REPOSITORY: &str = env!("CARGO_PKG_REPOSITORY");
 const COMMAND_LINE: &str = "zke";
@@ -40,6 +40,9 @@ pub struct Options {
     /// Compile nothing: take the static programs from the folders amd64 and arm64 below this one.
     #[arg(long, value_name = "FOLDER", conflicts_with = "profile")]
     programs: Option<PathBuf>,
+    /// Also build the server image with Kerberos, for this machine's architecture.
+    #[arg(long)]
+    kerberos: bool,
     /// Write the files to the subfolder zkensemble-VERSION of this folder, and replace that subfolder. Default: target.
     #[arg(long, value_name = "FOLDER")]
     output: Option<PathBuf>,
@@ -61,7 +64,10 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
     pack_charts(checkout, folder, progress)?;
     manifest::write(checkout, REGISTRY, folder, progress)?;
     let builds = build(checkout, options, progress)?;
-    progress.step("pack the images", |_| pack_images(checkout, &builds, folder))?;
+    progress.step("pack the images", |_| pack_images(&builds, folder))?;
+    if options.kerberos {
+        pack_kerberos(checkout, options.profile, folder, progress)?;
+    }
     progress.step("pack the command line", |_| krew::pack(checkout, &builds, folder))?;
     let sums = Program::new("sh").directory(folder).args(["-c", "sha256sum -- *"]).output()?;
     write(&folder.join("SHA256SUMS"), &sums)?;
@@ -124,24 +130,16 @@ fn build(checkout: &Checkout, options: &Options, progress: &Progress) -> Result<
             let fits = Architecture::of_program(&bytes) == Some(architecture);
             ensure!(fits, "{} is not a program for {}", program.display(), architecture.name());
         }
-        Ok(Build { architecture, folder, libraries: sbom::Libraries::list(checkout, architecture)? })
+        Ok(Build { architecture, folder, libraries: sbom::Libraries::list(checkout, architecture, &[])? })
     };
     architectures.into_iter().map(build).collect()
 }
 
-fn pack_images(checkout: &Checkout, builds: &[Build], folder: &Path) -> Result<()> {
-    let licence = fs::read_to_string(checkout.path("LICENSE")).context("read LICENSE")?;
+fn pack_images(builds: &[Build], folder: &Path) -> Result<()> {
     let (mut servers, mut operators) = (Vec::new(), Vec::new());
     for build in builds {
-        let complete = |image: Image, program: &str| {
-            image
-                .architecture(build.architecture.name())
-                .label("title", program)
-                .label("version", VERSION)
-                .label("source", REPOSITORY)
-                .label("licenses", env!("CARGO_PKG_LICENSE"))
-                .text("licenses/LICENSE", &licence)
-                .text(&format!("usr/share/sbom/{program}.cdx.json"), &build.libraries.sbom(program))
+        let complete = |image: Image, program| {
+            labelled(image.architecture(build.architecture.name()), program, &build.libraries)
         };
         let images = image::describe(&build.folder)?;
         servers.push(complete(images.server, SERVER));
@@ -151,6 +149,27 @@ fn pack_images(checkout: &Checkout, builds: &[Build], folder: &Path) -> Result<(
         write(&folder.join(format!("{program}-{VERSION}.oci.tar")), Archive::of_platforms(&images)?.bytes)?;
     }
     Ok(())
+}
+
+fn pack_kerberos(checkout: &Checkout, profile: Profile, folder: &Path, progress: &Progress) -> Result<()> {
+    let libraries = sbom::Libraries::list(checkout, Architecture::here()?, &[kerberos::FEATURE])?;
+    let image =
+        labelled(kerberos::describe(&kerberos::compile(checkout, profile, progress)?)?, SERVER, &libraries);
+    write(
+        &folder.join(format!("{SERVER}-{VERSION}{}.oci.tar", kerberos::SUFFIX)),
+        Archive::of_platforms(&[image])?.bytes,
+    )
+}
+
+/// Adds the labels, the licence and the SBOM.
+fn labelled(image: Image, program: &str, libraries: &sbom::Libraries) -> Image {
+    image
+        .label("title", program)
+        .label("version", VERSION)
+        .label("source", REPOSITORY)
+        .label("licenses", env!("CARGO_PKG_LICENSE"))
+        .text("licenses/LICENSE", include_str!("../../LICENSE"))
+        .text(&format!("usr/share/sbom/{program}.cdx.json"), &libraries.sbom(program))
 }
 
 fn write(file: &Path, content: impl AsRef<[u8]>) -> Result<()> {

@@ -27,7 +27,10 @@ pub struct Auth {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service_accounts: Option<ServiceAccounts>,
 
-    /// Disconnect clients that send a request without a user's password, a certificate or a token. A change restarts the members.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kerberos: Option<Kerberos>,
+
+    /// Disconnect clients that send a request without a user's password, a certificate, a token or a ticket. A change restarts the members.
     pub require_authentication: bool,
 
     /// Refuse TLS connections without a client certificate. Plain text is refused only with tls.client.mode Required. A change
@@ -45,11 +48,31 @@ impl Default for Auth {
             users_secret_ref: None,
             users_in_key: None,
             service_accounts: None,
+            kerberos: None,
             require_authentication: false,
             require_client_cert: false,
             enforce_acl: true,
         }
     }
+}
+
+/// Accept Kerberos tickets. Members then run the image with the tag VERSION-kerberos, unless image.tag or image.digest is
+/// set. A change restarts the members.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Kerberos {
+    /// Secret with the key `keytab`. Its content changes without a restart.
+    pub keytab_secret_ref: SecretRef,
+    /// Rules that give the short name of a principal, as in ZooKeeper's auth_to_local. When absent, the rule is DEFAULT.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256), inner(length(max = 1_024), pattern("^(DEFAULT|RULE:[ -~]+)$")))]
+    pub auth_to_local: Vec<String>,
+    /// Leave /HOST out of identities.
+    #[serde(default)]
+    pub remove_host_from_principal: bool,
+    /// Leave @REALM out of identities.
+    #[serde(default)]
+    pub remove_realm_from_principal: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -40,7 +40,7 @@ mod tls;
 mod user;
 
 pub use archive::{StoredArchive, Unresolved};
-pub use auth::{AccessStatus, Auth, ServiceAccounts, UsersInKey};
+pub use auth::{AccessStatus, Auth, Kerberos, ServiceAccounts, UsersInKey};
 pub use backup::{
     Artifact, BackupPhase, BackupSource, DeletionPolicy, EnsembleRef, JobUser, ZkBackup, ZkBackupSpec,
     ZkBackupStatus,

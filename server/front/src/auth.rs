@@ -3,6 +3,7 @@
 pub mod config;
 pub mod digest_algorithm;
 pub mod identity;
+pub mod kerberos;
 pub mod login;
 pub mod revocation;
 pub mod sasl;

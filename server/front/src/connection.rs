@@ -57,6 +57,7 @@ use signals::{Signal, Signals};
 use unsent::Unsent;
 
 pub use children_text::ChildrenText;
+pub use credentials::SaslInput;
 pub use data_text::DataText;
 pub use event_text::{EventText, SharedEvents};
 pub use expensive::NoRoom;

@@ -31,7 +31,8 @@ const MEMBERS_TLS: &str = "members always use TLS 1.3";
 const UNCHECKED: &str = "not supported: if it is true, the server does not start";
 const CALLERS: &str = "callers are checked only with fips-mode=false, as in ZooKeeper; a \
                        certificate for the host of a server.N line is accepted from any address";
-const KERBEROS: &str = "Kerberos is not supported";
+const KERBEROS: &str = "a server only checks tickets, and never contacts the KDC";
+const CLIENTS: &str = "it is a setting of clients";
 const THROTTLE: &str = "if there are too many requests, the server reads more slowly from its clients";
 const PLUGIN: &str = "Java classes cannot be loaded";
 
@@ -167,20 +168,26 @@ pub const KEYS: &[(&str, Effect)] = &[
     ("sessionRequireClientSASLAuth", Honoured),
     ("allowSaslFailedClients", Honoured),
     ("letAnySaslUserDoX", NotServed("a SASL user has only its own permissions")),
-    ("requireKerberosConfig", NotServed(KERBEROS)),
-    ("kerberos.", NotServed(KERBEROS)),
-    ("security.auth_to_local", NotServed(KERBEROS)),
+    ("requireKerberosConfig", NotNeeded(KERBEROS)),
+    ("kerberos.", NotNeeded(KERBEROS)),
+    ("kerberos.removeHostFromPrincipal", Honoured),
+    ("kerberos.removeRealmFromPrincipal", Honoured),
+    (
+        "security.auth_to_local",
+        Differs("if no rule matches, the identity is the whole principal of the ticket"),
+    ),
+    ("java.security.krb5.conf", Honoured),
     ("sasl.serverconfig", Honoured),
-    ("sasl.", NotServed(KERBEROS)),
-    ("kinit", NotServed(KERBEROS)),
-    ("server.principal", NotServed(KERBEROS)),
-    ("server.realm", NotServed(KERBEROS)),
-    ("jaasLoginRenew", NotServed(KERBEROS)),
-    ("java.security.auth.login.config", Differs("only DigestLoginModule is supported")),
+    ("sasl.", NotNeeded(CLIENTS)),
+    ("kinit", NotNeeded(KERBEROS)),
+    ("server.principal", NotNeeded(CLIENTS)),
+    ("server.realm", NotNeeded(CLIENTS)),
+    ("jaasLoginRenew", NotNeeded(KERBEROS)),
+    ("java.security.auth.login.config", Differs("only DigestLoginModule and Krb5LoginModule are supported")),
     ("quorum.auth.", NotServed("servers authenticate each other with certificates, not with SASL")),
     ("client.portUnification", Honoured),
     ("client.certReload", NotNeeded("changed certificates are always read again")),
-    ("client.secure", NotNeeded("it is a setting of clients")),
+    ("client.secure", NotNeeded(CLIENTS)),
     ("ssl.keyStore.location", Honoured),
     ("ssl.keyStore.password", Honoured),
     ("ssl.keyStore.passwordPath", Honoured),
@@ -197,7 +204,7 @@ pub const KEYS: &[(&str, Effect)] = &[
     ("ssl.crl", Differs(UNCHECKED)),
     ("ssl.ocsp", Differs(UNCHECKED)),
     ("ssl.clientHostnameVerification", Differs(UNCHECKED)),
-    ("ssl.hostnameVerification", NotNeeded("it is a setting of clients")),
+    ("ssl.hostnameVerification", NotNeeded(CLIENTS)),
     ("ssl.context.supplier.class", Differs("Java classes cannot be loaded: the server does not start")),
     (
         "ssl.handshakeDetectionTimeoutMillis",

@@ -6,6 +6,7 @@
 //! block changes of the other files with users.
 
 pub mod jaas;
+pub mod kerberos;
 
 use std::collections::HashSet;
 use std::io;
@@ -18,6 +19,7 @@ use serde_json::error::Category;
 use tokio::time::sleep;
 use zke_admin::users::{SuperUser, UsersFile};
 use zke_front::auth::config::{Accounts, AuthConfig, SharedCredentials, Users};
+use zke_front::auth::kerberos::Acceptor;
 use zke_front::auth::secret::Secret;
 use zke_front::auth::token::Tokens;
 use zke_net::certificate::UserCertificates;
@@ -54,6 +56,8 @@ pub enum AccessError {
     /// The file with the users is malformed. The parser's message is omitted, because it may quote a password.
     #[error("cannot read users from {}: line {line} {problem}", path.display())]
     UsersFile { path: PathBuf, line: usize, problem: &'static str },
+    #[error("cannot use Kerberos with the keytab {}: {problem}", shown(keytab))]
+    Kerberos { keytab: PathBuf, problem: String },
     #[error(transparent)]
     Tls(#[from] TlsError),
 }
@@ -107,6 +111,7 @@ struct Sources {
     users: Option<Source<UsersFile>>,
     jaas: Option<Source<Option<Users>>>,
     super_digest: Option<Source<Secret>>,
+    kerberos: Option<Arc<dyn Acceptor>>,
 }
 
 impl Sources {
@@ -132,6 +137,7 @@ impl Sources {
             users: users.transpose()?,
             jaas: jaas.transpose()?,
             super_digest: super_digest.transpose()?,
+            kerberos: kerberos::acceptor(security)?,
         })
     }
 
@@ -155,7 +161,8 @@ impl Sources {
             has_key_scheme: security.has_key_scheme,
             super_digests: security.super_digest.iter().chain(from_file).cloned().collect(),
             x509_super_user: security.x509_super_user.clone(),
-            sasl_users: jaas_users.cloned(),
+            sasl_users: jaas_users.cloned().or(self.kerberos.as_ref().map(|_| Users::new())),
+            kerberos: self.kerberos.clone(),
             last_jaas_users: jaas_users
                 .map_or_else(|| last_jaas_users.clone(), |users| users.keys().cloned().collect()),
             certificates: self.user_certificates(),

@@ -9,6 +9,7 @@
 
 mod arguments;
 mod check;
+pub mod kerberos;
 mod live;
 mod managed;
 mod official_image;

@@ -30,6 +30,7 @@ pub fn zoo_cfg(text: &str) {
 
 pub fn jaas(text: &str) {
     let _ = jaas::users(text, "Server").map_err(|error| error.to_string());
+    let _ = jaas::keytab(text, "Server");
 }
 
 /// Reads a Java key store, as it is and with the correct checksum.

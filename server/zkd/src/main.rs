@@ -4,11 +4,12 @@ use std::env;
 use std::fs::File;
 use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use anyhow::Context as _;
 use clap::Parser as _;
+use zkd::access::kerberos;
 use zkd::commands;
 use zkd::config::{Arguments, CommandLine, Config, Ensemble};
 use zkd::process::{logging, open_files};
@@ -42,9 +43,16 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let program = env::current_exe();
     let loaded = Config::load(arguments)?;
     refuse_copy(&loaded.config.ensemble)?;
-    match start::run(loaded)? {
+    // Only a new run can get other variables safely. An error here is reported by the start.
+    let variables = kerberos::environment(&loaded.config.security).unwrap_or_default();
+    let has_variables =
+        variables.iter().all(|(name, path)| env::var_os(name).is_some_and(|own| *path == own));
+    let reason = if has_variables { start::run(loaded)? } else { StopReason::Restart };
+    match reason {
         StopReason::Stopped => Ok(()),
-        StopReason::Restart => restart(&program.context("cannot find this program to start it again")?),
+        StopReason::Restart => {
+            restart(&program.context("cannot find this program to start it again")?, variables)
+        }
     }
 }
 
@@ -73,6 +81,7 @@ fn use_small_pages() {
 }
 
 /// Replaces this process with a new run of the same program. Returns only on failure.
-fn restart(program: &Path) -> anyhow::Result<()> {
-    Err(Command::new(program).args(env::args_os().skip(1)).exec()).context("cannot start this program again")
+fn restart(program: &Path, variables: Vec<(&str, PathBuf)>) -> anyhow::Result<()> {
+    Err(Command::new(program).args(env::args_os().skip(1)).envs(variables).exec())
+        .context("cannot start this program again")
 }

@@ -13,7 +13,7 @@ use zke_kit::packages::install_programs;
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 
-use crate::image::{OPERATOR, SERVER, VERSION};
+use crate::image::{OPERATOR, SERVER, VERSION, kerberos};
 
 /// Time limit for uploading 100 MB over a slow connection.
 const LIMIT: Duration = Duration::from_secs(1800);
@@ -51,14 +51,17 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
         .with_context(|| format!("{} has no intact release: run `cargo xtask release`", folder.display()))?;
     install_programs(&[("skopeo", "skopeo")], progress)?;
     let helm = upstream::any_helm(checkout, progress)?;
-    for name in [SERVER, OPERATOR] {
+    let archive = |name: &str, suffix: &str| format!("{name}-{VERSION}{suffix}.oci.tar");
+    let optional =
+        Some((SERVER, kerberos::SUFFIX)).filter(|(name, suffix)| folder.join(archive(name, suffix)).exists());
+    for (name, suffix) in [(SERVER, ""), (OPERATOR, "")].into_iter().chain(optional) {
         let copy = in_folder(Program::new("skopeo"))
             .args(["copy", "--all", &format!("--dest-tls-verify={}", !plain_http)])
             .args([
-                format!("oci-archive:{name}-{VERSION}.oci.tar"),
-                format!("docker://{registry}/{name}:{VERSION}"),
+                format!("oci-archive:{}", archive(name, suffix)),
+                format!("docker://{registry}/{name}:{VERSION}{suffix}"),
             ]);
-        progress.step(&format!("push the image {name}"), |_| copy.run())?;
+        progress.step(&format!("push the image {name}{suffix}"), |_| copy.run())?;
     }
     for name in super::CHARTS.map(|chart| chart.trim_start_matches("charts/")) {
         let push = in_folder(Program::new(&helm))

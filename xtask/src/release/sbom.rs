@@ -25,7 +25,7 @@ struct Crate {
 }
 
 impl Libraries {
-    pub fn list(checkout: &Checkout, architecture: Architecture) -> Result<Self> {
+    pub fn list(checkout: &Checkout, architecture: Architecture, features: &[&str]) -> Result<Self> {
         let tree = cargo(checkout)
             .args([
                 "tree",
@@ -35,6 +35,7 @@ impl Libraries {
                 "--format=|{p}|{l}|",
             ])
             .args(["--target", architecture.target()])
+            .args(features)
             .args(PROGRAMS.iter().flat_map(|program| ["--package", program]));
         Self::parse(&tree.within(LIMIT).output()?).context("parse the output of `cargo tree`")
     }

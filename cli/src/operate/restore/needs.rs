@@ -54,6 +54,13 @@ pub fn needs(spec: &Value) -> BTreeSet<Need> {
     for (field, consequence) in SECRETS {
         add("", "Secret", field, &at(field)["name"], Removable(consequence));
     }
+    add(
+        "",
+        "Secret",
+        "/auth/kerberos",
+        at("/auth/kerberos/keytabSecretRef/name"),
+        Removable("Kerberos users cannot log in"),
+    );
     let issuer = at("/tls/client/certManager/issuerRef");
     // The version and the scope of an external issuer are unknown.
     if issuer["group"].is_null() || issuer["group"] == "cert-manager.io" {

@@ -5,12 +5,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use kube::{Resource, ResourceExt};
 use zke_api::request::{CloseConnections, MoveLeader};
 use zke_api::{
-    Auth, CA_ROTATED_AT_ANNOTATION, ClientTls, ENSEMBLE_ID_ANNOTATION, Image, PolicyType,
+    Auth, CA_ROTATED_AT_ANNOTATION, ClientTls, ENSEMBLE_ID_ANNOTATION, Image, Kerberos, PolicyType,
     RESTARTED_AT_ANNOTATION, RetentionPolicy, TlsMode, ZkEnsemble, ZkEnsembleSpec, ZkEnsembleStatus,
     condition,
 };
 use zke_plan::{ClaimRetention, Desired, ORDINALS_MAX, OperationKind, ReplacePolicy};
 
+use crate::model::image::KERBEROS_SUFFIX;
 use crate::model::metadata::inherit;
 use crate::model::names::{Names, SECURE_CLIENT_PORT};
 use crate::model::pod_ids::PodIds;
@@ -102,6 +103,9 @@ impl Ensemble {
         let repository = self.spec.image.repository.as_deref().unwrap_or_default();
         match &self.spec.image.digest {
             Some(digest) => format!("{repository}@{digest}"),
+            None if self.spec.image.tag.is_none() && self.kerberos().is_some() => {
+                format!("{repository}:{}{KERBEROS_SUFFIX}", self.version)
+            }
             None => format!("{repository}:{}", self.spec.image.tag.as_ref().unwrap_or(&self.version)),
         }
     }
@@ -117,6 +121,10 @@ impl Ensemble {
 
     pub fn auth(&self) -> Auth {
         self.spec.auth.clone().unwrap_or_default()
+    }
+
+    pub fn kerberos(&self) -> Option<&Kerberos> {
+        self.spec.auth.as_ref()?.kerberos.as_ref()
     }
 
     /// Whether members mount the Secret with users and certificates for clients.

@@ -2,6 +2,9 @@
 
 use zke_api::{DefaultImage, Image, RestoredImage, ZkBackup};
 
+/// Follows the version in the tag of the server image that has Kerberos.
+pub const KERBEROS_SUFFIX: &str = "-kerberos";
+
 /// Makes `image` name the image of a container. A tag that stands for the version is returned instead of set.
 pub fn adopt<'a>(image: &mut Image, reference: &'a str) -> Option<&'a str> {
     let (name, digest) =
@@ -16,7 +19,7 @@ pub fn adopt<'a>(image: &mut Image, reference: &'a str) -> Option<&'a str> {
     if digest.is_none() {
         image.tag = (!is_version && !tag.is_empty()).then(|| tag.to_owned());
     }
-    is_version.then_some(tag)
+    is_version.then_some(tag.trim_end_matches(KERBEROS_SUFFIX))
 }
 
 /// Returns the numbers by which versions are ordered.
@@ -37,6 +40,11 @@ pub fn of_backup(backup: &ZkBackup, default: &DefaultImage) -> Option<RestoredIm
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_image_with_kerberos_has_the_same_version() {
+        assert_eq!(adopt(&mut Image::default(), "zkd:1.2.3-kerberos"), Some("1.2.3"));
+    }
 
     #[test]
     fn a_tag_is_either_the_version_or_kept_in_the_image() {

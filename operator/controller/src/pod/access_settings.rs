@@ -6,6 +6,7 @@ use zke_api::TlsMode;
 use crate::access::files::{CLIENT_CAS, USERS};
 use crate::model::ensemble::Ensemble;
 use crate::model::names::SECURE_CLIENT_PORT;
+use crate::pod::kerberos;
 use crate::pod::zoo_cfg::ZooCfg;
 
 /// The path at which members mount the Secret.
@@ -29,7 +30,10 @@ pub fn settings(ensemble: &Ensemble) -> impl Iterator<Item = (&'static str, Stri
         (tls.is_some_and(|tls| tls.port_unification), "client.portUnification", "true".into()),
         (tls.is_some_and(|tls| tls.mode == TlsMode::Required), "zke.requireTls", "true".into()),
     ];
-    settings.into_iter().filter_map(|(is_set, key, value)| is_set.then_some((key, value)))
+    settings
+        .into_iter()
+        .filter_map(|(is_set, key, value)| is_set.then_some((key, value)))
+        .chain(ensemble.kerberos().into_iter().flat_map(kerberos::settings))
 }
 
 /// Removes the requirements for clients that the `latched` configuration does not have yet, and returns their fields.

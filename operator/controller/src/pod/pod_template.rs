@@ -17,6 +17,7 @@ use zke_api::{AntiAffinity, RESTARTED_AT_ANNOTATION, Resources, Spread};
 use crate::model::ensemble::Ensemble;
 use crate::model::names::{ADMIN_PORT, CLIENT_PORT, HTTP_PORT, PEER_PORT};
 use crate::pod::access_settings::ACCESS_PATH;
+use crate::pod::kerberos;
 use crate::pod::zoo_cfg::ZooCfg;
 
 pub const CONTAINER: &str = "zkd";
@@ -73,6 +74,13 @@ fn container(ensemble: &Ensemble) -> Container {
         mount("tls", TLS_PATH, true),
     ];
     mounts.extend(ensemble.has_access().then(|| mount("access", ACCESS_PATH, true)));
+    mounts.extend(
+        ensemble
+            .kerberos()
+            .into_iter()
+            .flat_map(kerberos::volumes)
+            .map(|(volume, path)| mount(&volume.name, path, volume.secret.is_some())),
+    );
     Container {
         name: CONTAINER.to_owned(),
         image: Some(ensemble.image()),
@@ -154,6 +162,7 @@ fn volumes(ensemble: &Ensemble, config: &ZooCfg) -> Vec<Volume> {
         secret_volume("tls", ensemble.names.peer_tls_secret()),
     ];
     volumes.extend(ensemble.has_access().then(|| secret_volume("access", ensemble.names.access_secret())));
+    volumes.extend(ensemble.kerberos().into_iter().flat_map(kerberos::volumes).map(|(volume, _)| volume));
     volumes
 }
 

@@ -56,6 +56,7 @@ pub fn digest_with_live_settings(ensemble: &Ensemble) -> String {
         // The overlay is kept as one value, because `null` and `{}` have a meaning in it.
         "podTemplate": pod_template.as_ref().filter(|overlay| **overlay != json!({})).map(digest),
         "access": switches(ensemble),
+        "kerberos": ensemble.kerberos(),
         "image": image,
         "server": server,
         "scheduling": scheduling,
@@ -65,6 +66,7 @@ pub fn digest_with_live_settings(ensemble: &Ensemble) -> String {
         "restartedAt": null,
         "podTemplate": null,
         "access": null,
+        "kerberos": null,
         "image": DefaultImage::default().complete(Image::default()),
         "server": Server::default(),
         "scheduling": Scheduling::default(),

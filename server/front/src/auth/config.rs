@@ -7,6 +7,7 @@ use parking_lot::RwLock;
 use zke_net::certificate::UserCertificates;
 
 use crate::auth::digest_algorithm::DigestAlgorithm;
+use crate::auth::kerberos::Acceptor;
 use crate::auth::secret::Secret;
 use crate::auth::token::Tokens;
 
@@ -26,6 +27,8 @@ pub struct AuthConfig {
     pub skips_acl: bool,
     /// The users of SASL. `None` if SASL is disabled.
     pub sasl_users: Option<Users>,
+    /// Checks Kerberos tickets. `None` without a keytab.
+    pub kerberos: Option<Arc<dyn Acceptor>>,
     /// The users in the last JAAS file that had a section for servers. A file without it revokes nobody, because each
     /// file is empty while it is overwritten.
     pub last_jaas_users: HashSet<String>,

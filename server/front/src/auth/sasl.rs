@@ -12,6 +12,7 @@ use md5::{Digest as _, Md5};
 use subtle::ConstantTimeEq as _;
 
 use crate::auth::config::Users;
+use crate::auth::kerberos::{Acceptor, FIRST_BYTE, Negotiation};
 use crate::auth::secret::Secret;
 
 /// The name that ZooKeeper gives itself in every mechanism, whatever the host is called.
@@ -28,6 +29,7 @@ pub enum Exchange {
     Challenged {
         nonce: String,
     },
+    Kerberos(Box<dyn Negotiation>),
     /// The exchange has succeeded or failed. A connection can authenticate only once.
     Over,
 }
@@ -39,8 +41,8 @@ pub enum Step {
     Authenticated { user: String, answer: String },
 }
 
-/// Why authentication failed. The message contains nothing that the client sent, because that may be part of a secret.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+/// Why authentication failed. The message contains nothing that the client sent except principals, because that may be part of a secret.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SaslError {
     #[error("cannot authenticate by SASL: the response is malformed or lacks {0}")]
     Malformed(&'static str),
@@ -50,11 +52,29 @@ pub enum SaslError {
     Mismatch(&'static str),
     #[error("cannot authenticate by SASL: unknown user or wrong password")]
     Denied,
+    #[error("cannot authenticate by Kerberos: {0}")]
+    Kerberos(String),
     #[error("cannot authenticate by SASL again: it is allowed only once per connection")]
     Over,
 }
 
 impl Exchange {
+    /// Takes the Kerberos login that this token begins or continues. `None` if the token is for [`step`](Self::step).
+    pub(crate) fn take_kerberos(
+        &mut self,
+        token: &[u8],
+        acceptor: &dyn Acceptor,
+    ) -> Option<Box<dyn Negotiation>> {
+        match std::mem::replace(self, Self::Over) {
+            Self::NotBegun if token.first() == Some(&FIRST_BYTE) => Some(acceptor.begin()),
+            Self::Kerberos(negotiation) => Some(negotiation),
+            other => {
+                *self = other;
+                None
+            }
+        }
+    }
+
     /// Handles a message of the client. `fresh_nonce` is called for the challenge.
     ///
     /// # Errors
@@ -75,7 +95,7 @@ impl Exchange {
                 Ok(Step::Challenge(challenge))
             }
             Self::Challenged { nonce } => Response::parse(token)?.verify(&nonce, users),
-            Self::Over => Err(SaslError::Over),
+            Self::Kerberos(_) | Self::Over => Err(SaslError::Over),
         }
     }
 }

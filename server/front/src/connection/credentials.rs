@@ -8,7 +8,8 @@ use zke_wire::{ErrorCode, Response, Zxid};
 use super::{AttachedSession, CloseStage, Connection, Inner};
 use crate::auth::config::AuthConfig;
 use crate::auth::identity::{self, AuthError, Identities};
-use crate::auth::sasl::{Passwords, SaslError, Step};
+use crate::auth::kerberos::{self, Acceptor, Negotiation};
+use crate::auth::sasl::{Exchange, Passwords, SaslError, Step};
 use crate::auth::token::{TokenError, Tokens};
 use crate::clients::Random;
 use crate::endings::{Cause, CloseReason};
@@ -17,6 +18,13 @@ use crate::options::SaslOptions;
 /// Maximum number of wrong passwords that are ignored after a reconnect. It equals the limit on the identities of a
 /// connection. Without a limit, a client could guess passwords as fast as it can send them.
 const IGNORED_PASSWORDS_MAX: u8 = 64;
+
+pub enum SaslInput<'a> {
+    /// A token of DIGEST-MD5.
+    Digest(&'a [u8]),
+    /// The result for a token of Kerberos.
+    Kerberos(Result<kerberos::Step, String>),
+}
 
 /// Only the reader task adds identities.
 impl Connection {
@@ -94,6 +102,15 @@ impl Connection {
         added
     }
 
+    /// Takes the Kerberos login to which a token belongs. Pass the result of its step to [`sasl`](Self::sasl).
+    pub(crate) fn take_kerberos(
+        &self,
+        token: &[u8],
+        acceptor: &dyn Acceptor,
+    ) -> Option<Box<dyn Negotiation>> {
+        self.inner.lock().sasl.take_kerberos(token, acceptor)
+    }
+
     /// Takes a SASL token, and answers as [`authenticate`](Self::authenticate) does. A server without users sends an
     /// empty answer, as ZooKeeper does, and the identities of the client stay as they are.
     ///
@@ -102,7 +119,7 @@ impl Connection {
     pub fn sasl(
         &self,
         xid: i32,
-        token: &[u8],
+        input: SaslInput<'_>,
         options: Option<&SaslOptions>,
         auth_config: &AuthConfig,
         refusal: ErrorCode,
@@ -115,17 +132,25 @@ impl Connection {
             return Ok(());
         };
         let passwords = Passwords { users, of_super: options.super_password.as_ref() };
-        let step = inner.sasl.step(token, || fresh_nonce(random), &passwords).and_then(|step| match step {
-            Step::Challenge(challenge) => Ok(challenge),
-            Step::Authenticated { user, answer } => {
-                match inner.identities.add_sasl(user, &options.super_users, auth_config) {
-                    Ok(()) => Ok(answer),
-                    Err(_) => Err(SaslError::Over),
-                }
+        let mut add = |user| {
+            inner.identities.add_sasl(user, &options.super_users, auth_config).map_err(|_| SaslError::Over)
+        };
+        let step: Result<Option<Bytes>, _> = match input {
+            SaslInput::Digest(token) => match inner.sasl.step(token, || fresh_nonce(random), &passwords) {
+                Ok(Step::Challenge(challenge)) => Ok(Some(challenge.into())),
+                Ok(Step::Authenticated { user, answer }) => add(user).map(|()| Some(answer.into())),
+                Err(error) => Err(error),
+            },
+            SaslInput::Kerberos(Ok(kerberos::Step::Challenge(challenge, next))) => {
+                inner.sasl = Exchange::Kerberos(next);
+                Ok(Some(challenge))
             }
-        });
+            // Java's client waits for a null token.
+            SaslInput::Kerberos(Ok(kerberos::Step::Authenticated { user })) => add(user).map(|()| None),
+            SaslInput::Kerberos(Err(cause)) => Err(SaslError::Kerberos(cause)),
+        };
         let token = match &step {
-            Ok(token) => Some(Bytes::copy_from_slice(token.as_bytes())),
+            Ok(token) => token.clone(),
             Err(_) if options.failed_clients_stay && refusal == ErrorCode::AuthFailed => None,
             Err(_) => {
                 self.push(inner, 1, |_, out| Response::encode_sasl_error(refusal, xid, out));

@@ -11,8 +11,9 @@ use zke_wire::{CreateMode, ErrorCode};
 
 use crate::admission::pool::Reservation;
 use crate::auth::identity::AuthError;
+use crate::auth::kerberos::Negotiation;
 use crate::clients::Clients;
-use crate::connection::{Arrival, Blocked, CloseStage, Connection};
+use crate::connection::{Arrival, Blocked, CloseStage, Connection, SaslInput};
 use crate::endings::{Cause, CloseReason};
 use crate::options::Options;
 use crate::requests::{self, Action, Read, keeper};
@@ -41,6 +42,8 @@ pub(super) enum Wait {
     Share { bytes: usize },
     /// The ensemble change that the request has proposed must be complete.
     Ensemble,
+    /// The token of the request with this xid must be checked on another thread.
+    Kerberos(Box<(i32, Bytes, Box<dyn Negotiation>)>),
 }
 
 /// Waits, and then handles the request. This is rare, so decoding the request again costs less than copying every
@@ -75,6 +78,10 @@ pub(super) async fn wait_and_handle<R: AsyncRuntime>(
                 connection.output_follows();
                 reserved = Some(connection.reserve(bytes).await);
                 true
+            }
+            Wait::Kerberos(login) => {
+                let (xid, token, negotiation) = *login;
+                return sasl(clients, connection, xid, SaslInput::Kerberos(negotiation.step(token).await));
             }
             Wait::Ensemble => {
                 wait_for_ensemble(clients, connection).await;
@@ -145,7 +152,13 @@ pub(super) fn handle<R: AsyncRuntime>(
             return Ok(None);
         }
         Action::Auth { scheme, auth } => return Ok(authenticate(clients, connection, xid, &scheme, &auth)),
-        Action::Sasl { token } => return Ok(sasl(clients, connection, xid, &token)),
+        Action::Sasl { token } => {
+            let acceptor = clients.auth_config().kerberos.clone();
+            return match acceptor.and_then(|acceptor| connection.take_kerberos(&token, &*acceptor)) {
+                Some(negotiation) => Err(Wait::Kerberos(Box::new((xid, token, negotiation)))),
+                None => Ok(sasl(clients, connection, xid, SaslInput::Digest(&token))),
+            };
+        }
         Action::Foreign => {
             let refused = Read::Refused(ErrorCode::Unimplemented);
             let state = clients.member.state().read();
@@ -284,7 +297,7 @@ fn sasl<R: AsyncRuntime>(
     clients: &Clients<R>,
     connection: &Connection,
     xid: i32,
-    token: &[u8],
+    input: SaslInput<'_>,
 ) -> Option<Stop> {
     let options = &clients.options;
     let refusal = if options.required_schemes.iter().any(|scheme| scheme == "sasl") {
@@ -294,7 +307,7 @@ fn sasl<R: AsyncRuntime>(
     };
     let sasl = options.sasl.as_ref();
     let step = clients.log_in(connection, |auth_config| {
-        connection.sasl(xid, token, sasl, auth_config, refusal, &clients.random)
+        connection.sasl(xid, input, sasl, auth_config, refusal, &clients.random)
     });
     let error = step.err()?;
     let may_stay = connection.is_open();

@@ -1,4 +1,5 @@
-//! The part of a JAAS file that servers of ZooKeeper use: the users of SASL DIGEST-MD5, with their passwords.
+//! The part of a JAAS file that servers of ZooKeeper use: the users of SASL DIGEST-MD5, with their passwords, and the
+//! keytab for Kerberos.
 //!
 //! ```text
 //! Server {
@@ -13,6 +14,7 @@
 //! A message about a file names the line and never quotes it, because it may contain a password.
 
 use std::iter::{Peekable, once};
+use std::path::PathBuf;
 use std::str::Chars;
 
 use zke_front::auth::config::Users;
@@ -28,9 +30,9 @@ const KERBEROS: &str = "Krb5LoginModule";
 pub enum JaasError {
     #[error("line {line}: expected {expected}")]
     Syntax { line: usize, expected: &'static str },
-    #[error("line {line}: Kerberos is not supported: use DigestLoginModule with passwords, or certificates")]
-    Kerberos { line: usize },
-    #[error("line {line}: this login module is not supported: use DigestLoginModule")]
+    #[error("line {line}: Kerberos needs the option keyTab: write the path of the file, without ${{...}}")]
+    NoKeytab { line: usize },
+    #[error("line {line}: this login module is not supported: use DigestLoginModule or Krb5LoginModule")]
     UnknownModule { line: usize },
     #[error(
         "line {line}: a password contains ${{...}}, and zkd does not expand properties: write the password itself"
@@ -41,9 +43,27 @@ pub enum JaasError {
 /// Returns the users of `section`, or `None` if the file has no such section. ZooKeeper then does not offer SASL.
 ///
 /// # Errors
-/// [`JaasError`] if the syntax is wrong, if the section configures anything other than passwords, or if a password
+/// [`JaasError`] if the syntax is wrong, if the section has an unknown module, or if a password
 /// contains a placeholder.
 pub fn users(text: &str, section: &str) -> Result<Option<Users>, JaasError> {
+    modules_of(text, section)?
+        .map(|modules| modules.into_iter().try_fold(Users::new(), add_users))
+        .transpose()
+}
+
+/// Returns the keytab of the first Kerberos module in `section`, if there is one.
+///
+/// # Errors
+/// [`JaasError`] if the syntax is wrong, or the module names no keytab.
+pub fn keytab(text: &str, section: &str) -> Result<Option<PathBuf>, JaasError> {
+    let mut modules = modules_of(text, section)?.into_iter().flatten();
+    let Some(module) = modules.find(|module| module.class.ends_with(KERBEROS)) else { return Ok(None) };
+    let option = module.options.iter().rfind(|(_, name, path)| name == "keyTab" && !path.contains("${"));
+    let (.., path) = option.ok_or(JaasError::NoKeytab { line: module.line })?;
+    Ok(Some(path.trim_start_matches("file:").trim_start_matches("FILE:").into()))
+}
+
+fn modules_of(text: &str, section: &str) -> Result<Option<Vec<Module>>, JaasError> {
     let mut tokens = Tokens { chars: text.chars().peekable(), line: 1 };
     let mut found = None;
     while let Some(name) = tokens.next()? {
@@ -53,7 +73,7 @@ pub fn users(text: &str, section: &str) -> Result<Option<Users>, JaasError> {
             found = Some(modules);
         }
     }
-    found.map(|modules| modules.into_iter().try_fold(Users::new(), add_users)).transpose()
+    Ok(found)
 }
 
 /// One login module of a section.
@@ -68,7 +88,7 @@ fn add_users(mut users: Users, module: Module) -> Result<Users, JaasError> {
     let line = module.line;
     match module.class.rsplit('.').next() {
         Some(DIGEST) => {}
-        Some(KERBEROS) => return Err(JaasError::Kerberos { line }),
+        Some(KERBEROS) => return Ok(users),
         _ => return Err(JaasError::UnknownModule { line }),
     }
     for (line, name, value) in module.options {
@@ -300,12 +320,19 @@ mod tests {
     }
 
     #[test]
-    fn kerberos_and_malformed_files_are_refused_without_quoting_secrets() {
-        let refused = |text: &str| users(text, "Server").expect_err("no users").to_string();
-        assert!(
-            refused("\nServer { com.sun.security.auth.module.Krb5LoginModule required; };")
-                .contains("Kerberos")
+    fn a_section_has_a_keytab_beside_its_users() {
+        let text = r#"Server { a.Krb5LoginModule required keyTab="file:/k"; DigestLoginModule required user_a=b; };"#;
+        assert_eq!(
+            (keytab(text, "Server"), names(text)),
+            (Ok(Some("/k".into())), Some(vec!["a:b".to_owned()]))
         );
+        assert_eq!(keytab(text, "Other"), Ok(None));
+        assert_eq!(keytab(&text.replace("/k", "${k}"), "Server"), Err(JaasError::NoKeytab { line: 1 }));
+    }
+
+    #[test]
+    fn malformed_files_are_refused_without_quoting_secrets() {
+        let refused = |text: &str| users(text, "Server").expect_err("no users").to_string();
         assert!(refused("Server { my.Module required; };").contains("use DigestLoginModule"));
         for text in [
             "Server",

@@ -13,6 +13,7 @@ use zke_net::file_name::shown;
 use zke_wire::Listen;
 
 use super::ConfigError;
+use super::kerberos::Kerberos;
 use super::settings::{Setting, Settings};
 
 /// The default of `netty.server.outstandingHandshake.limit`, the limit on simultaneous handshakes. Each costs about 40
@@ -47,6 +48,7 @@ pub struct Security {
     /// Subject of the certificate of a super user.
     pub x509_super_user: Option<String>,
     pub sasl: Option<Sasl>,
+    pub kerberos: Kerberos,
     /// The SASL options; `None` if no file with SASL users is configured.
     pub sasl_options: Option<SaslOptions>,
     /// A client must authenticate with one of these schemes before its first request. Empty if none is required.
@@ -125,7 +127,7 @@ pub enum Password {
     File(PathBuf),
 }
 
-/// SASL DIGEST-MD5, with users from a JAAS file.
+/// The JAAS file with the users of DIGEST-MD5, or with the keytab.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sasl {
     pub jaas: PathBuf,
@@ -147,7 +149,8 @@ impl Security {
         };
         let digest = settings.take_as("DigestAuthenticationProvider.enabled", Setting::bool)?;
         let sasl = Sasl::take(settings)?;
-        let has_users = sasl.is_some() || users_file.is_some();
+        let kerberos = Kerberos::take(settings)?;
+        let has_users = sasl.is_some() || users_file.is_some() || kerberos.keytab.is_some();
         // Take only the classes of built-in schemes. Other classes remain and cause a warning.
         let providers = settings
             .take_matching(|setting| setting.key.starts_with("authProvider.") && is_built_in(&setting.value));
@@ -174,6 +177,7 @@ impl Security {
             x509_super_user: settings.take("X509AuthenticationProvider.superUser").map(|it| it.value),
             required_schemes: take_required_schemes(settings, has_users, has_key_scheme)?,
             sasl,
+            kerberos,
             sasl_options: has_users.then_some(take_sasl_options(settings)?),
             users_file,
         })

@@ -56,10 +56,11 @@ const DEFAULTS: [&str; 3] =
     ["zookeeper.extendedTypesEnabled=true", "zookeeper.ssl.crl=false", "zookeeper.ssl.ocsp=false"];
 /// The beginnings of the keys that are also common options of clients, and the key for four-letter words, whose default
 /// allows the fewest.
-const ONLY_WARNING: [&str; 9] = [
+const ONLY_WARNING: [&str; 10] = [
     "4lw.commands.whitelist",
     "fips-mode",
     "java.security.auth.login.config",
+    "java.security.krb5.conf",
     "jute.maxbuffer",
     "ssl.ciphersuites",
     "ssl.enabledProtocols",

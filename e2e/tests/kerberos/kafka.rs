@@ -1,0 +1,66 @@
+//! A Kafka broker that protects its znodes with `sasl` ACLs.
+
+use anyhow::{Context, Result, ensure};
+use zke_e2e::kubectl::wait_for;
+use zke_kit::checkout::Checkout;
+use zke_kit::ensemble::Ensemble;
+use zke_kit::java::Java;
+use zke_kit::ports::free_ports;
+use zke_kit::process::Running;
+use zke_kit::progress::Progress;
+
+use crate::realm::{LIMIT, Realm, SERVICE};
+use crate::zkd;
+
+const SETTINGS: &str = "sessionRequireClientSASLAuth=true\nkerberos.removeHostFromPrincipal=true\nkerberos.removeRealmFromPrincipal=true";
+
+#[test]
+#[ignore = "needs a KDC and Kafka: cargo xtask test --only kerberos"]
+fn kafka_works_through_a_new_leader_and_a_new_key() -> Result<()> {
+    let (realm, java) =
+        (Realm::start()?, Java::build(&Checkout::find()?.path("e2e/kafka"), &Progress::default())?);
+    let mut ensemble = Ensemble::start(&realm.server(&zkd()?, "")?, SETTINGS)?;
+    let (hosts, address, log) =
+        (ensemble.hosts(), format!("127.0.0.1:{}", free_ports(1)?[0]), realm.file("kafka.log"));
+    let properties = realm.write(
+        "kafka.properties",
+        &format!(
+            "broker.id=1\nlisteners=PLAINTEXT://{address}\nlog.dirs={}\nlog.cleaner.enable=false\n\
+         zookeeper.connect={hosts}\nzookeeper.set.acl=true\n",
+            realm.file("topics")
+        ),
+    )?;
+    let start =
+        || realm.java(&java, "kafka.Kafka", "kafka/h1")?.arg(&properties).spawn(log.as_ref()).map(Running);
+    // Each round also writes to a new topic, which Kafka records in ZooKeeper.
+    let produce = |round: usize| {
+        let producer = realm.java(&java, "dev.zkensemble.e2e.Produce", "kafka/h1")?.args([
+            &address,
+            "old",
+            &format!("new{round}"),
+        ]);
+        let offsets = producer.output().with_context(|| std::fs::read_to_string(&log).unwrap_or_default())?;
+        let acl = realm.client(&[&hosts, "acl", &format!("/brokers/topics/new{round}")])?;
+        ensure!(offsets == format!("{round}\n0\n") && acl == "sasl:kafka world:anyone", "{offsets} {acl}");
+        Ok(())
+    };
+    let broker = start()?;
+    produce(0)?;
+    // Each member is killed, so the leader changes, and the broker has to log in again.
+    for member in ensemble.iter_mut() {
+        member.kill()?;
+        member.start()?;
+    }
+    ensemble.wait_serving()?;
+    produce(1)?;
+    realm.new_key(SERVICE, "server.keytab")?;
+    produce(2)?;
+
+    // Only a new broker gets a ticket for the new key. The members keep running.
+    drop(broker);
+    wait_for("the end of the broker's session", LIMIT, || {
+        Ok(realm.client(&[&hosts, "acl", "/brokers/ids/1"]).err())
+    })?;
+    let _broker = start()?;
+    produce(3)
+}
