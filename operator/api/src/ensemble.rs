@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::label::{NOT_THE_OPERATORS, THE_OPERATORS};
-use crate::storage::{METADATA_STAYS, SIZE_GROWS};
+use crate::storage::{METADATA_STAYS, PREFIX_STAYS, SIZE_GROWS};
 use crate::{
     Auth, Bootstrap, Image, Monitoring, NetworkPolicy, Quantity, ReplacePolicy, Resources, Server, Services,
     Storage, Tls, UpdatePolicy, ZkEnsembleStatus, label, resources,
@@ -42,6 +42,8 @@ const VERSION_CAN_RUN: &str = "!has(self.spec.version) || !has(self.status) || !
         .message("storage.size cannot be smaller than the volumes are: keep the present size (status.storageSize). For smaller volumes, back up, and restore into a new ZkEnsemble"),
     validation = Rule::new(VERSION_CAN_RUN)
         .message("this version is too old for the data, because the ensemble began with a newer one or updatePolicy.finalizeAfter has passed: use status.oldestVersion or later, or restore an older backup into a new ZkEnsemble"),
+    validation = Rule::new(PREFIX_STAYS)
+        .message("storage.claimPrefix cannot change after the ensemble has begun, because members would lose their volumes"),
     validation = Rule::new(METADATA_STAYS)
         .message("storage.claimMetadata cannot change after the ensemble has begun: use kubectl label or kubectl annotate on the volume claims"),
     validation = Rule::new("(has(self.spec.tls) && has(self.spec.tls.client) && self.spec.tls.client.mode != 'Disabled') || !has(self.spec.auth) || !has(self.spec.auth.requireClientCert) || !self.spec.auth.requireClientCert")

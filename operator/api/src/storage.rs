@@ -25,6 +25,8 @@ pub(crate) const SIZE_GROWS: &str = once_begun!(
 );
 pub(crate) const METADATA_STAYS: &str =
     once_begun!("self.spec.storage.claimMetadata == oldSelf.spec.storage.claimMetadata");
+pub(crate) const PREFIX_STAYS: &str = "!has(self.status) || !has(self.status.ensembleID) \
+    || self.spec.storage.claimPrefix == oldSelf.spec.storage.claimPrefix";
 
 /// The volume of each member.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
@@ -50,6 +52,14 @@ pub struct Storage {
     #[schemars(length(min = 1, max = 253), pattern(r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
     pub volume_attributes_class_name: Option<String>,
 
+    /// Claims have the names PREFIX-NAME-N. Another prefix lets an import keep the name of the old StatefulSet. It is also
+    /// the name of the volume in the pods. Cannot change after the ensemble has begun.
+    #[serde(default = "claim_prefix")]
+    #[schemars(length(max = 20), pattern(r"^[a-z]([-a-z0-9]*[a-z0-9])?$"))]
+    #[x_kube(validation = Rule::new("!(self in ['config', 'live-config', 'tls', 'access', 'keytab', 'replays'])")
+        .message("storage.claimPrefix is the name of another volume of the members: choose another one, for example zke"))]
+    pub claim_prefix: String,
+
     /// Labels and annotations for the volume claims, for example for a backup tool. Cannot change after the ensemble has begun.
     #[serde(default)]
     pub claim_metadata: ExtraMetadata,
@@ -57,6 +67,10 @@ pub struct Storage {
     /// Retention policy for volume claims that are no longer needed.
     #[serde(default)]
     pub retention: Retention,
+}
+
+fn claim_prefix() -> String {
+    "data".to_owned()
 }
 
 /// The schema for the size, with the smallest volume on which a member works.

@@ -168,8 +168,12 @@ mod tests {
 
     impl Ensemble {
         fn new() -> Ensemble {
-            let names =
-                Names { namespace: "ns".to_owned(), name: "prod".to_owned(), domain: "local".to_owned() };
+            let names = Names {
+                namespace: "ns".to_owned(),
+                name: "prod".to_owned(),
+                claim_prefix: "data".into(),
+                domain: "local".to_owned(),
+            };
             let ca = new_ca("ns/prod", Timestamp::now()).unwrap();
             Ensemble { names, ca, secret: Data::new() }
         }

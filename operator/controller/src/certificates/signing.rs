@@ -220,7 +220,12 @@ mod tests {
     const DAY: i64 = 86_400;
 
     fn names() -> Names {
-        Names { namespace: "ns".to_owned(), name: "prod".to_owned(), domain: "cluster.local".to_owned() }
+        Names {
+            namespace: "ns".to_owned(),
+            name: "prod".to_owned(),
+            claim_prefix: "data".into(),
+            domain: "cluster.local".to_owned(),
+        }
     }
 
     fn at(second: i64) -> Timestamp {

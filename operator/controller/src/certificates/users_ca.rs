@@ -84,7 +84,12 @@ mod tests {
     }
 
     fn ca(known: Option<&Pair>, day: i64) -> Pair {
-        let names = Names { namespace: "ns".into(), name: "prod".into(), domain: "local".into() };
+        let names = Names {
+            namespace: "ns".into(),
+            name: "prod".into(),
+            claim_prefix: "data".into(),
+            domain: "local".into(),
+        };
         renewed(known.cloned(), &names, at(day)).unwrap()
     }
 

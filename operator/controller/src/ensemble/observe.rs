@@ -30,6 +30,7 @@ use zke_net::tls::ClientIdentity;
 use zke_plan::{Consent, ORDINALS_MAX, Resize};
 
 use crate::ensemble::admin::Member;
+use crate::ensemble::claims::check_prefix;
 pub use crate::ensemble::observe::backoff::Backoff;
 pub use crate::ensemble::observe::backups::Backups;
 use crate::ensemble::observe::placement::Placement;
@@ -281,6 +282,7 @@ async fn own_claims(
     const KIND: &str = "PersistentVolumeClaim";
     let names = &ensemble.names;
     let set_uid = set.and_then(|set| set.metadata.uid.as_deref());
+    check_prefix(ensemble, &listed)?;
     let mut claims = by_ordinal(listed, |claim| names.claim_ordinal(claim));
     claims.retain(|_, claim| ensemble.ownership(&claim.metadata, set_uid) == Ownership::Ours);
     let leaving = claims.values().find(|claim| claim.metadata.deletion_timestamp.is_some());

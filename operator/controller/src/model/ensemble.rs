@@ -87,6 +87,7 @@ impl Ensemble {
                 namespace: metadata.namespace.unwrap_or_default(),
                 name: metadata.name.unwrap_or_default(),
                 domain: spec.cluster_domain.clone(),
+                claim_prefix: spec.storage.claim_prefix.clone(),
             },
             uid: metadata.uid.unwrap_or_default(),
             generation: metadata.generation.unwrap_or_default(),

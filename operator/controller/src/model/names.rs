@@ -28,6 +28,7 @@ pub struct Names {
     pub name: String,
     /// The cluster's DNS domain.
     pub domain: String,
+    pub claim_prefix: String,
 }
 
 impl Names {
@@ -174,7 +175,7 @@ impl Names {
     }
 
     pub fn claim(&self, ordinal: u32) -> String {
-        format!("data-{}-{ordinal}", self.name)
+        format!("{}-{}-{ordinal}", self.claim_prefix, self.name)
     }
 
     /// The ordinal of a pod of this ensemble.
@@ -183,7 +184,7 @@ impl Names {
     }
 
     pub fn claim_ordinal(&self, claim: &str) -> Option<u32> {
-        ordinal(claim.strip_prefix("data-")?.strip_prefix(&self.name)?)
+        ordinal(claim.strip_prefix(&self.claim_prefix)?.strip_prefix('-')?.strip_prefix(&self.name)?)
     }
 
     /// The domain of the pods' own host names.
@@ -257,7 +258,12 @@ mod tests {
     #[test]
     fn the_longest_name_that_the_api_takes_leaves_room_for_jobs() {
         let name = "a".repeat(40);
-        let names = Names { namespace: "ns".into(), name, domain: "cluster.local".into() };
+        let names = Names {
+            namespace: "ns".into(),
+            name,
+            claim_prefix: "data".into(),
+            domain: "cluster.local".into(),
+        };
         for job in [names.check_archive_job("0123abcd"), names.restore_job(MemberId(u64::MAX))] {
             assert!(job.len() <= 63, "{job} has {} characters", job.len());
         }
@@ -265,7 +271,12 @@ mod tests {
 
     #[test]
     fn ordinals_are_read_from_our_own_names_only() {
-        let names = Names { namespace: "ns".into(), name: "prod".into(), domain: "cluster.local".into() };
+        let names = Names {
+            namespace: "ns".into(),
+            name: "prod".into(),
+            claim_prefix: "data".into(),
+            domain: "cluster.local".into(),
+        };
         assert_eq!(names.pod_ordinal("prod-12"), Some(12));
         assert_eq!(names.claim_ordinal("data-prod-0"), Some(0));
         assert_eq!(names.claim_ordinal("data-prod-1000000000"), None);

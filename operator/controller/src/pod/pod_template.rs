@@ -69,7 +69,7 @@ pub fn template(ensemble: &Ensemble, config: &ZooCfg) -> PodTemplateSpec {
 fn container(ensemble: &Ensemble) -> Container {
     let ports = [CLIENT_PORT, PEER_PORT, ADMIN_PORT, HTTP_PORT];
     let mut mounts = vec![
-        mount("data", DATA_PATH, false),
+        mount(&ensemble.names.claim_prefix, DATA_PATH, false),
         mount("config", CONFIG_PATH, true),
         mount("tls", TLS_PATH, true),
     ];

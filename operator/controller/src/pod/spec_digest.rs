@@ -34,6 +34,7 @@ pub fn digest_with_live_settings(ensemble: &Ensemble) -> String {
         replicas: _,
         suspend: _,
         hibernate: _,
+        // The prefix of the claims cannot change once there are pods.
         storage: _,
         // Pods depend on only some fields of `tls` and `auth`: see `switches`.
         tls: _,
