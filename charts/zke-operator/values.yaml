@@ -37,6 +37,10 @@ crds:
   # Install and upgrade the CRDs with this chart. They are kept on uninstall: deleting them deletes every ensemble.
   enabled: true
 
+pravega:
+  # Also serve the ZookeeperCluster objects of pravega's operator, which Solr's operator creates: see docs/tasks/pravega.md.
+  enabled: false
+
 rbac:
   # Add the custom resources to Kubernetes' roles: view reads all, edit also writes ZkEnsembles, and admin writes all.
   # A release with watchNamespaces and without CRDs leaves this to the release that has the CRDs.

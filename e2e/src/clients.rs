@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use serde::Deserialize;
 use zke_kit::checkout::Checkout;
-use zke_kit::program::Program;
+use zke_kit::java::Java;
+use zke_kit::program::{Program, find};
 use zke_kit::python::Python;
 
 use crate::image::Image;
@@ -83,6 +84,24 @@ pub fn image(checkout: &Checkout, python: &Python) -> Result<Image> {
         .env("PYTHONUNBUFFERED=1")
         .link(PYTHON, &description.interpreter);
     Ok(files.iter().fold(image, |image, (inside, source)| image.file(&inside.to_string_lossy(), source)))
+}
+
+/// An image that starts this machine's `java`, and has the class path of a project.
+pub fn java_image(name: &str, project: &Java) -> Result<Image> {
+    let java = find("java").context("find java")?.canonicalize()?;
+    let home = java.ancestors().nth(2).context("find Java's home")?;
+    let mut files = BTreeMap::from([(java.clone(), java.clone())]);
+    for folder in [home.join("lib"), home.join("conf"), project.folder().to_owned()] {
+        collect(&folder, &folder, &mut files)?;
+    }
+    for library in shared_libraries(files.values().filter(|file| is_binary(file, &java)))? {
+        if !library.starts_with(home) {
+            files.insert(library.clone(), library);
+        }
+    }
+    Ok(files.keys().fold(Image::new(name, &java.to_string_lossy()), |image, file| {
+        image.file(&file.to_string_lossy(), file)
+    }))
 }
 
 /// Adds every file below `folder`, with its path in the image and on this machine.

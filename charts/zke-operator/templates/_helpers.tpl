@@ -75,6 +75,18 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 - apiGroups: [zkensemble.dev]
   resources: [zkensembles/status, zkbackups/status, zkbackupschedules/status, zkrecoveries/status, zkrestores/status, zkusers/status]
   verbs: [update, patch]
+{{- if (.Values.pravega).enabled }}
+- apiGroups: [zookeeper.pravega.io]
+  resources: [zookeeperclusters]
+  verbs: [get, list, watch]
+- apiGroups: [zookeeper.pravega.io]
+  resources: [zookeeperclusters/status]
+  verbs: [patch]
+# Changing an owner needs the right to delete: see below.
+- apiGroups: [zkensemble.dev]
+  resources: [zkensembles]
+  verbs: [create, delete]
+{{- end }}
 - apiGroups: [monitoring.coreos.com]
   resources: [podmonitors]
   verbs: [get, create, patch, delete]

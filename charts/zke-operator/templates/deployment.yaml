@@ -42,6 +42,9 @@ spec:
         - --retry-period-seconds={{ $values.lease.retryPeriodSeconds }}
         - --log-format={{ $values.log.format }}
         - --max-concurrent-updates={{ $values.maxConcurrentUpdates | default 0 }}
+        {{- if ($values.pravega).enabled }}
+        - --pravega
+        {{- end }}
         {{- range $values.watchNamespaces }}
         - --watch-namespace={{ . }}
         {{- end }}

@@ -65,6 +65,10 @@ pub struct Args {
     #[arg(long, default_value_t = 0)]
     pub max_concurrent_updates: usize,
 
+    /// Also serve the ZookeeperCluster objects of pravega's operator.
+    #[arg(long)]
+    pub pravega: bool,
+
     #[arg(long, value_enum, default_value_t = LogFormat::Json)]
     pub log_format: LogFormat,
 }

@@ -1,7 +1,7 @@
 //! `zke-operator`: runs ZkEnsembles on Kubernetes.
 //!
-//! Each reconciled kind has a folder: [`ensemble`], [`backup`], [`schedule`], [`recovery`], [`restore`] and [`user`].
-//! None of them imports another. The other folders are shared, and import no reconciler. `tests/layers.rs` states the whole order.
+//! Each reconciled kind has a folder: [`ensemble`], [`backup`], [`schedule`], [`recovery`], [`restore`], [`user`] and
+//! [`pravega`]. None of them imports another. The other folders are shared, and import no reconciler. `tests/layers.rs` states the whole order.
 
 mod access;
 mod args;
@@ -13,6 +13,7 @@ mod job;
 mod kubernetes;
 mod model;
 mod pod;
+mod pravega;
 mod recovery;
 mod restore;
 mod run;

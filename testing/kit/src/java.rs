@@ -43,6 +43,11 @@ impl Java {
         Ok(Self { folder })
     }
 
+    /// The folder that contains the class path.
+    pub fn folder(&self) -> &Path {
+        &self.folder
+    }
+
     /// The compiled classes and the libraries, for the option `-cp`.
     pub fn class_path(&self) -> String {
         format!("{0}/target/classes:{0}/target/dependency/*", self.folder.display())

@@ -41,11 +41,8 @@ use crate::ensemble::restore::{self, Restoration};
 use crate::error::Error;
 use crate::kubernetes::warnings::Warnings;
 use crate::kubernetes::{pages, pods};
-use crate::model::ensemble::Ensemble;
+use crate::model::ensemble::{Ensemble, MEMBERS_MAX};
 use crate::model::ownership::Ownership;
-
-/// The largest value of `spec.replicas`.
-const MEMBERS_MAX: u32 = 7;
 
 /// The result of one observation. [`Observation::observed`] turns it into the plan's input.
 #[cfg_attr(test, derive(Default))]

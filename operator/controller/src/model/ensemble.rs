@@ -17,6 +17,9 @@ use crate::model::names::{Names, SECURE_CLIENT_PORT};
 use crate::model::pod_ids::PodIds;
 use crate::model::update_policy;
 
+/// The largest value of `spec.replicas`.
+pub const MEMBERS_MAX: u32 = 7;
+
 /// The longest time for which an update holds a slot. The deadline is no limit, because each change of the spec extends
 /// it. This is enough for seven members that need 15 minutes each.
 const SLOT_TIME_MAX: SignedDuration = SignedDuration::from_hours(2);

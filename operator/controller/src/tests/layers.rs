@@ -12,7 +12,7 @@ const CRATE: &[&str] = &[
     "access",
     "pod",
     "job",
-    "ensemble backup schedule recovery restore user",
+    "ensemble backup schedule recovery restore user pravega",
     "args",
     "run",
     "main",

@@ -1,0 +1,80 @@
+//! Tests the controller for ZookeeperClusters, with the commands of docs/tasks/pravega.md.
+
+mod solr;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+use zke_e2e::document;
+use zke_e2e::ensemble::{Ensemble, READY_LIMIT};
+use zke_e2e::kubectl::{condition, find_condition, wait_for};
+use zke_e2e::scenario::Scenario;
+use zke_kit::document::{commands, section};
+
+const NAME: &str = "shop-solrcloud-zookeeper";
+
+fn follow(scenario: &Scenario, heading: &str) -> Result<()> {
+    let page = document::read(scenario, "docs/tasks/pravega.md")?;
+    document::run_commands(scenario, &commands(section(&page, heading).context("the section is missing")?))
+}
+
+/// Runs a test with the controller, and with the object that Solr's operator writes.
+fn with_controller(namespace: &str, test: fn(&Scenario, Value) -> Result<()>) -> Result<()> {
+    let scenario = Scenario::open(namespace)?;
+    follow(&scenario, "## New clusters")?;
+    let outcome = test(&scenario, serde_saphyr::from_str(include_str!("solr.yaml"))?);
+    outcome.and(scenario.upgrade_operator(&["pravega.enabled=false"]))
+}
+
+fn wait_until_ready(scenario: &Scenario, members: u32) -> Result<Value> {
+    wait_for("a ready ZookeeperCluster", READY_LIMIT, || {
+        let cluster = scenario.json(&format!("get zookeepercluster {NAME}"))?;
+        let conditions = ["PodsReady", "Error"].map(|type_| condition(&cluster, type_));
+        ensure!(
+            conditions == [Some("True"), Some("False")] && cluster["status"]["readyReplicas"] == members,
+            "{:#}",
+            cluster["status"]
+        );
+        Ok(Some(cluster))
+    })
+}
+
+/// Deletes the cluster with its ensemble, and waits until only these claims are left.
+fn delete_all(scenario: &Scenario, kept_claims: usize) -> Result<()> {
+    scenario.run(&format!("annotate zookeepercluster {NAME} zkensemble.dev/delete-with-cluster=true"))?;
+    scenario.run(&format!("wait zke/{NAME} --for=jsonpath={{.metadata.finalizers[0]}}"))?;
+    scenario.run(&format!("delete zookeepercluster {NAME}"))?;
+    wait_for("the end of the ensemble", READY_LIMIT, || {
+        Ok((scenario.run("get zke,pvc --output name")?.lines().count() == kept_claims).then_some(()))
+    })
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --only pravega"]
+fn an_ensemble_follows_its_cluster_and_survives_the_loss_of_the_crd() -> Result<()> {
+    with_controller("pravega", |scenario, mut cluster| {
+        cluster["spec"]["replicas"] = json!(1);
+        cluster["spec"]["storageType"] = json!("ephemeral");
+        cluster["spec"]["ephemeral"] = json!({"emptydirvolumesource": {"sizeLimit": "200Mi"}});
+        scenario.apply(&cluster)?;
+        let ready = wait_until_ready(scenario, 1)?;
+        let ignored = json!(find_condition(&ready, "FieldsIgnored")).to_string();
+        ensure!(ignored.contains("image") && ready["status"]["externalClientEndpoint"] == "N/A", "{ready:#}");
+        let ruok = format!(
+            "from urllib.request import urlopen; urlopen('http://{NAME}-admin-server:8080/commands/ruok')"
+        );
+        scenario.python_pod("ruok", &["-c", &ruok], None)?;
+        let ensemble = Ensemble::existing(scenario, NAME);
+        ensure!(ensemble.patch(&json!({"spec": {"storage": {"claimPrefix": "data"}}})).is_err());
+        ensemble.patch(&json!({"spec": {"progressDeadlineSeconds": 700}}))?;
+
+        let writer = ensemble.start_writer("/load")?;
+        scenario.run("delete crd zookeeperclusters.zookeeper.pravega.io")?;
+        follow(scenario, "## New clusters")?;
+        cluster["spec"]["replicas"] = json!(3);
+        scenario.apply(&cluster)?;
+        wait_until_ready(scenario, 3)?;
+        writer.finish()?;
+        ensure!(ensemble.object()?["spec"]["progressDeadlineSeconds"] == 700, "the user's field is lost");
+        delete_all(scenario, 0)
+    })
+}

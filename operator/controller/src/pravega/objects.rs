@@ -1,0 +1,100 @@
+//! A ZookeeperCluster, and the objects that are kept for it. Pure.
+
+use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
+use k8s_openapi::{Metadata, NamespaceResourceScope};
+use kube::api::ObjectMeta;
+use kube::{Resource, ResourceExt};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use zke_api::{Bootstrap, ZkEnsemble};
+
+use crate::model::ensemble::Ensemble;
+use crate::model::names::HTTP_PORT;
+
+/// Label on a ZkEnsemble that follows the ZookeeperCluster of its name.
+pub const SERVES_LABEL: &str = "zkensemble.dev/zookeeper-cluster";
+/// Annotation on a ZookeeperCluster. Without it, nothing is deleted with that object, because uninstalling pravega's
+/// chart deletes all of them.
+pub const DELETE_ANNOTATION: &str = "zkensemble.dev/delete-with-cluster";
+
+/// The spec is not typed, so that every field that is not translated can be reported.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ZookeeperCluster {
+    pub metadata: ObjectMeta,
+    pub spec: Value,
+    pub status: Value,
+}
+
+impl k8s_openapi::Resource for ZookeeperCluster {
+    const API_VERSION: &'static str = "zookeeper.pravega.io/v1beta1";
+    const GROUP: &'static str = "zookeeper.pravega.io";
+    const VERSION: &'static str = "v1beta1";
+    const KIND: &'static str = "ZookeeperCluster";
+    const URL_PATH_SEGMENT: &'static str = "zookeeperclusters";
+    type Scope = NamespaceResourceScope;
+}
+
+impl Metadata for ZookeeperCluster {
+    type Ty = ObjectMeta;
+
+    fn metadata(&self) -> &ObjectMeta {
+        &self.metadata
+    }
+
+    fn metadata_mut(&mut self) -> &mut ObjectMeta {
+        &mut self.metadata
+    }
+}
+
+impl ZookeeperCluster {
+    pub fn asks_for_deletion(&self) -> bool {
+        self.annotations().get(DELETE_ANNOTATION).is_some_and(|value| value == "true")
+    }
+
+    /// For pravega's operator, 0 means the default.
+    pub fn replicas(&self) -> u64 {
+        self.spec["replicas"].as_u64().filter(|replicas| *replicas > 0).unwrap_or(3)
+    }
+
+    /// The name of an old server's claim, without its ordinal.
+    pub fn old_claim_prefix(&self) -> String {
+        format!("data-{}-", self.name_any())
+    }
+}
+
+/// Returns only the fields of the ZkEnsemble that follow the cluster.
+pub fn ensemble(cluster: &ZookeeperCluster, mut spec: Value, bootstrap: Option<Bootstrap>) -> Value {
+    if let Some(bootstrap) = bootstrap {
+        spec["bootstrap"] = json!(bootstrap);
+    }
+    let metadata = ObjectMeta {
+        name: cluster.metadata.name.clone(),
+        labels: Some([(SERVES_LABEL.to_owned(), "true".to_owned())].into()),
+        owner_references: cluster
+            .owner_ref(&())
+            .filter(|_| cluster.asks_for_deletion())
+            .map(|owner| vec![owner]),
+        ..ObjectMeta::default()
+    };
+    json!({"apiVersion": ZkEnsemble::api_version(&()), "kind": ZkEnsemble::kind(&()), "metadata": metadata, "spec": spec})
+}
+
+/// Returns pravega's third Service. Every ensemble has the other two.
+pub fn admin_service(ensemble: &Ensemble) -> Service {
+    let port = ServicePort {
+        name: Some("tcp-admin-server".to_owned()),
+        port: HTTP_PORT.1,
+        protocol: Some("TCP".to_owned()),
+        ..ServicePort::default()
+    };
+    Service {
+        metadata: ensemble.metadata(format!("{}-admin-server", ensemble.names.name)),
+        spec: Some(ServiceSpec {
+            selector: Some(ensemble.names.selector()),
+            ports: Some(vec![port]),
+            ..ServiceSpec::default()
+        }),
+        status: None,
+    }
+}

@@ -1,0 +1,62 @@
+//! The status of a ZookeeperCluster, with the fields and conditions of pravega's operator. Pure.
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use serde_json::{Value, json};
+use zke_api::MemberState;
+use zke_api::condition::{self, condition};
+use zke_plan::OperationKind;
+
+use super::objects::ZookeeperCluster;
+use crate::error::Error;
+use crate::kubernetes::conditions::keep_unchanged;
+use crate::model::ensemble::Ensemble;
+
+pub fn next(
+    cluster: &ZookeeperCluster,
+    ensemble: Option<&Ensemble>,
+    ignored: &[String],
+    error: Option<&Error>,
+    now: Timestamp,
+) -> Value {
+    let mut status = json!(cluster.status.as_object().cloned().unwrap_or_default());
+    let known = |type_: &str| ensemble?.status.conditions.iter().find(|it| it.type_ == type_);
+    let said = |it: &Condition| (it.reason.clone(), it.message.clone());
+    let stalled = known(condition::STALLED).filter(|it| it.status == "True").map(said);
+    let failure = error.map(|error| (error.reason().to_owned(), error.chain())).or(stalled);
+    let mut conditions = [
+        ("PodsReady", ensemble.is_some_and(Ensemble::is_ready), known(condition::READY).map(said)),
+        ("Upgrading", ensemble.is_some_and(|it| it.is_in(OperationKind::Update)), None),
+        ("Error", failure.is_some(), failure),
+        ("FieldsIgnored", !ignored.is_empty(), Some((String::new(), ignored.join(", ")))),
+    ]
+    .map(|(type_, holds, said)| {
+        let (reason, message) = said.unwrap_or_default();
+        condition(type_, holds, &reason, message, None, Time(now))
+    });
+    keep_unchanged(
+        &serde_json::from_value::<Vec<_>>(status["conditions"].take()).unwrap_or_default(),
+        &mut conditions,
+    );
+    status["conditions"] = json!(conditions);
+
+    let members = |is_ready: bool| -> Vec<_> {
+        let all = ensemble.iter().flat_map(|it| &it.status.members);
+        all.filter(|member| (member.state == MemberState::InSync) == is_ready)
+            .map(|member| &member.name)
+            .collect()
+    };
+    status["members"] = json!({"ready": members(true), "unready": members(false)});
+    status["readyReplicas"] = json!(members(true).len());
+    // Until then, `replicas` is the number of old servers, which the import needs.
+    if let Some(ensemble) = ensemble.filter(|it| it.is_initialized()) {
+        let (own, endpoints) = (&ensemble.status, ensemble.status.endpoints.as_ref());
+        status["replicas"] = json!(own.replicas.unwrap_or_default());
+        status["currentVersion"] = json!(own.current_version.as_deref().unwrap_or_default());
+        status["internalClientEndpoint"] = json!(endpoints.map_or("", |it| &it.client));
+        // Solr's operator compares with this text.
+        status["externalClientEndpoint"] =
+            json!(endpoints.and_then(|it| it.external.as_ref()).map_or("N/A", |it| &it.client));
+    }
+    status
+}

@@ -1,0 +1,111 @@
+use serde_json::from_value;
+
+use super::objects::DELETE_ANNOTATION;
+use super::*;
+
+/// Returns the object that Solr's operator writes.
+fn of_solr() -> ZookeeperCluster {
+    let mut cluster: ZookeeperCluster =
+        serde_saphyr::from_str(include_str!("../../../../e2e/tests/pravega/solr.yaml")).unwrap();
+    cluster.metadata.uid = Some("1".to_owned());
+    cluster
+}
+
+fn with(spec: Value) -> translate::Translation {
+    translate::spec(&ZookeeperCluster { spec, ..of_solr() })
+}
+
+#[test]
+fn nothing_is_deleted_with_a_cluster_unless_it_has_the_annotation() {
+    let mut cluster = of_solr();
+    for (annotation, owners, policy) in [("false", 0, "Retain"), ("true", 1, "Delete")] {
+        cluster.annotations_mut().insert(DELETE_ANNOTATION.to_owned(), annotation.to_owned());
+        let ensemble: ZkEnsemble =
+            from_value(objects::ensemble(&cluster, translate::spec(&cluster).accepted().unwrap(), None))
+                .unwrap();
+        assert_eq!(ensemble.owner_references().len(), owners);
+        assert_eq!(
+            json!(ensemble.spec.storage.retention),
+            json!({"whenDeleted": policy, "whenScaled": policy})
+        );
+    }
+}
+
+#[test]
+fn a_field_is_translated_or_reported() {
+    let flags =
+        json!([{"name": "SERVER_JVMFLAGS", "value": "-Xmx1g -Djute.maxbuffer=0x9fffff"}, {"name": "TZ"}]);
+    let sizes = json!({"spec": {"resources": {"requests": {"storage": "1Gi"}}, "volumeName": "v"}});
+    for (spec, pointer, expected, ignored) in [
+        (json!(null), "/replicas", json!(3), ""),
+        (json!({"replicas": 2}), "/replicas", json!(3), "replicas (the ensemble has 3)"),
+        (json!({"persistence": sizes}), "/storage/size", json!("1Gi"), "persistence.spec.volumeName"),
+        (
+            json!({"persistence": {"spec": {"storageClassName": ""}}}),
+            "/storage/storageClassName",
+            json!(""),
+            "",
+        ),
+        (
+            json!({"pod": {"env": flags}}),
+            "/server/extraConfig/jute.maxbuffer",
+            json!("0x9fffff"),
+            "the setting -Xmx1g, the variable TZ",
+        ),
+        (
+            json!({"config": {"tickTime": 500, "preAllocSize": 1}}),
+            "/server/extraConfig/tickTime",
+            json!("500"),
+            "the setting preAllocSize",
+        ),
+        (json!({"config": {"maxClientCnxns": 0}}), "/server/extraConfig/maxClientCnxns", json!(null), ""),
+        (json!({"config": {"additionalConfig": {"skipACL": "no"}}}), "/auth/enforceAcl", json!(true), ""),
+        (
+            json!({"pod": {"securityContext": {"runAsUser": 0}}}),
+            "/podTemplate/spec",
+            json!(null),
+            "pod.securityContext",
+        ),
+        (
+            json!({"labels": {"a": "b", "app.kubernetes.io/name": "c"}}),
+            "/podTemplate/metadata/labels/a",
+            json!("b"),
+            "the label app.kubernetes.io/name",
+        ),
+        (json!({"later": {"field": 1}, "probes": {}}), "/auth/enforceAcl", json!(false), "later"),
+    ] {
+        let translation = with(spec);
+        assert_eq!(json!(translation.accepted().unwrap().pointer(pointer)), expected, "{pointer}");
+        assert_eq!(translation.ignored.join(", "), ignored);
+    }
+    assert!(
+        with(json!({"config": {"additionalConfig": {"enforce.auth.enabled": "true"}}})).accepted().is_err()
+    );
+}
+
+#[test]
+fn a_cluster_with_any_old_claim_never_starts_empty() {
+    let imported = |had: u64, ordinals: &[u64]| {
+        let cluster = ZookeeperCluster { status: json!({"replicas": had}), ..of_solr() };
+        let bootstrap = translate::bootstrap(&cluster, &ordinals.iter().copied().collect()).ok()?;
+        Some(bootstrap.map_or(0, |it| it.import.unwrap().persistent_volume_claims.len()))
+    };
+    assert_eq!(
+        [imported(0, &[]), imported(3, &[0, 2]), imported(3, &[0, 1, 2, 3, 4])],
+        [Some(0), Some(2), Some(3)]
+    );
+    assert_eq!([imported(3, &[0, 3, 4]), imported(3, &[4]), imported(5, &[0, 1])], [None; 3]);
+}
+
+#[test]
+fn the_status_replaces_that_of_the_old_servers_once() {
+    let mut cluster = of_solr();
+    cluster.status =
+        json!({"replicas": 5, "readyReplicas": 5, "conditions": [{"type": "PodsReady", "status": "True"}]});
+    let error = Error::Spec("why".to_owned());
+    cluster.status = status::next(&cluster, None, &[], Some(&error), Timestamp::UNIX_EPOCH);
+    let shown = ["/replicas", "/readyReplicas", "/conditions/0/status", "/conditions/2/message"]
+        .map(|at| cluster.status.pointer(at));
+    assert_eq!(json!(shown), json!([5, 0, "False", "why"]));
+    assert_eq!(status::next(&cluster, None, &[], Some(&error), Timestamp::now()), cluster.status);
+}
