@@ -78,14 +78,15 @@ struct Replica {
 
 impl Replica {
     fn start(ensemble: &Ensemble) -> Result<Self> {
-        let (folder, ports) = (TempDir::new()?, free_ports(2)?);
-        let (port, peer_port, path) = (ports[0], ports[1], folder.path());
+        let (folder, ports) = (TempDir::new()?, free_ports(3)?);
+        let (port, peer_port, tcp_port, path) = (ports[0], ports[1], ports[2], folder.path());
         let node = |member: &server::Server| {
             format!("<node><host>127.0.0.1</host><port>{}</port></node>", member.address.port())
         };
         let config = format!(
             "<yandex><path>./</path><listen_host>127.0.0.1</listen_host><http_port>{port}</http_port>
             <interserver_http_host>127.0.0.1</interserver_http_host><interserver_http_port>{peer_port}</interserver_http_port>
+            <logger><console>1</console><level>warning</level></logger><tcp_port>{tcp_port}</tcp_port>
             <mark_cache_size>1000000</mark_cache_size><profiles><default/></profiles><quotas><default/></quotas>
             <users><default><password/><profile>default</profile><quota>default</quota>
             <networks><ip>127.0.0.1</ip></networks></default></users>

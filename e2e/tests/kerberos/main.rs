@@ -65,7 +65,7 @@ fn bad_tickets_are_refused_with_their_cause() -> Result<()> {
     let command = realm.server(&zkd()?, r#"DigestLoginModule required user_ben="secret";"#)?;
     let mut server = Server::alone(command, realm.file("data").as_ref(), "")?;
     // At the default level, an address gets one line per minute.
-    server.launch_in(&[("RUST_LOG", "info,zke_front=debug")])?;
+    server.launch_in(&[("RUST_LOG", "warn,zkd=info,zke_front=debug")])?;
     server.wait_serving()?;
     let address = server.address.to_string();
     let token = |lifetime| realm.log_in(lifetime).and_then(|()| realm.client(&[&address, "token"]));
@@ -77,7 +77,7 @@ fn bad_tickets_are_refused_with_their_cause() -> Result<()> {
     let (short, late, used) = (token("8s")?, token("1h")?, token("1h")?);
     ensure!(realm.client(&[&address, "send", &used])? == "0");
     refused(&used, "Request is a replay")?;
-    refused(&used[..100], "Invalid token")?;
+    refused(&used[..100], "the token is malformed")?;
     sleep(Duration::from_secs(18));
     refused(&short, "Ticket expired")?;
     refused(&late, "Clock skew too great")?;

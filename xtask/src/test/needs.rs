@@ -52,9 +52,9 @@ impl Machine {
             }
             GitOps if !cfg!(target_arch = "x86_64") => Some("its build of Argo CD needs amd64".to_owned()),
             Images | LifeCycle | Install | GitOps | MainJob | Cluster | Upgrade | Ensembles | Tasks
-            | Restores | AddOns => root("the local Kubernetes"),
+            | Restores | AddOns | Pravega | Kerberos => root("the local Kubernetes"),
             Torture | Disks | Tools => root("namespaces and mounts"),
-            Buckets | Stores => root("the installation of its programs"),
+            Buckets | Stores | ClickHouse => root("the installation of its programs"),
             Release => root("the installation of a registry"),
             Links | Dependencies | OtherLints | Kazoo => self.lacks(&[PYTHON]),
             Clients => self.lacks(&[PYTHON, JAVA]),

@@ -97,7 +97,10 @@ mod tests {
         use Stage::*;
         assert_eq!(
             order,
-            [LifeCycle, Install, GitOps, MainJob, Cluster, Upgrade, Ensembles, Tasks, Restores, AddOns]
+            [
+                LifeCycle, Install, GitOps, MainJob, Cluster, Upgrade, Ensembles, Tasks, Restores, AddOns,
+                Pravega, Kerberos
+            ]
         );
     }
 }

@@ -46,6 +46,10 @@ pub enum Stage {
     Restores,
     /// Long: test repairs, imports and security, with csi-resizer, kube-router and cert-manager.
     AddOns,
+    /// Long: serve ZookeeperClusters, and move a running SolrCloud from ZooKeeper.
+    Pravega,
+    /// Long: build zkd with Kerberos, and test it with a KDC, Kafka and the operator.
+    Kerberos,
     /// Run a few random seeds of the simulation.
     Seeds,
     /// Long: run the whole simulation, with its scripts and mutants.
@@ -58,6 +62,8 @@ pub enum Stage {
     Torture,
     /// Test clients in Rust, Python and Java.
     Clients,
+    /// Long: test Keeper's extensions with ClickHouse.
+    ClickHouse,
     /// Test backups in S3 with SeaweedFS, also with ten seeded faults.
     Buckets,
     /// Long: test backups in Azure with Azurite, and in S3 with 100 seeded faults.
@@ -97,16 +103,25 @@ impl Stage {
         match self {
             Format | Links | Dependencies | Images | Compile | Lints | OtherLints | Features => Use::AllCores,
             LifeCycle | Install | GitOps | MainJob | Cluster | Upgrade | Ensembles | Tasks | Restores
-            | AddOns => Use::Kubernetes,
+            | AddOns | Pravega | Kerberos => Use::Kubernetes,
             Seeds | Simulation => Use::SpareTime,
-            Unit | Kazoo | Torture | Clients | Buckets | Stores | Differences | Migration | Console
-            | Gaps | Disks | Release | Tools => Use::Servers,
+            Unit | Kazoo | Torture | Clients | ClickHouse | Buckets | Stores | Differences | Migration
+            | Console | Gaps | Disks | Release | Tools => Use::Servers,
         }
     }
 
     /// Whether the stage keeps all cores so busy that the servers of other stages would miss their time limits.
     pub fn fills_machine(self) -> bool {
-        matches!(self, Self::Upgrade | Self::Ensembles | Self::Tasks | Self::Restores | Self::AddOns)
+        matches!(
+            self,
+            Self::Upgrade
+                | Self::Ensembles
+                | Self::Tasks
+                | Self::Restores
+                | Self::AddOns
+                | Self::Pravega
+                | Self::Kerberos
+        )
     }
 
     /// The name for `--only`.

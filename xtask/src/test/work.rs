@@ -10,6 +10,7 @@ use zke_kit::{packages, python};
 
 use super::stage::{LIMIT, Stage};
 use super::{links, linters, programs};
+use crate::image::{Profile, kerberos};
 use crate::{console, differences, gaps, kazoo, local, migration, torture, up};
 
 /// The checks of `deny.toml`. Advisories are not included, because a new one must not fail an
@@ -107,6 +108,26 @@ pub fn run(stage: Stage, checkout: &Checkout, progress: &Progress) -> Result<()>
             on_cluster(tests, ENSEMBLES_AT_A_TIME / 2).and(on_cluster(alone, 1))
         }
         Stage::AddOns => zke_e2e::go::for_tests(checkout, progress).and_then(|()| in_namespaces(&ADD_ONS)),
+        Stage::Pravega => on_cluster(programs::ignored(checkout, &["pravega"])?, 1),
+        Stage::Kerberos => {
+            let zkd = kerberos::compile(checkout, Profile::Dev, progress)?;
+            run_cargo(
+                checkout,
+                &[
+                    "clippy",
+                    "--locked",
+                    "--workspace",
+                    "--bin=zkd",
+                    kerberos::FEATURE,
+                    "--",
+                    "--deny",
+                    "warnings",
+                ],
+            )?;
+            local::cluster_up(checkout, progress)?.import(&kerberos::describe(&zkd)?)?;
+            on_cluster(programs::ignored(checkout, &["kerberos"])?, 2)
+        }
+        Stage::ClickHouse => cargo_test_ignored(checkout, "--test=clickhouse", 1),
         Stage::Seeds => simulate(checkout, &["random::"]),
         Stage::Simulation => simulate(checkout, &[]),
         Stage::Unit => unit(checkout, progress),

@@ -51,6 +51,8 @@ const ONLY_IN_FILE: [&str; 17] = [
     "syncLimit",
     "tickTime",
 ];
+/// The beginnings of the keys that only the build with Kerberos uses.
+const KERBEROS: [&str; 3] = ["kerberos.", "security.auth_to_local", "java.security.krb5.conf"];
 /// The options that ask for what zkd does by default.
 const DEFAULTS: [&str; 3] =
     ["zookeeper.extendedTypesEnabled=true", "zookeeper.ssl.crl=false", "zookeeper.ssl.ocsp=false"];
@@ -153,6 +155,7 @@ fn has_effect(key: &str) -> bool {
         "forceSync" => false,
         // The table says that this key is not supported, but it prevents the start.
         "admin.forceHttps" => true,
+        _ if begins_with(key, &KERBEROS) && !cfg!(feature = "kerberos") => false,
         _ => matches!(keys::effect(key), Some(Effect::Honoured | Effect::Differs(_))),
     }
 }

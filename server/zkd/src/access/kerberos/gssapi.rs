@@ -131,5 +131,9 @@ fn realm(name: Result<Name, Error>) -> Result<String, String> {
 fn cause(error: Error) -> String {
     let text = error.to_string();
     let detail = text.split_once("more information (").and_then(|(_, detail)| detail.strip_suffix(')'));
-    detail.unwrap_or(&text).chars().filter(|letter| !letter.is_control()).take(CAUSE_MAX_CHARS).collect()
+    match detail.unwrap_or(&text) {
+        // The library has no error code for this case.
+        "Success" => "the token is malformed".to_owned(),
+        detail => detail.chars().filter(|letter| !letter.is_control()).take(CAUSE_MAX_CHARS).collect(),
+    }
 }

@@ -10,8 +10,9 @@ const SECTION: &str = "## Reasons";
 /// These files have functions that return reasons. All other reasons are in the code that creates a condition.
 const NAMED_ELSEWHERE: [&str; 2] = ["operator/plan/src/reason.rs", "operator/controller/src/error.rs"];
 /// The reasons of ZkBackups and schedules are explained in docs/reference/backups.md, those of ZkRecoveries in
-/// docs/tasks/recover.md, those of ZkRestores in docs/reference/restores.md, those of ZkUsers in docs/tasks/users.md.
-const OTHER_KINDS: [&str; 5] = ["backup", "schedule", "recovery", "restore", "user"];
+/// docs/tasks/recover.md, those of ZkRestores in docs/reference/restores.md, those of ZkUsers in docs/tasks/users.md,
+/// those of ZookeeperClusters in docs/tasks/pravega.md.
+const OTHER_KINDS: [&str; 6] = ["backup", "schedule", "recovery", "restore", "user", "pravega"];
 /// Words in the same files that are not reasons: phases, and words of Kubernetes.
 const OTHER_WORDS: [&str; 8] = [
     "Degraded",
