@@ -57,6 +57,8 @@ reasons:
   use ensemble.spec.auth.requireAuthentication: [allowAnonymousLogin]
   use replicaCount: [replicas]
   use persistence.size: [storage.size]
+  use global.imagePullSecrets: [imagePullSecrets]
+  put it under backup.spec: [backup.timeZone, backup.verify, backup.suspend, backup.retention]
 
 # The keys of zoo.cfg that are taken from configuration, jvmFlags and extraEnvVars. Others fit into
 # ensemble.spec.server.extraConfig.

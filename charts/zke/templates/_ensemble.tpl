@@ -144,6 +144,11 @@ persistence.enabled is false, but members need volumes: claims are created, and 
 {{- end }}
 {{- end }}
 
+{{/* A number without a unit means milliseconds, as in zoo.cfg. */}}
+{{- define "zke.duration" -}}
+{{ . }}{{ if regexMatch "[0-9]$" (toString .) }}ms{{ end }}
+{{- end }}
+
 {{- define "zke.spec.server" -}}
 {{- $settings := dict "4lw.commands.whitelist" (.values.fourlwCommandsWhitelist | default "srvr" | join ",") }}
 {{- range $key, $number := pick .values "tickTime" "maxSessionTimeout" "maxClientCnxns" "snapCount" }}
@@ -198,10 +203,10 @@ extraEnvVars: {{ .name }} is ignored: write the key of zoo.cfg into ensemble.spe
 {{- $level := .values.logLevel | default "info" | lower }}
 {{- $level = get (dict "all" "trace" "fatal" "error" "off" "error" "warning" "warn") $level | default $level }}
 {{- $server := dict "fourLetterWords" $words "logging" (dict "level" $level) }}
-{{- with $settings.tickTime }}{{ $_ := set $server "tickTime" (print . "ms") }}{{ end }}
+{{- with $settings.tickTime }}{{ $_ := set $server "tickTime" (include "zke.duration" .) }}{{ end }}
 {{- with $settings.maxClientCnxns }}{{ $_ := set $server "limits" (dict "maxClientConnections" (max 0 . | min 100000)) }}{{ end }}
-{{- if gt (int $settings.maxSessionTimeout) 0 }}
-  {{- $_ := set $server "session" (dict "maxTimeout" (print $settings.maxSessionTimeout "ms")) }}
+{{- if regexMatch "^[+0.]*[1-9]" (toString $settings.maxSessionTimeout) }}
+  {{- $_ := set $server "session" (dict "maxTimeout" (include "zke.duration" $settings.maxSessionTimeout)) }}
 {{- end }}
 {{- range $key, $value := pick $settings "sessionRequireClientSASLAuth" "enforce.auth.enabled" }}
   {{- if has (lower $value) (list "true" "yes") }}

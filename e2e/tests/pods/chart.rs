@@ -345,6 +345,21 @@ fn the_chart_warns_if_it_cannot_keep_generated_passwords() -> Result<()> {
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
+fn the_chart_takes_durations_with_and_without_a_unit() -> Result<()> {
+    let scenario = Scenario::open("chart-durations")?;
+    for (value, field) in [
+        ("tickTime=3000", "tickTime: 3000ms\n"),
+        ("tickTime=3s", "tickTime: 3s\n"),
+        ("maxSessionTimeout=1m", "maxTimeout: 1m\n"),
+    ] {
+        let objects = typed(&scenario, &format!("helm template shop charts/zke --set {value}"))?;
+        assert!(objects.contains(field), "{objects}");
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn the_chart_warns_only_of_values_that_need_action() -> Result<()> {
     let scenario = Scenario::open("chart-warnings")?;
     for (values, warns) in [
