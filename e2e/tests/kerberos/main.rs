@@ -86,5 +86,9 @@ fn bad_tickets_are_refused_with_their_cause() -> Result<()> {
     refused(&token("1h")?, "kvno 3 not found in keytab")?;
     fs::copy(realm.file("next.keytab"), realm.file("server.keytab"))?;
     ensure!(realm.client(&[&address, "identity"])? == "sasl:kafka/h1@ZK.TEST");
-    Ok(())
+
+    let mut plain = Server::alone(zkd()?, realm.file("plain").as_ref(), "")?;
+    plain.start()?;
+    realm.client(&[&plain.address.to_string(), "send", &used])?;
+    plain.wait_logged("this server has no keytab", 1)
 }

@@ -333,6 +333,10 @@ pub const KEYS: &[(&str, Effect)] = &[
              data directory was emptied",
         ),
     ),
+    (
+        "zke.keytab",
+        Differs("only zkd has this key: the keytab for Kerberos, instead of the one in the JAAS file"),
+    ),
     ("zke.", Honoured),
 ];
 

@@ -11,7 +11,8 @@ use zke_wire::{CreateMode, ErrorCode};
 
 use crate::admission::pool::Reservation;
 use crate::auth::identity::AuthError;
-use crate::auth::kerberos::Negotiation;
+use crate::auth::kerberos::{FIRST_BYTE, Negotiation};
+use crate::auth::sasl::SaslError;
 use crate::clients::Clients;
 use crate::connection::{Arrival, Blocked, CloseStage, Connection, SaslInput};
 use crate::endings::{Cause, CloseReason};
@@ -154,6 +155,11 @@ pub(super) fn handle<R: AsyncRuntime>(
         Action::Auth { scheme, auth } => return Ok(authenticate(clients, connection, xid, &scheme, &auth)),
         Action::Sasl { token } => {
             let acceptor = clients.auth_config().kerberos.clone();
+            // The answer is ZooKeeper's, and only the client notices that it does not fit.
+            if acceptor.is_none() && token.first() == Some(&FIRST_BYTE) {
+                let error = SaslError::Kerberos("this server has no keytab".to_owned());
+                clients.refusal_log.log(Some(connection.peer().ip()), &Reason::NonFatalSasl(error));
+            }
             return match acceptor.and_then(|acceptor| connection.take_kerberos(&token, &*acceptor)) {
                 Some(negotiation) => Err(Wait::Kerberos(Box::new((xid, token, negotiation)))),
                 None => Ok(sasl(clients, connection, xid, SaslInput::Digest(&token))),

@@ -2,8 +2,6 @@
 
 #[cfg(feature = "kerberos")]
 mod gssapi;
-#[cfg(any(test, feature = "kerberos"))]
-mod names;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -29,10 +27,7 @@ pub(super) fn acceptor(security: &Security) -> Result<Option<Arc<dyn Acceptor>>,
     #[cfg(feature = "kerberos")]
     let acceptor = gssapi::acceptor(&security.kerberos);
     #[cfg(not(feature = "kerberos"))]
-    let acceptor = Err(format!(
-        "this build has no Kerberos: use the image with the tag {}-kerberos, or build zkd with --features kerberos",
-        env!("CARGO_PKG_VERSION")
-    ));
+    let acceptor = Err(crate::config::kerberos::WRONG_BUILD.to_owned());
     acceptor.map(Some).map_err(|problem| AccessError::Kerberos { keytab, problem })
 }
 

@@ -1,9 +1,18 @@
 //! The settings of Kerberos. They have no effect without a keytab, which a JAAS file may name too.
 
+#[cfg(any(test, feature = "kerberos"))]
+pub(crate) mod names;
+
 use std::path::PathBuf;
 
 use super::ConfigError;
-use super::settings::{Setting, Settings};
+use super::settings::Settings;
+
+pub(crate) const WRONG_BUILD: &str = concat!(
+    "this build has no Kerberos: use the image with the tag ",
+    env!("CARGO_PKG_VERSION"),
+    "-kerberos, or build zkd with --features kerberos"
+);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Kerberos {
@@ -17,12 +26,20 @@ pub struct Kerberos {
 
 impl Kerberos {
     pub(super) fn take(settings: &mut Settings) -> Result<Self, ConfigError> {
-        let keytab = settings.take_as("zke.keytab", Setting::path)?;
+        let keytab = settings.take_as("zke.keytab", |setting| {
+            if cfg!(feature = "kerberos") { setting.path() } else { Err(setting.refused(WRONG_BUILD)) }
+        })?;
+        let rules = settings.take_as("security.auth_to_local", |setting| {
+            #[cfg(any(test, feature = "kerberos"))]
+            names::Names::new(&Self { rules: Some(setting.value.clone()), ..Self::default() })
+                .map_err(|problem| setting.refused(problem))?;
+            Ok(setting.value.clone())
+        })?;
         let mut text = |key| settings.take(key).map(|setting| setting.value);
         Ok(Self {
             keytab,
             krb5_conf: text("java.security.krb5.conf").map(PathBuf::from),
-            rules: text("security.auth_to_local"),
+            rules,
             // ZooKeeper accepts only this spelling, and the identities in existing ACLs depend on it.
             removes_host: text("kerberos.removeHostFromPrincipal").as_deref() == Some("true"),
             removes_realm: text("kerberos.removeRealmFromPrincipal").as_deref() == Some("true"),

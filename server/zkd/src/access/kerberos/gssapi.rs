@@ -15,8 +15,8 @@ use libgssapi::oid::{GSS_MECH_KRB5, GSS_NT_KRB5_PRINCIPAL, OidSet};
 use tokio::sync::Semaphore;
 use zke_front::auth::kerberos::{Acceptor, Negotiation, Step};
 
-use super::names::Names;
 use crate::config::kerberos::Kerberos;
+use crate::config::kerberos::names::Names;
 
 /// The longest token of Active Directory, whose tickets list the groups of a user.
 const TOKEN_MAX_BYTES: usize = 64 << 10;

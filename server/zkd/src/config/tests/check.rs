@@ -98,6 +98,13 @@ no server can start with this file
 }
 
 #[test]
+fn a_check_refuses_settings_of_kerberos_that_cannot_work() {
+    let report = |line| checked(&format!("dataDir=/data\nclientPort=2181\n{line}\n")).1;
+    assert!(report("security.auth_to_local=RULE:[x]").contains("is invalid: write DEFAULT"));
+    assert_eq!(report("zke.keytab=/k").contains("--features kerberos"), !cfg!(feature = "kerberos"));
+}
+
+#[test]
 fn a_file_may_be_saved_in_any_encoding() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("zoo.cfg");

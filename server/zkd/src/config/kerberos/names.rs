@@ -2,7 +2,7 @@
 
 use regex::Regex;
 
-use crate::config::kerberos::Kerberos;
+use super::Kerberos;
 
 #[derive(Debug)]
 pub struct Names {
@@ -31,7 +31,7 @@ impl Names {
         let (mut rules, mut rest) = (Vec::new(), settings.rules.as_deref().unwrap_or("DEFAULT").trim());
         while !rest.is_empty() {
             let (rule, after) = Rule::parse(rest).ok_or_else(|| {
-                format!("security.auth_to_local has an invalid rule at {rest:?}: write DEFAULT or RULE:[n:format](regex)s/from/to/")
+                format!("the rule at {rest:?} is invalid: write DEFAULT or RULE:[n:format](regex)s/from/to/")
             })?;
             rules.push(rule);
             rest = after.trim_start();
