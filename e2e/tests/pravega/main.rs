@@ -4,6 +4,7 @@ mod solr;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
+use zke_e2e::backups::claim;
 use zke_e2e::document;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT};
 use zke_e2e::kubectl::{condition, find_condition, wait_for};
@@ -76,5 +77,31 @@ fn an_ensemble_follows_its_cluster_and_survives_the_loss_of_the_crd() -> Result<
         writer.finish()?;
         ensure!(ensemble.object()?["spec"]["progressDeadlineSeconds"] == 700, "the user's field is lost");
         delete_all(scenario, 0)
+    })
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --only pravega"]
+fn a_second_move_does_not_serve_the_claims_of_the_first() -> Result<()> {
+    with_controller("second-move", |scenario, mut cluster| {
+        cluster["spec"]["replicas"] = json!(1);
+        scenario.apply(&cluster)?;
+        wait_until_ready(scenario, 1)?;
+        // What pravega's operator leaves behind.
+        claim(scenario, &format!("data-{NAME}-0"), "300Mi")?;
+        scenario.upgrade_operator(&["pravega.enabled=false"])?;
+        scenario.run(&format!("delete zke {NAME} --cascade=foreground"))?;
+        let status = json!({"status": {"internalClientEndpoint": "10.0.0.1:2181"}});
+        scenario.run(&format!(
+            "patch zookeepercluster {NAME} --subresource=status --type=merge --patch={status}"
+        ))?;
+
+        follow(scenario, "## New clusters")?;
+        wait_for("the refusal", READY_LIMIT, || {
+            let cluster = scenario.json(&format!("get zookeepercluster {NAME}"))?;
+            Ok(json!(find_condition(&cluster, "Error")).to_string().contains("an earlier move").then_some(()))
+        })?;
+        ensure!(scenario.run("get zke --output name")?.is_empty());
+        Ok(())
     })
 }

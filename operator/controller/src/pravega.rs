@@ -22,7 +22,7 @@ use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
 use zke_api::ZkEnsemble;
 
-use self::objects::{SERVES_LABEL, ZookeeperCluster};
+use self::objects::{CLAIM_PREFIX, SERVES_LABEL, ZookeeperCluster};
 use self::observe::Found;
 use crate::error::Error;
 use crate::kubernetes::apply::patch_params;
@@ -75,6 +75,15 @@ impl Reconciler for Clusters {
                 (Some(*ensemble), Ok(bootstrap))
             }
             Found::OldClaims(ordinals) => (None, translate::bootstrap(cluster, &ordinals)),
+            Found::OutdatedClaims => {
+                let problem = format!(
+                    "nothing is started, because the claims {CLAIM_PREFIX}-{}-N are from an earlier move, and lack what the old \
+                     servers have written since then: delete them, so that {}N is imported again",
+                    cluster.name_any(),
+                    cluster.old_claim_prefix()
+                );
+                (None, Err(Error::Spec(problem)))
+            }
         };
         let translation = translate::spec(cluster);
         let applied = match &ensemble {

@@ -1,5 +1,7 @@
 //! A ZookeeperCluster, and the objects that are kept for it. Pure.
 
+use std::net::IpAddr;
+
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::{Metadata, NamespaceResourceScope};
 use kube::api::ObjectMeta;
@@ -16,6 +18,8 @@ pub const SERVES_LABEL: &str = "zkensemble.dev/zookeeper-cluster";
 /// Annotation on a ZookeeperCluster. Without it, nothing is deleted with that object, because uninstalling pravega's
 /// chart deletes all of them.
 pub const DELETE_ANNOTATION: &str = "zkensemble.dev/delete-with-cluster";
+/// The prefix of the ensemble's claims. Those of the old servers have `data`.
+pub const CLAIM_PREFIX: &str = "zke";
 
 /// The spec is not typed, so that every field that is not translated can be reported.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -55,6 +59,12 @@ impl ZookeeperCluster {
     /// For pravega's operator, 0 means the default.
     pub fn replicas(&self) -> u64 {
         self.spec["replicas"].as_u64().filter(|replicas| *replicas > 0).unwrap_or(3)
+    }
+
+    /// Whether pravega's operator was the last to serve the cluster. Only it writes an IP address into this field.
+    pub fn last_ran_on_old_servers(&self) -> bool {
+        let host = self.status["internalClientEndpoint"].as_str().and_then(|it| it.rsplit_once(':'));
+        host.is_some_and(|(host, _)| host.parse::<IpAddr>().is_ok())
     }
 
     /// The name of an old server's claim, without its ordinal.

@@ -8,7 +8,7 @@ use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
 use zke_api::{NAME_LABEL, ZkEnsemble};
 
-use super::objects::ZookeeperCluster;
+use super::objects::{CLAIM_PREFIX, ZookeeperCluster};
 use crate::error::Error;
 use crate::kubernetes::pages;
 
@@ -18,6 +18,8 @@ pub enum Found {
     Ensemble(Box<ZkEnsemble>),
     /// Nothing runs. These are the ordinals of the old claims, if there are any.
     OldClaims(BTreeSet<u64>),
+    /// Nothing runs. An earlier move has left claims, and the old servers have run since then.
+    OutdatedClaims,
 }
 
 pub async fn read(client: &Client, cluster: &ZookeeperCluster) -> Result<Found, Error> {
@@ -39,13 +41,17 @@ pub async fn read(client: &Client, cluster: &ZookeeperCluster) -> Result<Found, 
         return Ok(Found::OldServers(format!("pod {}", pod.name_any())));
     }
     // A StatefulSet finds its claims by name, so a restored claim may lack the labels.
-    let prefix = cluster.old_claim_prefix();
-    let ordinal = |claim: &PersistentVolumeClaim| claim.name_any().strip_prefix(&prefix)?.parse::<u64>().ok();
+    let prefixes = [cluster.old_claim_prefix(), format!("{CLAIM_PREFIX}-{name}-")];
+    let ordinal = |claim: &PersistentVolumeClaim, prefix: &str| {
+        claim.name_any().strip_prefix(prefix)?.parse::<u64>().ok()
+    };
     let claims = pages::list(&Api::namespaced(client.clone(), &namespace), &ListParams::default(), |claim| {
-        ordinal(claim).is_some()
+        prefixes.iter().any(|prefix| ordinal(claim, prefix).is_some())
     })
-    .await;
-    Ok(Found::OldClaims(
-        claims.map_err(Error::kubernetes("listing the claims"))?.iter().filter_map(ordinal).collect(),
-    ))
+    .await
+    .map_err(Error::kubernetes("listing the claims"))?;
+    let [old, own]: [BTreeSet<_>; 2] =
+        prefixes.map(|prefix| claims.iter().filter_map(|claim| ordinal(claim, &prefix)).collect());
+    let is_outdated = !old.is_empty() && !own.is_empty() && cluster.last_ran_on_old_servers();
+    Ok(if is_outdated { Found::OutdatedClaims } else { Found::OldClaims(old) })
 }

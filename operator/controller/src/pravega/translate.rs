@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use zke_api::{Bootstrap, Import, ServerClaim, is_reserved_key};
 use zke_keys::Effect;
 
-use super::objects::{DELETE_ANNOTATION, ZookeeperCluster};
+use super::objects::{CLAIM_PREFIX, DELETE_ANNOTATION, ZookeeperCluster};
 use crate::error::Error;
 use crate::model::ensemble::MEMBERS_MAX;
 
@@ -61,7 +61,7 @@ pub fn spec(cluster: &ZookeeperCluster) -> Translation {
     let spec = json!({
         "replicas": replicas,
         // The old claims have the prefix data.
-        "storage": {"size": "20Gi", "claimPrefix": "zke"},
+        "storage": {"size": "20Gi", "claimPrefix": CLAIM_PREFIX},
         // pravega's servers always have skipACL=yes, so clients may lack the credentials for their own znodes.
         "auth": {"enforceAcl": false},
         "server": {"extraConfig": {"4lw.commands.whitelist": "cons,envi,conf,crst,srvr,stat,mntr,ruok"}},
