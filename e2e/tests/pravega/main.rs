@@ -54,12 +54,14 @@ fn delete_all(scenario: &Scenario, kept_claims: usize) -> Result<()> {
 fn an_ensemble_follows_its_cluster_and_survives_the_loss_of_the_crd() -> Result<()> {
     with_controller("pravega", |scenario, mut cluster| {
         cluster["spec"]["replicas"] = json!(1);
+        cluster["spec"]["image"]["tag"] = json!("0.2.15");
         cluster["spec"]["storageType"] = json!("ephemeral");
         cluster["spec"]["ephemeral"] = json!({"emptydirvolumesource": {"sizeLimit": "200Mi"}});
         scenario.apply(&cluster)?;
         let ready = wait_until_ready(scenario, 1)?;
         let ignored = json!(find_condition(&ready, "FieldsIgnored")).to_string();
         ensure!(ignored.contains("image") && ready["status"]["externalClientEndpoint"] == "N/A", "{ready:#}");
+        ensure!(ready["status"]["currentVersion"] == "0.2.15", "{ready:#}");
         let ruok = format!(
             "from urllib.request import urlopen; urlopen('http://{NAME}-admin-server:8080/commands/ruok')"
         );

@@ -47,12 +47,15 @@ pub fn next(
             .collect()
     };
     status["members"] = json!({"ready": members(true), "unready": members(false)});
-    status["readyReplicas"] = json!(members(true).len());
+    // The hook of pravega's chart waits until this count and the version equal those of the spec.
+    status["readyReplicas"] = json!(cluster.replicas().min(members(true).len() as u64));
     // Until then, `replicas` is the number of old servers, which the import needs.
     if let Some(ensemble) = ensemble.filter(|it| it.is_initialized()) {
         let (own, endpoints) = (&ensemble.status, ensemble.status.endpoints.as_ref());
         status["replicas"] = json!(own.replicas.unwrap_or_default());
-        status["currentVersion"] = json!(own.current_version.as_deref().unwrap_or_default());
+        status["currentVersion"] = json!(
+            cluster.spec["image"]["tag"].as_str().or(own.current_version.as_deref()).unwrap_or_default()
+        );
         status["internalClientEndpoint"] = json!(endpoints.map_or("", |it| &it.client));
         // Solr's operator compares with this text.
         status["externalClientEndpoint"] =
