@@ -13,7 +13,7 @@ use zke_net::tls::TlsError;
 fn advice_for_taken_name(object: &str, ensemble: &str) -> String {
     if object.starts_with("PersistentVolumeClaim ") {
         format!(
-            "It may hold data. To use it for this ensemble, remove its ownerReferences, and add the labels zkensemble.dev/name={ensemble} and app.kubernetes.io/managed-by=zke-operator. Otherwise give the ZkEnsemble another name. To import it from ZooKeeper under this name, set storage.claimPrefix"
+            "It may hold data. To import it, set storage.claimPrefix. To use it for this ensemble, remove its ownerReferences, and add the labels zkensemble.dev/name={ensemble} and app.kubernetes.io/managed-by=zke-operator. Otherwise give the ZkEnsemble another name"
         )
     } else {
         "Delete it, or give the ZkEnsemble another name".to_owned()
