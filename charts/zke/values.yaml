@@ -39,7 +39,7 @@ global:
       # Ignore the user and group ids below: auto (on OpenShift), force or disabled.
       adaptSecurityContext: auto
 
-# An image or a tag of ZooKeeper is ignored.
+# An image or a tag of ZooKeeper is ignored, and so is the tag latest.
 image:
   # Without a registry, the default repository is the one from the operator's chart.
   registry: ""
@@ -60,7 +60,7 @@ replicaCount: null
 logLevel: INFO
 maxClientCnxns: 60
 fourlwCommandsWhitelist: srvr, mntr, ruok
-# In milliseconds.
+# In milliseconds, or with a unit.
 tickTime: 2000
 maxSessionTimeout: 40000
 snapCount: 100000
@@ -81,7 +81,7 @@ auth:
     clientUser: ""
     # The password of clientUser. The members use serverPasswords instead if both lists are set.
     clientPassword: ""
-    # A Secret with the key server-password. It is read at each helm install and helm upgrade.
+    # A Secret with the key server-password, or client-password without serverUsers. The members follow its changes.
     existingSecret: ""
 
 tls:

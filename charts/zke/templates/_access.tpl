@@ -22,7 +22,7 @@ auth: as with Bitnami's chart, clients without a password can connect. To refuse
   {{- if not (or $areGiven (lookup "v1" "Service" (include "zke.namespace" .root) "")) }}
 auth: generated passwords change with each render, because helm template and Argo CD read no Secrets. Set auth.client.existingSecret, or auth.client.clientPassword and serverPasswords.
   {{- end }}
-{{- else if or (.values.auth.client).serverUsers (.values.auth.client).clientUser }}
+{{- else if or (.values.auth.client).serverUsers (.values.auth.client).clientUser (.values.auth.client).existingSecret }}
 The users of auth.client are ignored: set auth.client.enabled.
 {{- end }}
 {{- end }}
@@ -49,14 +49,17 @@ The users of auth.client are ignored: set auth.client.enabled.
     {{- end }}
     {{- $_ := set $client "extraHostNames" $names }}
 tls.client: clients must trust ca.crt of the ConfigMap {{ include "zke.ensemble" .root }}-trust. To keep your CA, set tls.client.existingSecret.
+    {{- if and (has .values.service.type (list "NodePort" "LoadBalancer")) (not ((.own.tls).client).extraHostNames) }}
+service.type: the certificate lacks the outside address of this Service. Set ensemble.spec.services.client.type instead: see docs/tasks/outside.md.
+    {{- end }}
   {{- end }}
   {{- $secret := $client.secretRef | default ((.own.tls).client).secretRef }}
   {{- if and $secret (has $auth (list "want" "need")) }}{{ $_ := set $client "clientCASecretRef" (deepCopy $secret) }}{{ end }}
 tls.client: the Service has port {{ .values.service.ports.tls }}. Clients that use the names of pods or the headless Service need port 2281.
   {{- if eq $auth "need" }}{{ $_ := set .spec.auth "requireClientCert" true }}{{ end }}
   {{- $_ := set .spec "tls" (dict "client" $client) }}
-{{- else if or .values.service.disableBaseClientPort (ne $auth "none") }}
-tls.client.auth and service.disableBaseClientPort are ignored: set tls.client.enabled.
+{{- else if or .values.service.disableBaseClientPort (ne $auth "none") ($tls).existingSecret }}
+tls.client.existingSecret, tls.client.auth and service.disableBaseClientPort are ignored: set tls.client.enabled.
 {{- end }}
 {{- end }}
 

@@ -367,6 +367,8 @@ fn the_chart_warns_only_of_values_that_need_action() -> Result<()> {
         ("backup.enabled=true,backup.spec.timeZone=UTC,backup.destination.s3.bucket=vault", false),
         ("backup.enabled=true,backup.keep=3", true),
         ("minServerId=4", true),
+        ("auth.client.existingSecret=users", true),
+        ("tls.client.existingSecret=keys", true),
         ("resourcesPreset=micro", true),
     ] {
         let objects = typed(&scenario, &format!("helm template shop charts/zke --set {values}"))?;
