@@ -6,3 +6,4 @@ metadata:
 spec:
   ensembleRef: {name: main}
   authentication: Password
+  secretName: app
