@@ -32,6 +32,9 @@ spec:
     - jsonPath: .status.nextScheduleTime
       name: Next
       type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].reason
+      name: Reason
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date

@@ -221,8 +221,12 @@ fn operator(KubernetesStatus { status, is_current }: KubernetesStatus<'_>, now: 
     };
     let waiting = message(condition::READY, "False").or_else(|| message(condition::READY, "Unknown"));
     let access = message(condition::ACCESS_READY, "False").filter(|access| waiting.as_ref() != Some(access));
-    let warnings =
-        [access, message(condition::BACKUP_HEALTHY, "False"), message(condition::OPERATOR_CONFLICT, "True")];
+    let warnings = [
+        access,
+        message(condition::BACKUP_HEALTHY, "False"),
+        message(condition::OPERATOR_CONFLICT, "True"),
+        message(condition::MAJORITY_COLOCATED, "True"),
+    ];
     Operator {
         operation: status.operation.as_ref().map(|operation| operation.type_.clone()),
         doing,

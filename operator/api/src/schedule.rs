@@ -34,6 +34,7 @@ pub(crate) const IS_CRON: &str = "schedule must have five fields, as in \"0 3 * 
     printcolumn(name = "Active", type_ = "string", json_path = ".status.active.name"),
     printcolumn(name = "Last success", type_ = "date", json_path = ".status.lastSuccessfulTime"),
     printcolumn(name = "Next", type_ = "string", json_path = ".status.nextScheduleTime"),
+    printcolumn(name = "Reason", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].reason"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     printcolumn(name = "Ensemble", type_ = "string", json_path = ".spec.ensembleRef.name", priority = 1),
     printcolumn(name = "Time zone", type_ = "string", json_path = ".spec.timeZone", priority = 1),

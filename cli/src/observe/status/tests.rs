@@ -114,12 +114,17 @@ fn servers_of_different_ensembles_are_not_healthy() {
 }
 
 #[test]
-fn a_refused_secret_is_reported_although_the_ensemble_is_ready() {
-    let conditions = [(condition::READY, "True"), (condition::ACCESS_READY, "False")].map(|(type_, status)| {
+fn a_refused_secret_and_the_placement_are_reported_although_the_ensemble_is_ready() {
+    let conditions = [
+        (condition::READY, "True"),
+        (condition::ACCESS_READY, "False"),
+        (condition::MAJORITY_COLOCATED, "True"),
+    ];
+    let conditions = conditions.map(|(type_, status)| {
         let since = Timestamp::UNIX_EPOCH.to_string();
         serde_json::json!({"type": type_, "status": status, "reason": "R", "message": type_, "lastTransitionTime": since})
     });
     let status = from_value(serde_json::json!({"conditions": conditions})).unwrap();
     let shown = operator(KubernetesStatus { status: &status, is_current: true }, Timestamp::UNIX_EPOCH);
-    assert_eq!(shown.warnings, [condition::ACCESS_READY]);
+    assert_eq!(shown.warnings, [condition::ACCESS_READY, condition::MAJORITY_COLOCATED]);
 }
