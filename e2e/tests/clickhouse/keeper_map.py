@@ -19,8 +19,8 @@ Path("config.xml").write_text(f"""<clickhouse>
 </clickhouse>""")
 database = session.Session(f"{folder}/data?config-file={folder}/config.xml")
 
-CREATE = "CREATE TABLE t (k UInt64, v UInt64) ENGINE = KeeperMap('/a/b/t') PRIMARY KEY k"
-# More rows than one request can delete.
+CREATE = "CREATE TABLE t (k UInt64, v UInt64) ENGINE = KeeperMap('/shop/orders/t') PRIMARY KEY k"
+# More rows than one request can delete, and than a request of 1 MiB can read.
 FILL = "INSERT INTO t SELECT number, 1 FROM numbers({}, 5000)"
 for query, expected in [
     (CREATE, ""),

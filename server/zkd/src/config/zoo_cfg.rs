@@ -272,6 +272,10 @@ fn take_client_options(
     ensemble: &Ensemble,
 ) -> Result<Options, ConfigError> {
     let tick_ms = take_tick(settings)?;
+    let dialect = match settings.take_as("keeperExtensions", Setting::bool)? {
+        Some(true) => Dialect::Keeper,
+        _ => Dialect::ZooKeeper,
+    };
     Ok(Options {
         tick_ms,
         session_timeout: take_session_timeout(settings, tick_ms)?,
@@ -283,11 +287,8 @@ fn take_client_options(
         ttl_nodes: settings.take_as("extendedTypesEnabled", Setting::bool)?.unwrap_or(true),
         ephemeral_nodes: take_ephemeral_nodes(settings, ensemble)?,
         read_only_mode: settings.take_as("readonlymode.enabled", Setting::bool)?.unwrap_or(false),
-        dialect: match settings.take_as("keeperExtensions", Setting::bool)? {
-            Some(true) => Dialect::Keeper,
-            _ => Dialect::ZooKeeper,
-        },
-        max_message_len: take_max_buffer(settings)?,
+        dialect,
+        max_message_len: take_max_buffer(settings, dialect)?,
         limits: take_limits(settings)?,
         required_schemes: security.required_schemes.clone(),
         sasl: security.sasl_options.clone(),
@@ -395,8 +396,14 @@ fn read_kib(setting: &Setting) -> Result<u64, ConfigError> {
 }
 
 /// Limits a larger value instead of refusing it: many files have 100 MB or more only as a precaution.
-fn take_max_buffer(settings: &mut Settings) -> Result<usize, ConfigError> {
-    let Some(setting) = settings.take("jute.maxbuffer") else { return Ok(FrameDecoder::DEFAULT_MAX_LEN) };
+fn take_max_buffer(settings: &mut Settings, dialect: Dialect) -> Result<usize, ConfigError> {
+    let Some(setting) = settings.take("jute.maxbuffer") else {
+        return Ok(match dialect {
+            Dialect::ZooKeeper => FrameDecoder::DEFAULT_MAX_LEN,
+            // Keeper has no limit, so ClickHouse puts some 65,000 reads into one request.
+            Dialect::Keeper => FrameDecoder::REQUEST_LEN_MAX,
+        });
+    };
     let (len, limit) = (read_max_buffer(&setting)?, FrameDecoder::REQUEST_LEN_MAX);
     if len > limit {
         settings.warn(&setting, &format!("requests of more than {} MiB are still refused", limit >> 20));
