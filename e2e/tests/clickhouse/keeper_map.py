@@ -29,7 +29,7 @@ for query, expected in [
     ("SELECT v FROM t WHERE k IN (1, 99999)", "5"),
     ("ALTER TABLE t UPDATE v = 7 WHERE k = 2 SETTINGS keeper_map_strict_mode = 1", ""),
     ("DELETE FROM t WHERE k = 3", ""),
-    ("SELECT count(), sum(v) FROM t", "24999,25009"),
+    ("SELECT count(), sum(v) FROM t SETTINGS max_threads = 1", "24999,25009"),
     ("DROP TABLE t SYNC", ""),
     (CREATE, ""),
     ("SELECT count() FROM t", "0"),
