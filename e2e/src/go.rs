@@ -94,6 +94,18 @@ pub fn firewall(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
     Ok(build(checkout, "e2e/kubernetes/kube-router", &packages, &[], step, progress)?.join("firewall"))
 }
 
+/// Builds the etcd for benchmarks unless it exists, and returns the program.
+pub fn etcd(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
+    let step = "build etcd (once per machine)";
+    Ok(build(checkout, "testing/bench/etcd", &["tool".to_owned()], &[], step, progress)?.join("server"))
+}
+
+/// Builds the program that delays flushes and packets unless it exists, and returns it.
+pub fn slow(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
+    let step = "build the program for delays (once per machine)";
+    Ok(build(checkout, "testing/bench/delay", &["./slow".to_owned()], &[], step, progress)?.join("slow"))
+}
+
 /// Builds all programs that only tests need.
 pub fn for_tests(checkout: &Checkout, progress: &Progress) -> Result<()> {
     [resizer, cert_manager, firewall].iter().try_for_each(|build| build(checkout, progress).map(drop))

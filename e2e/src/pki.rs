@@ -44,6 +44,19 @@ impl Pki {
         Ok(pki)
     }
 
+    /// Creates only an authority `ca.crt`, and `server.crt` with `server.key` for these addresses, in an existing folder.
+    pub fn for_server(folder: &Path, addresses: Vec<Ipv4Addr>) -> Result<()> {
+        let (pki, name) = (Self { folder: folder.to_owned() }, "server".to_owned());
+        pki.authority()?;
+        pki.issue(&Leaf {
+            file: name.clone(),
+            organization: "zkensemble-local",
+            name,
+            addresses,
+            names: Vec::new(),
+        })
+    }
+
     fn authority(&self) -> Result<()> {
         self.new_certificate("ca", "/CN=zkensemble-local")
             .args(["-addext", "keyUsage=critical,keyCertSign,cRLSign"])

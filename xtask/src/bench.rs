@@ -8,8 +8,9 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
+use rustix::process::geteuid;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use zke_kit::checkout::Checkout;
@@ -35,6 +36,7 @@ mod large_state;
 pub mod machine;
 mod plan;
 mod plot;
+mod pod;
 mod profile;
 mod report;
 mod shape;
@@ -103,10 +105,18 @@ pub struct Options {
     /// Instead of zkd, measure a single server that makes little more than the necessary system calls.
     #[arg(long, requires = "shapes", conflicts_with_all = ["pgo", "members", "parts"])]
     minimal: bool,
+    /// Measure three members as in a cloud: slow flushes, a slow network, TLS, and half a core each. Also compares with
+    /// etcd. Needs root.
+    #[arg(long, conflicts_with_all = ["minimal", "members", "parts", "shapes"])]
+    pod: bool,
 }
 
 pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Result<()> {
     let plan = plan::of(options);
+    if let Some(setup) = pod::Setup::inherited()? {
+        return pod::measure(&setup, options, &plan, progress);
+    }
+    ensure!(!options.pod || geteuid().is_root(), "--pod creates namespaces and cgroups: run it as root");
     install_missing(&plan, progress)?;
     let zookeeper = match plan.products.contains(&Product::ZooKeeper) {
         true => Some(zookeeper::fetch(progress)?),
@@ -126,6 +136,11 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
     let baseline = options.baseline.clone().map(|zkd| Programs { zkd, zookeeper: None });
     let base = checkout.cargo_target().join("bench");
     let folder = Folder::create(&base)?;
+    let results = options.results.as_ref().unwrap_or(&base);
+    if options.pod {
+        return pod::Setup::new(checkout, &plan, programs, binaries, folder.path(), results, progress)?
+            .enter();
+    }
     let mut report = Report {
         machine: Machine::inspect(folder.path())?,
         plan: plan.describe(),
@@ -162,7 +177,6 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
         })?;
     }
     println!("\n{}", report.markdown());
-    let results = options.results.as_ref().unwrap_or(&base);
     report.write(results)?;
     println!("tables, plots and all figures: {}", results.display());
     report.faults()

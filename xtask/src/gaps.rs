@@ -203,7 +203,7 @@ fn turns(products: &[Product], runs: u32) -> Vec<(Product, u32)> {
 fn warm_up(product: Product) -> Duration {
     match product {
         Product::ZooKeeper => WARM_UP_ZOOKEEPER,
-        Product::Zkd | Product::Baseline => WARM_UP_ZKD,
+        Product::Zkd | Product::Baseline | Product::Etcd => WARM_UP_ZKD,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use zke_kit::ensemble::Ensemble;
 use zke_kit::java::QUORUM_PEER;
 
@@ -19,6 +19,10 @@ pub enum Product {
     /// Another build of zkd, with which a benchmark compares.
     #[value(skip)]
     Baseline,
+    /// Only for `bench --pod`.
+    #[value(skip)]
+    #[serde(rename = "etcd")]
+    Etcd,
 }
 
 impl Product {
@@ -27,6 +31,7 @@ impl Product {
             Self::ZooKeeper => "ZooKeeper",
             Self::Zkd => "zkd",
             Self::Baseline => "baseline",
+            Self::Etcd => "etcd",
         }
     }
 }
@@ -39,6 +44,7 @@ pub struct Settings {
     pub properties: &'static [&'static str],
 }
 
+#[derive(serde::Serialize, serde::Deserialize)]
 pub struct Programs {
     pub zkd: PathBuf,
     /// The folder with ZooKeeper's jars, if it is needed.
@@ -67,6 +73,7 @@ pub fn command(product: Product, programs: &Programs, settings: &Settings) -> Re
     let owned = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
     let properties = owned(settings.properties);
     Ok(match product {
+        Product::Etcd => bail!("etcd does not read zoo.cfg"),
         Product::Zkd | Product::Baseline => {
             let zkd = programs.zkd.display().to_string();
             [owned(&["env", "RUST_LOG=warn", &zkd]), properties, owned(&["--config"])].concat()

@@ -1,10 +1,14 @@
 //! The command-line arguments of a run.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::num::NonZeroUsize;
+use std::num::{NonZeroU32, NonZeroUsize};
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
+use rustls::ClientConfig;
+
+use crate::target::{self, Target};
 
 #[derive(Parser, Debug)]
 #[command(name = "zke-load", about = "Puts load on ZooKeeper or zkd and measures it")]
@@ -12,6 +16,15 @@ pub struct Arguments {
     /// Address of a member; repeat for each member. Connections are distributed over them in this order.
     #[arg(long = "server", required = true, value_name = "ADDRESS")]
     pub servers: Vec<SocketAddr>,
+    /// Use TLS, and trust the CA in this PEM file.
+    #[arg(long, value_name = "FILE", value_parser = target::trusting, conflicts_with_all = ["source", "login"])]
+    pub ca: Option<Arc<ClientConfig>>,
+    /// The servers are etcd. Only for `set`, `get` and `mixed`.
+    #[arg(long)]
+    pub etcd: bool,
+    /// Requests per second of all connections together. Latencies then count from the due time of each request.
+    #[arg(long)]
+    pub rate: Option<NonZeroU32>,
     /// Id of a server process whose CPU time and memory are measured; repeat for each process.
     #[arg(long = "pid")]
     pub pids: Vec<u32>,
@@ -67,6 +80,10 @@ pub enum Op {
 }
 
 impl Arguments {
+    pub fn targets(&self) -> Vec<Target> {
+        self.servers.iter().map(|&address| Target { address, tls: self.ca.clone() }).collect()
+    }
+
     pub fn warm_up(&self) -> Duration {
         Duration::from_millis(self.warm_up_ms)
     }

@@ -1,109 +1,85 @@
-//! Generates the load and measures it.
+//! Runs the clients of a workload and measures them, in the same way for every protocol.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::timeout;
-use zke_client::{ClientError, Message};
-use zke_test_client::Connection;
+use zke_client::ClientError;
 
 use crate::arguments::Arguments;
-use crate::nodes;
 use crate::outcome::{Outcome, Tally};
-use crate::sessions::{PATIENCE, call, open_all, open_one};
+use crate::schedule::Schedule;
+use crate::sessions::PATIENCE;
 use crate::window::Window;
 use crate::workload::{Pending, Requests, Workload};
 
-pub async fn run(arguments: &Arguments) -> Result<Outcome> {
-    let workload = Rc::new(Workload::new(arguments));
-    let first = arguments.servers[0];
-    timeout(PATIENCE, prepare(&workload, first)).await.context("making the nodes took too long")??;
-    let connections =
-        open_all(&arguments.servers, arguments.connections.get(), arguments.window.get()).await?;
-
-    let run = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_nanos() as u64);
-    let window = Window::begin(arguments);
-    let tally = Rc::new(RefCell::new(Tally::new()));
-    let mut tasks = JoinSet::new();
-    for (number, connection) in connections.into_iter().enumerate() {
-        let (workload, tally) = (workload.clone(), tally.clone());
-        tasks.spawn_local(async move {
-            let mut requests = workload.requests(number, run);
-            if let Err(error) = drive(connection, &workload, &mut requests, window, &tally).await {
-                let mut tally = tally.borrow_mut();
-                if matches!(error, ClientError::OutOfOrder { .. }) {
-                    tally.order_faults += 1;
-                }
-                tally.failed(|| format!("{:#}", anyhow::Error::new(error)));
-            }
-        });
-    }
-    let usage = spawn_local(window.usage(arguments.pids.clone()));
-    let usage = usage.await.context("measuring failed")??;
-    let ended = timeout(PATIENCE, async { while tasks.join_next().await.is_some() {} });
-    ended.await.context("some requests were not answered within a minute")?;
-    let tally = Rc::into_inner(tally).context("a connection is still in use")?.into_inner();
-    Ok(Outcome::new(tally, arguments.measure(), &usage))
-}
-
-/// Sends requests until the time is over. Then receives the remaining replies and closes the
-/// session.
-async fn drive(
-    mut connection: Connection,
-    workload: &Workload,
-    requests: &mut Requests<'_>,
+/// The state that all clients share.
+pub struct Load {
+    pub workload: Workload,
+    pub tally: RefCell<Tally>,
     window: Window,
-    tally: &RefCell<Tally>,
-) -> Result<(), ClientError> {
-    if let Some(folder) = requests.folder() {
-        connection.send(&folder)?;
-        connection.next().await?;
-    }
-    let mut waiting: VecDeque<(Instant, Pending)> = VecDeque::new();
-    let mut now = Instant::now();
-    loop {
-        while !window.is_over(now) && connection.has_room() {
-            let (asked, request) = requests.next();
-            connection.send(request)?;
-            waiting.push_back((now, asked));
-        }
-        if waiting.is_empty() {
-            return connection.close().await;
-        }
-        let mut message = Some(connection.next().await?);
-        // Read the clock once for all replies of one read.
-        now = Instant::now();
-        let mut tally = tally.borrow_mut();
-        while let Some(received) = message {
-            if let Message::Reply(reply) = received
-                && let Some((sent, asked)) = waiting.pop_front()
-            {
-                match workload.is_correct(requests, asked, &reply.result) {
-                    Ok(true) => {}
-                    Ok(false) => tally.wrong_bodies += 1,
-                    Err(code) => tally.failed(|| format!("a request was refused: {code:?}")),
-                }
-                if window.contains(now) {
-                    tally.answered(now - sent);
-                }
-            }
-            message = connection.take()?;
-        }
-    }
+    schedule: Option<Schedule>,
+    run: u64,
 }
 
-/// Creates the nodes, unless an earlier run has done so.
-async fn prepare(workload: &Workload, server: SocketAddr) -> Result<()> {
-    let mut connection = open_one(server, nodes::WINDOW).await?;
-    let last = workload.last_node().context("there are no nodes to make")?;
-    if call(&mut connection, &last).await?.is_err() {
-        let requests = std::iter::once(workload.folder()).chain(workload.nodes());
-        nodes::create_all(&mut connection, requests).await?;
+impl Load {
+    /// Calls `drive` for each client, with its number, and returns when all calls have ended.
+    pub async fn measure<C: 'static>(
+        arguments: &Arguments,
+        workload: Workload,
+        clients: Vec<C>,
+        drive: impl AsyncFn(&Load, usize, C) -> Result<()> + Copy + 'static,
+    ) -> Result<Outcome> {
+        ensure!(arguments.rate.is_none() || arguments.window.get() == 1, "--rate needs --window 1");
+        let load = Rc::new(Load {
+            workload,
+            tally: RefCell::new(Tally::new()),
+            window: Window::begin(arguments),
+            schedule: arguments.rate.map(Schedule::begin).transpose().context("cannot create a timer")?,
+            run: SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_nanos() as u64),
+        });
+        let mut tasks = JoinSet::new();
+        for (number, client) in clients.into_iter().enumerate() {
+            let load = load.clone();
+            tasks.spawn_local(async move {
+                if let Err(error) = drive(&load, number, client).await {
+                    let mut tally = load.tally.borrow_mut();
+                    if matches!(error.downcast_ref(), Some(ClientError::OutOfOrder { .. })) {
+                        tally.order_faults += 1;
+                    }
+                    tally.failed(|| format!("{error:#}"));
+                }
+            });
+        }
+        let usage = spawn_local(load.window.usage(arguments.pids.clone()));
+        let usage = usage.await.context("measuring failed")??;
+        let ended = timeout(PATIENCE, async { while tasks.join_next().await.is_some() {} });
+        ended.await.context("some requests were not answered within a minute")?;
+        let tally = Rc::into_inner(load).context("a connection is still in use")?.tally.into_inner();
+        Ok(Outcome::new(tally, arguments.measure(), &usage))
     }
-    Ok(connection.close().await?)
+
+    pub fn requests(&self, number: usize) -> Requests<'_> {
+        self.workload.requests(number, self.run)
+    }
+
+    /// Waits until a client that is idle since `now` has to send. Returns the due time, or `None` if the run is over.
+    pub async fn next_due(&self, now: Instant) -> Result<Option<Instant>> {
+        let due = match &self.schedule {
+            Some(schedule) => schedule.next().await?,
+            None => now,
+        };
+        Ok((!self.window.is_over(due.max(now))).then_some(due))
+    }
+
+    pub fn answered(&self, asked: Pending, due: Instant, now: Instant) {
+        let (mut tally, is_write) = (self.tally.borrow_mut(), !matches!(asked, Pending::Get { .. }));
+        tally.writes += u64::from(is_write);
+        if self.window.contains(now) {
+            if is_write { tally.written(now - due) } else { tally.answered(now - due) }
+        }
+    }
 }

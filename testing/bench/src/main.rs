@@ -5,13 +5,17 @@
 //! and so that `xtask` needs neither the protocol nor a release build.
 
 mod arguments;
+mod etcd;
 mod load;
 mod nodes;
 mod open_files;
 mod outcome;
 mod processes;
 mod quiet;
+mod requests;
+mod schedule;
 mod sessions;
+mod target;
 mod threads;
 mod watch;
 mod window;
@@ -35,7 +39,11 @@ fn main() -> anyhow::Result<()> {
 
 async fn run(arguments: &Arguments) -> anyhow::Result<String> {
     let line = match arguments.op {
-        Op::Set | Op::Get | Op::Mixed | Op::Create => serde_json::to_string(&load::run(arguments).await?),
+        Op::Set | Op::Get | Op::Mixed if arguments.etcd => {
+            serde_json::to_string(&etcd::run(arguments).await?)
+        }
+        _ if arguments.etcd => anyhow::bail!("--etcd needs the operation set, get or mixed"),
+        Op::Set | Op::Get | Op::Mixed | Op::Create => serde_json::to_string(&requests::run(arguments).await?),
         Op::Watch => serde_json::to_string(&watch::run(arguments).await?),
         Op::Open => serde_json::to_string(&sessions::run(arguments).await?),
         Op::Quiet => serde_json::to_string(&quiet::run(arguments).await?),

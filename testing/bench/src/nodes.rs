@@ -30,7 +30,7 @@ const OVERWRITE_STRIDE: usize = 2_654_435_761;
 
 /// Runs the operation `fill`. Returns the memory of the servers at the end.
 pub async fn fill(arguments: &Arguments) -> Result<Memory> {
-    let mut connection = open_one(arguments.servers[0], WINDOW).await?;
+    let mut connection = open_one(&arguments.targets()[0], WINDOW).await?;
     let data = Bytes::from(vec![b'x'; arguments.bytes as usize]);
     let creating = create_all(&mut connection, large_tree(arguments.keys.get(), &data));
     timeout(FILL_LIMIT, creating).await.context("creating the tree took too long")??;
@@ -41,7 +41,7 @@ pub async fn fill(arguments: &Arguments) -> Result<Memory> {
 
 /// Runs the operation `overwrite`. Returns only after an error.
 pub async fn overwrite(arguments: &Arguments) -> Result<Infallible> {
-    let mut connection = open_one(arguments.servers[0], OVERWRITES_PER_MS).await?;
+    let mut connection = open_one(&arguments.targets()[0], OVERWRITES_PER_MS).await?;
     let data = Bytes::from(vec![b'y'; arguments.bytes as usize]);
     let mut ticks = interval(Duration::from_millis(1));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);

@@ -16,6 +16,8 @@ const SIGNIFICANT_DIGITS: u8 = 3;
 /// Counters during a run.
 pub struct Tally {
     latencies_us: Histogram<u64>,
+    write_latencies_us: Histogram<u64>,
+    pub writes: u64,
     pub errors: u64,
     pub wrong_bodies: u64,
     pub order_faults: u64,
@@ -24,9 +26,12 @@ pub struct Tally {
 
 impl Tally {
     pub fn new() -> Tally {
-        let latencies_us = Histogram::new_with_max(LATENCY_MAX_US, SIGNIFICANT_DIGITS);
+        let latencies_us =
+            Histogram::new_with_max(LATENCY_MAX_US, SIGNIFICANT_DIGITS).expect("the bounds are constants");
         Tally {
-            latencies_us: latencies_us.expect("the bounds are constants"),
+            write_latencies_us: latencies_us.clone(),
+            latencies_us,
+            writes: 0,
             errors: 0,
             wrong_bodies: 0,
             order_faults: 0,
@@ -37,6 +42,12 @@ impl Tally {
     pub fn answered(&mut self, latency: Duration) {
         let micros = u64::try_from(latency.as_micros()).unwrap_or(LATENCY_MAX_US);
         self.latencies_us.saturating_record(micros);
+    }
+
+    /// Like [`answered`](Self::answered), for a write.
+    pub fn written(&mut self, latency: Duration) {
+        self.answered(latency);
+        self.write_latencies_us.saturating_record(latency.as_micros() as u64);
     }
 
     pub fn failed(&mut self, error: impl FnOnce() -> String) {
@@ -55,6 +66,10 @@ pub struct Outcome {
     pub p99_ms: f64,
     pub p999_ms: f64,
     pub max_ms: f64,
+    /// All acknowledged writes, including those of the warm-up.
+    pub writes: u64,
+    pub write_p50_ms: f64,
+    pub write_p99_ms: f64,
     /// Error replies and lost connections.
     pub errors: u64,
     pub wrong_bodies: u64,
@@ -95,6 +110,9 @@ impl Outcome {
             p99_ms: ms(latencies.value_at_quantile(0.99)),
             p999_ms: ms(latencies.value_at_quantile(0.999)),
             max_ms: ms(latencies.max()),
+            writes: tally.writes,
+            write_p50_ms: ms(tally.write_latencies_us.value_at_quantile(0.5)),
+            write_p99_ms: ms(tally.write_latencies_us.value_at_quantile(0.99)),
             errors: tally.errors,
             wrong_bodies: tally.wrong_bodies,
             order_faults: tally.order_faults,

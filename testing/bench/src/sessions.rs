@@ -1,7 +1,6 @@
 //! Opens sessions, spread over the servers, and measures how fast that is and how much memory they
 //! need.
 
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -14,6 +13,7 @@ use zke_wire::{ErrorCode, Request, Response};
 use crate::arguments::Arguments;
 use crate::outcome::{Outcome, Tally};
 use crate::processes::{Memory, Meter};
+use crate::target::Target;
 
 /// The session timeout, long enough that no session expires on a busy machine. No pings are needed, because connections
 /// are either active or closed within seconds.
@@ -33,7 +33,8 @@ pub async fn run(arguments: &Arguments) -> Result<Outcome> {
     let (count, at_a_time) = (arguments.connections.get(), arguments.window.get());
     let meter = Meter::start(arguments.pids.clone())?;
     let begun = Instant::now();
-    let opening = open(&arguments.servers, count, 1, at_a_time, |latency| tally.answered(latency));
+    let targets = arguments.targets();
+    let opening = open(&targets, count, 1, at_a_time, |latency| tally.answered(latency));
     let connections = timeout(PATIENCE, opening).await.context("opening the sessions took too long")??;
     let elapsed = begun.elapsed();
     let mut usage = meter.stop()?;
@@ -45,7 +46,7 @@ pub async fn run(arguments: &Arguments) -> Result<Outcome> {
 
 /// Opens the connections for a load. Each can have `window` unanswered requests. On return, all members have applied
 /// all earlier writes.
-pub async fn open_all(servers: &[SocketAddr], count: usize, window: usize) -> Result<Vec<Connection>> {
+pub async fn open_all(servers: &[Target], count: usize, window: usize) -> Result<Vec<Connection>> {
     let opening = async {
         let mut connections = open(servers, count, window, AT_A_TIME, |_| {}).await?;
         for connection in &mut connections {
@@ -63,13 +64,13 @@ pub async fn open_all(servers: &[SocketAddr], count: usize, window: usize) -> Re
 
 /// Opens `count` sessions, `at_a_time` of them at the same time, and reports how long each took.
 async fn open(
-    servers: &[SocketAddr],
+    servers: &[Target],
     count: usize,
     window: usize,
     at_a_time: usize,
     mut opened: impl FnMut(Duration),
 ) -> Result<Vec<Connection>> {
-    let mut waiting = servers.iter().copied().cycle().take(count);
+    let mut waiting = servers.iter().cloned().cycle().take(count);
     let mut opening = JoinSet::new();
     let mut connections = Vec::with_capacity(count);
     loop {
@@ -78,7 +79,7 @@ async fn open(
         {
             opening.spawn_local(async move {
                 let begun = Instant::now();
-                let connection = open_one(server, window).await?;
+                let connection = open_one(&server, window).await?;
                 anyhow::Ok((connection, begun.elapsed()))
             });
         }
@@ -89,9 +90,10 @@ async fn open(
     }
 }
 
-pub async fn open_one(server: SocketAddr, window: usize) -> Result<Connection> {
-    let opened = Connection::open(server, &new_session(SESSION_TIMEOUT_MS), window).await;
-    opened.with_context(|| format!("opening a session on {server} failed"))
+pub async fn open_one(server: &Target, window: usize) -> Result<Connection> {
+    let opened =
+        Connection::over(server.connect(Vec::new()).await?, &new_session(SESSION_TIMEOUT_MS), window).await;
+    opened.with_context(|| format!("opening a session on {} failed", server.address))
 }
 
 /// Closes the sessions. There must be no pending requests.

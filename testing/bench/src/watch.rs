@@ -24,12 +24,12 @@ use crate::window::Window;
 const NODE: &str = "/load-watched";
 
 pub async fn run(arguments: &Arguments) -> Result<Outcome> {
-    let mut writer = open_one(arguments.servers[0], 1).await?;
+    let mut writer = open_one(&arguments.targets()[0], 1).await?;
     let data = vec![b'x'; arguments.bytes as usize];
     let created = call(&mut writer, &create(NODE.to_owned(), data.clone().into())).await?;
     ensure!(matches!(created, Ok(_) | Err(ErrorCode::NodeExists)), "cannot create {NODE}: {created:?}");
     let change = Request::SetData { path: NODE.to_owned(), data: Some(data.into()), version: -1 };
-    let mut watchers = open_all(&arguments.servers, arguments.connections.get(), 1).await?;
+    let mut watchers = open_all(&arguments.targets(), arguments.connections.get(), 1).await?;
 
     let window = Window::begin(arguments);
     let usage = spawn_local(window.usage(arguments.pids.clone()));

@@ -101,6 +101,10 @@ impl Workload {
         }
     }
 
+    pub fn is_data_of(&self, key: usize, data: &[u8]) -> bool {
+        data.strip_prefix(&(key as u64).to_be_bytes()).is_some_and(|filler| filler == self.filler)
+    }
+
     /// Whether the reply to `asked` is correct. Returns `Err` if the server returned an error.
     pub fn is_correct(
         &self,
@@ -110,11 +114,7 @@ impl Workload {
     ) -> Result<bool, ErrorCode> {
         let len = size_of::<u64>() + self.filler.len();
         Ok(match (asked, result.as_ref().map_err(|code| *code)?) {
-            (Pending::Get { key }, Response::Data { data: Some(data), .. }) => {
-                data.split_at_checked(size_of::<u64>()).is_some_and(|(number, filler)| {
-                    number == (key as u64).to_be_bytes() && filler == self.filler
-                })
-            }
+            (Pending::Get { key }, Response::Data { data: Some(data), .. }) => self.is_data_of(key, data),
             (Pending::Set, Response::Stat(stat)) => usize::try_from(stat.data_length) == Ok(len),
             (Pending::Create { number }, Response::Create { path }) => *path == requests.path(number),
             _ => false,

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Buf as _;
-use tokio::io::AsyncWrite as _;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_util::io::poll_read_buf;
 use zke_client::{ClientError, Conversation, Message};
@@ -16,9 +16,14 @@ use zke_wire::{ConnectRequest, ConnectResponse, Request, SessionId};
 /// connections.
 pub(crate) const READ_BYTES: usize = 16 << 10;
 
+/// A socket, with or without TLS.
+pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send + Sync + 'static {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync + 'static> Stream for S {}
+
 /// The client side of a session's connection.
 pub struct Connection {
-    stream: TcpStream,
+    stream: Box<dyn Stream>,
     conversation: Conversation,
     granted: ConnectResponse,
 }
@@ -45,13 +50,13 @@ impl Connection {
     /// # Errors
     /// [`ClientError::SessionExpired`], or any error of a connection.
     pub async fn over(
-        stream: TcpStream,
+        stream: impl Stream,
         request: &ConnectRequest,
         max_unanswered: usize,
     ) -> Result<Connection, ClientError> {
         let conversation = Conversation::begin(request, max_unanswered);
         let granted = ConnectResponse::expired(request);
-        let mut connection = Connection { stream, conversation, granted };
+        let mut connection = Connection { stream: Box::new(stream), conversation, granted };
         connection.granted = loop {
             match connection.conversation.granted()? {
                 Some(granted) => break granted,
@@ -159,6 +164,6 @@ impl Connection {
             let written = ready!(Pin::new(&mut self.stream).poll_write(context, outgoing))?;
             outgoing.advance(written);
         }
-        Poll::Ready(Ok(()))
+        Pin::new(&mut self.stream).poll_flush(context).map_err(ClientError::Io)
     }
 }

@@ -13,4 +13,4 @@
 mod connection;
 pub mod raw;
 
-pub use connection::Connection;
+pub use connection::{Connection, Stream};

@@ -42,7 +42,7 @@ pub struct Plan {
     members: Vec<u8>,
     is_minimal: bool,
     parts: Vec<Part>,
-    rounds: u32,
+    pub rounds: u32,
     /// The number of rounds for the large tree. It is smaller, because filling the tree takes minutes.
     large_tree_rounds: u32,
     pub shapes: Vec<Shape>,
@@ -97,6 +97,8 @@ pub fn of(options: &Options) -> Plan {
     let quick = options.quick;
     let rounds = options.rounds.unwrap_or(if quick { 2 } else { 3 });
     let usual_ms = if quick { 700 } else { 4_000 };
+    // A CPU limit acts in periods of 100 ms, and a percentile needs many of them.
+    let usual_ms = if options.pod { 2 * usual_ms } else { usual_ms };
     let parts = match (&options.parts[..], &options.shapes[..]) {
         ([], []) => vec![Part::Workloads, Part::LargeTree, Part::LeaderKill],
         ([], _) => vec![Part::Workloads],
@@ -105,8 +107,10 @@ pub fn of(options: &Options) -> Plan {
     let reference = if options.baseline.is_some() { Product::Baseline } else { Product::ZooKeeper };
     let is_alone = parts == [Part::LargeState] && reference == Product::ZooKeeper;
     let only = options.only.or(is_alone.then_some(Product::Zkd));
+    let etcd = (options.pod && reference == Product::ZooKeeper).then_some(Product::Etcd);
+    let all = [Some(reference), etcd, Some(Product::Zkd)].into_iter().flatten().collect();
     Plan {
-        products: only.map_or(vec![reference, Product::Zkd], |only| vec![only]),
+        products: only.map_or(all, |only| vec![only]),
         reference,
         members: match &options.members[..] {
             [] if options.minimal => vec![1],

@@ -29,6 +29,9 @@ pub struct Measurement {
     pub p99_ms: f64,
     pub p999_ms: f64,
     pub max_ms: f64,
+    pub writes: u64,
+    pub write_p50_ms: f64,
+    pub write_p99_ms: f64,
     pub errors: u64,
     pub wrong_bodies: u64,
     pub order_faults: u64,
@@ -153,7 +156,7 @@ impl Report {
         if !self.records.is_empty() || !self.figures.is_empty() {
             let reference = match self.plan.reference {
                 Product::ZooKeeper => format!("Apache ZooKeeper {} ({HEAP})", zookeeper::VERSION),
-                Product::Zkd | Product::Baseline => "the baseline".to_owned(),
+                Product::Zkd | Product::Baseline | Product::Etcd => "the baseline".to_owned(),
             };
             let _ = writeln!(
                 text,

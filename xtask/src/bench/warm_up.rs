@@ -58,7 +58,7 @@ pub fn warm_up(
     }
 }
 
-fn is_steady(values: &[f64]) -> bool {
+pub fn is_steady(values: &[f64]) -> bool {
     let Some(last) = values.last_chunk::<AGREEING>() else { return false };
     let lowest = last.iter().copied().fold(f64::INFINITY, f64::min);
     last.iter().all(|value| *value <= lowest * (1.0 + TOLERANCE))
