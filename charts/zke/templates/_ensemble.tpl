@@ -152,7 +152,9 @@ persistence.enabled is false, but members need volumes: claims are created, and 
 {{- define "zke.spec.server" -}}
 {{- $settings := dict "4lw.commands.whitelist" (.values.fourlwCommandsWhitelist | default "srvr" | join ",") }}
 {{- range $key, $number := pick .values "tickTime" "maxSessionTimeout" "maxClientCnxns" "snapCount" }}
-  {{- $_ := set $settings $key (kindIs "string" $number | ternary $number (int64 $number) | toString) }}
+  {{- if or $number (ne $key "snapCount") }}
+    {{- $_ := set $settings $key (kindIs "string" $number | ternary $number (int64 $number) | toString) }}
+  {{- end }}
 {{- end }}
 {{- $flags := dict "jvmFlags" .values.jvmFlags }}
 {{- /* Bitnami's image writes these keys into zoo.cfg, which overrides -D options. */}}

@@ -28,11 +28,12 @@ pub struct Options {
     pub session_timeout_ms_min: u64,
     /// The time between two searches for containers and TTL nodes that have to be deleted, in milliseconds.
     pub container_check_interval_ms: u64,
-    /// A snapshot is taken after this many applied entries. ZooKeeper's snapCount is of the same size.
-    pub snapshot_entries: u64,
+    /// A snapshot is taken after this many applied entries. Without a number, the interval grows with the tree.
+    pub snapshot_entries: Option<u64>,
     /// A snapshot is also taken after this many bytes of the log, since an entry may contain one small write or
     /// hundreds of large ones. Only whole segments count. At most half of these bytes are kept after a snapshot.
-    pub snapshot_log_bytes: u64,
+    /// Without a number, the limit grows with the tree.
+    pub snapshot_log_bytes: Option<u64>,
     /// The number of entries that are kept after a snapshot, so that a member that was briefly down needs no snapshot.
     /// For a large tree, only the limit in bytes applies.
     pub keep_entries: u64,
@@ -68,10 +69,8 @@ impl Default for Options {
             session_timeout_ms_min: 4_000,
             // The same default as in ZooKeeper.
             container_check_interval_ms: 60_000,
-            snapshot_entries: 100_000,
-            // A log of this size is read within seconds at a start, and fits on the small volumes that such a service
-            // usually gets.
-            snapshot_log_bytes: 1 << 30,
+            snapshot_entries: None,
+            snapshot_log_bytes: None,
             keep_entries: 20_000,
             serve_at_once: false,
             settings: Settings::default(),
@@ -117,7 +116,9 @@ impl Options {
             max_payload_entries: 4_096,
             max_append_entries: Some(4_096),
             replication_lag_threshold: self.keep_entries,
-            snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
+            snapshot_policy: self
+                .snapshot_entries
+                .map_or(SnapshotPolicy::Never, SnapshotPolicy::LogsSinceLast),
             // `space/log_size.rs` decides when the log is purged.
             max_in_snapshot_log_to_keep: u64::MAX,
             api_channel_size: Some(4_096),

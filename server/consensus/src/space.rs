@@ -9,6 +9,7 @@
 
 pub(crate) mod log_room;
 pub(crate) mod log_size;
+pub(crate) mod snapshot_due;
 pub(crate) mod volume_budget;
 
 use std::collections::BTreeSet;

@@ -256,7 +256,12 @@ pub const KEYS: &[(&str, Effect)] = &[
     // The disk.
     ("preAllocSize", NotNeeded(LOG)),
     ("snapCount", Honoured),
-    ("snapSizeLimitInKb", Differs("the default is 1 GiB; the log is measured in segments of up to 64 MiB")),
+    (
+        "snapSizeLimitInKb",
+        Differs(
+            "the default is 1 GiB or a quarter of the tree, whichever is more; the log is measured in segments of up to 64 MiB",
+        ),
+    ),
     ("snapshotSizeFactor", NotNeeded(LOG)),
     ("commitLogCount", NotNeeded("some log entries are always kept for members that lag")),
     ("txnLogSizeLimitInKb", NotNeeded(LOG)),

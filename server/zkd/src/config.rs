@@ -66,9 +66,9 @@ pub struct Config {
     /// `znode.container.checkIntervalMs`, above 0: how often a leader looks for containers and TTL nodes to remove.
     pub container_check_interval_ms: i32,
     /// `snapCount`, above 1: a snapshot is taken after this many log entries.
-    pub snap_count: i32,
+    pub snap_count: Option<i32>,
     /// `snapSizeLimitInKb`, in bytes: a snapshot is also taken after this many bytes of log.
-    pub snap_size_limit: u64,
+    pub snap_size_limit: Option<u64>,
     /// Maximum number of connections from one source address; `None` means no limit.
     pub max_client_cnxns: Option<NonZeroU32>,
     /// Maximum number of connections from all addresses; with `None`, only the limit on open files applies.

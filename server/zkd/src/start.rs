@@ -360,7 +360,7 @@ fn setup(
         u64::try_from(config.client_options.session_timeout.min_ms).expect("bounds are positive");
     let container_check_interval_ms =
         u64::try_from(config.container_check_interval_ms).expect("a positive setting");
-    let snapshot_entries = u64::try_from(config.snap_count).expect("a positive setting");
+    let snapshot_entries = config.snap_count.map(|count| u64::try_from(count).expect("a positive setting"));
     Setup {
         disk,
         log_disk,
@@ -373,7 +373,8 @@ fn setup(
             container_check_interval_ms,
             snapshot_entries,
             // Keep a fifth of the entries between two snapshots, as the default settings do.
-            keep_entries: (snapshot_entries / 5).max(1),
+            keep_entries: snapshot_entries
+                .map_or(Options::default().keep_entries, |entries| (entries / 5).max(1)),
             snapshot_log_bytes: config.snap_size_limit,
             serve_at_once: !managed,
             settings: config.replicated(),

@@ -145,7 +145,7 @@ fn options(random: &mut StdRng) -> Options {
         container_check_interval_ms: 500,
         // In most runs, snapshots are taken, the log is purged, and members that were down get a
         // snapshot.
-        snapshot_entries: random.random_range(if rare { 2_000..4_000 } else { 40..400 }),
+        snapshot_entries: Some(random.random_range(if rare { 2_000..4_000 } else { 40..400 })),
         keep_entries: random.random_range(20..100),
         ..Options::default()
     }

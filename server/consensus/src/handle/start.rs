@@ -149,7 +149,7 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
     let id = origin.member.0;
     raise_vote(&mut log, replica.applied().0, id)?;
     let flushes = Arc::new(Flushes::new(setup.clock.clone()));
-    let snapshot_after_bytes_max = options.snapshot_log_bytes;
+    let snapshot_after_bytes_max = options.snapshot_log_bytes.unwrap_or(u64::MAX);
     let volumes = Volumes { disk, log_disk, segment_bytes, snapshot_after_bytes_max };
     let volume_watch = VolumeWatch {
         space: Arc::new(Space::new(volumes.shares()?)),

@@ -1,6 +1,6 @@
 //! Keeps the log within its share of the volume, whatever the size of its entries.
 //!
-//! Raft counts entries to decide when to take a snapshot. But an entry can be one small write or a batch of hundreds, so
+//! Raft only counts entries. But an entry can be one small write or a batch of hundreds, so
 //! the same number of entries can take a megabyte or many gigabytes. This module counts bytes, and starts all purges.
 //!
 //! Raft decides which entries can be purged: only those that its newest snapshot contains. It postpones a purge while
@@ -17,11 +17,8 @@ use crate::leadership::Leadership;
 use crate::leadership::monitors::flush_watch::Flushes;
 use crate::space::Space;
 use crate::space::log_room::LogRoom;
-use crate::space::volume_budget::Shares;
+use crate::space::snapshot_due::LogGrowth;
 
-/// The log size from which a snapshot is taken early, when there are few writes. Replaying this much log at a start
-/// takes about half a second, five times as long as loading the snapshot.
-const QUIET_LOG_BYTES: u64 = 32 << 20;
 /// Maximum number of entries applied since the last check for the load to count as low. Checks are at least a third of
 /// a second apart.
 const QUIET_ENTRIES_MAX: u64 = 32;
@@ -53,11 +50,11 @@ struct Limits {
 
 impl Limits {
     /// Computes the limits. If the log is `short` of room, as much as possible is purged.
-    fn of(shares: Shares, short: bool) -> Limits {
+    fn of(after_snapshot: u64, short: bool) -> Limits {
         if short {
             return Limits { after_snapshot: 1, kept: 0 };
         }
-        Limits { after_snapshot: shares.snapshot_after_bytes, kept: shares.snapshot_after_bytes / 2 }
+        Limits { after_snapshot, kept: after_snapshot / 2 }
     }
 }
 
@@ -65,12 +62,6 @@ impl Limits {
 fn last_surplus_entry(snapshot: u64, purged: Option<u64>, keep_entries: u64) -> Option<u64> {
     let first = purged.map_or(0, |purged| purged + 1);
     snapshot.checked_sub(keep_entries).filter(|last| last + 1 >= first + PURGED_ENTRIES_MIN)
-}
-
-/// Whether a snapshot shortens the next start enough to be worth writing, given `log_bytes` since the last snapshot. On
-/// average, snapshots then write at most four times as much as the log.
-fn shortens_start(log_bytes: u64, snapshot_bytes: u64) -> bool {
-    log_bytes >= QUIET_LOG_BYTES.max(snapshot_bytes / 4)
 }
 
 /// Whether there were few writes since the last check.
@@ -87,6 +78,7 @@ pub(crate) async fn run<R: AsyncRuntime>(
     flushes: &Flushes,
 ) {
     let (mut applied_before, mut taken_before) = (0, 0);
+    let (mut snapshot_before, mut snapshot_bytes) = (None, 0);
     let mut postponed_checks: u32 = 0;
     while !core.is_stopping() {
         let shares = space.shares();
@@ -113,13 +105,23 @@ pub(crate) async fn run<R: AsyncRuntime>(
             // An earlier purge can reach further than the one below, but not beyond the snapshot.
             log_room.reclaim(snapshot);
         }
-        let limits = Limits::of(shares, short);
+        let tree_bytes = core.replica.summary().snapshot_bytes;
+        snapshot_bytes =
+            if snapshot == snapshot_before { tree_bytes.min(snapshot_bytes) } else { tree_bytes };
+        let (applied_index, taken_bytes) = (applied.unwrap_or(0), log_room.taken_bytes());
+        let growth = LogGrowth {
+            entries: applied_index.saturating_sub(snapshot.unwrap_or(0)),
+            bytes: log_bytes,
+            snapshot_bytes,
+            is_quiet: is_quiet(applied_index - applied_before, taken_bytes - taken_before),
+        };
+        (applied_before, taken_before, snapshot_before) = (applied_index, taken_bytes, snapshot);
+        let limits = Limits::of(growth.bytes_max(&core.options, shares), short);
         let raft = core.raft.trigger();
         let mut outcome = Ok(());
-        let tree_bytes = core.replica.summary().snapshot_bytes;
         let by_bytes = snapshot.and_then(|snapshot| log_room.last_before(snapshot, limits.kept));
         // A tree that is larger than the kept log takes long to load, so a restarted member misses many entries. To send
-        // it a snapshot instead would take more time, and memory for a second tree.
+        // it a snapshot instead would take more time.
         let by_number = snapshot.filter(|_| tree_bytes < limits.kept).and_then(|snapshot| {
             last_surplus_entry(snapshot, log_room.purged_index(), core.options.keep_entries)
         });
@@ -129,11 +131,7 @@ pub(crate) async fn run<R: AsyncRuntime>(
             outcome = raft.purge_log(upto).await;
         }
         // Raft does not start a snapshot while another one is being written.
-        let applied_index = applied.unwrap_or(0);
-        let taken_bytes = log_room.taken_bytes();
-        let is_quiet = is_quiet(applied_index - applied_before, taken_bytes - taken_before);
-        (applied_before, taken_before) = (applied_index, taken_bytes);
-        let is_due = log_bytes >= limits.after_snapshot || is_quiet && shortens_start(log_bytes, tree_bytes);
+        let is_due = log_bytes >= limits.after_snapshot || growth.is_due_early(&core.options);
         if is_due && applied > snapshot {
             tracing::debug!("the log has grown: taking a snapshot");
             outcome = outcome.and(raft.snapshot().await);
@@ -155,13 +153,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_shortens_the_start_only_if_the_log_is_large_relative_to_the_tree() {
-        const MIB: u64 = 1 << 20;
-        assert!(shortens_start(64 * MIB, MIB) && shortens_start(64 * MIB, 200 * MIB));
-        assert!(!shortens_start(4 * MIB, MIB) && !shortens_start(64 * MIB, 300 * MIB));
-    }
-
-    #[test]
     fn surplus_entries_are_purged_only_in_large_steps() {
         assert_eq!(
             [10, 1_042, 1_043].map(|snapshot| last_surplus_entry(snapshot, None, 20)),
@@ -181,8 +172,7 @@ mod tests {
 
     #[test]
     fn a_log_that_is_short_of_space_keeps_no_entries_covered_by_a_snapshot() {
-        let shares = Shares { snapshot_after_bytes: 100, log_bytes_max: 300, ..Shares::of(0, 1, 1) };
-        assert_eq!(Limits::of(shares, false), Limits { after_snapshot: 100, kept: 50 });
-        assert_eq!(Limits::of(shares, true), Limits { after_snapshot: 1, kept: 0 });
+        assert_eq!(Limits::of(100, false), Limits { after_snapshot: 100, kept: 50 });
+        assert_eq!(Limits::of(100, true), Limits { after_snapshot: 1, kept: 0 });
     }
 }

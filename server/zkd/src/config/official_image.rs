@@ -328,7 +328,7 @@ mod tests {
         ];
         let (config, warnings) = load(&variables, &[]).unwrap();
         let options = &config.client_options;
-        assert_eq!((options.tick_ms, options.max_message_len, config.snap_count), (2000, 4096, 77));
+        assert_eq!((options.tick_ms, options.max_message_len, config.snap_count), (2000, 4096, Some(77)));
         assert!(config.enforce_quota && config.four_letter_words.allows("conf"));
         assert!(matches!(&warnings[..], [one] if one.starts_with("ZOO_LOG4J_PROP in")), "{warnings:?}");
         let refusal = load(&["ZOO_TICK_TIME=2s"], &[]).unwrap_err();

@@ -63,7 +63,7 @@ fn a_minimal_file_configures_a_standalone_server_with_zookeeper_defaults() {
         (3000, 10, 5)
     );
     assert_eq!(config.client_options.session_timeout, SessionTimeoutBounds { min_ms: 6000, max_ms: 60_000 });
-    assert_eq!((config.container_check_interval_ms, config.snap_count), (60_000, 100_000));
+    assert_eq!((config.container_check_interval_ms, config.snap_count), (60_000, None));
     assert_eq!(config.max_client_cnxns, NonZeroU32::new(60));
     assert_eq!(config.client_options.max_message_len, 1_048_575);
     assert_eq!(config.four_letter_words, Whitelist::Words(vec!["srvr".to_owned()]));
@@ -88,8 +88,8 @@ fn every_setting_is_understood() {
         (2000, 7, 3)
     );
     assert_eq!(config.client_options.session_timeout, SessionTimeoutBounds { min_ms: 4000, max_ms: 90_000 });
-    assert_eq!((config.container_check_interval_ms, config.snap_count), (500, 1000));
-    assert_eq!(config.snap_size_limit, 256 << 20);
+    assert_eq!((config.container_check_interval_ms, config.snap_count), (500, Some(1000)));
+    assert_eq!(config.snap_size_limit, Some(256 << 20));
     assert_eq!(config.max_client_cnxns, None);
     assert_eq!(
         config.four_letter_words,
@@ -309,7 +309,7 @@ fn values_that_were_left_empty_count_as_not_set() {
 #[test]
 fn zero_and_negative_values_that_zookeeper_accepts_are_accepted() {
     let zero = config("dataDir=DATA\nclientPort=2181\ninitLimit=0\nsyncLimit=0\nsnapCount=0\n");
-    assert_eq!((zero.init_limit_ticks, zero.sync_limit_ticks, zero.snap_count), (0, 0, 2));
+    assert_eq!((zero.init_limit_ticks, zero.sync_limit_ticks, zero.snap_count), (0, 0, Some(2)));
     let config =
         config("dataDir=DATA\nclientPort=2181\nmaxClientCnxns=-1\nmaxCnxns=-1\nglobalOutstandingLimit=-1\n");
     assert_eq!(

@@ -17,10 +17,6 @@ use super::settings::{Setting, Settings};
 use super::{BindRetry, Callers, Config, ConfigError, Ensemble, Live, PeerListenConfig};
 use crate::files::text_file;
 
-/// The default of `snapSizeLimitInKb`, in bytes. ZooKeeper's limit is four times as large; ours is lower because the
-/// log is read back at each start.
-const SNAP_SIZE_LIMIT: u64 = 1 << 30;
-
 /// The networks in which servers may use plain text if there is no `sslQuorum` line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Trusted {
@@ -242,8 +238,8 @@ fn finish(
         container_check_interval_ms: settings
             .take_as("znode.container.checkIntervalMs", Setting::positive)?
             .unwrap_or(60_000),
-        snap_count: settings.take_as("snapCount", read_snap_count)?.unwrap_or(100_000),
-        snap_size_limit: settings.take_as("snapSizeLimitInKb", read_kib)?.unwrap_or(SNAP_SIZE_LIMIT),
+        snap_count: settings.take_as("snapCount", read_snap_count)?,
+        snap_size_limit: settings.take_as("snapSizeLimitInKb", read_kib)?,
         max_client_cnxns,
         max_cnxns: settings.take_as("maxCnxns", read_limit)?.flatten(),
         audit: settings.take_as("audit.enable", Setting::bool)?.unwrap_or(false),

@@ -128,7 +128,7 @@ fn a_flipped_bit_in_memory_does_not_reach_a_backup() {
 
 #[test]
 fn a_flipped_bit_in_memory_does_not_reach_a_snapshot() {
-    let options = Options { snapshot_entries: 20, ..Options::default() };
+    let options = Options { snapshot_entries: Some(20), ..Options::default() };
     world::run_with(1, options, |world| async move {
         let (leader, wrong) = start_with_flipped_bit(&world).await;
         write(&world, leader).await;

@@ -141,8 +141,12 @@ fn no_seed_loses_a_write_while_disks_are_emptied() {
         let mut random = StdRng::seed_from_u64(*seed);
         let members = if random.random_bool(0.8) { 3 } else { 5 };
         let snapshot_entries = random.random_range(40..400);
-        let options =
-            Options { session_timeout_ms_min: 2_000, snapshot_entries, keep_entries: 20, ..listing(members) };
+        let options = Options {
+            session_timeout_ms_min: 2_000,
+            snapshot_entries: Some(snapshot_entries),
+            keep_entries: 20,
+            ..listing(members)
+        };
         let outcome = judged(*seed, options, move |world| story(world, members, random));
         if !outcome.findings.is_empty() {
             println!("{outcome}");

@@ -15,7 +15,7 @@ const BYTE: usize = 20;
 /// and has the same state as the others. Damage to older snapshots is tolerated, because they are not needed.
 #[test]
 fn a_member_with_a_flipped_bit_names_the_file_and_does_not_start() {
-    let options = Options { snapshot_entries: 20, keep_entries: 10, ..Options::default() };
+    let options = Options { snapshot_entries: Some(20), keep_entries: 10, ..Options::default() };
     for seed in 0..3 {
         world::run_with(seed, options.clone(), move |world| async move {
             world.start_with_session(3).await;

@@ -79,7 +79,7 @@ fn a_member_without_the_apply_level_stops_and_the_others_continue() {
     // With few entries per snapshot, the old version finds the new level in a snapshot, otherwise
     // in the log.
     for (seed, snapshot_entries) in [(0, 1_000), (1, 1_000), (2, 8), (3, 8), (4, 8)] {
-        let options = Options { snapshot_entries, keep_entries: 4, ..old() };
+        let options = Options { snapshot_entries: Some(snapshot_entries), keep_entries: 4, ..old() };
         world::run_with(seed, options, |world| async move {
             world.start_with_session(MEMBERS).await;
             upgrade_all(&world).await;

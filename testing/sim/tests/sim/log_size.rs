@@ -21,9 +21,9 @@ fn the_size_of_the_log_is_bounded_for_entries_of_any_size() {
         // With these limits on the number of entries alone, no snapshot would be taken and nothing
         // would be purged.
         let options = Options {
-            snapshot_entries: 1_000_000,
+            snapshot_entries: Some(1_000_000),
             keep_entries: 1_000_000,
-            snapshot_log_bytes: LOG_BYTES,
+            snapshot_log_bytes: Some(LOG_BYTES),
             ..Options::default()
         };
         world::run_with(seed, options, move |world| async move {

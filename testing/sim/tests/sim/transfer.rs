@@ -52,7 +52,8 @@ async fn write_small_nodes(world: &World, leader: usize) {
 fn a_snapshot_over_streams_that_break_is_sent_little_more_than_once() {
     for seed in SEEDS {
         // Take exactly one snapshot, after the large nodes and before the last of the small ones.
-        let options = Options { snapshot_entries: SNAPSHOT_ENTRIES, keep_entries: 4, ..Options::default() };
+        let options =
+            Options { snapshot_entries: Some(SNAPSHOT_ENTRIES), keep_entries: 4, ..Options::default() };
         let lines = world::run_with(seed, options, move |world| async move {
             let behind = left_behind(&world).await;
             let network = world.network().clone();
@@ -77,7 +78,7 @@ fn a_snapshot_over_streams_that_break_is_sent_little_more_than_once() {
 
 #[test]
 fn one_transfer_is_enough_although_newer_snapshots_are_written_meanwhile() {
-    let options = Options { snapshot_log_bytes: 64 << 10, ..Options::default() };
+    let options = Options { snapshot_log_bytes: Some(64 << 10), ..Options::default() };
     let lines = world::run_with(1, options, move |world| async move {
         let leader = world.start_with_session(3).await;
         let behind = (leader + 1) % 3;
@@ -102,9 +103,9 @@ fn one_transfer_is_enough_although_newer_snapshots_are_written_meanwhile() {
 fn a_member_with_a_large_tree_catches_up_from_the_log_after_a_restart() {
     // Up to 2 MiB of log are kept before a snapshot. The tree is a little larger.
     let options = Options {
-        snapshot_entries: SNAPSHOT_ENTRIES,
+        snapshot_entries: Some(SNAPSHOT_ENTRIES),
         keep_entries: 4,
-        snapshot_log_bytes: 4 << 20,
+        snapshot_log_bytes: Some(4 << 20),
         ..Options::default()
     };
     let lines = world::run_with(1, options, move |world| async move {
@@ -130,7 +131,8 @@ fn a_leader_replaces_its_damaged_snapshot_from_memory() {
     let places: [fn(usize) -> Option<usize>; 4] =
         [|_| Some(20), |bytes| Some(bytes / 2), |bytes| Some(bytes - 16), |_| None];
     for place in places {
-        let options = Options { snapshot_entries: SNAPSHOT_ENTRIES, keep_entries: 4, ..Options::default() };
+        let options =
+            Options { snapshot_entries: Some(SNAPSHOT_ENTRIES), keep_entries: 4, ..Options::default() };
         world::run_with(1, options, move |world| async move {
             let behind = left_behind(&world).await;
             let leader = world.leader().expect("two members are a quorum");

@@ -94,7 +94,7 @@ fn crash(seed: u64, outage: Outage) {
 fn live(seed: u64, outage: Option<Outage>) -> (Outcome, Vec<Vec<Point>>) {
     let options = Options {
         session_timeout_ms_min: 2_000,
-        snapshot_entries: 60,
+        snapshot_entries: Some(60),
         keep_entries: 20,
         ..Options::default()
     };
