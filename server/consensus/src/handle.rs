@@ -267,6 +267,11 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         self.parts.serving.lease_holds()
     }
 
+    /// Whether the tree is empty because a snapshot is being loaded. Not even stale reads are possible then.
+    pub fn is_loading(&self) -> bool {
+        self.parts.core.replica.is_loading()
+    }
+
     /// Returns the time for which the disk has had pending writes without finishing any.
     pub fn disk_stall(&self) -> Duration {
         Duration::from_millis(self.parts.stalls.disk_ms())

@@ -11,7 +11,7 @@ mod summary;
 use std::cell::OnceCell;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
@@ -54,6 +54,8 @@ pub trait Observer: Send + Sync + 'static {
     fn entry_done(&self, state: &State, index: LogIndex);
     /// Called after each entry, when the lock is released. A thread that is woken earlier would wait for the lock.
     fn unlocked(&self) {}
+    /// Called when the tree is removed to make room for that of a snapshot. Every client connection must be closed.
+    fn unloaded(&self) {}
     /// Called when a snapshot has replaced the state. The events in between are unknown, so every client
     /// connection must be closed.
     fn replaced(&self, state: &State);
@@ -105,6 +107,8 @@ pub struct Replica {
     applied_more: Notify,
     /// The number of installed snapshots. A read barrier from before an installation is not valid after it.
     installs: AtomicU64,
+    /// Whether the state is only a stand-in. Changes under the write lock of the state.
+    is_loading: AtomicBool,
     installed: Notify,
     damage: Notify,
 }
@@ -134,6 +138,7 @@ impl Replica {
             applied_index,
             applied_more: Notify::new(),
             installs: AtomicU64::new(0),
+            is_loading: AtomicBool::new(false),
             installed: Notify::new(),
             damage: Notify::new(),
         }
@@ -197,6 +202,11 @@ impl Replica {
 
     pub fn installs(&self) -> u64 {
         self.installs.load(Ordering::Acquire)
+    }
+
+    /// Whether a snapshot is being loaded. Until then, the tree is empty, and must be neither served nor stored.
+    pub fn is_loading(&self) -> bool {
+        self.is_loading.load(Ordering::Acquire)
     }
 
     /// Waits until a snapshot is installed. Returns at once if this has happened since the last call. Only
@@ -300,16 +310,25 @@ impl Replica {
         }
     }
 
-    /// Replaces the state by that of a snapshot. Returns the old state, because freeing millions of nodes takes seconds.
-    pub fn replace(&self, installed: State, applied: (Option<RaftLogId>, RaftStoredMembership)) -> State {
+    /// Replaces the state by that of a snapshot, which must be checked and durable. The old tree is freed before `load`
+    /// is called, so that memory for one tree is enough. After an error, the member must stop.
+    pub fn replace(
+        &self,
+        load: impl FnOnce() -> io::Result<State>,
+        applied: (Option<RaftLogId>, RaftStoredMembership),
+    ) -> io::Result<()> {
+        drop(self.unload());
+        let installed = load()?;
+        self.expect_level(installed.apply_level())?;
         let mut state = self.state.write();
         let index = installed.applied().0;
         assert!(index >= state.applied().0, "Raft installs only snapshots that are ahead of what is applied");
-        let old = std::mem::replace(&mut *state, installed);
+        *state = installed;
         self.age.set(state.now().age);
         *self.summary.lock() = StateSummary::of(&state);
         *self.applied.lock() = applied;
         self.installs.fetch_add(1, Ordering::AcqRel);
+        self.is_loading.store(false, Ordering::Release);
         self.observer.replaced(&state);
         // Commands of this process that the snapshot contains are complete. Their clients are disconnected.
         let mark = state.mark(self.origin);
@@ -320,7 +339,16 @@ impl Replica {
         drop(state);
         self.applied_more.notify_waiters();
         self.installed.notify_one();
-        old
+        Ok(())
+    }
+
+    /// Returns the old state, because freeing millions of nodes takes too long for the lock.
+    fn unload(&self) -> State {
+        let mut state = self.state.write();
+        self.is_loading.store(true, Ordering::Release);
+        self.observer.unloaded();
+        let stand_in = state.stand_in();
+        std::mem::replace(&mut *state, stand_in)
     }
 }
 

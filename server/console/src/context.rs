@@ -153,7 +153,7 @@ impl RequestContext {
             return Err(Problem::LoginNeeded);
         }
         match clients.member.serving().get() {
-            _ if clients.hub.is_read_only() => {}
+            _ if clients.hub.is_read_only() && !clients.member.is_loading() => {}
             Serving::Yes if clients.member.lease_holds() => {}
             Serving::Yes => return Err(Problem::NotServing(NotServing::NoLease)),
             Serving::No(reason) => return Err(Problem::NotServing(reason)),

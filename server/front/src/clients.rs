@@ -280,7 +280,8 @@ impl<R: AsyncRuntime> Clients<R> {
         if zke_tree::fault::is_on("read-without-lease") {
             return true;
         }
-        let may_read = connection.is_read_only() || self.member.lease_holds();
+        let may_read =
+            if connection.is_read_only() { !self.member.is_loading() } else { self.member.lease_holds() };
         if !may_read {
             connection.record_cause(Cause::NotServing);
         }

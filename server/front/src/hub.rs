@@ -452,6 +452,10 @@ impl Observer for Hub {
         to_wake.clear();
     }
 
+    fn unloaded(&self) {
+        self.cut_all();
+    }
+
     fn replaced(&self, state: &State) {
         let zxid = format_args!("{:#x}", state.last_zxid().0);
         tracing::info!(%zxid, "installed a snapshot of another member, and disconnected all clients");

@@ -133,6 +133,13 @@ impl State {
         Self::of_parts(tree_of_fresh_zookeeper(), Sessions::new(), Marks::default(), facts)
     }
 
+    /// A small state that stands in for this one while a snapshot is loaded. It has the same position, membership facts
+    /// and configuration, but neither sessions nor the nodes of clients. No entry may be applied to it.
+    pub fn stand_in(&self) -> State {
+        let overwritten_config = self.configuration_text().map(Bytes::copy_from_slice);
+        State { facts: Facts { overwritten_config, ..self.facts.clone() }, ..State::new() }
+    }
+
     pub(crate) fn of_parts(tree: Tree, sessions: Sessions, marks: Marks, facts: Facts) -> State {
         State { tree, sessions, marks, facts, events: Vec::new() }
     }
@@ -252,11 +259,15 @@ impl State {
 
     /// The server list of the ensemble, even if a client has overwritten its node. `None` if there is none yet.
     pub fn configuration(&self) -> Option<Configuration> {
+        Configuration::parse(self.configuration_text()?)
+    }
+
+    fn configuration_text(&self) -> Option<&[u8]> {
         if let Some(text) = &self.facts.overwritten_config {
-            return Configuration::parse(text);
+            return Some(text);
         }
         let node = self.tree.node(self.tree.find(CONFIG_PATH)?);
-        if node.stamps().version == CONFIG_VERSION { Configuration::parse(node.data()?) } else { None }
+        node.data().filter(|_| node.stamps().version == CONFIG_VERSION)
     }
 
     /// Whether this id was retired and may never be used again.

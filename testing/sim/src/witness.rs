@@ -50,6 +50,10 @@ impl Observer for Witness {
         self.hub.unlocked();
     }
 
+    fn unloaded(&self) {
+        self.hub.unloaded();
+    }
+
     fn replaced(&self, state: &State) {
         self.chronicle.note(format!("member {} installed a snapshot", self.member));
         self.hub.replaced(state);

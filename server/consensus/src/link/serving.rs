@@ -118,6 +118,9 @@ impl<R: AsyncRuntime> ServingState<R> {
         if !self.core.replica.summary().serving {
             return Some(NotServing::NotYet);
         }
+        if self.core.replica.is_loading() {
+            return Some(NotServing::CatchingUp);
+        }
         if !self.has_caught_up() {
             return Some(if self.has_quorum() { NotServing::CatchingUp } else { NotServing::NoLeader });
         }
@@ -149,7 +152,7 @@ impl<R: AsyncRuntime> ServingState<R> {
         if zke_tree::fault::is_on("endless-lease") {
             return true;
         }
-        if self.divergence.is_known() {
+        if self.divergence.is_known() || self.core.replica.is_loading() {
             return false;
         }
         if self.lease.holds(self.core.clock.boot_ms()) {

@@ -104,13 +104,9 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
         snapshot: SnapshotHandle,
     ) -> io::Result<()> {
         let (replica, meta) = (self.replica.clone(), meta.clone());
-        let state = self.apply.run(move || snapshot.load()).await??;
-        replica.expect_level(state.apply_level())?;
+        let replace = move || replica.replace(|| snapshot.load(), (meta.last_log_id, meta.last_membership));
         // A snapshot or an archive that is being written needs the old state until it is complete.
-        let worker = self.snapshots.worker().clone();
-        let replace =
-            move || worker.discard(replica.replace(state, (meta.last_log_id, meta.last_membership)));
-        self.snapshots.worker().run(replace).await
+        self.snapshots.worker().run(replace).await?
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {
@@ -267,6 +263,17 @@ mod tests {
         installed.unwrap();
         assert!(is_complete.unwrap());
         assert_eq!(replica.applied_index(), 1);
+    }
+
+    #[tokio::test]
+    async fn no_snapshot_is_written_after_a_failed_load() {
+        let store = SnapshotStore::open(SimDisk::new(1), 1).unwrap();
+        let (snapshots, replica) =
+            (Snapshots::new(store.clone(), Worker::Inline, Worker::Inline), blank_replica());
+        replica.apply(RaftEntry { log_id: log_id(1, 1), payload: EntryPayload::Blank }).unwrap();
+        replica.replace(|| Err(io::Error::other("unreadable")), Default::default()).unwrap_err();
+        assert!(snapshots.capture(&replica).is_err() && snapshots.build(replica).await.is_err());
+        assert_eq!(store.list().unwrap(), []);
     }
 
     fn is_applied_here(commands: Vec<Command>) -> bool {

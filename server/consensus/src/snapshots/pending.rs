@@ -22,6 +22,11 @@ pub(super) struct PendingSnapshot<'a> {
 impl<'a> PendingSnapshot<'a> {
     pub fn now(replica: &'a Replica) -> io::Result<Self> {
         let mut state = replica.state().write();
+        if replica.is_loading() {
+            return Err(io::Error::other(
+                "this member has no tree, because it could not load the leader's snapshot",
+            ));
+        }
         let (Some(last), last_membership) = replica.applied() else {
             return Err(io::Error::other("nothing is applied yet: there is nothing to take a snapshot of"));
         };
