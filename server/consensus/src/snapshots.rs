@@ -6,6 +6,7 @@
 
 pub(crate) mod capture;
 mod loading;
+pub(crate) mod pace;
 mod pending;
 pub(crate) mod repair;
 pub(crate) mod transfer;
@@ -27,6 +28,7 @@ use zke_storage::{
 use zke_tree::State;
 use zke_wire::Zxid;
 
+use self::pace::SnapshotPace;
 use self::transfer_frame::Header;
 use crate::replica::Replica;
 use crate::runtime::worker::Worker;
@@ -56,11 +58,17 @@ pub struct Snapshots {
     transfers: Worker,
     /// Counts the snapshots that are being sent: each handle holds a clone.
     senders: Mutex<Arc<()>>,
+    /// `None` without a CPU limit.
+    pace: Option<Arc<SnapshotPace>>,
 }
 
 impl Snapshots {
     pub fn new<D: Disk>(store: SnapshotStore<D>, worker: Worker, transfers: Worker) -> Snapshots {
-        Snapshots { files: Arc::new(store), worker, transfers, senders: Mutex::default() }
+        Snapshots { files: Arc::new(store), worker, transfers, senders: Mutex::default(), pace: None }
+    }
+
+    pub(crate) fn paced(self, pace: Option<SnapshotPace>) -> Snapshots {
+        Snapshots { pace: pace.map(Arc::new), ..self }
     }
 
     /// Loads and checks the newest snapshot. `None` if there is none.
@@ -91,13 +99,20 @@ impl Snapshots {
 
     /// Writes a snapshot of the current replica while further entries are applied.
     pub(crate) async fn build(&self, replica: Arc<Replica>) -> io::Result<RaftSnapshot> {
-        let files = self.files.clone();
+        let (files, pace) = (self.files.clone(), self.pace.clone());
         let build = move || {
             files.make_room(replica.summary().snapshot_bytes)?;
             let mut begun = PendingSnapshot::now(&replica)?;
             let meta = begun.meta.clone();
             let last = from_raft(&meta)?;
-            files.write(&last, &mut |out| begun.next(out))?;
+            let mut pause = pace.as_deref().map(SnapshotPace::begin);
+            files.write(&last, &mut |out| {
+                let is_done = begun.next(out)?;
+                if let Some(pause) = &mut pause {
+                    pause(out.len());
+                }
+                Ok(is_done)
+            })?;
             Ok::<_, io::Error>((meta, last.last))
         };
         let (meta, last) = self.worker.run(build).await??;
@@ -127,7 +142,7 @@ impl Snapshots {
     }
 
     /// Writes a snapshot of the current state to a file that is deleted when its reader is dropped. Raft does not use
-    /// this file. Call this on [`Snapshots::worker`].
+    /// this file. Call this in [`Snapshots::run`].
     pub(crate) fn capture(&self, replica: &Replica) -> io::Result<TemporarySnapshot> {
         self.files.make_room(replica.summary().snapshot_bytes)?;
         let mut begun = PendingSnapshot::now(replica)?;
@@ -136,7 +151,7 @@ impl Snapshots {
         Ok(TemporarySnapshot { last: meta.last, zxid, content, content_bytes })
     }
 
-    /// Deletes older snapshots if the volume is short of room for `bytes`. Call this on [`Snapshots::worker`].
+    /// Deletes older snapshots if the volume is short of room for `bytes`. Call this in [`Snapshots::run`].
     pub(crate) fn make_room(&self, bytes: u64) -> io::Result<()> {
         self.files.make_room(bytes)
     }
@@ -153,9 +168,19 @@ impl Snapshots {
             .stage(&from_raft(meta)?, &mut |out| Ok(state.snapshot_next(&mut snapshot, out, STEP_BYTES)))
     }
 
-    /// The thread that writes snapshots.
-    pub(crate) fn worker(&self) -> &Worker {
-        &self.worker
+    /// Runs `job` on the thread that writes snapshots. An earlier snapshot is completed first, at full speed.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> io::Result<T> {
+        let pace = self.pace.clone();
+        let set_urgent = move |is_urgent| pace.iter().for_each(|pace| pace.set_urgent(is_urgent));
+        set_urgent(true);
+        let job = move || {
+            set_urgent(false);
+            job()
+        };
+        self.worker.run(job).await
     }
 
     /// Starts or continues to store a snapshot from another member.

@@ -1,5 +1,6 @@
-//! The interface to the operating system: the log, the limits on memory and open files, and signals.
+//! The interface to the operating system: the log, the limits on CPU, memory and open files, and signals.
 
+pub mod container;
 pub mod logging;
 pub mod memory;
 pub mod open_files;

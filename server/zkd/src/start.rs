@@ -45,6 +45,7 @@ use crate::monitoring::{http, metrics};
 use crate::ports::accept::PortProtocol;
 use crate::ports::workers::{self, Workers};
 use crate::ports::{listener, peer_port, reconfig_ports};
+use crate::process::container;
 use crate::process::{logging, shutdown};
 use crate::tls::{TlsError, member};
 
@@ -376,6 +377,7 @@ fn setup(
             keep_entries: snapshot_entries
                 .map_or(Options::default().keep_entries, |entries| (entries / 5).max(1)),
             snapshot_log_bytes: config.snap_size_limit,
+            cpu_limit_cores: container::cpu_limit_cores(),
             serve_at_once: !managed,
             settings: config.replicated(),
             configured: members.configured(config),

@@ -27,6 +27,7 @@ use crate::replica::age_clock::AgeClock;
 use crate::replica::{Observer, Replica};
 use crate::runtime::clock::Clock;
 use crate::runtime::worker::Worker;
+use crate::snapshots::pace::SnapshotPace;
 use crate::snapshots::repair::SnapshotRepair;
 use crate::snapshots::{self, Snapshots};
 use crate::space::Space;
@@ -111,7 +112,7 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
 
     let (snapshot_worker, space_worker) = (worker(&drivers, "snapshot")?, worker(&drivers, "space")?);
     let transfer_worker = worker(&drivers, "transfer")?;
-    let snapshots = Arc::new(Snapshots::new(store, snapshot_worker, transfer_worker));
+    let snapshots = Snapshots::new(store, snapshot_worker, transfer_worker);
     // A damaged snapshot is reported like a damaged log.
     let unreadable =
         |error: io::Error| error.downcast().map_or_else(StartError::Recovery, StartError::Storage);
@@ -159,6 +160,9 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
         flushes: flushes.clone(),
     };
     let log_room = volume_watch.log_room.clone();
+    let snapshots = Arc::new(
+        snapshots.paced(options.cpu_limit_cores.map(|cores| SnapshotPace::new(cores, log_room.clone()))),
+    );
     let repair = SnapshotRepair::new(snapshots.clone(), replica.clone());
     let network =
         Network::new(member.clone(), addresses.clone(), followers.clone(), log_room.clone(), repair);
@@ -405,7 +409,7 @@ mod tests {
         member.bootstrap(EnsembleId([7; 16]), MemberId(1), "member:2888".to_owned()).await.unwrap();
         member.capture().await.unwrap();
 
-        let thread = member.parts.archives.snapshots().worker();
+        let thread = member.parts.archives.snapshots();
         let (resume, paused) = std::sync::mpsc::sync_channel::<()>(1);
         assert!(thread.run(move || paused.recv()).now_or_never().is_none());
         for _ in 0..CALLS {

@@ -106,7 +106,7 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
         let (replica, meta) = (self.replica.clone(), meta.clone());
         let replace = move || replica.replace(|| snapshot.load(), (meta.last_log_id, meta.last_membership));
         // A snapshot or an archive that is being written needs the old state until it is complete.
-        self.snapshots.worker().run(replace).await?
+        self.snapshots.run(replace).await?
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {
@@ -253,7 +253,7 @@ mod tests {
         let mut begun = replica.state().write().snapshot_begin();
         let (resume, paused) = std::sync::mpsc::sync_channel(1);
         let old = replica.clone();
-        let write = snapshots.worker().run(move || {
+        let write = snapshots.run(move || {
             paused.recv().unwrap();
             old.state().write().snapshot_next(&mut begun, &mut Vec::new(), usize::MAX)
         });

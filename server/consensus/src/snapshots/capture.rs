@@ -84,7 +84,7 @@ impl Archives {
     ) -> Result<(T, OwnedSemaphorePermit), AdminError> {
         let snapshots = self.snapshots.clone();
         let job = move || job(&snapshots).map(|done| (done, turn));
-        self.snapshots().worker().run(job).await.map_err(failed)?
+        self.snapshots().run(job).await.map_err(failed)?
     }
 
     /// See [`crate::MemberHandle::capture`].
