@@ -95,6 +95,12 @@ pub trait DiskFile: Send + Sync + 'static {
     fn allocate(&self, len: u64) -> io::Result<()> {
         self.fill_zeros(len)
     }
+
+    /// Makes the first `len` bytes read as zeros without writing them, and keeps their space. The change is durable after
+    /// the next sync. After an error, the caller must write the zeros.
+    fn clear(&self, _len: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 /// Reads exactly `buf.len()` bytes.

@@ -155,6 +155,11 @@ impl DiskFile for RealFile {
         synced
     }
 
+    fn clear(&self, len: u64) -> io::Result<()> {
+        rustix::fs::fallocate(&self.file, FallocateFlags::ZERO_RANGE, 0, len)?;
+        Ok(())
+    }
+
     fn allocate(&self, len: u64) -> io::Result<()> {
         match rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, len) {
             // Some file systems cannot reserve space, for example NFS before 4.2.

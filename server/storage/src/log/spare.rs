@@ -1,6 +1,6 @@
 //! Prepares the next segment in advance, so that the log does not wait while it is created.
 //!
-//! A purged segment is reused. If no segment was purged, a new file is created. Both are filled with zeros, in a
+//! A purged segment is reused. If no segment was purged, a new file is created. Both are set to zeros, in a
 //! separate thread if threads are allowed. Old content must not remain: recovery searches the unused part of a segment
 //! for records, and a client can write data that looks like them. There is at most one spare segment.
 
@@ -17,6 +17,25 @@ pub(super) const SPARE: &str = "log.spare";
 
 /// The size of one write of zeros over old content: the same as for a new file.
 const ZEROS_BYTES: usize = 64 << 10;
+
+/// The average size of a flush from which zeros cost more than the journal, whose commit writes about four blocks.
+const LARGE_FLUSH_BYTES: u64 = 16 << 10;
+
+/// The way in which a segment gets its zeros.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Zeros {
+    /// Every byte is written twice, but no flush of the log needs a commit of the file system's journal.
+    Written,
+    /// The file system only marks the blocks as empty.
+    Marked,
+}
+
+impl Zeros {
+    /// Chooses the way that writes less, if the next segment is used like one that got `bytes` in `flushes`.
+    pub fn after(bytes: u64, flushes: u64) -> Zeros {
+        if bytes >= flushes.max(1) * LARGE_FLUSH_BYTES { Zeros::Marked } else { Zeros::Written }
+    }
+}
 
 pub(super) struct Spare<D: Disk> {
     disk: D,
@@ -69,10 +88,10 @@ impl<D: Disk> Spare<D> {
     }
 
     /// Starts to create the spare segment or to erase its old content, if threads are allowed.
-    pub fn prepare(&mut self) {
+    pub fn prepare(&mut self, zeros: Zeros) {
         let started = match self.state {
-            State::Missing if self.background => self.spawn(make).map(State::Making),
-            State::Used if self.background => self.spawn(erase).map(State::Erasing),
+            State::Missing if self.background => self.spawn(make, zeros).map(State::Making),
+            State::Used if self.background => self.spawn(erase, zeros).map(State::Erasing),
             _ => return,
         };
         // If the thread cannot be started, the work is done when the segment is needed.
@@ -81,16 +100,16 @@ impl<D: Disk> Spare<D> {
         }
     }
 
-    fn spawn(&self, work: fn(&D, u64) -> Result<(), StorageError>) -> io::Result<Job> {
+    fn spawn(&self, work: fn(&D, u64, Zeros) -> Result<(), StorageError>, zeros: Zeros) -> io::Result<Job> {
         let (disk, bytes) = (self.disk.clone(), self.bytes);
-        Job::spawn("log-spare", move || work(&disk, bytes))
+        Job::spawn("log-spare", move || work(&disk, bytes, zeros))
     }
 
     /// Ensures that [`Spare::take`] finds a segment of length `bytes`. Changes nothing if this fails.
     pub fn ensure(&mut self, bytes: u64) -> Result<(), StorageError> {
         let made = match std::mem::replace(&mut self.state, State::Missing) {
             State::Waiting(there) if there == bytes => Ok(()),
-            State::Used if bytes == self.bytes => erase(&self.disk, bytes),
+            State::Used if bytes == self.bytes => erase(&self.disk, bytes, Zeros::Written),
             // An entry that does not fit into a normal segment gets a longer one.
             State::Waiting(_) | State::Used => self.replace(bytes),
             State::Erasing(erasing) => match erasing.join() {
@@ -112,7 +131,7 @@ impl<D: Disk> Spare<D> {
         Ok(())
     }
 
-    /// Returns a file of `bytes` zeros with the name [`SPARE`]. The caller renames it.
+    /// Returns a file of `bytes` zeros with the name [`SPARE`]. The caller syncs and renames it.
     pub fn take(&mut self, bytes: u64) -> Result<D::File, StorageError> {
         self.ensure(bytes)?;
         self.state = State::Missing;
@@ -120,7 +139,7 @@ impl<D: Disk> Spare<D> {
     }
 
     fn make(&self, bytes: u64) -> Result<(), StorageError> {
-        make(&self.disk, bytes)?;
+        make(&self.disk, bytes, Zeros::Written)?;
         self.name_made()
     }
 
@@ -132,7 +151,11 @@ impl<D: Disk> Spare<D> {
     /// Makes the spare segment from the space of the reserve. Fails with `full` if the reserve is too small.
     fn take_reserve(&self, bytes: u64, full: StorageError) -> Result<(), StorageError> {
         if bytes == self.bytes {
-            return if self.reserve.take(SPARE)? { erase(&self.disk, bytes) } else { Err(full) };
+            return if self.reserve.take(SPARE)? {
+                erase(&self.disk, bytes, Zeros::Written)
+            } else {
+                Err(full)
+            };
         }
         if self.reserve.give_back(bytes)? { self.make(bytes) } else { Err(full) }
     }
@@ -158,10 +181,13 @@ fn unfinished() -> String {
 }
 
 /// Creates a file of zeros with a temporary name. If this fails, the used space is freed again.
-fn make(disk: &impl Disk, bytes: u64) -> Result<(), StorageError> {
+fn make(disk: &impl Disk, bytes: u64, zeros: Zeros) -> Result<(), StorageError> {
     let name = unfinished();
     let file = disk.create(&name).map_err(|e| StorageError::io("create", &name, e))?;
     let fill = || -> io::Result<()> {
+        if zeros == Zeros::Marked {
+            return file.allocate(bytes);
+        }
         let mut filled = 0;
         while filled < bytes {
             filled = bytes.min(filled + SYNC_EVERY_BYTES);
@@ -177,10 +203,13 @@ fn make(disk: &impl Disk, bytes: u64) -> Result<(), StorageError> {
 }
 
 /// Overwrites the spare segment with zeros. The file keeps its space, so this also works on a full volume.
-fn erase(disk: &impl Disk, bytes: u64) -> Result<(), StorageError> {
+fn erase(disk: &impl Disk, bytes: u64, zeros: Zeros) -> Result<(), StorageError> {
     static ZEROS: [u8; ZEROS_BYTES] = [0; ZEROS_BYTES];
     let failed = |source| StorageError::io("erase", SPARE, source);
     let file = disk.open(SPARE).map_err(failed)?;
+    if zeros == Zeros::Marked && file.clear(bytes).is_ok() {
+        return Ok(());
+    }
     for at in (0..bytes).step_by(ZEROS_BYTES) {
         let end = bytes.min(at + ZEROS_BYTES as u64);
         file.write_at(at, &ZEROS[..(end - at) as usize]).map_err(failed)?;
@@ -193,4 +222,33 @@ fn erase(disk: &impl Disk, bytes: u64) -> Result<(), StorageError> {
 
 fn len(file: &impl DiskFile) -> Result<u64, StorageError> {
     file.len().map_err(|e| StorageError::io("read the length of", SPARE, e))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::RealDisk;
+
+    #[test]
+    fn zeros_are_written_only_for_small_flushes() {
+        assert_eq!(
+            [100_000, 1_000].map(|flushes| Zeros::after(32 << 20, flushes)),
+            [Zeros::Written, Zeros::Marked]
+        );
+    }
+
+    #[test]
+    fn new_and_reused_segments_contain_only_zeros_in_both_ways() {
+        const BYTES: usize = 100_000;
+        for zeros in [Zeros::Written, Zeros::Marked] {
+            let folder = tempfile::tempdir().unwrap();
+            let disk = RealDisk::open(folder.path()).unwrap();
+            make(&disk, BYTES as u64, zeros).unwrap();
+            std::fs::write(folder.path().join(SPARE), [7; BYTES]).unwrap();
+            erase(&disk, BYTES as u64, zeros).unwrap();
+            for name in [SPARE, &unfinished()] {
+                assert!(std::fs::read(folder.path().join(name)).unwrap() == [0; BYTES], "{zeros:?}: {name}");
+            }
+        }
+    }
 }

@@ -15,7 +15,7 @@ use super::record::{self, Head, Record};
 use super::recovery::RecoveredLog;
 use super::reserve::Reserve;
 use super::segment::{self, Segment};
-use super::spare::{SPARE, Spare};
+use super::spare::{SPARE, Spare, Zeros};
 use super::view::View;
 use crate::{Disk, DiskFile, StorageError};
 
@@ -36,6 +36,9 @@ pub(super) struct Writer<D: Disk> {
     buffer: Vec<u8>,
     /// The space that must stay free at the end of the last segment.
     kept_bytes: u64,
+    /// The bytes and the number of the flushes that this process has written to the last segment.
+    flushed_bytes: u64,
+    flushes: u64,
     failed: bool,
 }
 
@@ -70,6 +73,8 @@ impl<D: Disk> Writer<D> {
             purged: PurgedSegments::open(disk.clone())?,
             buffer: Vec::new(),
             kept_bytes: CLOSED_BYTES + PURGES_BYTES,
+            flushed_bytes: 0,
+            flushes: 0,
             failed: false,
             disk,
             options,
@@ -91,6 +96,8 @@ impl<D: Disk> Writer<D> {
             purged: PurgedSegments::open(disk.clone())?,
             buffer: Vec::new(),
             kept_bytes: CLOSED_BYTES + PURGES_BYTES,
+            flushed_bytes: 0,
+            flushes: 0,
             failed: false,
             disk,
             options,
@@ -125,12 +132,13 @@ impl<D: Disk> Writer<D> {
             }
         }
         self.sync()?;
+        self.flushes += 1;
         view.publish(&placed, self.segments.iter());
         self.drop_purged(view)?;
         self.mark()?;
         // Prepare the next segment when this one is half full: it is then ready in time, and a small log needs none.
         if self.offset > self.current().bytes / 2 {
-            self.spare.prepare();
+            self.spare.prepare(Zeros::after(self.flushed_bytes, self.flushes));
         }
         view.set_next_segment(self.spare.is_ready());
         self.failed = false;
@@ -230,6 +238,7 @@ impl<D: Disk> Writer<D> {
         let written = segment.file.write_at(self.offset, &self.buffer);
         written.map_err(|e| StorageError::io("write to", &segment::name(segment.first_seq), e))?;
         self.offset += self.buffer.len() as u64;
+        self.flushed_bytes += self.buffer.len() as u64;
         self.buffer.clear();
         // Release the memory after a large entry, because the next ones may be small.
         self.buffer.shrink_to(BUFFER_BYTES);
@@ -292,6 +301,7 @@ impl<D: Disk> Writer<D> {
             last_index: None,
         });
         self.offset = start.len() as u64;
+        (self.flushed_bytes, self.flushes) = (0, 0);
         self.next_seq += 1;
         self.durable_seq = self.next_seq;
         Ok(())
