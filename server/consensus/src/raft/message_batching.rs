@@ -52,8 +52,8 @@ struct Pacing<S, R: AsyncRuntime> {
 #[derive(Clone, Copy)]
 enum Next<I> {
     AtOnce,
-    /// Entries are sent at once. A commit waits for them until this time.
-    WithEntries(I),
+    /// Entries are sent at once. A commit waits for them for one pause.
+    WithEntries,
     After(I),
 }
 
@@ -65,8 +65,10 @@ impl<S: Stream<Item = Request<R>> + Send + Unpin, R: AsyncRuntime> Pacing<S, R> 
         }
         let mut request = self.input.next().await?;
         let mut follows_closely = self.on_taken();
-        // A request without entries can be dropped, because each later request repeats its commit.
-        while let Next::WithEntries(end) = self.next
+        // A request without entries can be dropped, because each later request repeats its commit. The wait counts from
+        // the commit, because a slow disk or network makes it arrive long after its entry.
+        let end = R::Instant::now() + PAUSE;
+        while !matches!(self.next, Next::AtOnce)
             && request.entries.is_empty()
             && self.taken < Some(end)
             && let Ok(Some(later)) = R::timeout_at(end, self.input.next()).await
@@ -93,7 +95,7 @@ impl<S: Stream<Item = Request<R>> + Send + Unpin, R: AsyncRuntime> Pacing<S, R> 
         } else if followers.try_pause(self.member, committed, now, end) {
             Next::After(end)
         } else {
-            Next::WithEntries(end)
+            Next::WithEntries
         }
     }
 }
@@ -152,6 +154,12 @@ mod tests {
         let sent =
             sent("e1/0 c1 e2/1 c2 e3/2 c3 . e4/3 c4 .", |followers| followers.on_acknowledged(MEMBER, 4));
         assert_eq!(sent, "e1@0 c1@0 e2@0 e3@0 c3@1 e4@10 c4@10");
+    }
+
+    #[test]
+    fn a_commit_also_waits_if_it_takes_longer_than_the_pause() {
+        let sent = sent("e1/0 . c1 e2/1 . c2 e3/2 . c3 .", |followers| followers.on_acknowledged(MEMBER, 4));
+        assert_eq!(sent, "e1@0 c1@10 e2@10 e3@20 c3@31");
     }
 
     #[test]

@@ -50,7 +50,9 @@ fn growth_is_refused_while_all_volumes_are_full_and_deletes_still_succeed() {
                 world.propose_and_wait(round % MEMBERS, delete(&nowhere)).await;
             }
             world.propose_and_wait(0, delete("/before-0")).await;
-            assert!(!world.exists(1, "/before-0"), "seed {seed}");
+            world
+                .wait_until("another member has the delete", NOTICED, || !world.exists(1, "/before-0"))
+                .await;
             fill(&world, &all, false).await;
             assert!(grows(&world, "/after").await, "seed {seed}");
             world.wait_equal(DEADLINE).await;
