@@ -1,4 +1,4 @@
-//! Measures the slow operations on a very large tree: a snapshot, a restart, and adding a member.
+//! Measures the slow operations on a very large tree: a snapshot, a restart, and the transfer to another member.
 //!
 //! ZooKeeper is not measured. The new member is an observer, so a single voter is enough, and the machine needs memory for
 //! only two copies of the tree.
@@ -6,10 +6,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::thread::sleep;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use serde::Serialize;
+use serde::de::IgnoredAny;
 use zke_kit::ensemble::Ensemble;
 use zke_kit::process::{Running, attached};
 use zke_kit::progress::Step;
@@ -19,9 +20,8 @@ use super::plan::Plan;
 use crate::gaps::writers::Writers;
 use crate::servers::Product;
 
-/// A fifth of the usual `snapCount`, so that snapshots of a large tree follow each other without a pause. This is the
-/// worst case for a new member, because the log is purged after each of them.
-const ZOO_CFG: &str = "snapCount=20000\n";
+/// With these settings, a snapshot is due after seconds, and the whole log before it is purged.
+const FREQUENT_SNAPSHOTS: &str = "snapCount=2000\nsnapSizeLimitInKb=1\n";
 /// Time limit for each event: several times what a tree of 5 GiB takes on two cores.
 const EVENT_LIMIT: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -45,7 +45,7 @@ pub struct Event {
 
 /// Starts `voters` servers, of which the first one leads. One more server is configured as an observer, but not started.
 pub fn start(command: &[String], voters: usize, folder: &Path) -> Result<Ensemble> {
-    let mut servers = Ensemble::configure(command, voters + 1, ZOO_CFG, folder)?;
+    let mut servers = Ensemble::configure(command, voters + 1, "", folder)?;
     let line = &servers.lines[voters];
     for server in servers.iter() {
         server.edit(|text| text.replace(line, &line.replace("participant", "observer")))?;
@@ -69,13 +69,25 @@ pub fn run(
     step.detail("create the tree");
     super::fill(binaries, &servers[..voters], plan)?;
     let mut scene = Scene { binaries, servers, product, voters, plan, step };
-    let snapshot = scene.under_load(|scene| scene.measure("snapshot", 0, next_snapshot))?;
-    let restart = scene.measure("restart after a kill", voters - 1, |server| {
-        server.kill()?;
-        start_until_serving(server)
-    })?;
-    let new_member = scene.under_load(|scene| scene.measure("new member", voters, start_until_serving))?;
-    Ok(vec![snapshot, restart, new_member])
+    let snapshot = |scene: &mut Scene<'_>| scene.measure("snapshot", 0, next_snapshot);
+    let mut events = vec![
+        scene.restart("restart, killed at the end of the writes", FREQUENT_SNAPSHOTS)?,
+        scene.under_load(snapshot)?,
+        scene.restart("restart, killed after a snapshot", "")?,
+        scene.measure("copy of the snapshot file", 0, copy_snapshot)?,
+        scene.under_load(|scene| scene.measure("new member", voters, start_until_serving))?,
+    ];
+    scene.servers[voters].kill()?;
+    scene.write_segments()?;
+    scene.restart("restart", FREQUENT_SNAPSHOTS)?;
+    scene.under_load(snapshot)?;
+    let before = newest_snapshot(scene.servers[voters].data())?;
+    events.push(scene.measure("member with an outdated tree", voters, start_until_serving)?);
+    ensure!(
+        newest_snapshot(scene.servers[voters].data())? != before,
+        "the outdated member has received no snapshot"
+    );
+    Ok(events)
 }
 
 struct Scene<'a> {
@@ -88,6 +100,30 @@ struct Scene<'a> {
 }
 
 impl Scene<'_> {
+    /// Kills and starts each voter, with these settings. Returns the event of the last one.
+    fn restart(&mut self, name: &'static str, settings: &str) -> Result<Event> {
+        let restart = |server: &mut Server| {
+            server.kill()?;
+            server.edit(|text| text.replace(FREQUENT_SNAPSHOTS, "") + settings)?;
+            start_until_serving(server)
+        };
+        self.servers[..self.voters - 1].iter_mut().try_for_each(|server| restart(server).map(drop))?;
+        self.measure(name, self.voters - 1, restart)
+    }
+
+    /// Fills more than one segment of the log, because only whole segments are purged.
+    fn write_segments(&self) -> Result<()> {
+        let words = "--op set --keys 1 --bytes 100000 --warm-up-ms 0 --measure-ms 2000 --rate 400 --window 1"
+            .split(' ');
+        super::run_generator::<IgnoredAny>(
+            self.binaries,
+            &self.servers[..1],
+            words.map(str::to_owned),
+            EVENT_LIMIT,
+        )
+        .map(drop)
+    }
+
     /// Overwrites random nodes of the tree during `work`.
     fn under_load(&mut self, work: impl FnOnce(&mut Self) -> Result<Event>) -> Result<Event> {
         let mut command = attached();
@@ -135,17 +171,29 @@ impl Scene<'_> {
     }
 }
 
-/// Waits until the server has begun and finished a snapshot. Returns for how long the file was written.
+/// Waits until the server has finished a snapshot. Returns for how long the file was written.
 fn next_snapshot(server: &mut Server) -> Result<Duration> {
     // See proc_pid_clear_refs(5).
     fs::write(format!("/proc/{}/clear_refs", server.pid()?), "5").context("reset the peak of memory")?;
-    let since = SystemTime::now();
+    let before = newest_snapshot(server.data())?;
     wait(server, |server| {
-        let Some(file) = newest_snapshot(server.data())? else { return Ok(None) };
+        let Some(file) = newest_snapshot(server.data())?.filter(|file| Some(file) != before.as_ref()) else {
+            return Ok(None);
+        };
         let file = fs::metadata(file)?;
         let (begun, ended) = (file.created()?, file.modified()?);
-        Ok((begun >= since).then(|| ended.duration_since(begun).unwrap_or_default()))
+        Ok(Some(ended.duration_since(begun).unwrap_or_default()))
     })
+}
+
+/// Returns the time for a durable copy on the same disk, which no transfer can beat.
+fn copy_snapshot(server: &mut Server) -> Result<Duration> {
+    let (begun, copy) = (Instant::now(), server.data().with_extension("copy"));
+    fs::copy(newest_snapshot(server.data())?.context("there is no snapshot")?, &copy)?;
+    fs::File::open(&copy)?.sync_all()?;
+    let duration = begun.elapsed();
+    fs::remove_file(copy)?;
+    Ok(duration)
 }
 
 /// Finds the newest snapshot. The file names are described in `docs/internals/disk-format.md`.
