@@ -176,7 +176,7 @@ impl<R: io::Read> BlockReader<R> {
             // The reader counts as damaged until the block is found to be valid.
             End::NotYet => self.end = End::Bad,
         }
-        self.block.clear();
+        let mut block = std::mem::take(&mut self.block);
         self.taken = 0;
         let header = self.fetch(BLOCK_HEADER_BYTES)?;
         let mut fields = Fields(&header);
@@ -189,7 +189,8 @@ impl<R: io::Read> BlockReader<R> {
         if len as usize > BLOCK_BYTES_MAX {
             return Err(self.damaged("the length of a block is damaged"));
         }
-        let block = self.fetch(len as usize)?;
+        block.resize(len as usize, 0);
+        self.fill(&mut block)?;
         self.crc = chain(self.crc, len, &block);
         if self.crc != crc {
             return Err(self.damaged("the checksum of a block is wrong"));
@@ -219,11 +220,14 @@ impl<R: io::Read> BlockReader<R> {
 
     fn fetch(&mut self, len: usize) -> Result<Vec<u8>, BlockError> {
         let mut bytes = vec![0; len];
-        self.source.read_exact(&mut bytes).map_err(|source| match source.kind() {
+        self.fill(&mut bytes).map(|()| bytes)
+    }
+
+    fn fill(&mut self, bytes: &mut [u8]) -> Result<(), BlockError> {
+        self.source.read_exact(bytes).map_err(|source| match source.kind() {
             io::ErrorKind::UnexpectedEof => self.error(BlockErrorKind::Short),
             _ => self.error(BlockErrorKind::Io(source)),
-        })?;
-        Ok(bytes)
+        })
     }
 
     fn error(&self, flaw: BlockErrorKind) -> BlockError {

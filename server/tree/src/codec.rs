@@ -4,6 +4,8 @@
 //! Decoding never panics, and never allocates more than a small multiple of the input's size, regardless of the lengths
 //! and counts in the input.
 
+use std::ops::Deref;
+
 use bytes::{Buf, BufMut, Bytes};
 use zke_wire::{Acl, Id};
 
@@ -14,8 +16,8 @@ pub(crate) struct Malformed {
     pub offset: usize,
 }
 
-pub(crate) struct Reader {
-    rest: Bytes,
+pub(crate) struct Reader<B = Bytes> {
+    rest: B,
     len: usize,
 }
 
@@ -29,7 +31,22 @@ macro_rules! fixed {
 }
 
 impl Reader {
-    pub fn new(bytes: Bytes) -> Self {
+    /// Returns a slice of the input, not a copy.
+    pub fn bytes(&mut self, what: &'static str) -> Result<Bytes, Malformed> {
+        let len = self.count(1, what)?;
+        Ok(self.rest.split_to(len))
+    }
+}
+
+impl<'a> Reader<&'a [u8]> {
+    pub fn slice(&mut self, what: &'static str) -> Result<&'a [u8], Malformed> {
+        let len = self.count(1, what)?;
+        self.rest.split_off(..len).ok_or_else(|| self.malformed(what))
+    }
+}
+
+impl<B: Buf + Deref<Target = [u8]>> Reader<B> {
+    pub fn new(bytes: B) -> Self {
         Self { len: bytes.len(), rest: bytes }
     }
 
@@ -73,12 +90,6 @@ impl Reader {
         let count = self.varint(what)?;
         let most = self.rest.len() / min_len;
         usize::try_from(count).ok().filter(|&count| count <= most).ok_or_else(|| self.malformed(what))
-    }
-
-    /// Returns a slice of the input, not a copy.
-    pub fn bytes(&mut self, what: &'static str) -> Result<Bytes, Malformed> {
-        let len = self.count(1, what)?;
-        Ok(self.rest.split_to(len))
     }
 
     pub fn array<const N: usize>(&mut self, what: &'static str) -> Result<[u8; N], Malformed> {
@@ -178,7 +189,7 @@ mod tests {
                 let mut out = Vec::new();
                 out.put_varint(value);
                 assert_eq!(varint_len(value), out.len());
-                let mut from = Reader::new(out.into());
+                let mut from = Reader::new(Bytes::from(out));
                 assert_eq!(from.varint("value"), Ok(value));
                 assert_eq!(from.finish(), Ok(()));
             }

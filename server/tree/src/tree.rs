@@ -431,7 +431,7 @@ impl Tree {
             let siblings = iter::successors(Some(slot), |&slot| nodes[slot].next_sibling);
             siblings.map(|slot| (slot, nodes[slot].name()))
         };
-        wide.added(parent, (slot, nodes[slot].name()), count, all);
+        wide.added(parent, count, all);
     }
 
     fn unlink(&mut self, parent: Slot, slot: Slot) {

@@ -70,11 +70,11 @@ impl NodeSink for Sums {
         if self.lists.insert(index, list.digest()).is_none() { Ok(()) } else { Err("acl (duplicate number)") }
     }
 
-    fn push(&mut self, record: Record) -> Result<(), &'static str> {
+    fn push(&mut self, record: Record<'_>) -> Result<(), &'static str> {
         record.checked_name(self.last)?;
         let acl = *self.lists.get(&record.acl).ok_or("acl of a node")?;
-        let path = path_hash(&self.paths, record.parent, &record.name).ok_or("parent of a node")?;
-        let content = digest::of_content(path, record.data.as_deref());
+        let path = path_hash(&self.paths, record.parent, record.name).ok_or("parent of a node")?;
+        let content = digest::of_content(path, record.data);
         let stat = digest::of_stat(path, &record.stamps, &record.extra(), acl);
         self.digest = self.digest.wrapping_add(content).wrapping_add(stat);
         self.num_nodes += 1;

@@ -134,7 +134,7 @@ struct Visit {
 }
 
 impl Outline {
-    fn add(&mut self, record: &Record, name: &str) {
+    fn add(&mut self, record: &Record<'_>, name: &str) {
         // The nodes of a new server have zxid 0, and did not count their first children.
         let may_be_parent =
             record.cversion != 0 || record.stamps.czxid == 0 || self.children.contains_key(&record.index);
@@ -198,7 +198,7 @@ impl NodeSink for Sink<'_> {
         self.pass.lists.insert(index, Arc::new(list)).map_or(Ok(()), |_| Err("acl (duplicate number)"))
     }
 
-    fn push(&mut self, record: Record) -> Result<(), &'static str> {
+    fn push(&mut self, record: Record<'_>) -> Result<(), &'static str> {
         let name = record.checked_name(self.pass.last.replace(record.index))?;
         let acl = self.pass.lists.get(&record.acl).ok_or("acl of a node")?;
         let owner = Owner::checked(record.owner).ok_or("owner of a node")?;
@@ -217,9 +217,9 @@ impl NodeSink for Sink<'_> {
             (self.visit)(SnapshotNode {
                 path: self.outline.path(record.parent, name),
                 // A slice would keep its whole frame in memory.
-                data: record.data.as_deref().map(Bytes::copy_from_slice),
+                data: record.data.map(Bytes::copy_from_slice),
                 acl: Arc::clone(acl),
-                stat: stat_of(&record.stamps, &extra, record.data.as_ref().map_or(0, Bytes::len)),
+                stat: stat_of(&record.stamps, &extra, record.data.map_or(0, <[u8]>::len)),
                 owner,
                 next_sequence: record.cversion,
             });

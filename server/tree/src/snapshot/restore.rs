@@ -77,7 +77,7 @@ impl SnapshotReader {
         let tree = nodes.into_tree(join).map_err(|what| frames.wrong(what))?;
         let facts = frames.verify(tree.len(), tree.digest())?.clone();
         let mut sessions = frames.sessions;
-        for (slot, owner) in tree.owned() {
+        for (slot, owner) in tree.owned().take(tree.ephemerals()) {
             sessions.own(owner, slot, tree.path_of(slot).len());
         }
         Ok(State::of_parts(tree, sessions, frames.marks, facts))
@@ -93,7 +93,7 @@ impl Default for SnapshotReader {
 /// The receiver of the lists and nodes of a snapshot. An error names what is invalid.
 pub(crate) trait NodeSink {
     fn push_list(&mut self, index: u32, list: AccessList) -> Result<(), &'static str>;
-    fn push(&mut self, record: Record) -> Result<(), &'static str>;
+    fn push(&mut self, record: Record<'_>) -> Result<(), &'static str>;
 }
 
 /// Decodes the frames of a snapshot. It keeps the small tables, and passes lists and nodes to a [`NodeSink`].
@@ -203,7 +203,7 @@ impl FrameReader {
     }
 
     fn frame(&mut self, kind: u8, body: Bytes, nodes: &mut impl NodeSink) -> Result<(), Malformed> {
-        let mut from = Reader::new(body);
+        let mut from = Reader::new(body.clone());
         if kind == kind::IDENTITIES && self.last == kind::SESSIONS {
             read_identities(&mut from, &mut self.sessions)?;
             return from.finish();
@@ -230,12 +230,7 @@ impl FrameReader {
                     nodes.push_list(index, list).map_err(|what| from.malformed(what))?;
                 }
             }
-            kind::NODES => {
-                while from.remaining() > 0 {
-                    let record = record::read(&mut from)?;
-                    nodes.push(record).map_err(|what| from.malformed(what))?;
-                }
-            }
+            kind::NODES => return record::each(&body, |record| nodes.push(record)),
             kind::END => self.promised = Some((from.u64("digest")?, from.u64("number of nodes")?)),
             _ => return Err(from.malformed("kind of frame")),
         }
@@ -292,6 +287,7 @@ impl Nodes {
         for (slot, &old_parent) in slots.zip(&self.old_parent).skip(1) {
             self.nodes[slot].parent = Some(self.slot_of(old_parent).ok_or("parent of a node")?);
         }
+        drop((self.old_index, self.old_parent));
         self.lists.into_values().for_each(|list| self.acls.release(list));
         let mut tree = Tree::unlinked(self.nodes, self.extras, self.acls);
         tree.link_all(join)?;
@@ -314,11 +310,11 @@ impl NodeSink for Nodes {
         if self.lists.insert(index, list).is_none() { Ok(()) } else { Err("acl (duplicate number)") }
     }
 
-    fn push(&mut self, record: Record) -> Result<(), &'static str> {
+    fn push(&mut self, record: Record<'_>) -> Result<(), &'static str> {
         let name = record.checked_name(self.old_index.last().copied())?;
         let acl = *self.lists.get(&record.acl).ok_or("acl of a node")?;
         self.acls.share(acl);
-        let mut node = Node::new(name, record.data.as_deref(), acl, &record.stamps);
+        let mut node = Node::new(name, record.data, acl, &record.stamps);
         let extra = record.extra();
         if extra != Extra::first(record.stamps.czxid) {
             node.extra = Some(self.extras.insert(extra));
@@ -395,11 +391,11 @@ mod tests {
     use super::*;
     use crate::tree::node::Stamps;
 
-    fn record(index: u32, parent: Option<u32>, name: &str) -> Record {
+    fn record(index: u32, parent: Option<u32>, name: &str) -> Record<'_> {
         let data = None;
         let (stamps, pzxid) = (Stamps::new(1, 1), 1);
         let (aversion, owner, cversion, acl) = (0, 0, 0, 5);
-        let name = Bytes::copy_from_slice(name.as_bytes());
+        let name = name.as_bytes();
         Record {
             index,
             parent,
@@ -415,7 +411,7 @@ mod tests {
         }
     }
 
-    fn tree_of(records: impl IntoIterator<Item = Record>) -> Result<Tree, &'static str> {
+    fn tree_of(records: impl IntoIterator<Item = Record<'static>>) -> Result<Tree, &'static str> {
         let mut nodes = Nodes::new();
         nodes.push_list(5, AccessList::open(perms::ALL)).expect("the first of its number");
         records.into_iter().try_for_each(|record| nodes.push(record))?;

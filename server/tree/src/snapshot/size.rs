@@ -66,7 +66,7 @@ impl NodeSink for Sums {
         Ok(())
     }
 
-    fn push(&mut self, record: Record) -> Result<(), &'static str> {
+    fn push(&mut self, record: Record<'_>) -> Result<(), &'static str> {
         if record.extra().owner().session().is_some() {
             return Ok(());
         }

@@ -24,6 +24,27 @@ impl ChildTable {
         Self { table: SlotTable::with_capacity(len), hasher: RandomState::default() }
     }
 
+    /// Creates the table for all nodes, whose slots have no gaps. Returns `None` if two siblings have the same name.
+    pub fn of(nodes: &Arena<Node>) -> Option<Self> {
+        /// In short loops of one kind, the processor waits for many cache misses at once.
+        const BATCH: u32 = 256;
+        let Self { mut table, hasher } = Self::with_capacity(nodes.len());
+        let hash_of = |slot| hash_of(&hasher, &nodes[slot]);
+        let mut batch = Vec::new();
+        for start in (1..nodes.end()).step_by(BATCH as usize) {
+            let slots = (start..nodes.end()).take(BATCH as usize).filter_map(Slot::from_index);
+            batch.extend(slots.map(|slot| (hash_of(slot), slot)));
+            for (hash, child) in batch.drain(..) {
+                let is_it = |slot| {
+                    let node = &nodes[child];
+                    node.parent.is_some_and(|parent| is_child(&nodes[slot], parent, node.name_bytes()))
+                };
+                table.insert_new(hash, child, is_it, hash_of).then_some(())?;
+            }
+        }
+        Some(Self { table, hasher })
+    }
+
     pub fn find(&self, nodes: &Arena<Node>, parent: Slot, name: &str) -> Option<Slot> {
         let hash = hash(&self.hasher, parent, name.as_bytes());
         self.table.find(hash, |slot| is_child(&nodes[slot], parent, name.as_bytes()))
@@ -34,16 +55,6 @@ impl ChildTable {
         let Self { table, hasher } = self;
         let hash_of = |slot| hash_of(hasher, &nodes[slot]);
         table.insert(hash_of(child), child, hash_of);
-    }
-
-    /// Like [`insert`](Self::insert), but returns false if the parent already has a child of this
-    /// name.
-    pub fn insert_new(&mut self, nodes: &Arena<Node>, child: Slot) -> bool {
-        let Self { table, hasher } = self;
-        let node = &nodes[child];
-        let is_it =
-            |slot| node.parent.is_some_and(|parent| is_child(&nodes[slot], parent, node.name_bytes()));
-        table.insert_new(hash_of(hasher, node), child, is_it, |slot| hash_of(hasher, &nodes[slot]))
     }
 
     pub fn remove(&mut self, nodes: &Arena<Node>, child: Slot) {

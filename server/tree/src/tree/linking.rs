@@ -2,6 +2,8 @@
 //!
 //! Any set of links that does not form a tree is refused.
 
+use std::ops::Range;
+
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
@@ -9,6 +11,8 @@ use super::{Place, Tree};
 use crate::collections::arena::{Arena, Slot};
 use crate::tree::child_table::ChildTable;
 use crate::tree::node::Node;
+use crate::tree::owner::Owner;
+use crate::tree::quota_text::QuotaText;
 
 /// Runs two functions, at the same time or one after the other. This crate has no threads of its
 /// own.
@@ -21,59 +25,54 @@ impl Tree {
     /// # Errors
     /// If two children of a node have the same name, or a node cannot be reached from the root.
     pub fn link_all(&mut self, join: Join<'_>) -> Result<(), &'static str> {
-        let slots = (0..self.nodes.end()).filter_map(Slot::from_index);
-        let mut children = ChildTable::with_capacity(self.len());
-        let (mut are_distinct, mut counted) = (false, None);
-        let tree = &*self;
+        let slots = |numbers: Range<u32>| numbers.filter_map(Slot::from_index);
+        let (end, tree) = (self.nodes.end(), &*self);
+        // The table takes about as long as the sums of three quarters of the nodes.
+        let (mut children, mut first, mut rest) = (None, None, None);
         join(
-            &mut || {
-                are_distinct = slots.clone().skip(1).all(|slot| children.insert_new(&tree.nodes, slot));
-            },
-            &mut || counted = tree.count(slots.clone()),
+            &mut || (children, first) = (ChildTable::of(&tree.nodes), tree.count(slots(0..end / 8))),
+            &mut || rest = tree.count(slots(end / 8..end)),
         );
-        if !are_distinct {
-            return Err("name (two children have the same name)");
+        self.children = children.ok_or("name (two children have the same name)")?;
+        let (first, rest) = first.zip(rest).ok_or("tree (the parent links form a cycle)")?;
+        for slot in slots(1..end) {
+            self.attach(slot, self.nodes[slot].parent.ok_or("parent of a node")?);
         }
-        let Totals { parents, size_bytes, digest, large } =
-            counted.ok_or("tree (the parent links form a cycle)")?;
-        self.children = children;
-        self.size_bytes += size_bytes;
-        self.digest = digest;
-        for (slot, digest) in large {
-            self.nodes[slot].keep_digest(digest);
-        }
-        for slot in slots {
-            self.register(slot, None);
-            if let Some(parent) = self.nodes[slot].parent {
-                self.attach(slot, parent);
-                if !parents.by_slot.contains_key(&slot) {
-                    let bytes = self.nodes[slot].data_len() as i64;
-                    self.extra_mut(parent).change_below(1, bytes);
-                }
-            }
-        }
-        // Process children before their parents, so that each subtree is complete when it is added.
-        for place in parents.places.into_iter().rev() {
-            if let Some(parent) = self.nodes[place.slot].parent {
-                let (nodes, bytes) = self.subtree(place.slot);
-                self.extra_mut(parent).change_below(nodes as i32, bytes as i64);
-            }
-        }
+        self.add_totals(first);
+        self.add_totals(rest);
         Ok(())
     }
 
-    /// Computes the sums over all nodes. Returns `None` if a node cannot be reached from the root.
+    fn add_totals(&mut self, Totals { mut parents, size_bytes, digest, special }: Totals) {
+        self.size_bytes += size_bytes;
+        self.digest = self.digest.wrapping_add(digest);
+        for (slot, digest) in special {
+            self.nodes[slot].keep_digest(digest);
+            self.register(slot, None);
+        }
+        // Process children before their parents, so that each subtree is complete when it is added.
+        while let Some(Parent { place, nodes, bytes }) = parents.sorted.pop() {
+            self.extra_mut(place.slot).change_below(nodes, bytes);
+            if let Some(above) = self.nodes[place.slot].parent {
+                parents.sorted[parents.by_slot[&above] as usize].add(nodes, bytes);
+            }
+        }
+    }
+
+    /// Computes the sums over these nodes. Returns `None` if one cannot be reached from the root.
     fn count(&self, slots: impl Iterator<Item = Slot>) -> Option<Totals> {
-        let mut counted = Totals { parents: Parents::new(), size_bytes: 0, digest: 0, large: Vec::new() };
+        let mut counted = Totals { parents: Parents::new(), size_bytes: 0, digest: 0, special: Vec::new() };
         for slot in slots {
-            let node = &self.nodes[slot];
-            let place = match node.parent {
-                Some(parent) => counted.parents.place(&self.nodes, parent)?.child(slot, node.name_bytes()),
-                None => Place::ROOT,
-            };
+            let (node, mut place) = (&self.nodes[slot], Place::ROOT);
+            if let Some(parent) = node.parent {
+                let parent = counted.parents.find(&self.nodes, parent)?;
+                parent.add(1, node.data_len() as i64);
+                place = parent.place.child(slot, node.name_bytes());
+            }
             let content = self.content_digest(place);
-            if node.is_large() {
-                counted.large.push((slot, content));
+            let is_quota = QuotaText::of(node.name_bytes(), node.data()).is_some();
+            if node.is_large() || is_quota || self.owner_of(node) != Owner::Nobody {
+                counted.special.push((slot, content));
             }
             counted.size_bytes += (place.path_len + node.data_len()) as u64;
             counted.digest = counted.digest.wrapping_add(content).wrapping_add(self.stat_digest(place));
@@ -82,37 +81,53 @@ impl Tree {
     }
 }
 
-/// Sums over all nodes of a tree.
+/// Sums over a part of the nodes.
 struct Totals {
     parents: Parents,
     /// The total size of all paths and all data.
     size_bytes: u64,
     digest: u64,
-    /// Large nodes, with the digests of their contents.
-    large: Vec<(Slot, u64)>,
+    /// The nodes that are large, have an owner or describe a quota, with the digests of their contents.
+    special: Vec<(Slot, u64)>,
 }
 
-/// The nodes that have children.
+/// The ancestors of the counted nodes.
 struct Parents {
-    /// The nodes, sorted so that each comes after its parent.
-    places: Vec<Place>,
-    // This map is never iterated, so its order cannot affect results.
-    by_slot: HashMap<Slot, Place, FixedState>,
+    /// Each comes after its own parent.
+    sorted: Vec<Parent>,
+    /// The positions in `sorted`. This map is never iterated, so its order cannot affect results.
+    by_slot: HashMap<Slot, u32, FixedState>,
+}
+
+/// A node, with the number of counted nodes below it and the size of their data.
+struct Parent {
+    place: Place,
+    nodes: i32,
+    bytes: i64,
+}
+
+impl Parent {
+    fn at(place: Place) -> Self {
+        Self { place, nodes: 0, bytes: 0 }
+    }
+
+    fn add(&mut self, nodes: i32, bytes: i64) {
+        (self.nodes, self.bytes) = (self.nodes.wrapping_add(nodes), self.bytes + bytes);
+    }
 }
 
 impl Parents {
     fn new() -> Self {
-        Self { places: vec![Place::ROOT], by_slot: HashMap::from_iter([(Slot::FIRST, Place::ROOT)]) }
+        Self { sorted: vec![Parent::at(Place::ROOT)], by_slot: HashMap::from_iter([(Slot::FIRST, 0)]) }
     }
 
-    /// Returns the place of a node that has children, or `None` if it cannot be reached from the
-    /// root.
-    fn place(&mut self, nodes: &Arena<Node>, slot: Slot) -> Option<Place> {
+    /// Finds or adds a node that has children. Returns `None` if it cannot be reached from the root.
+    fn find(&mut self, nodes: &Arena<Node>, slot: Slot) -> Option<&mut Parent> {
         let mut unknown = Vec::new();
         let mut next = slot;
-        let mut place = loop {
+        let mut position = loop {
             if let Some(known) = self.by_slot.get(&next) {
-                break *known;
+                break *known as usize;
             }
             if unknown.len() == nodes.len() {
                 return None;
@@ -121,10 +136,10 @@ impl Parents {
             next = nodes[next].parent?;
         };
         for slot in unknown.into_iter().rev() {
-            place = place.child(slot, nodes[slot].name_bytes());
-            self.places.push(place);
-            self.by_slot.insert(slot, place);
+            self.sorted.push(Parent::at(self.sorted[position].place.child(slot, nodes[slot].name_bytes())));
+            position = self.sorted.len() - 1;
+            self.by_slot.insert(slot, position as u32);
         }
-        Some(place)
+        self.sorted.get_mut(position)
     }
 }

@@ -17,7 +17,7 @@ const HAS_DATA: u8 = 1;
 const HAS_AGE: u8 = 2;
 
 /// The fields of a znode in a snapshot.
-pub(crate) struct Record {
+pub(crate) struct Record<'a> {
     pub index: u32,
     /// The slot of the parent. `None` for the root, which is the first record.
     pub parent: Option<u32>,
@@ -28,18 +28,18 @@ pub(crate) struct Record {
     pub pzxid: i64,
     pub cversion: i64,
     pub written: Age,
-    pub name: bytes::Bytes,
-    pub data: Option<bytes::Bytes>,
+    pub name: &'a [u8],
+    pub data: Option<&'a [u8]>,
 }
 
-impl Record {
+impl Record<'_> {
     /// Checks that this record can follow the record with the index `previous`, and returns the node's name.
     pub fn checked_name(&self, previous: Option<u32>) -> Result<&str, &'static str> {
         if previous.is_some_and(|previous| self.index <= previous) {
             return Err("order of nodes");
         }
         let is_root = previous.is_none();
-        let name = std::str::from_utf8(&self.name).map_err(|_| "name of a node")?;
+        let name = std::str::from_utf8(self.name).map_err(|_| "name of a node")?;
         if is_root != self.parent.is_none() || is_root != name.is_empty() || name.contains('/') {
             return Err("parent or name of a node");
         }
@@ -82,7 +82,7 @@ impl Image {
     pub fn link(&self, index: u32) -> Option<NodeLink> {
         match self {
             Self::Encoded(record) => {
-                let record = read(&mut Reader::new(bytes::Bytes::copy_from_slice(record))).ok()?;
+                let record = read(&mut Reader::new(&record[..])).ok()?;
                 Some(NodeLink { index, parent: record.parent, name: record.name[..].into() })
             }
             Self::Shared(node) => Some(link(index, &node.0)),
@@ -116,7 +116,19 @@ pub(crate) fn write(out: &mut Vec<u8>, index: u32, node: &Node, extra: &Extra) {
     }
 }
 
-pub(crate) fn read(from: &mut Reader) -> Result<Record, Malformed> {
+/// Passes each record of a frame to `visit`.
+pub(crate) fn each(
+    body: &[u8],
+    mut visit: impl FnMut(Record<'_>) -> Result<(), &'static str>,
+) -> Result<(), Malformed> {
+    let mut from = Reader::new(body);
+    while from.remaining() > 0 {
+        visit(read(&mut from)?).map_err(|what| from.malformed(what))?;
+    }
+    Ok(())
+}
+
+fn read<'a>(from: &mut Reader<&'a [u8]>) -> Result<Record<'a>, Malformed> {
     let index = from.varint_u32("node index")?;
     let parent = from.varint("parent index")?;
     let parent = parent.checked_sub(1).map(u32::try_from).transpose();
@@ -126,7 +138,7 @@ pub(crate) fn read(from: &mut Reader) -> Result<Record, Malformed> {
     let [czxid, mzxid, ctime_ms, mtime_ms] = [long()?, long()?, long()?, long()?];
     let [owner, pzxid, cversion] = [long()?, long()?, long()?];
     let (version, aversion) = (from.i32("version")?, from.i32("aversion")?);
-    let name = from.bytes("name")?;
+    let name = from.slice("name")?;
     let follows = from.u8("flags of a node")?;
     if follows & !(HAS_DATA | HAS_AGE) != 0 {
         return Err(from.malformed("flags of a node"));
@@ -141,7 +153,7 @@ pub(crate) fn read(from: &mut Reader) -> Result<Record, Malformed> {
         cversion,
         aversion,
         name,
-        data: if follows & HAS_DATA != 0 { Some(from.bytes("data")?) } else { None },
+        data: if follows & HAS_DATA != 0 { Some(from.slice("data")?) } else { None },
         written: if follows & HAS_AGE != 0 { Age::from_ms(from.u64("age")?) } else { Age::ZERO },
     })
 }

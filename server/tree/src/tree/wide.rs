@@ -71,14 +71,14 @@ impl WideNodes {
         Some(ChildNames { chunks: chunks.into_iter(), next: 0, len: *len, bytes: *bytes })
     }
 
-    /// Records a new child of a node, which now has `count` children. `all` lists the children, and is called when
-    /// their number reaches `wide_from`.
-    pub fn added<'a, I>(&mut self, parent: Slot, child: (Slot, &str), count: u32, all: impl FnOnce() -> I)
+    /// Records a new child of a node, which now has `count` children. `all` lists the children, the new one first. It is
+    /// called only for a node with very many.
+    pub fn added<'a, I>(&mut self, parent: Slot, count: u32, all: impl FnOnce() -> I)
     where
         I: Iterator<Item = (Slot, &'a str)>,
     {
         if let Some(names) = self.by_parent.get_mut(&parent) {
-            names.add(child);
+            all().take(1).for_each(|child| names.add(child));
         } else if count >= self.wide_from {
             let mut names = Names::default();
             all().for_each(|child| names.add(child));
@@ -236,8 +236,8 @@ mod tests {
             children.insert(child);
             let all: Vec<(Slot, String)> =
                 children.iter().map(|child| (slot(*child), name(*child))).collect();
-            let all = || all.iter().map(|(slot, name)| (*slot, &**name));
-            wide.added(parent, (slot(child), &name(child)), children.len() as u32, all);
+            let all = || all.iter().rev().map(|(slot, name)| (*slot, &**name));
+            wide.added(parent, children.len() as u32, all);
             assert_eq!(wide.names(parent).is_some(), child >= WIDE);
         }
         let before = wide.names(parent);
@@ -276,9 +276,9 @@ mod tests {
         let all: Vec<(Slot, String)> = (1..=WIDE).map(|child| (slot(child), name(child))).collect();
         let (mut wide, parent, mut copies) = (WideNodes::from(WIDE), slot(0), 0);
         let mut add = |wide: &mut WideNodes, child: u32| {
-            wide.added(parent, (slot(child), &name(child)), child, || {
-                copies += 1;
-                all.iter().map(|(slot, name)| (*slot, name.as_str()))
+            copies += usize::from(child >= WIDE && wide.names(parent).is_none());
+            wide.added(parent, child, || {
+                all[..child as usize].iter().rev().map(|(slot, name)| (*slot, name.as_str()))
             });
         };
         let remove = |wide: &mut WideNodes, child: u32| {
