@@ -8,31 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use flate2::Crc;
+pub use zke_wire::StoredStat as Stat;
+use zke_wire::transaction::{Change, TTL, Transaction};
 use zke_wire::{Acl, Id};
-
-use crate::transaction::{Change, TTL, Transaction};
 
 /// The bit with which ZooKeeper 3.5.3 marks the owner of a TTL node (`EphemeralTypeEmulate353`).
 const OLD_TTL: i64 = i64::MIN;
 /// The longest TTL that later versions can store: about 34 years.
 const TTL_MS_MAX: i64 = (1 << 40) - 1;
-
-/// The fields that ZooKeeper stores for a node besides its data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Stat {
-    pub czxid: i64,
-    pub mzxid: i64,
-    pub ctime_ms: i64,
-    pub mtime_ms: i64,
-    pub version: i32,
-    /// The number of children that were ever created. Clients see a different number.
-    pub cversion: i32,
-    pub aversion: i32,
-    /// The id of a session, or a number that marks a container or a TTL node.
-    pub ephemeral_owner: i64,
-    pub pzxid: i64,
-}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
@@ -137,19 +120,17 @@ impl DataTree {
 
     /// The digest that ZooKeeper 3.6 and later calculate for their tree. It does not include nodes below `/zookeeper`.
     pub fn digest(&self) -> i64 {
-        self.digest_with(digest)
+        self.digests()[0]
     }
 
-    /// Whether ZooKeeper may have calculated this digest for the tree. It encodes paths in Java's default charset. Up to
-    /// Java 17, that is ASCII in the POSIX locale, with `?` for every other character.
+    /// Whether ZooKeeper may have calculated this digest for the tree.
     pub(crate) fn has_digest(&self, value: i64) -> bool {
-        let in_ascii = |path: &str, node: &Node| digest(&path.replace(|c: char| !c.is_ascii(), "?"), node);
-        value == self.digest() || value == self.digest_with(in_ascii)
+        self.digests().contains(&value)
     }
 
-    fn digest_with(&self, of_node: impl Fn(&str, &Node) -> i64) -> i64 {
-        let nodes = self.nodes().filter(|(path, _)| !path.starts_with("/zookeeper/"));
-        nodes.fold(0, |sum: i64, (path, node)| sum.wrapping_add(of_node(path, node)))
+    fn digests(&self) -> [i64; 2] {
+        let parts = self.nodes().map(|(path, node)| node.stat.digests(path, node.data.as_deref()));
+        parts.fold([0, 0], |sums, part| [0, 1].map(|at| sums[at].wrapping_add(part[at])))
     }
 
     /// The highest zxid of any node.
@@ -171,7 +152,7 @@ impl DataTree {
         }
     }
 
-    pub(crate) fn apply(&mut self, transaction: &Transaction) {
+    pub fn apply(&mut self, transaction: &Transaction) {
         self.change(&transaction.change, transaction);
     }
 
@@ -182,15 +163,7 @@ impl DataTree {
             Change::CreateSession { timeout_ms } => self.add_session(of.session, *timeout_ms),
             Change::CloseSession { paths } => self.close_session(of.session, paths, zxid),
             Change::Create { path, data, acl, owner, parent_cversion } => {
-                let stat = Stat {
-                    czxid: zxid,
-                    mzxid: zxid,
-                    pzxid: zxid,
-                    ctime_ms: time_ms,
-                    mtime_ms: time_ms,
-                    ephemeral_owner: *owner,
-                    ..Stat::default()
-                };
+                let stat = Stat::created(zxid, time_ms, *owner);
                 let node = Node { data: copied(data.as_deref()), acl: Some(acl.clone()), stat };
                 self.create(path, node, *parent_cversion);
             }
@@ -297,21 +270,6 @@ fn at(path: &str) -> &str {
 /// Copies the data, because a transaction is a slice of the whole log.
 fn copied(data: Option<&[u8]>) -> Option<Box<[u8]>> {
     data.map(Box::from)
-}
-
-fn digest(path: &str, node: &Node) -> i64 {
-    let mut crc = Crc::new();
-    crc.update(path.as_bytes());
-    crc.update(node.data.as_deref().unwrap_or_default());
-    let stat = &node.stat;
-    for long in [stat.czxid, stat.mzxid, stat.pzxid, stat.ctime_ms, stat.mtime_ms] {
-        crc.update(&long.to_be_bytes());
-    }
-    for int in [stat.version, stat.cversion, stat.aversion] {
-        crc.update(&int.to_be_bytes());
-    }
-    crc.update(&stat.ephemeral_owner.to_be_bytes());
-    crc.sum().into()
 }
 
 #[cfg(test)]

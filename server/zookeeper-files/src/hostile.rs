@@ -3,12 +3,12 @@
 use std::io::{Read as _, Write as _};
 
 use bytes::Bytes;
+use zke_wire::transaction::Transaction;
 
 use crate::compression::decompressed;
 use crate::data_tree::DataTree;
 use crate::log::Log;
 use crate::snapshot::Snapshot;
-use crate::transaction::Transaction;
 
 /// Reads the bytes as a snapshot with each kind of compression, as a log, and as transactions with correct checksums.
 ///

@@ -12,10 +12,8 @@ mod directory;
 #[cfg(any(test, fuzzing))]
 pub mod hostile;
 mod log;
-mod password;
 mod snapshot;
 mod stream;
-mod transaction;
 mod writing;
 
 pub use damage::Damage;
@@ -23,6 +21,6 @@ pub use data_tree::{DataTree, Node, Stat};
 pub use directory::{
     Directory, DirectoryError, FileDamage, Loss, Position, Progress, Restored, restore_snapshot_file,
 };
-pub use password::session_password;
 pub use snapshot::{Snapshot, TreeDigest};
 pub use writing::write_directory;
+pub use zke_wire::session_password;

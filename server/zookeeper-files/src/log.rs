@@ -5,9 +5,9 @@
 
 use adler2::adler32_slice;
 use bytes::{Buf as _, Bytes};
+use zke_wire::transaction::Transaction;
 
 use crate::damage::Damage;
-use crate::transaction::Transaction;
 
 const MAGIC: &[u8; 4] = b"ZKLG";
 /// The size of the header: magic, version, database.

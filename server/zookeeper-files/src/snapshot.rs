@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use adler2::Adler32;
 use bytes::BytesMut;
+use zke_wire::transaction::DIGEST_VERSION;
 use zke_wire::{Acl, Id, Writer};
 
 use crate::damage::Damage;
 use crate::data_tree::{DataTree, Node, Stat};
 use crate::stream::{InMemory, Stream};
-use crate::transaction::DIGEST_VERSION;
 
 pub(crate) const MAGIC: [u8; 4] = *b"ZKSN";
 const VERSION: i32 = 2;

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use zke_wire::transaction::{Change, Transaction, is_next};
 use zke_wire::{Acl, Zxid};
 
 use super::missing::{EpochSnapshot, Loss};
@@ -15,7 +16,6 @@ use crate::damage::Damage;
 use crate::data_tree::{DataTree, Node, Stat};
 use crate::log::Log;
 use crate::snapshot::{Snapshot, TreeDigest};
-use crate::transaction::{Change, Transaction};
 
 /// The state of a server, restored from its files.
 #[derive(Debug)]
@@ -157,7 +157,7 @@ impl Replay {
     /// Whether no transaction is missing before `zxid`. Transactions are numbered without gaps, from 1 in each epoch. A
     /// repeated transaction is harmless.
     pub fn is_next(&self, zxid: i64) -> bool {
-        zxid <= self.last + 1 || (epoch_of(zxid) > epoch_of(self.last) && zxid as u32 == 1)
+        zxid <= self.last || is_next(self.last, zxid)
     }
 
     fn apply(&mut self, transaction: &Transaction) {

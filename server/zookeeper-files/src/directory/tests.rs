@@ -91,6 +91,20 @@ fn the_log_is_replayed_on_the_newest_valid_snapshot() {
 }
 
 #[test]
+fn a_tail_must_continue_exactly_at_the_given_zxid() {
+    let (files, next_epoch) = (Files::new(), (1 << 32) + 1);
+    files.log(1..=4);
+    files.log(6..=10);
+    files.log([next_epoch]);
+    let directory = Directory::open(files.0.path(), None).unwrap();
+    let length =
+        |zxid| directory.tail(zxid, Position { epoch: 1, zxid: next_epoch }).unwrap().map(|tail| tail.len());
+    assert_eq!([5, 9, next_epoch].map(length), [Some(6), Some(2), Some(0)]);
+    // A gap, another history, and a log that lags.
+    assert_eq!([3, 11, next_epoch + 1].map(length), [None; 3]);
+}
+
+#[test]
 fn missing_transactions_are_noticed() {
     let files = Files::new();
     files.log(1..=10);
@@ -181,7 +195,8 @@ fn a_new_epoch_does_not_hide_a_gap() {
     let stopped = (10, 10, Some("log.100000001".to_owned()));
     assert_eq!(files.restored(), stopped);
     for (digest, expected) in [(digest + 1, stopped), (digest, (1 << 32 | 3, 13, None))] {
-        let digest = [&crate::transaction::DIGEST_VERSION.to_be_bytes()[..], &digest.to_be_bytes()].concat();
+        let digest =
+            [&zke_wire::transaction::DIGEST_VERSION.to_be_bytes()[..], &digest.to_be_bytes()].concat();
         let records = [record(1 << 32 | 1), record(1 << 32 | 2), record_with(1 << 32 | 3, &digest)].concat();
         fs::write(files.path("log.100000001"), [&crate::log::header()[..], &records].concat()).unwrap();
         assert_eq!(files.restored(), expected);

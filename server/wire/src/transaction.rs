@@ -1,13 +1,14 @@
-//! Decodes the transactions in ZooKeeper's log.
+//! Decodes the transactions in ZooKeeper's log and between its servers.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use zke_wire::{Acl, DecodeError, Reader};
+
+use crate::{Acl, DecodeError, Reader};
 
 /// The change that a ZooKeeper server made at one zxid.
 #[derive(Debug)]
-pub(crate) struct Transaction {
+pub struct Transaction {
     pub session: i64,
     pub zxid: i64,
     pub time_ms: i64,
@@ -17,7 +18,7 @@ pub(crate) struct Transaction {
 }
 
 #[derive(Debug)]
-pub(crate) enum Change {
+pub enum Change {
     /// No change, because the request was refused.
     Nothing,
     CreateSession {
@@ -51,13 +52,13 @@ pub(crate) enum Change {
 }
 
 /// The only version of the digest that releases of ZooKeeper write.
-pub(crate) const DIGEST_VERSION: i32 = 2;
+pub const DIGEST_VERSION: i32 = 2;
 /// The size of a digest's version and value.
 const DIGEST_BYTES: usize = 12;
 /// The owner that marks a container.
 const CONTAINER: i64 = i64::MIN;
 /// The bits that mark the owner of a TTL node.
-pub(crate) const TTL: i64 = 0xff << 56;
+pub const TTL: i64 = 0xff << 56;
 
 /// The types of transactions. Some of them are not requests of clients.
 mod kind {
@@ -97,6 +98,11 @@ impl Transaction {
         };
         Ok(Transaction { session, zxid, time_ms, change, digest })
     }
+}
+
+/// Whether the transaction `zxid` can come directly after `last`. The numbers have no gaps, and begin at 1 in each epoch.
+pub fn is_next(last: i64, zxid: i64) -> bool {
+    Some(zxid) == last.checked_add(1) || (zxid >> 32 > last >> 32 && zxid as u32 == 1)
 }
 
 impl Change {
