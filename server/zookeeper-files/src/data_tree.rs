@@ -49,6 +49,10 @@ impl DataTree {
         self.nodes.iter().map(|(path, node)| (path.as_str(), node))
     }
 
+    pub fn has_node(&self, path: &str) -> bool {
+        self.nodes.contains_key(path)
+    }
+
     pub fn into_nodes(self) -> impl ExactSizeIterator<Item = (String, Node)> {
         self.nodes.into_iter()
     }

@@ -9,6 +9,7 @@ mod missing;
 mod progress;
 mod replay;
 mod snapshot_file;
+mod tail;
 #[cfg(test)]
 mod tests;
 
@@ -105,6 +106,10 @@ pub enum DirectoryError {
     NotASnapshot { path: PathBuf, what: &'static str },
     #[error("{damage}. Download or copy the snapshot again, or use another one")]
     DamagedSnapshot { damage: FileDamage },
+    #[error(
+        "{paths:?} must contain one dataDir of ZooKeeper with its file myid, and its dataLogDir if it has one"
+    )]
+    NoServer { paths: Vec<PathBuf> },
 }
 
 fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> DirectoryError {

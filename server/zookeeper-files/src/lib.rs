@@ -21,6 +21,6 @@ pub use data_tree::{DataTree, Node, Stat};
 pub use directory::{
     Directory, DirectoryError, FileDamage, Loss, Position, Progress, Restored, restore_snapshot_file,
 };
-pub use snapshot::{Snapshot, TreeDigest};
+pub use snapshot::{Part, Snapshot, TreeDigest};
 pub use writing::write_directory;
 pub use zke_wire::session_password;

@@ -49,6 +49,11 @@ impl Log {
     /// Returns the next transaction, or `None` at the end. An incomplete record is the end of the log: the server
     /// stopped before it acknowledged that transaction.
     pub fn next(&mut self) -> Result<Option<(u64, Transaction)>, Damage> {
+        Ok(self.next_with_bytes()?.map(|(offset, transaction, _)| (offset, transaction)))
+    }
+
+    /// Like [`next`](Self::next), and also returns the encoded transaction.
+    pub fn next_with_bytes(&mut self) -> Result<Option<(u64, Transaction, Bytes)>, Damage> {
         let offset = self.offset;
         let Some((checksum, payload)) = framed(&self.rest) else {
             return if holds_record(self.rest.get(1..).unwrap_or_default()) {
@@ -67,10 +72,11 @@ impl Log {
         }
         let payload = self.rest.slice_ref(payload);
         let record_bytes = PREFIX_BYTES + payload.len() + 1;
-        let transaction = Transaction::read(payload).map_err(|error| Damage::record(offset, &error))?;
+        let transaction =
+            Transaction::read(payload.clone()).map_err(|error| Damage::record(offset, &error))?;
         self.rest.advance(record_bytes);
         self.offset += record_bytes as u64;
-        Ok(Some((offset, transaction)))
+        Ok(Some((offset, transaction, payload)))
     }
 }
 

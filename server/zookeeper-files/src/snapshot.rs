@@ -43,6 +43,36 @@ pub struct TreeDigest {
     pub value: i64,
 }
 
+/// One item of a snapshot. All sessions come first, and each parent comes before its children.
+#[derive(Debug)]
+pub enum Part {
+    Session { id: i64, timeout_ms: i32 },
+    Node { path: String, node: Node },
+}
+
+impl Part {
+    /// Reads the sessions and nodes that a leader sends to another server: a snapshot without header and checksums.
+    ///
+    /// # Errors
+    /// [`Damage`], also with the text of an error of `take`.
+    pub fn read_all(
+        from: impl BufRead,
+        take: &mut dyn FnMut(Part) -> Result<(), &'static str>,
+    ) -> Result<(), Damage> {
+        read_parts(&mut Stream::new(from), take)
+    }
+
+    /// # Errors
+    /// Those of [`DataTree::add_node`].
+    pub fn add_to(self, tree: &mut DataTree) -> Result<(), &'static str> {
+        match self {
+            Part::Session { id, timeout_ms } => tree.add_session(id, timeout_ms),
+            Part::Node { path, node } => tree.add_node(path, node)?,
+        }
+        Ok(())
+    }
+}
+
 impl Snapshot {
     /// Reads a snapshot, which must be decompressed.
     ///
@@ -71,22 +101,7 @@ impl Snapshot {
         }
         let (_version, _database) = (from.int()?, from.long()?);
         let mut tree = DataTree::default();
-        for _ in 0..from.int()? {
-            let id = from.long()?;
-            tree.add_session(id, from.int()?);
-        }
-        let lists = read_lists(&mut from)?;
-        loop {
-            let offset = from.offset();
-            let path = from.text()?;
-            if path == END {
-                break;
-            }
-            let data = from.buffer()?.map(Vec::into_boxed_slice);
-            let acl = lists.get(&from.long()?).cloned();
-            let node = Node { data, acl, stat: read_stat(&mut from)? };
-            tree.add_node(path, node).map_err(|what| Damage::at(offset, what))?;
-        }
+        read_parts(&mut from, &mut |part| part.add_to(&mut tree))?;
         if tree.nodes().len() == 0 {
             return Err(Damage::at(from.offset(), "there is no root node"));
         }
@@ -156,6 +171,28 @@ impl Snapshot {
             to.seal()?;
         }
         to.to.flush()
+    }
+}
+
+fn read_parts<R: BufRead>(
+    from: &mut Stream<R>,
+    take: &mut dyn FnMut(Part) -> Result<(), &'static str>,
+) -> Result<(), Damage> {
+    for _ in 0..from.int()? {
+        take(Part::Session { id: from.long()?, timeout_ms: from.int()? })
+            .map_err(|what| Damage::at(from.offset(), what))?;
+    }
+    let lists = read_lists(from)?;
+    loop {
+        let offset = from.offset();
+        let path = from.text()?;
+        if path == END {
+            return Ok(());
+        }
+        let data = from.buffer()?.map(Vec::into_boxed_slice);
+        let acl = lists.get(&from.long()?).cloned();
+        let node = Node { data, acl, stat: read_stat(from)? };
+        take(Part::Node { path, node }).map_err(|what| Damage::at(offset, what))?;
     }
 }
 
