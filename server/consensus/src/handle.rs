@@ -10,6 +10,7 @@
 
 pub(crate) mod administration;
 mod first_start;
+mod follow;
 pub(crate) mod restoration;
 pub(crate) mod start;
 pub(crate) mod status;

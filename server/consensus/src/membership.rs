@@ -171,6 +171,11 @@ impl<R: AsyncRuntime> Core<R> {
         let outcome = R::timeout(CHANGE_DEADLINE, outcome).await.map_err(|_| AdminError::Timeout)?;
         outcome.map_err(failed)
     }
+
+    /// Whether the ensemble is meant to follow ZooKeeper, and its log does not say so yet.
+    pub(crate) fn must_begin_to_follow(&self) -> bool {
+        self.options.follows && self.replica.summary().may_begin_to_follow
+    }
 }
 
 pub(crate) fn config_index(membership: &RaftStoredMembership) -> LogIndex {

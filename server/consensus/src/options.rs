@@ -42,6 +42,8 @@ pub struct Options {
     /// Whether clients are admitted as soon as there is a leader. Set for an ensemble without an operator; otherwise
     /// the operator decides.
     pub serve_at_once: bool,
+    /// Whether a new ensemble follows ZooKeeper. No client is admitted before that is in the log.
+    pub follows: bool,
     /// The settings that this member writes into entries while it leads.
     pub settings: Settings,
     pub configured: Configured,
@@ -76,6 +78,7 @@ impl Default for Options {
             keep_entries: 20_000,
             cpu_limit_cores: None,
             serve_at_once: false,
+            follows: false,
             settings: Settings::default(),
             configured: Configured::Nowhere,
             replace_blank_disks: true,

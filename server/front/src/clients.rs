@@ -253,6 +253,7 @@ impl<R: AsyncRuntime> Clients<R> {
             self.hub.serve(now == Serving::Yes && !self.stop.is_cancelled());
             // A member that lags or catches up has a quorum, so its clients can use another member.
             let may_read = self.options.read_only_mode
+                && !self.member.is_following()
                 && matches!(now, Serving::No(NotServing::NoLease | NotServing::NoLeader));
             tokio::select! {
                 biased;

@@ -19,6 +19,7 @@ mod digest;
 mod entries;
 #[cfg(feature = "fault")]
 pub mod fault;
+mod follow;
 #[cfg(any(test, fuzzing))]
 pub mod hostile;
 mod migration;
@@ -37,9 +38,13 @@ pub use entries::command::{Command, RAISE_EPOCH_MAX, WriteOp};
 pub use entries::configuration::{CONFIG_PATH, Configuration, Reconfig};
 pub use entries::ids::{EnsembleId, LogIndex, MemberId, Origin, ParseIdError, Term};
 pub use entries::level::{
-    ApplyLevelTooNew, KEEPER_LEVEL, OLDEST_APPLY_LEVEL, SUBTREE_LEVEL, expect_apply_level, newest_apply_level,
+    ApplyLevelTooNew, FOLLOW_LEVEL, KEEPER_LEVEL, OLDEST_APPLY_LEVEL, SUBTREE_LEVEL, expect_apply_level,
+    newest_apply_level,
 };
 pub use entries::proposal::{CorruptProposal, Proposal, Settings};
+pub use follow::proof::Proof;
+pub use follow::step::{CopiedNode, CopyStep, FollowStep};
+pub use follow::{CopyState, Finding, Follow, Notes, OUT_OF_TURN, TakeOver};
 pub use migration::builder::{InvalidNode, StateBuilder, is_session_id};
 pub use migration::new_ensemble::{EPOCH_MARGIN, FIRST_INDEX, NewEnsembleError};
 pub use migration::stored::StoredNode;

@@ -24,7 +24,9 @@ use crate::acl::list_record::{self, ListWriter};
 use crate::acl::table::AclTable;
 use crate::codec::BufMutExt;
 use crate::collections::capture::OriginalSlot;
+use crate::entries::level::FOLLOW_LEVEL;
 use crate::entries::level::{BOUNDED_APPLY_LEVEL, CONFIG_DATA_LEVEL, SUBTREE_LEVEL};
+use crate::follow::codec::Field as _;
 use crate::state::State;
 use crate::state::session::IdentifiedSessions;
 use crate::tree::Tree;
@@ -90,8 +92,7 @@ impl State {
     pub fn snapshot_bytes(&self) -> u64 {
         let (facts, acls) = (&self.facts, &self.tree.acls);
         let config_bytes = facts.overwritten_config.as_ref().map_or(0, Bytes::len);
-        let facts_bytes =
-            facts.retired.len() * size_of::<u64>() + config_bytes + facts.restores.record_bytes();
+        let facts_bytes = facts.retired.len() * size_of::<u64>() + config_bytes + facts.moves_bytes();
         let head = FIXED_BYTES + facts_bytes as u64;
         let lists = lists_bytes(facts.apply_level, acls);
         let nodes = NODE_BYTES * self.tree.len() as u64 + self.tree.size_bytes();
@@ -262,6 +263,9 @@ impl State {
         }
         if facts.apply_level >= SUBTREE_LEVEL {
             facts.restores.write(out);
+        }
+        if facts.apply_level >= FOLLOW_LEVEL {
+            facts.follow.put(out);
         }
     }
 }

@@ -31,6 +31,7 @@ use crate::entries::configuration::{CONFIG_PATH, CONFIG_VERSION, Configuration};
 use crate::entries::ids::{LogIndex, MemberId, Origin, Term};
 use crate::entries::level::{AGE_LEVEL, IDENTITIES_LEVEL, OLDEST_APPLY_LEVEL, scheme_level};
 use crate::entries::proposal::{Proposal, Settings};
+use crate::follow::Follow;
 use crate::subtree::runs::Runs;
 use crate::tree::owner::Owner;
 use crate::tree::quota::OverQuota;
@@ -77,6 +78,8 @@ pub(crate) struct Facts {
     pub overwritten_config: Option<Bytes>,
     /// The restores of subtrees. Empty before apply level 6.
     pub restores: Runs,
+    /// `None` unless the ensemble began as a follower of ZooKeeper, which needs apply level 8.
+    pub follow: Option<Arc<Follow>>,
 }
 
 impl Facts {
@@ -95,7 +98,13 @@ impl Facts {
         let digest = self.retired.iter().fold(digest, |digest, member| digest.word(member.0));
         let digest = self.overwritten_config.iter().fold(digest, |digest, text| digest.bytes(text));
         let digest = self.restores.digest().into_iter().fold(digest, Digest::word);
+        let digest = self.follow.iter().fold(digest, |digest, follow| digest.bytes(&follow.encoded()));
         digest.word(tree_digest).word(sessions.digest()).word(marks.digest()).value()
+    }
+
+    /// An upper bound of what a snapshot needs for the restores of subtrees and for the move from ZooKeeper.
+    pub fn moves_bytes(&self) -> usize {
+        self.restores.record_bytes() + self.follow.as_ref().map_or(0, |follow| follow.record_bytes())
     }
 
     fn now(&self) -> Now {
@@ -129,6 +138,7 @@ impl State {
             retired: BTreeSet::new(),
             overwritten_config: None,
             restores: Runs::default(),
+            follow: None,
         };
         Self::of_parts(tree_of_fresh_zookeeper(), Sessions::new(), Marks::default(), facts)
     }
@@ -148,7 +158,7 @@ impl State {
     /// its commands. The first entry of a higher term raises the epoch of the zxid by one. The
     /// entry itself uses no zxid.
     pub fn begin_entry(&mut self, index: LogIndex, term: Term) {
-        if term > self.facts.applied.1 {
+        if term > self.facts.applied.1 && !self.is_following() {
             self.facts.zxid = Zxid::new(self.facts.zxid.epoch() + 1, first_counter());
         }
         self.facts.applied = (index, term);
@@ -297,6 +307,8 @@ impl State {
         scratch: &mut Scratch,
     ) -> Result<Reply, ErrorCode> {
         match *command {
+            _ if self.is_following() && command.changes_data() => Err(ErrorCode::NotReadOnly),
+            Command::Follow(ref step) => self.follow_step(step, scratch).map(|()| Reply::Done),
             Command::Client { session, attach_epoch, ref identities, op: WriteOp::Reconfig(ref change) } => {
                 let configuration = self.configuration();
                 let transaction = self.begin_transaction(scratch);
@@ -365,9 +377,9 @@ impl State {
         }
     }
 
-    /// Uses the next zxid. If the counter overflows, this also raises the epoch.
+    /// Uses the next zxid, unless ZooKeeper assigns them. If the counter overflows, this also raises the epoch.
     pub(crate) fn begin_transaction<'a>(&'a mut self, scratch: &'a mut Scratch) -> Transaction<'a> {
-        self.facts.zxid = Zxid(self.facts.zxid.0 + 1);
+        self.facts.zxid = Zxid(self.facts.zxid.0 + i64::from(!self.is_following()));
         Transaction {
             tree: &mut self.tree,
             sessions: &mut self.sessions,

@@ -14,6 +14,7 @@ pub(crate) mod owner;
 pub(crate) mod quota;
 pub(crate) mod quota_text;
 pub(crate) mod record;
+mod walk;
 pub(crate) mod wide;
 
 use std::collections::{BTreeMap, BTreeSet};

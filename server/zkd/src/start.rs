@@ -379,6 +379,7 @@ fn setup(
             snapshot_log_bytes: config.snap_size_limit,
             cpu_limit_cores: container::cpu_limit_cores(),
             serve_at_once: !managed,
+            follows: false,
             settings: config.replicated(),
             configured: members.configured(config),
             replace_blank_disks: config.replace_emptied_servers,

@@ -94,6 +94,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     /// Sets whether the ensemble accepts clients. The value is replicated, and stays until the next call.
     pub async fn set_serving(&self, control_epoch: u64, serving: bool) -> Result<(), AdminError> {
         self.parts.core.expect_control(control_epoch).await?;
+        self.begin_to_follow().await?;
         match self.parts.core.commit(Command::SetServing { control_epoch, serving }).await? {
             Ok(_) => Ok(()),
             other => Err(unexpected(other)),

@@ -58,7 +58,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     async fn expire_sessions(&self, term: u64, elapsed_ms: u64, step_ms_max: u64) {
         // No session expires while the ensemble refuses clients. When it accepts them, each session gets its full
         // timeout.
-        if !self.core.replica.summary().serving {
+        if !self.core.replica.summary().is_open() {
             self.in_term(term, |state| state.sessions.restart_all());
             return;
         }
@@ -101,7 +101,13 @@ impl<R: AsyncRuntime> Leadership<R> {
             let now_ms = clock.boot_ms();
             // Until the removals are applied, each search would find the same nodes again.
             let is_removing = last_removal.is_some_and(|last| proposals.outstanding().contains(&last));
-            let search = |from| if is_removing { None } else { self.search_expired(from) };
+            let search = |from| {
+                if is_removing || self.core.replica.summary().is_following() {
+                    None
+                } else {
+                    self.search_expired(from)
+                }
+            };
             for path in reaper.check(now_ms.saturating_sub(before_ms), search) {
                 // Client writes have priority. The next search finds the node again.
                 let Ok(sequence) = proposals.propose(Command::DeleteContainer { path }) else { break };

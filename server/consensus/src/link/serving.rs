@@ -28,6 +28,13 @@ pub enum Serving {
     No(NotServing),
 }
 
+impl Serving {
+    /// Whether the member does its part: it serves clients, or would do so after a take-over.
+    pub fn is_ready(self) -> bool {
+        matches!(self, Serving::Yes | Serving::No(NotServing::Following))
+    }
+}
+
 /// The reason why a member does not accept clients. If there are several, the first one in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotServing {
@@ -52,6 +59,8 @@ pub enum NotServing {
          disk, network or CPU is too slow"
     )]
     Lagging,
+    #[error("the ensemble follows ZooKeeper, and accepts clients after zke take-over")]
+    Following,
     #[error("this process is stopping")]
     Stopping,
 }
@@ -135,7 +144,7 @@ impl<R: AsyncRuntime> ServingState<R> {
         let has_lagged = self.serving.get() == Serving::No(NotServing::Lagging);
         let still_hangs = has_lagged && self.flushes.without_progress_ms() > HANG_MS_MAX;
         if !still_hangs && self.lease_holds() {
-            return None;
+            return self.core.replica.summary().is_following().then_some(NotServing::Following);
         }
         Some(if self.has_quorum() { NotServing::Lagging } else { NotServing::NoLease })
     }

@@ -84,6 +84,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
         };
         if self.core.options.serve_at_once
             && !serving
+            && !self.core.must_begin_to_follow()
             && !self.has_other_name()
             && self.has_majority_of_file()
         {

@@ -49,6 +49,7 @@ fn is_for_the_leader(command: &Command) -> bool {
         | Command::AttachSession { .. }
         | Command::CloseSession { .. }
         | Command::Restore(_)
+        | Command::Follow(_)
         | Command::Refused { .. } => false,
         Command::DeleteContainer { .. }
         | Command::SetServing { .. }

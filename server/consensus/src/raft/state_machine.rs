@@ -135,6 +135,10 @@ fn closed_sessions(entries: &[Committed]) -> usize {
 }
 
 fn operations(command: &Command) -> usize {
+    if let Command::Follow(_) = command {
+        // Each of its transactions can close a session.
+        return SMALL_OPERATIONS_MAX + 1;
+    }
     if let Command::Restore(batch) = command {
         return 1 + batch.nodes.len();
     }

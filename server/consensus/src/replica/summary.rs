@@ -5,8 +5,9 @@
 //! last complete entry.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use zke_tree::{Age, Command, MemberId, Origin, Proposal, State};
+use zke_tree::{Age, Command, Follow, MemberId, Origin, Proposal, State};
 use zke_wire::Zxid;
 
 /// Small facts about the state, copied after each entry.
@@ -22,6 +23,8 @@ pub(crate) struct StateSummary {
     pub ttl_nodes: usize,
     /// An upper bound of the size of a snapshot.
     pub snapshot_bytes: u64,
+    pub follow: Option<Arc<Follow>>,
+    pub may_begin_to_follow: bool,
     retired: BTreeSet<MemberId>,
     marks: BTreeMap<Origin, u64>,
 }
@@ -37,6 +40,8 @@ impl StateSummary {
             age: state.now().age,
             ttl_nodes: state.ttl_nodes(),
             snapshot_bytes: state.snapshot_bytes(),
+            follow: state.follow().cloned(),
+            may_begin_to_follow: state.may_begin_to_follow(),
             retired: state.retired().clone(),
             marks: state.marks().collect(),
         }
@@ -58,7 +63,17 @@ impl StateSummary {
         self.age = state.now().age;
         self.ttl_nodes = state.ttl_nodes();
         self.snapshot_bytes = state.snapshot_bytes();
+        (self.follow, self.may_begin_to_follow) = (state.follow().cloned(), state.may_begin_to_follow());
         self.marks.insert(proposal.origin, state.mark(proposal.origin));
+    }
+
+    pub fn is_following(&self) -> bool {
+        self.follow.as_ref().is_some_and(|follow| follow.is_active())
+    }
+
+    /// Whether sessions may expire: only while clients can reach the ensemble.
+    pub fn is_open(&self) -> bool {
+        self.serving && !self.is_following()
     }
 
     /// Whether this id was retired and may never be used again.

@@ -101,6 +101,11 @@ impl Archives {
         let index = barrier.map_err(|_| AdminError::NotCurrent)?.map_err(failed)?;
         let applied = R::timeout(CATCH_UP_DEADLINE, core.replica.wait_applied(index)).await;
         applied.map_err(|_| AdminError::NotCurrent)?;
+        if core.replica.summary().is_following() {
+            return Err(precondition(
+                "this ensemble follows ZooKeeper, so back up ZooKeeper until the take-over",
+            ));
+        }
         let replica = core.replica.clone();
         let (captured, turn) =
             self.run(turn, move |snapshots| snapshots.capture(&replica).map_err(failed)).await?;

@@ -5,6 +5,7 @@ use zke_wire::{Acl, ErrorCode, Id, SessionId, Zxid};
 
 use crate::entries::configuration::Reconfig;
 use crate::entries::ids::MemberId;
+use crate::follow::step::FollowStep;
 use crate::subtree::batch::RestoreBatch;
 
 /// One step of the state machine. It contains everything that its result depends on, besides the
@@ -73,6 +74,8 @@ pub enum Command {
     /// Restores nodes from a backup, all at one zxid. It may be proposed only from apply level 6 on, because earlier
     /// versions cannot decode it.
     Restore(Box<RestoreBatch>),
+    /// A step of an ensemble that follows ZooKeeper. It may be proposed only from apply level 8 on.
+    Follow(Box<FollowStep>),
 }
 
 impl Command {
@@ -83,6 +86,19 @@ impl Command {
             Command::Client { session, op, .. } | Command::Write { session, op, .. } => Some((*session, op)),
             _ => None,
         }
+    }
+
+    /// Whether the command can change the nodes of clients, the sessions or the epoch.
+    pub(crate) fn changes_data(&self) -> bool {
+        use Command::{
+            AttachSession, Client, CloseSession, CreateSession, DeleteContainer, Identify, RaiseEpoch,
+            Restore, Write,
+        };
+        matches!(self, Client { .. } | Write { .. } | DeleteContainer { .. } | Restore(_) | RaiseEpoch { .. })
+            || matches!(
+                self,
+                CreateSession { .. } | AttachSession { .. } | Identify { .. } | CloseSession { .. }
+            )
     }
 
     /// The approximate size of the command in the log, used to split batches.
@@ -100,6 +116,7 @@ impl Command {
             }
             Command::Write { op, .. } => FIXED_BYTES + op.size_hint(),
             Command::Restore(batch) => batch.size_hint(),
+            Command::Follow(step) => FIXED_BYTES + step.data_bytes(),
             _ => FIXED_BYTES,
         }
     }

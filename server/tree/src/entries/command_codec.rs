@@ -10,6 +10,7 @@ use crate::codec::{BufMutExt, Malformed, Reader};
 use crate::entries::command::{Command, WriteOp};
 use crate::entries::configuration::Reconfig;
 use crate::entries::ids::MemberId;
+use crate::follow::codec::Field;
 use crate::subtree::batch::RestoreBatch;
 
 mod tag {
@@ -42,6 +43,7 @@ mod tag {
     pub const RAISE_APPLY_LEVEL: u8 = 70;
     pub const KEEP_TIME: u8 = 71;
     pub const RESTORE: u8 = 72;
+    pub const FOLLOW: u8 = 73;
 }
 
 impl Command {
@@ -118,6 +120,10 @@ impl Command {
                 out.put_u32(*to);
             }
             Self::KeepTime {} => out.put_u8(tag::KEEP_TIME),
+            Self::Follow(step) => {
+                out.put_u8(tag::FOLLOW);
+                step.put(out);
+            }
             Self::Restore(batch) => {
                 out.put_u8(tag::RESTORE);
                 batch.write(out);
@@ -178,6 +184,7 @@ impl Command {
             tag::RAISE_APPLY_LEVEL => Self::RaiseApplyLevel { to: from.u32("apply level")? },
             tag::KEEP_TIME => Self::KeepTime {},
             tag::RESTORE => Self::Restore(Box::new(RestoreBatch::read(from)?)),
+            tag::FOLLOW => Self::Follow(Box::new(Field::get(from)?)),
             _ => return Err(from.malformed("unknown command tag")),
         })
     }

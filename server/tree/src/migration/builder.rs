@@ -131,14 +131,14 @@ fn count_past(tree: &mut Tree, parent: Place, child: &str) {
     }
 }
 
-fn recount(tree: &mut Tree, path: &str) {
+pub(crate) fn recount(tree: &mut Tree, path: &str) {
     if let Some((place, _, usage)) = quota::begun(tree, path) {
         tree.refill(place, &usage);
     }
 }
 
 /// Whether a new ZooKeeper has this node.
-fn is_fresh(path: &str) -> bool {
+pub(crate) fn is_fresh(path: &str) -> bool {
     matches!(path, "" | "/zookeeper" | "/zookeeper/quota" | "/zookeeper/config")
 }
 

@@ -4,6 +4,8 @@
 //! else that the old ensemble agreed on is removed: sessions with their ephemeral nodes, proposer
 //! marks, retired ids, and the operator's control epoch.
 
+use std::sync::Arc;
+
 use zke_wire::{SessionId, Zxid};
 
 use crate::entries::command::{Command, RAISE_EPOCH_MAX};
@@ -47,6 +49,9 @@ impl State {
     /// [`NewEnsembleError`]. The state must not be used afterwards.
     pub fn begin_new_ensemble(&mut self, seen: u64) -> Result<(), NewEnsembleError> {
         self.begin_with_sessions(seen)?;
+        if self.is_following() {
+            return Ok(());
+        }
         let sessions: Vec<(SessionId, u32)> =
             self.sessions.iter().map(|session| (session.id, session.attach_epoch)).collect();
         for (session, attach_epoch) in sessions {
@@ -78,6 +83,10 @@ impl State {
         self.facts.control_epoch = 0;
         self.facts.retired.clear();
         self.facts.overwritten_config = None;
+        if let Some(follow) = self.facts.follow.as_mut().filter(|follow| follow.is_active()) {
+            // ZooKeeper still owns the data, so a recovered ensemble copies it again.
+            *follow = Arc::default();
+        }
         self.marks = Marks::default();
         // Clear the server list of the old ensemble, so that clients do not connect to those servers.
         if let Some(place) = self.tree.find(CONFIG_PATH) {

@@ -16,7 +16,8 @@ use crate::codec::{Malformed, Reader};
 use crate::collections::arena::{Arena, Slot};
 use crate::entries::age::Age;
 use crate::entries::ids::{LogIndex, MemberId, Term};
-use crate::entries::level::{CONFIG_DATA_LEVEL, NEWEST_APPLY_LEVEL, SUBTREE_LEVEL};
+use crate::entries::level::{CONFIG_DATA_LEVEL, FOLLOW_LEVEL, NEWEST_APPLY_LEVEL, SUBTREE_LEVEL};
+use crate::follow::codec::Field;
 use crate::snapshot::{FRAME_HEADER_LEN, VERSION, VERSION_WRITTEN_OUT, kind};
 use crate::state::marks::Marks;
 use crate::state::session::{Session, Sessions};
@@ -349,12 +350,14 @@ fn read_facts(from: &mut Reader) -> Result<Facts, Malformed> {
         age: Age::ZERO,
         overwritten_config: None,
         restores: Runs::default(),
+        follow: None,
     };
     let age = if facts.has_age() { Age::from_ms(from.u64("age")?) } else { Age::ZERO };
     let is_overwritten = apply_level >= CONFIG_DATA_LEVEL && from.bool("overwritten configuration")?;
     let overwritten_config = is_overwritten.then(|| from.bytes("configuration")).transpose()?;
     let restores = if apply_level >= SUBTREE_LEVEL { Runs::read(from)? } else { Runs::default() };
-    Ok(Facts { age, overwritten_config, restores, ..facts })
+    let follow = if apply_level >= FOLLOW_LEVEL { Field::get(from)? } else { None };
+    Ok(Facts { age, overwritten_config, restores, follow, ..facts })
 }
 
 fn read_identities(from: &mut Reader, sessions: &mut Sessions) -> Result<(), Malformed> {

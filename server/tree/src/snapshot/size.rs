@@ -40,7 +40,7 @@ impl RestoredSize {
     /// [`CorruptSnapshot`] if bytes are missing. The digest is not checked.
     pub fn finish(self) -> Result<u64, CorruptSnapshot> {
         let (facts, _) = self.frames.end()?;
-        let head = FIXED_BYTES + facts.restores.record_bytes() as u64;
+        let head = FIXED_BYTES + facts.moves_bytes() as u64;
         Ok(head + lists_bytes(facts.apply_level, &self.sums.acls) + self.sums.bytes)
     }
 }

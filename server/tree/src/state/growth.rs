@@ -34,6 +34,7 @@ impl Command {
             Command::CreateSession { .. } => SESSION_BYTES,
             Command::Identify { identities, .. } => LIST_BYTES + identities.iter().map(id_bytes).sum::<u64>(),
             Command::Restore(batch) => batch.request.record_bytes() as u64 + restored_bytes(batch, state),
+            Command::Follow(step) => GROWTH_PER_BYTE_MAX * step.data_bytes() as u64,
             _ => self.client_write().map_or(0, |(_, op)| op_bytes(op, state)),
         }
     }
@@ -91,6 +92,7 @@ impl State {
         match command {
             Command::CreateSession { .. } => self.sessions_bytes() > sessions_bytes_max,
             Command::Restore(batch) => restored_bytes(batch, Some(self)) > 0,
+            Command::Follow(step) => step.data_bytes() > 0,
             _ => command.client_write().is_some_and(|(_, op)| op_bytes(op, Some(self)) > 0),
         }
     }

@@ -12,7 +12,7 @@ use zke_storage::log::{LogInspection, SegmentFacts};
 use zke_storage::{
     Disk, Entry, Identity, LogId, Payload, ReadOnlyDisk, SnapshotFingerprint, SnapshotStore, StorageError,
 };
-use zke_tree::{Command, Proposal, SnapshotReader, State, WriteOp};
+use zke_tree::{Command, FollowStep, Proposal, SnapshotReader, State, WriteOp};
 
 /// Entries are read from the files in pieces of this size.
 const ENTRIES_BYTES: usize = 4 << 20;
@@ -299,6 +299,11 @@ impl Display for CommandSummary<'_> {
             Command::Restore(batch) => {
                 write!(f, "restore {} nodes of {:?}", batch.nodes.len(), batch.request.path)
             }
+            Command::Follow(step) => f.write_str(match **step {
+                FollowStep::TakeOver { .. } => "take over from ZooKeeper",
+                FollowStep::Abort => "abort the take-over",
+                _ => "follow ZooKeeper",
+            }),
             Command::KeepTime {} => f.write_str("keep time"),
         }
     }
