@@ -8,7 +8,7 @@ groups:
   - alert: ZkeNoLeader
     expr: |
       (
-        max by (namespace, ensemble) (zkd_serving{job="zkd"}) == 0
+        max by (namespace, ensemble) (zkd_serving{job="zkd"} unless zkd_follow_active == 1) == 0
         or group by (namespace, ensemble) (zke_operator_ensemble_condition{type="Available", status="False"})
         or max by (namespace, ensemble) (up{job="zkd"}) == 0
         unless on (namespace, ensemble) zke_operator_ensemble_condition{type="Available", status="True"}
@@ -39,7 +39,7 @@ groups:
     expr: |
       group by (namespace, ensemble, pod) (
         up{job="zkd"} == 0
-        or zkd_serving{job="zkd"} == 0
+        or (zkd_serving{job="zkd"} == 0 unless zkd_follow_active == 1)
         or zke_operator_member_state{role!="Outside", state=~"Unreachable|Corrupt"}
       )
       unless on (namespace, ensemble)

@@ -4,7 +4,7 @@
   {{- $_ := set .spec.auth "usersSecretRef" (dict "name" (print (include "zke.fullname" .root) "-passwords")) }}
   {{- /* At its first start, Bitnami's image gives the root node to the serverUsers alone. An import keeps that ACL. */}}
   {{- if or .spec.auth.requireAuthentication (hasKey (.own.auth | default dict) "requireAuthentication") }}
-  {{- else if and .values.auth.client.serverUsers (not (.own.bootstrap).import) }}
+  {{- else if and .values.auth.client.serverUsers (not (or (.own.bootstrap).import (.own.bootstrap).follow)) }}
     {{- $_ := set .spec.auth "requireAuthentication" true }}
 auth: clients without a password are refused, because auth.client.serverUsers is set. To admit them, set ensemble.spec.auth.requireAuthentication to false.
   {{- else }}

@@ -5,6 +5,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::follow::FollowStatus;
+
 /// The prefix of the HTTP path of a question. The question's word follows it.
 pub const HTTP_PREFIX: &str = "/zke/";
 /// The header that an HTTP request must have. Browsers do not let a website send headers that begin with `Sec-`.
@@ -46,6 +48,9 @@ pub struct Summary {
     /// The member's role, as `Mode` in the answer to `srvr`.
     pub role: String,
     pub serving: bool,
+    /// Whether the member would serve, if its ensemble did not follow ZooKeeper.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub following: bool,
     /// The reason why the member does not serve, or another problem.
     pub problem: Option<String>,
     pub client_address: Option<String>,
@@ -65,6 +70,9 @@ pub struct Summary {
     pub closed_on_request: u64,
     /// The membership, including this member.
     pub peers: Vec<Peer>,
+    /// Only for an ensemble that began as a follower of ZooKeeper.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub follow: Option<FollowStatus>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -65,6 +65,7 @@ pub enum Method {
     CloseConnections,
     Inspect,
     Restart,
+    Follow,
 }
 
 impl StreamKind {
@@ -82,7 +83,7 @@ impl StreamKind {
 }
 
 impl Method {
-    pub const ALL: [Method; 18] = [
+    pub const ALL: [Method; 19] = [
         Method::Status,
         Method::LeaderStatus,
         Method::Bootstrap,
@@ -101,6 +102,7 @@ impl Method {
         Method::CloseConnections,
         Method::Inspect,
         Method::Restart,
+        Method::Follow,
     ];
 
     /// Returns the method that a gRPC request with this path calls. The variants have the names of `admin.proto`.
@@ -129,7 +131,7 @@ impl Role {
             Method::Status => &[Role::Operator, Role::Backup, Role::Restore],
             Method::Snapshot => &[Role::Backup],
             Method::Restore | Method::RestoreSubtree => &[Role::Restore],
-            Method::Inspect | Method::Restart => &[],
+            Method::Inspect | Method::Restart | Method::Follow => &[],
             Method::LeaderStatus
             | Method::Bootstrap
             | Method::CloseConnections

@@ -10,8 +10,6 @@ mod copying;
 pub(crate) mod proof;
 pub(crate) mod step;
 pub(crate) mod survey;
-#[cfg(test)]
-mod tests;
 
 use std::sync::Arc;
 

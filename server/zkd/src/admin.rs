@@ -20,11 +20,12 @@ use tokio_stream::wrappers::{ReceiverStream, UnixListenerStream};
 use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status, Streaming};
+use zke_admin::follow::REQUEST_BYTES_MAX;
 use zke_admin::roles::Method;
 use zke_admin::v1::admin_server::{Admin, AdminServer};
 use zke_admin::v1::{self as api};
 use zke_consensus::transport::grpc::Credentials;
-use zke_consensus::{AdminError, MemberHandle, MemberStatus, PeerNode, Role, Serving};
+use zke_consensus::{AdminError, MemberHandle, MemberStatus, NotServing, PeerNode, Role, Serving};
 use zke_net::causes::chain;
 use zke_net::incoming::{IdentityLimit, tls_incoming};
 use zke_net::tls::PeerInfo;
@@ -36,6 +37,8 @@ pub(crate) use front::Front;
 pub(crate) use reset::Reset;
 
 use crate::config::Listen;
+use crate::follow::report::{self, Paths};
+use crate::follow::requests;
 use crate::ports::listener;
 use crate::start::{self, Membership};
 
@@ -68,7 +71,7 @@ pub(crate) async fn serve(
             data_dir,
             resets,
         });
-        let server = Server::builder().add_service(service);
+        let server = Server::builder().add_service(service.max_decoding_message_size(REQUEST_BYTES_MAX));
         return server
             .serve_with_incoming(UnixListenerStream::new(socket))
             .await
@@ -165,7 +168,7 @@ impl Service {
         let status = daemon.clients.member.status();
         let disk_state = disk_state(&status);
         let (ready, not_ready_reason) = match status.serving {
-            Serving::Yes => (true, String::new()),
+            Serving::Yes | Serving::No(NotServing::Following) => (true, String::new()),
             Serving::No(reason) => (false, reason.to_string()),
         };
         let member = |(id, node): (&MemberId, &PeerNode)| api::Member {
@@ -176,6 +179,7 @@ impl Service {
         let (certificate_issue, trusted_cas_sha256) = self.certificates();
         let voter_set =
             |set: &Vec<MemberId>| api::VoterSet { member_ids: set.iter().map(|id| id.0).collect() };
+        let follow = daemon.clients.member.follow().map(|follow| report::status(&follow, Paths::Hidden));
         api::StatusResponse {
             disk_state: disk_state.into(),
             disk_detail: String::new(),
@@ -197,6 +201,7 @@ impl Service {
             not_ready_reason,
             stalled_reason: status.stalled.map(|reason| reason.to_string()).unwrap_or_default(),
             low_on_space: status.low_on_space,
+            follow: follow.and_then(|follow| serde_json::to_string(&follow).ok()).unwrap_or_default(),
             close_ticket: daemon.insight.close_ticket(),
             last_zxid: u64::try_from(status.last_zxid.0).unwrap_or(0),
             apply_level: status.apply_level,
@@ -461,6 +466,16 @@ impl Admin for Service {
         }
         daemon.restart.notify_one();
         Ok(Response::new(api::RestartResponse {}))
+    }
+
+    async fn follow(
+        &self,
+        request: Request<api::FollowMessage>,
+    ) -> Result<Response<api::FollowMessage>, Status> {
+        let daemon = &self.front(&request, Method::Follow)?.daemon;
+        Ok(Response::new(api::FollowMessage {
+            json: requests::answer(daemon, &request.get_ref().json).await?,
+        }))
     }
 
     type SnapshotStream = archives::Snapshot;

@@ -21,6 +21,7 @@ mod source;
 mod state_stream;
 mod status;
 mod subtree;
+mod tail;
 mod target;
 mod verify;
 mod volume;
@@ -29,6 +30,7 @@ use std::error::Error as _;
 use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
@@ -63,6 +65,11 @@ pub enum Command {
     Status(config::Arguments),
     /// Wait until another server accepts writes. The exit code is 1 after the timeout
     Reach(reach::Reach),
+    /// Print the end of the log of an Apache ZooKeeper server, for zke take-over
+    Tail(tail::Tail),
+    /// Keep a pod running, so that `tail` can be executed in it. The image has no other program
+    #[command(hide = true)]
+    Sleep { seconds: u64 },
 }
 
 /// The destination of a command's report, besides stderr.
@@ -87,6 +94,11 @@ pub fn run(command: Command) -> ExitCode {
         Command::Check { file } => return check(&file),
         Command::Status(arguments) => return status::run(&arguments),
         Command::Reach(reach) => return status::print(reach.run()),
+        Command::Tail(tail) => return status::print(tail.run()),
+        Command::Sleep { seconds } => {
+            std::thread::sleep(Duration::from_secs(seconds));
+            return ExitCode::SUCCESS;
+        }
     };
     let report = outcome.unwrap_or_else(|failure| Report::from(*failure));
     let written = report.print_and_write(report_to.report.as_deref());

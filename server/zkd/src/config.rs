@@ -9,6 +9,7 @@
 
 mod arguments;
 mod check;
+mod follow;
 pub mod kerberos;
 mod live;
 mod managed;
@@ -30,6 +31,7 @@ use std::path::{Path, PathBuf};
 
 pub use arguments::{Arguments, CommandLine};
 pub use check::{Report, check};
+pub use follow::{Followed, OldServer};
 pub(crate) use live::Live;
 pub use managed::{Managed, PeerTls};
 pub(crate) use security::is_digest;
@@ -101,6 +103,8 @@ pub struct Config {
     /// A second address for metrics alone, as for ZooKeeper's Prometheus provider.
     pub metrics_http: Option<Listen>,
     pub ensemble: Ensemble,
+    /// `zke.follow`: the ZooKeeper that a new ensemble follows until its take-over.
+    pub follow: Option<Followed>,
 }
 
 impl Config {

@@ -13,6 +13,7 @@ pub mod config;
 pub mod daemon;
 mod existing_data;
 mod files;
+mod follow;
 #[cfg(any(test, fuzzing))]
 pub mod hostile;
 pub mod monitoring;

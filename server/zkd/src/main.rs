@@ -22,7 +22,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const TERMINATION_LOG: &str = "/dev/termination-log";
 
 fn main() -> anyhow::Result<ExitCode> {
-    let CommandLine { serve, command } = CommandLine::parse();
+    let line = CommandLine::parse();
+    let (serve, command) = (line.serve(), line.command);
     if let Some(command) = command {
         return Ok(commands::run(command));
     }

@@ -41,6 +41,7 @@ use crate::config::{
 use crate::daemon::Daemon;
 use crate::existing_data::neighbours::Neighbours;
 use crate::existing_data::{conversion, keeper_node, old_data};
+use crate::follow;
 use crate::monitoring::{http, metrics};
 use crate::ports::accept::PortProtocol;
 use crate::ports::workers::{self, Workers};
@@ -261,6 +262,7 @@ async fn serve(
             leave(&member, clients).await;
             Err(refusal)
         }
+        refusal = follow::run(&daemon) => Err(refusal),
         reason = member.failed() => Err(anyhow::anyhow!("this server must stop: {reason}")),
     };
     clients.stop.cancel();
@@ -379,7 +381,7 @@ fn setup(
             snapshot_log_bytes: config.snap_size_limit,
             cpu_limit_cores: container::cpu_limit_cores(),
             serve_at_once: !managed,
-            follows: false,
+            follows: config.follow.is_some(),
             settings: config.replicated(),
             configured: members.configured(config),
             replace_blank_disks: config.replace_emptied_servers,

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 pub use zke_wire::StoredStat as Stat;
 use zke_wire::transaction::{Change, TTL, Transaction};
@@ -27,6 +27,13 @@ pub struct Node {
 }
 
 impl Node {
+    /// The access control list. In place of a missing one, a list that allows only the superuser.
+    pub fn acl_or_closed(&self) -> Arc<[Acl]> {
+        static CLOSED: LazyLock<Arc<[Acl]>> =
+            LazyLock::new(|| Arc::from([Acl { perms: 0, id: Id::anyone() }]));
+        Arc::clone(self.acl.as_ref().unwrap_or(&CLOSED))
+    }
+
     /// The address of the access control list. It identifies a shared list without reading its entries.
     pub(crate) fn acl_address(&self) -> Option<usize> {
         self.acl.as_deref().map(|list| list.as_ptr().addr())
@@ -150,9 +157,8 @@ impl DataTree {
 
     /// Gives each node without an access control list a list that allows only the superuser.
     pub(crate) fn close_lists(&mut self) {
-        let closed: Arc<[Acl]> = Arc::from([Acl { perms: 0, id: Id::anyone() }]);
         for node in self.nodes.values_mut() {
-            node.acl.get_or_insert_with(|| closed.clone());
+            node.acl = Some(node.acl_or_closed());
         }
     }
 

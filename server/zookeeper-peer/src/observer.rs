@@ -43,6 +43,7 @@ pub enum Event {
     },
     /// All transactions that were committed while the copy was written have arrived, so the copy is exact.
     Joined {
+        epoch: u32,
         configuration: String,
     },
     Heartbeat,
@@ -116,7 +117,10 @@ impl<S: Read + Write> Observer<S> {
             kind::NEW_LEADER => {
                 packet::write(self.stream.get_mut(), kind::ACK, packet.zxid, b"")?;
                 self.has_joined = true;
-                Ok(Some(Event::Joined { configuration: String::from_utf8_lossy(&packet.data).into_owned() }))
+                Ok(Some(Event::Joined {
+                    epoch: Zxid(packet.zxid).epoch(),
+                    configuration: String::from_utf8_lossy(&packet.data).into_owned(),
+                }))
             }
             kind::PING | kind::UP_TO_DATE => self.keep_alive().map(|()| Some(Event::Heartbeat)),
             _ => Err(PeerError::Unexpected("type of packet")),

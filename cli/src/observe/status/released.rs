@@ -23,6 +23,7 @@ fn released_optional_fields_of_the_status_keep_their_types() -> anyhow::Result<(
         last_backup: set(),
         operator: Some(Operator { operation: set(), doing, waiting_for: set(), needs_help: set(), warnings }),
         note: set(),
+        follow: None,
     };
     let mut fields = Interface::new("zke-json-status");
     fields.add_json("status", &to_value(overview)?);

@@ -7,6 +7,7 @@ use std::f64::consts::TAU;
 use axum::response::Response;
 use maud::{Markup, html};
 use zke_consensus::{MemberStatus, Serving};
+use zke_tree::Follow;
 
 use crate::context::RequestContext;
 use crate::layout::{Page, respond, table};
@@ -37,7 +38,8 @@ fn render(context: &RequestContext, status: &MemberStatus, members: &[Member]) -
             "This member does not answer, so the page is out of date. If its pod has restarted, open the tunnel again."
         }
         div #notices data-live {
-            @if let Serving::No(reason) = status.serving {
+            @if let Some(follow) = context.console.clients.member.follow() { (following(&follow)) }
+            @if let (Serving::No(reason), false) = (status.serving, status.serving.is_ready()) {
                 p.notice.bad { "Clients are not served here: " (reason) "." }
             } @else if let Some(reason) = &status.stalled {
                 p.notice.warn { "Writes are slow: " (reason) "." }
@@ -58,6 +60,22 @@ fn render(context: &RequestContext, status: &MemberStatus, members: &[Member]) -
         div #charts data-live { (chart::all(&history)) }
     };
     Page::new("Ensemble", body)
+}
+
+/// Describes a move from ZooKeeper. After the take-over, only a problem is shown.
+fn following(follow: &Follow) -> Markup {
+    html! {
+        @if follow.is_active() {
+            p.notice.bad[follow.proof.difference.is_some()] {
+                "This ensemble follows ZooKeeper, and accepts clients after " code { "zke take-over" } ". "
+                "State: " strong { (follow.phase()) } ". "
+                @if let Some(lag_ms) = follow.lag_ms() { "Lag: " (text::number(lag_ms)) " ms. " }
+                "Proof: " (follow.proof) "."
+            }
+        }
+        @if !follow.notes.problem.is_empty() { p.notice.bad { (follow.notes.problem) "." } }
+        @for warning in &follow.notes.warnings { p.notice.warn { "Before the take-over: " (warning.text) "." } }
+    }
 }
 
 fn row(member: &Member) -> Markup {

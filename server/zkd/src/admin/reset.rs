@@ -2,7 +2,6 @@
 
 use tokio::sync::mpsc;
 use tonic::Status;
-use zke_consensus::Serving;
 use zke_storage::{Identity, RealDisk, StorageError};
 use zke_tree::EnsembleId;
 
@@ -33,7 +32,7 @@ impl Reset {
                 "wrong member id: this disk is member {own:016x}"
             )));
         }
-        if status.is_some_and(|status| matches!(status.serving, Serving::Yes)) {
+        if status.is_some_and(|status| status.serving.is_ready()) {
             return Err(Status::failed_precondition(
                 "this member serves clients, so its ensemble has a majority",
             ));

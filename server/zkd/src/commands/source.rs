@@ -92,9 +92,10 @@ impl Files {
 fn unreadable(error: &DirectoryError) -> Box<Failure> {
     match error {
         DirectoryError::Io { path, source } => Failure::io(format_args!("read {}", path.display()), source),
-        DirectoryError::Nothing { .. } | DirectoryError::NoLog { .. } | DirectoryError::NoSnapshot { .. } => {
-            Failure::new(Reason::NotFound, error.to_string())
-        }
+        DirectoryError::Nothing { .. }
+        | DirectoryError::NoServer { .. }
+        | DirectoryError::NoLog { .. }
+        | DirectoryError::NoSnapshot { .. } => Failure::new(Reason::NotFound, error.to_string()),
         DirectoryError::StaleLogDir { .. } => Failure::new(Reason::InvalidRequest, error.to_string()),
         DirectoryError::NotASnapshot { .. }
         | DirectoryError::DamagedSnapshot { .. }

@@ -12,10 +12,26 @@ use crate::commands::Command;
 pub struct CommandLine {
     /// The settings of the server, used if no command is given.
     #[command(flatten)]
-    pub serve: Arguments,
+    serve: Arguments,
+
+    /// Make a new ensemble a live copy of these ZooKeeper servers, until `zke take-over`. Each is
+    /// `HOST[:CLIENT_PORT[:QUORUM_PORT]]`. The same as zke.follow in the configuration file
+    #[arg(long, value_name = "HOST,...")]
+    follow: Option<String>,
 
     #[command(subcommand)]
     pub command: Option<Command>,
+}
+
+impl CommandLine {
+    /// Returns the settings of the server.
+    pub fn serve(&self) -> Arguments {
+        let mut arguments = self.serve.clone();
+        arguments
+            .properties
+            .extend(self.follow.clone().map(|hosts| (format!("zookeeper.{}", super::follow::KEY), hosts)));
+        arguments
+    }
 }
 
 /// The settings of a server on the command line.

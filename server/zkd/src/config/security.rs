@@ -256,6 +256,18 @@ impl Tls {
                 .map_or(HANDSHAKES_MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX)),
         })
     }
+
+    pub(super) fn between_servers(key_store: Store, trust_store: Store) -> Self {
+        Self {
+            key_store,
+            key_file: None,
+            trust_store: Some(trust_store),
+            client_auth: ClientAuth::Need,
+            versions: Versions { tls12: false, tls13: true },
+            cipher_suites: Vec::new(),
+            handshakes_max: HANDSHAKES_MAX,
+        }
+    }
 }
 
 impl QuorumTls {
@@ -286,15 +298,7 @@ impl QuorumTls {
                  ssl.quorum.keyStore.location and ssl.quorum.trustStore.location",
             ));
         };
-        let stores = Tls {
-            key_store,
-            key_file: None,
-            trust_store: Some(trust_store),
-            client_auth: ClientAuth::Need,
-            versions: Versions { tls12: false, tls13: true },
-            cipher_suites: Vec::new(),
-            handshakes_max: HANDSHAKES_MAX,
-        };
+        let stores = Tls::between_servers(key_store, trust_store);
         // The conditions and defaults of `X509Util` in ZooKeeper 3.9.5.
         let is_fips = settings.take_as("fips-mode", Setting::bool)?.unwrap_or(true);
         let checks_callers =
@@ -327,7 +331,7 @@ impl Versions {
 
 impl Store {
     /// Takes the keys that begin with `prefix`.
-    fn take(settings: &mut Settings, prefix: &str) -> Result<Option<Self>, ConfigError> {
+    pub(super) fn take(settings: &mut Settings, prefix: &str) -> Result<Option<Self>, ConfigError> {
         let location = settings.take(&format!("{prefix}.location"));
         let kind = settings.take(&format!("{prefix}.type"));
         let password = settings.take(&format!("{prefix}.password"));

@@ -11,6 +11,7 @@ use zke_front::options::{Options, SessionTimeoutBounds};
 use zke_wire::keeper::Dialect;
 use zke_wire::{FrameDecoder, Host, Listen, Role, Server, ServerId};
 
+use super::follow::Followed;
 use super::managed::Managed;
 use super::security::{QuorumTls, Security};
 use super::settings::{Setting, Settings};
@@ -258,6 +259,7 @@ fn finish(
         console: settings.take_as("zke.console", read_console)?.unwrap_or_default(),
         shown_file: settings.shown_file(),
         metrics_http: take_metrics_http(settings, http_host)?,
+        follow: Followed::take(settings)?,
         ensemble,
     })
 }

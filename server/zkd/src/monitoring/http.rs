@@ -106,7 +106,9 @@ pub fn unready(clients: &Clients) -> Option<String> {
     if clients.stop.is_cancelled() {
         return Some("this process is stopping".to_owned());
     }
-    if let Serving::No(reason) = status.serving {
+    if let Serving::No(reason) = status.serving
+        && !status.serving.is_ready()
+    {
         return Some(reason.to_string());
     }
     if !status.is_voter() {

@@ -10,11 +10,12 @@ use parking_lot::Mutex;
 use serde_json::to_string;
 use tokio::time::timeout;
 use zke_admin::insight::{Ending, InsightQuery, Load, Peer, Progress, Session, Sessions, Summary};
-use zke_consensus::{MemberHandle, Serving};
+use zke_consensus::{MemberHandle, NotServing, Serving};
 use zke_front::clients::Clients;
 use zke_front::endings::Reason;
 
 use crate::daemon::Daemon;
+use crate::follow::report::{self, Paths};
 use crate::monitoring::view::recent::Recent;
 use crate::monitoring::view::{self, millis};
 
@@ -74,7 +75,7 @@ fn ticket() -> u32 {
 pub async fn answer(daemon: &Daemon, question: InsightQuery, caller: Caller) -> String {
     let may_see = |word| caller == Caller::Administrator || daemon.allows_word(word);
     let json = match question {
-        InsightQuery::Summary => to_string(&summary(daemon).await),
+        InsightQuery::Summary => to_string(&summary(daemon, caller).await),
         InsightQuery::Sessions if !may_see("cons") => {
             return "cons is not executed because it is not in the whitelist.\n".to_owned();
         }
@@ -95,17 +96,18 @@ pub async fn answer(daemon: &Daemon, question: InsightQuery, caller: Caller) -> 
     json.unwrap_or_else(|error| error.to_string())
 }
 
-async fn summary(daemon: &Daemon) -> Summary {
+async fn summary(daemon: &Daemon, caller: Caller) -> Summary {
     let member = &daemon.clients.member;
     let (view, peers) = tokio::join!(view::server(daemon), daemon.insight.peers.get(peers(member)));
     let status = member.status();
     let problem = match (status.serving, status.stalled) {
-        (Serving::No(reason), _) => Some(reason.to_string()),
+        (Serving::No(reason), _) if !status.serving.is_ready() => Some(reason.to_string()),
         (_, Some(stalled)) => Some(stalled.to_string()),
         _ => status.low_on_space.then(|| "its volume is short of space".to_owned()),
     };
     let (close_ticket, closed_on_request) = *daemon.insight.closing.lock();
     let listen = daemon.client_address.borrow().clone().or(daemon.config.security.secure_clients.clone());
+    let paths = if caller == Caller::Administrator { Paths::Shown } else { Paths::Hidden };
     Summary {
         name: status.name,
         ensemble_id: status.identity.ensemble.map(|id| id.to_string()),
@@ -128,6 +130,8 @@ async fn summary(daemon: &Daemon) -> Summary {
         close_ticket,
         closed_on_request,
         peers,
+        follow: member.follow().map(|follow| report::status(&follow, paths)),
+        following: status.serving == Serving::No(NotServing::Following),
     }
 }
 

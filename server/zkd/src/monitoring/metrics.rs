@@ -2,6 +2,7 @@
 //!
 //! All values are read at the time of the scrape, from counters that the process has anyway. Nothing is stored twice.
 
+mod follow;
 mod limits;
 
 use prometheus::TextEncoder;
@@ -34,6 +35,7 @@ pub fn text(
     by_namespace.into_iter().for_each(|figure| families.by_namespace(&figure));
     families.own(status, stats);
     families.limits(daemon, status);
+    daemon.clients.member.follow().iter().for_each(|follow| families.follow(follow));
     families.sessions_ended(stats);
     let slots = daemon.slots.usage();
     families.gauge("zkd_handshakes", "Connections without a first message", slots.unfinished as f64);

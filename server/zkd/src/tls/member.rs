@@ -19,6 +19,7 @@ use rustls::sign::SingleCertAndKey;
 use rustls::version::TLS13;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, OtherError, ServerConfig, SignatureScheme,
+    SupportedProtocolVersion,
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
@@ -72,7 +73,19 @@ impl Current {
     }
 }
 
-fn configs(settings: &QuorumTls, contents: &Contents) -> Result<Configs, TlsError> {
+/// Reads the files for a connection to a server of Apache ZooKeeper, whose older versions have only TLS 1.2.
+///
+/// # Errors
+/// [`TlsError`], which names the file.
+pub fn to_zookeeper(settings: &QuorumTls) -> Result<Arc<ClientConfig>, TlsError> {
+    connecting(settings, &Contents::read(&settings.stores)?, rustls::ALL_VERSIONS).map(Arc::new)
+}
+
+fn connecting(
+    settings: &QuorumTls,
+    contents: &Contents,
+    versions: &[&'static SupportedProtocolVersion],
+) -> Result<ClientConfig, TlsError> {
     let provider = Arc::new(provider(&[])?);
     let setup = |error: Error| TlsError::Setup(Box::new(error));
     let certified = contents.certified_key(&settings.stores, &provider)?;
@@ -81,14 +94,19 @@ fn configs(settings: &QuorumTls, contents: &Contents) -> Result<Configs, TlsErro
     let verifier = MemberVerifier { trusted, names: settings.names };
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
     let mut connecting = builder
-        .with_protocol_versions(&[&TLS13])
+        .with_protocol_versions(versions)
         .map_err(setup)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(certified)));
-    connecting.alpn_protocols = vec![HTTP2.to_vec()];
     // Each connection shows its certificate again.
     connecting.resumption = Resumption::disabled();
+    Ok(connecting)
+}
+
+fn configs(settings: &QuorumTls, contents: &Contents) -> Result<Configs, TlsError> {
+    let mut connecting = connecting(settings, contents, &[&TLS13])?;
+    connecting.alpn_protocols = vec![HTTP2.to_vec()];
     let mut accepting = (*contents.server_config(&settings.stores, settings.caller_names)?).clone();
     accepting.alpn_protocols = vec![HTTP2.to_vec()];
     Ok((Arc::new(connecting), Arc::new(accepting)))

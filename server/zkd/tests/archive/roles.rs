@@ -376,6 +376,7 @@ async fn call(client: &mut AdminClient<tonic::transport::Channel>, method: Metho
             client.close_connections(api::CloseConnectionsRequest::default()).await.map(drop)
         }
         Method::Inspect => client.inspect(api::InspectRequest::default()).await.map(drop),
+        Method::Follow => client.follow(api::FollowMessage::default()).await.map(drop),
         Method::Restart => client.restart(api::RestartRequest::default()).await.map(drop),
         Method::Snapshot => client.snapshot(api::SnapshotRequest {}).await.map(drop),
         Method::RestoreSubtree => client.restore_subtree(tokio_stream::empty()).await.map(drop),

@@ -7,17 +7,21 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::body::{Body, to_bytes};
 use axum::extract::{ConnectInfo, Path, State};
 use axum::http::{HeaderMap, StatusCode};
-use axum::routing::get;
+use axum::routing::{get, post};
+use tonic::Code;
+use zke_admin::follow::{HTTP_PATH, REQUEST_BYTES_MAX};
 use zke_admin::insight::{HTTP_HEADER, HTTP_PREFIX, InsightQuery};
 
 use crate::config::Ensemble;
 use crate::daemon::Daemon;
+use crate::follow::requests;
 use crate::monitoring::insight::{self, Caller};
 
 pub fn routes() -> Router<Arc<Daemon>> {
-    Router::new().route(&format!("{HTTP_PREFIX}{{word}}"), get(answer))
+    Router::new().route(&format!("{HTTP_PREFIX}{{word}}"), get(answer)).route(HTTP_PATH, post(follow))
 }
 
 async fn answer(
@@ -26,12 +30,35 @@ async fn answer(
     Path(word): Path<String>,
     headers: HeaderMap,
 ) -> Result<String, StatusCode> {
-    let is_forwarded = matches!(daemon.config.ensemble, Ensemble::Managed(_))
-        && zke_console::is_local_request(peer.ip(), &headers)
-        && headers.contains_key(HTTP_HEADER);
-    if !is_forwarded {
+    if !is_forwarded(&daemon, peer, &headers) {
         return Err(StatusCode::FORBIDDEN);
     }
     let question = InsightQuery::of_word(word.as_bytes()).ok_or(StatusCode::NOT_FOUND)?;
     Ok(insight::answer(&daemon, question, Caller::Administrator).await)
+}
+
+async fn follow(
+    State(daemon): State<Arc<Daemon>>,
+    ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<String, (StatusCode, String)> {
+    if !is_forwarded(&daemon, peer, &headers) {
+        return Err((StatusCode::FORBIDDEN, String::new()));
+    }
+    let body =
+        to_bytes(body, REQUEST_BYTES_MAX).await.map_err(|error| (StatusCode::CONFLICT, error.to_string()))?;
+    requests::answer(&daemon, &String::from_utf8_lossy(&body)).await.map_err(|status| {
+        let is_refused = status.code() == Code::FailedPrecondition;
+        (
+            if is_refused { StatusCode::CONFLICT } else { StatusCode::SERVICE_UNAVAILABLE },
+            status.message().to_owned(),
+        )
+    })
+}
+
+fn is_forwarded(daemon: &Daemon, peer: SocketAddr, headers: &HeaderMap) -> bool {
+    matches!(daemon.config.ensemble, Ensemble::Managed(_))
+        && zke_console::is_local_request(peer.ip(), headers)
+        && headers.contains_key(HTTP_HEADER)
 }

@@ -1,0 +1,40 @@
+//! `zkd tail`: prints the end of a ZooKeeper server's log for `zke take-over`. It changes no file.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use zke_admin::follow;
+use zke_wire::Zxid;
+use zke_zookeeper_files::Directory;
+
+use super::import::parse_zxid;
+
+#[derive(Clone, Debug, clap::Args)]
+pub struct Tail {
+    /// The dataDir of the server, and its dataLogDir if it has one; or volumes that contain them
+    #[arg(value_name = "DIR", required = true, value_delimiter = ',')]
+    paths: Vec<PathBuf>,
+    /// Print the transactions after this one
+    #[arg(long, value_name = "ZXID", value_parser = parse_zxid)]
+    after: Zxid,
+}
+
+impl Tail {
+    pub fn run(&self) -> Result<String> {
+        let (server, directory) = Directory::search(&self.paths)?;
+        let (end, after) = (directory.position()?, self.after.0);
+        let transactions = directory
+            .tail(after, end)?
+            .map(|all| all.iter().map(|bytes| BASE64_STANDARD.encode(bytes)).collect());
+        let tail = follow::Tail {
+            server,
+            accepted_epoch: directory.accepted_epoch(),
+            epoch: end.epoch,
+            zxid: end.zxid,
+            after,
+            transactions,
+        };
+        Ok(serde_json::to_string(&tail)? + "\n")
+    }
+}

@@ -1,0 +1,71 @@
+//! Describes the state of a move for `zke` and the operator, and finds what zkd would refuse after it.
+
+use zke_admin::follow::FollowStatus;
+use zke_tree::{Finding, Follow};
+
+use crate::daemon::Daemon;
+
+/// Whether a report may name nodes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Paths {
+    Shown,
+    Hidden,
+}
+
+pub(crate) fn status(follow: &Follow, paths: Paths) -> FollowStatus {
+    let place = |Finding { path, .. }: &Finding| match paths == Paths::Shown && !path.is_empty() {
+        true => format!(" (see {path})"),
+        false => String::new(),
+    };
+    let (proof, difference) = (&follow.proof, follow.proof.difference.as_ref());
+    FollowStatus {
+        phase: follow.phase().to_owned(),
+        lag_ms: follow.lag_ms(),
+        equal_transactions: proof.equal,
+        proof: proof.to_string() + &difference.map(|(_, finding)| place(finding)).unwrap_or_default(),
+        first_difference: difference.map(|(zxid, _)| zxid.to_string()),
+        is_comparing: proof.is_comparison_wanted || proof.suspect.is_some(),
+        problem: Some(follow.notes.problem.clone()).filter(|problem| !problem.is_empty()),
+        warnings: follow
+            .notes
+            .warnings
+            .iter()
+            .map(|warning| warning.text.clone() + &place(warning))
+            .collect(),
+    }
+}
+
+/// Compares the copy with the limits and the settings of this member.
+pub(super) fn warnings(daemon: &Daemon, follow: &Follow) -> Vec<Finding> {
+    let (options, auth, state) =
+        (&daemon.clients.options, daemon.clients.auth_config(), daemon.clients.member.state().read());
+    let mut warnings = state.beyond_limits(|scheme| match scheme {
+        _ if auth.skips_acl => true,
+        "sasl" => auth.sasl_users.is_some() || auth.kerberos.is_some(),
+        "x509" => daemon.config.security.tls.is_some(),
+        _ => !auth.lacks_scheme(scheme),
+    });
+    let (bytes, timeout_ms) =
+        (follow.data_bytes_max, state.sessions().map(|session| session.timeout_ms).max().unwrap_or(0));
+    let settings = [
+        (
+            bytes > options.max_message_len as u64,
+            format!("clients have written {bytes} bytes to one node: raise jute.maxbuffer"),
+        ),
+        (
+            timeout_ms > options.session_timeout.max_ms,
+            format!("a session has a timeout of {timeout_ms} ms: raise maxSessionTimeout"),
+        ),
+        (
+            state.ttl_nodes() > 0 && !options.ttl_nodes,
+            "clients use TTL nodes: set extendedTypesEnabled=true".to_owned(),
+        ),
+    ];
+    warnings.extend(
+        settings
+            .into_iter()
+            .filter(|(holds, _)| *holds)
+            .map(|(_, text)| Finding { text, path: String::new() }),
+    );
+    warnings
+}
