@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 
 use crate::observe::{backups, console, report, sessions, top};
-use crate::operate::{Wait, backup, balance, leader, recover, restore};
+use crate::operate::{Wait, backup, balance, leader, recover, restore, take_over};
 use crate::output::Format;
 use crate::reach::ConnectOptions;
 use crate::znodes;
@@ -78,6 +78,15 @@ pub enum Command {
     Resume(Change),
     /// Show which data a recovery from a lost majority would keep, and how to start it
     Recover(recover::Recover),
+    /// Compare all nodes, ACLs and sessions with a second copy from the followed ZooKeeper
+    ///
+    /// The exit code is 7 if they differ.
+    Compare(take_over::compare::Compare),
+    /// Stop the followed ZooKeeper, add the end of its log, and serve its clients
+    ///
+    /// If a step fails, the take-over is aborted, and ZooKeeper is started again. If this command is interrupted, run it
+    /// again: until then, it is possible that neither ensemble serves.
+    TakeOver(take_over::TakeOver),
     /// Print the completion script for a shell, for example: source <(zke completion bash)
     Completion { shell: clap_complete::Shell },
 }

@@ -1,8 +1,9 @@
 //! `zke`: the command line for people who run and use ensembles. See `docs/reference/cli.md`.
 //!
 //! `reach` finds the members and connects to them. The commands are in `observe`, which changes nothing, in `znodes`,
-//! which is an ordinary client, and in `operate`. In Kubernetes, members are changed only through custom resources, with
-//! the rights of the kubeconfig. The certificates of the operator and of the members are never read.
+//! which is an ordinary client, and in `operate`. In Kubernetes, members are changed through custom resources, with
+//! the rights of the kubeconfig. Only the steps of a take-over use a forwarded port.
+//! The certificates of the operator and of the members are never read.
 
 mod args;
 mod exit;
@@ -23,7 +24,7 @@ use args::{Command, CommandLine};
 use exit::Exit;
 use observe::{backups, console, report, sessions, status, top};
 use operate::pause::{self, DesiredState};
-use operate::{backup, balance, leader, recover, restart, restore};
+use operate::{backup, balance, leader, recover, restart, restore, take_over};
 
 /// Runs the command of this process.
 pub fn main() -> ExitCode {
@@ -66,6 +67,10 @@ async fn run(CommandLine { command, place, format }: CommandLine) -> Result<()> 
         Command::Hibernate(asked) => pause::run(&place, &asked, DesiredState::Hibernated, format).await,
         Command::Resume(asked) => pause::run(&place, &asked, DesiredState::Running, format).await,
         Command::Recover(asked) => recover::run(&target(&asked.named).await?, &asked, format).await,
+        Command::Compare(asked) => {
+            take_over::compare::run(&target(&asked.named).await?, &asked, format).await
+        }
+        Command::TakeOver(asked) => take_over::run(&target(&asked.named).await?, &asked, format).await,
         Command::Completion { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut CommandLine::command(), "zke", &mut script);

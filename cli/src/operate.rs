@@ -7,6 +7,7 @@ pub mod pause;
 pub mod recover;
 pub mod restart;
 pub mod restore;
+pub mod take_over;
 
 use std::env;
 use std::ops::ControlFlow::{self, Break, Continue};

@@ -154,7 +154,7 @@ fn no_members() -> anyhow::Error {
 }
 
 pub fn leads(summary: &Summary) -> bool {
-    summary.serving && matches!(summary.role.as_str(), "leader" | "standalone")
+    (summary.serving || summary.following) && matches!(summary.role.as_str(), "leader" | "standalone")
 }
 
 /// Limits the time for one answer.

@@ -71,15 +71,19 @@ fn compose(
         members.sort_by(|a, b| a.name.cmp(&b.name));
     }
     let operator = reported.map(|reported| operator(reported, now));
-    let is_unwell =
-        |row: &Row| !matches!(row.state, State::Serving | State::NotAsked) || row.problem.is_some();
+    let is_unwell = |row: &Row| {
+        !matches!(row.state, State::Serving | State::Following | State::NotAsked) || row.problem.is_some()
+    };
     let holds = |type_| status.is_some_and(|status| condition::is_true(&status.conditions, type_));
+    let follow = best.and_then(|best| best.follow.clone());
+    let is_move_unwell =
+        follow.as_ref().is_some_and(|follow| follow.problem.is_some() || follow.first_difference.is_some());
     let health = if status.is_some_and(|status| status.phase.as_deref() == Some("Hibernated")) {
         members.clear();
         Health::Hibernated
     } else if !members.iter().any(Row::serves) {
         Health::Unavailable
-    } else if members.iter().any(is_unwell) || holds(condition::STALLED) {
+    } else if members.iter().any(is_unwell) || holds(condition::STALLED) || is_move_unwell {
         Health::Degraded
     } else {
         Health::Healthy
@@ -104,6 +108,7 @@ fn compose(
             format!("this is the operator's last report, because a member is unreachable: {error}")
         }),
         operator,
+        follow,
     }
 }
 
@@ -117,6 +122,7 @@ fn answering(asked: &str, summary: &Summary, best: Option<&Summary>) -> Row {
         best.filter(|best| peer.is_none() && leads(best) && best.zxid >> 32 == summary.zxid >> 32);
     let by_zxid = same_epoch.map(|best| (best.zxid - summary.zxid).max(0).unsigned_abs());
     let state = match progress {
+        _ if summary.following => State::Following,
         _ if !summary.serving => State::NotServing,
         Some(progress) if lags(progress) => State::Lagging,
         _ => State::Serving,
@@ -130,7 +136,7 @@ fn answering(asked: &str, summary: &Summary, best: Option<&Summary>) -> Row {
     Row {
         name: summary.name.clone(),
         address: (asked != summary.name).then(|| asked.to_owned()),
-        role: summary.serving.then(|| summary.role.clone()),
+        role: (summary.serving || summary.following).then(|| summary.role.clone()),
         state,
         lag: progress.map(|progress| progress.lag_entries).or(by_zxid),
         clients: Some(summary.connections),

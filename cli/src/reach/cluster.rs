@@ -13,13 +13,13 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::{
-    ApiResource, DeleteParams, DynamicObject, GroupVersionKind, ListParams, LogParams, Patch, PatchParams,
-    PostParams,
+    ApiResource, AttachParams, DeleteParams, DynamicObject, GroupVersionKind, ListParams, LogParams, Patch,
+    PatchParams, PostParams,
 };
 use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
 use kube::{Api, Client, Config, Resource};
 use serde_json::{Value, from_value, json, to_value};
-use tokio::io::DuplexStream;
+use tokio::io::{AsyncReadExt as _, DuplexStream};
 use zke_api::client_error::without_secrets;
 use zke_api::{NAME_LABEL, ZkEnsemble, ZkEnsembleStatus};
 use zke_net::file_name::shown;
@@ -33,6 +33,13 @@ const LOG_LINES: i64 = 5_000;
 
 pub trait Kind: Resource<DynamicType = ()> {}
 impl<K: Resource<DynamicType = ()>> Kind for K {}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Effect {
+    Real,
+    /// The API server checks the rights and the request, and changes nothing.
+    DryRun,
+}
 
 /// One namespace of a cluster.
 #[derive(Clone)]
@@ -101,9 +108,32 @@ impl Cluster {
     }
 
     pub async fn create<K: Kind>(&self, name: &str, spec: Value) -> Result<()> {
-        let what = format!("create {} {name}", K::kind(&()));
+        self.create_object::<K>(&self.manifest::<K>(name, spec)).await
+    }
+
+    pub async fn create_object<K: Kind>(&self, object: &DynamicObject) -> Result<()> {
+        let what = format!("create {} {}", K::kind(&()), object.metadata.name.as_deref().unwrap_or_default());
         let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
-        self.call(&what, self.api::<K>().create(&params, &self.manifest::<K>(name, spec))).await.map(drop)
+        self.call(&what, self.api::<K>().create(&params, object)).await.map(drop)
+    }
+
+    pub async fn patch<K: Kind>(&self, name: &str, patch: Value, effect: Effect) -> Result<()> {
+        let (what, dry_run) = (format!("change {} {name}", K::kind(&())), effect == Effect::DryRun);
+        let params =
+            PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), dry_run, ..PatchParams::default() };
+        self.call(&what, self.api::<K>().patch(name, &params, &Patch::Merge(patch))).await.map(drop)
+    }
+
+    /// Runs a command in a pod, as `kubectl exec` does. Returns its standard output and its standard error.
+    pub async fn exec(&self, pod: &str, command: &[&str]) -> Result<(String, String)> {
+        let (pods, params) = (self.pods(), AttachParams::default());
+        let mut process =
+            self.call(&format!("run a command in {pod}"), pods.exec(pod, command.to_vec(), &params)).await?;
+        let (mut stdout, mut stderr) =
+            process.stdout().zip(process.stderr()).context("the command has no output")?;
+        let (mut output, mut complaint) = (String::new(), String::new());
+        tokio::try_join!(stdout.read_to_string(&mut output), stderr.read_to_string(&mut complaint))?;
+        Ok((output, complaint))
     }
 
     pub async fn delete<K: Kind>(&self, name: &str) -> Result<()> {
@@ -174,10 +204,7 @@ impl Managed {
     }
 
     pub async fn patch(&self, patch: Value) -> Result<()> {
-        let what = format!("change ZkEnsemble {}", self.name);
-        let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
-        let api = self.cluster.api::<ZkEnsemble>();
-        self.cluster.call(&what, api.patch(&self.name, &params, &Patch::Merge(patch))).await.map(drop)
+        self.cluster.patch::<ZkEnsemble>(&self.name, patch, Effect::Real).await
     }
 
     /// Sets an annotation, or removes it.

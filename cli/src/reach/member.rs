@@ -10,9 +10,10 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
+use zke_admin::follow::{self, FollowAnswer, FollowRequest};
 use zke_admin::insight::{HTTP_HEADER, HTTP_PREFIX, InsightQuery, Load, Sessions, Summary};
-use zke_admin::v1::InspectRequest;
 use zke_admin::v1::admin_client::AdminClient;
+use zke_admin::v1::{FollowMessage, InspectRequest};
 
 use super::cluster::Cluster;
 use super::login::Tls;
@@ -75,6 +76,16 @@ impl Member {
             .map_err(|_| Exit::Unavailable.because(format!("unexpected answer: {:.200}", answer.trim())))
     }
 
+    /// Sends one request about a move from ZooKeeper.
+    pub async fn follow(&self, request: &FollowRequest) -> Result<FollowAnswer> {
+        let json = serde_json::to_string(request)?;
+        let answer = match &self.route {
+            Route::Pod(cluster) => self.http(cluster, &format!("POST {}", follow::HTTP_PATH), &json).await?,
+            _ => self.admin(async |admin| admin.follow(FollowMessage { json }).await).await?.json,
+        };
+        serde_json::from_str(&answer).map_err(|_| Exit::Unavailable.because("the answer is incomplete"))
+    }
+
     /// Sends a four-letter word.
     pub async fn send_word(&self, word: &str) -> Result<String> {
         let tls = if let Route::Host(tls) = &self.route { tls.as_ref() } else { None };
@@ -90,11 +101,20 @@ impl Member {
 
     /// Returns a page of the HTTP port. With HTTP/1.0, the body is the rest of the stream.
     pub async fn fetch(&self, cluster: &Cluster, path: &str) -> Result<String> {
-        let request = format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n{HTTP_HEADER}: 1\r\n\r\n");
+        self.http(cluster, &format!("GET {path}"), "").await
+    }
+
+    async fn http(&self, cluster: &Cluster, line: &str, body: &str) -> Result<String> {
+        let request = format!(
+            "{line} HTTP/1.0\r\nHost: localhost\r\n{HTTP_HEADER}: 1\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        );
         let stream = cluster.forward(&self.name, HTTP_PORT).await?;
         let answer = within(self.request_timeout, exchange(stream, &request)).await?;
-        match answer.split_once("\r\n\r\n") {
-            Some((head, body)) if head.split(' ').nth(1) == Some("200") => Ok(body.to_owned()),
+        match answer.split_once("\r\n\r\n").map(|(head, body)| (head.split(' ').nth(1), body)) {
+            Some((Some("200"), body)) => Ok(body.to_owned()),
+            Some((Some("409"), body)) => Err(Exit::Conflict.because(body)),
+            Some((Some("503"), body)) => Err(Exit::Unavailable.because(body.trim())),
             Some(_) => Err(Exit::Denied
                 .because("the member does not answer zke: its zkd is too old, or its disk is corrupt")),
             None => Err(Exit::Unavailable.because("zkd is not listening in the pod")),

@@ -1,6 +1,7 @@
 //! The result of `status`, for programs and as text.
 
 use serde::Serialize;
+use zke_admin::follow::FollowStatus;
 
 use crate::output::{BAD, DOUBTFUL, GOOD, PLAIN, age, bytes, cell, counted, paint, paragraphs, table};
 
@@ -18,6 +19,8 @@ pub struct Overview {
     pub last_backup: Option<String>,
     pub operator: Option<Operator>,
     pub note: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub follow: Option<FollowStatus>,
 }
 
 #[derive(Clone, Copy, Serialize)]
@@ -46,6 +49,7 @@ pub struct Row {
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub enum State {
     Serving,
+    Following,
     Lagging,
     Restarting,
     NotServing,
@@ -66,7 +70,7 @@ pub struct Operator {
 
 impl Row {
     pub fn serves(&self) -> bool {
-        matches!(self.state, State::Serving | State::Lagging)
+        matches!(self.state, State::Serving | State::Following | State::Lagging)
     }
 }
 
@@ -85,8 +89,13 @@ impl Overview {
     fn headline(&self) -> String {
         let count = |state| self.members.iter().filter(|row| row.state == state).count();
         let (all, asked) = (self.members.len(), self.members.len() - count(State::NotAsked));
+        let task = if self.follow.as_ref().is_some_and(FollowStatus::is_active) {
+            "follow ZooKeeper"
+        } else {
+            "serve clients"
+        };
         let serving =
-            format!("{} of {asked} members serve clients", count(State::Serving) + count(State::Lagging));
+            format!("{} of {asked} members {task}", self.members.iter().filter(|row| row.serves()).count());
         let operation = self.operator.as_ref().and_then(|operator| operator.operation.as_deref());
         let (style, mut text) = match self.health {
             Health::Healthy => (GOOD, format!("is healthy: {serving}")),
@@ -121,6 +130,7 @@ impl Overview {
             let (style, sign, state) = match row.state {
                 State::Serving if row.problem.is_none() => (PLAIN, '●', "serving"),
                 State::Serving => (DOUBTFUL, '◐', "serving"),
+                State::Following => (PLAIN, '●', "following"),
                 State::Lagging => (DOUBTFUL, '◐', "lagging"),
                 State::Restarting => (DOUBTFUL, '○', "restarting"),
                 State::NotServing => (BAD, '○', "not serving"),
@@ -152,6 +162,14 @@ impl Overview {
             (PLAIN, "Sessions", self.sessions.map(|count| count.to_string())),
             (PLAIN, "Backup", self.last_backup.clone()),
         ];
+        if let Some(follow) = &self.follow {
+            let lag = follow.lag_ms.map(|ms| format!(", lag {ms} ms")).unwrap_or_default();
+            let style = if follow.first_difference.is_some() { BAD } else { PLAIN };
+            lines.push((PLAIN, "Move", Some(follow.phase.clone() + &lag)));
+            lines.push((BAD, "", follow.problem.clone()));
+            lines.push((style, "Proof", follow.is_active().then(|| follow.proof.clone())));
+            lines.extend(follow.warnings.iter().map(|warning| (DOUBTFUL, "Warning", Some(warning.clone()))));
+        }
         if let Some(operator) = &self.operator {
             lines.push((PLAIN, "Operator", Some(operator.doing.clone())));
             lines.push((DOUBTFUL, "", operator.waiting_for.clone()));
