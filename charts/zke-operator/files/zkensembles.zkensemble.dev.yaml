@@ -194,6 +194,78 @@ spec:
                   served clients.
                 nullable: true
                 properties:
+                  follow:
+                    description: |-
+                      A running Apache ZooKeeper 3.6 to 3.9, of which the ensemble keeps a proven copy. No client is accepted before
+                      `zke take-over`. A change of these fields restarts the members.
+                    nullable: true
+                    properties:
+                      login:
+                        description: "For servers with quorum.auth.enableSasl: a user of DIGEST-MD5."
+                        nullable: true
+                        properties:
+                          passwordSecretRef:
+                            description: Secret with the key `password`.
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          user:
+                            description: The user in the section QuorumLearner of the servers' JAAS file.
+                            maxLength: 256
+                            pattern: ^[-A-Za-z0-9._@]+$
+                            type: string
+                        required:
+                        - passwordSecretRef
+                        - user
+                        type: object
+                      servers:
+                        description: >-
+                          All ZooKeeper servers, each as `HOST[:CLIENT_PORT[:QUORUM_PORT]]`. The usual
+                          ports are 2181 and 2888.
+                        items:
+                          maxLength: 265
+                          pattern: ^([-A-Za-z0-9._]+|\[[0-9A-Fa-f:]+\])(:[1-9][0-9]{0,4}){0,2}$
+                          type: string
+                        maxItems: 31
+                        minItems: 1
+                        type: array
+                      tls:
+                        description: For servers with sslQuorum.
+                        nullable: true
+                        properties:
+                          secretRef:
+                            description: >-
+                              Secret with the keys `tls.crt`, `tls.key` and `ca.crt`. The servers must trust
+                              this certificate.
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          skipHostnameVerification:
+                            default: false
+                            description: Accept certificates of servers that do not name their hosts.
+                            type: boolean
+                        required:
+                        - secretRef
+                        type: object
+                    required:
+                    - servers
+                    type: object
                   import:
                     description: |-
                       Data to import from the volume claims of Apache ZooKeeper. The claims are only read, never changed. Clients that
@@ -521,8 +593,8 @@ spec:
                       rule: "!has(self.backupRef) || (size(self.backupRef.name) <= 55 && self.backupRef.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'))"
                 type: object
                 x-kubernetes-validations:
-                - message: "an ensemble begins with the data of one source: set either restore or import"
-                  rule: has(self.restore) != has(self.__import__)
+                - message: "an ensemble begins with the data of one source: set one of restore, import and follow"
+                  rule: "[has(self.restore), has(self.__import__), has(self.follow)].exists_one(given, given)"
               clusterDomain:
                 default: cluster.local
                 description: The cluster's DNS domain.
@@ -2316,6 +2388,55 @@ spec:
                   a restore in place assigns a new ID.
                 nullable: true
                 type: string
+              follow:
+                description: >-
+                  State of the move from a followed ZooKeeper. `zke status` has the current
+                  figures, and the paths of nodes.
+                nullable: true
+                properties:
+                  equalTransactions:
+                    description: Number of transactions after which both trees had the same digest.
+                    format: int64
+                    minimum: 0.0
+                    type: integer
+                  firstDifference:
+                    description: The zxid of the first confirmed difference. With it, a take-over is refused.
+                    nullable: true
+                    type: string
+                  lagMs:
+                    description: >-
+                      Age of ZooKeeper's last transactions at their arrival, in milliseconds. Absent
+                      while none can arrive.
+                    format: int64
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  phase:
+                    description: Copying, Following, Disconnected, TakingOver, Aborted or TakenOver.
+                    type: string
+                  problem:
+                    description: "Why ZooKeeper cannot be followed. After the take-over: which old servers run again."
+                    nullable: true
+                    type: string
+                  proof:
+                    description: One sentence about the equality of both trees.
+                    type: string
+                  updatedAt:
+                    description: When these values last changed.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  warnings:
+                    description: What zkd would refuse after the move.
+                    items:
+                      type: string
+                    maxItems: 1024
+                    type: array
+                required:
+                - equalTransactions
+                - phase
+                - proof
+                type: object
               keptVolumes:
                 description: >-
                   The PersistentVolumes of replaced members, the last 32 at most. Delete them
@@ -3215,11 +3336,15 @@ spec:
             size(self.metadata.name) <= 40 &&
             self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
         - message: "bootstrap cannot change after the ensemble has begun: to restore, create another ZkEnsemble"
-          rule: "!has(self.spec.bootstrap) || (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap) || !has(self.status) || !has(self.status.ensembleID)"
+          rule: "!has(self.spec.bootstrap) || (has(oldSelf.spec.bootstrap) && (has(self.spec.bootstrap.follow) && has(oldSelf.spec.bootstrap.follow) || self.spec.bootstrap == oldSelf.spec.bootstrap)) || !has(self.status) || !has(self.status.ensembleID)"
         - message: "the data that bootstrap names is being copied: remove bootstrap once the ensemble is Ready, or delete this ZkEnsemble"
           rule: >-
             has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(self.status)
             || !has(self.status.ensembleID) || has(self.status.replicas)
+        - message: "the ensemble still follows ZooKeeper: remove bootstrap after zke take-over, or delete this ZkEnsemble"
+          rule: >-
+            has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(self.status)
+            || !has(self.status.follow) || self.status.follow.phase == 'TakenOver'
         - message: "storage.size cannot be smaller than the volumes are: keep the present size (status.storageSize). For smaller volumes, back up, and restore into a new ZkEnsemble"
           rule: "!has(self.status) || !has(self.status.ensembleID) || (has(self.status.operation) && self.status.operation.type == 'Bootstrap' && !has(self.status.operation.seedMemberID)) || !isQuantity(string(self.spec.storage.size)) || !isQuantity(string(oldSelf.spec.storage.size)) || quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size))) >= 0 || (has(self.status.storageSize) && quantity(string(self.spec.storage.size)).compareTo(quantity(self.status.storageSize)) >= 0)"
         - message: "this version is too old for the data, because the ensemble began with a newer one or updatePolicy.finalizeAfter has passed: use status.oldestVersion or later, or restore an older backup into a new ZkEnsemble"

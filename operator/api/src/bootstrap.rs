@@ -5,20 +5,23 @@ use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
-use crate::{AzureStore, Encryption, Image, S3Store, name, store};
+use crate::{AzureStore, Encryption, Follow, Image, S3Store, name, store};
 
 /// Initial data of a new ensemble. It never overwrites volumes that were retained from an earlier ensemble.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 // In CEL, `import` is a reserved word.
-#[x_kube(validation = Rule::new("has(self.restore) != has(self.__import__)")
-    .message("an ensemble begins with the data of one source: set either restore or import"))]
+#[x_kube(validation = Rule::new("[has(self.restore), has(self.__import__), has(self.follow)].exists_one(given, given)")
+    .message("an ensemble begins with the data of one source: set one of restore, import and follow"))]
 pub struct Bootstrap {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<Restore>,
 
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub import: Option<Import>,
+
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub follow: Option<Follow>,
 }
 
 /// Archive to restore: a ZkBackup, or a file on a volume claim or in a bucket. Its sessions and their ephemeral nodes

@@ -34,10 +34,12 @@ const VERSION_CAN_RUN: &str = "!has(self.spec.version) || !has(self.status) || !
     doc = "An ensemble of replicated servers that speak ZooKeeper's client protocol.",
     validation = Rule::new("size(self.metadata.name) <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
         .message("metadata.name becomes part of host names: use at most 40 lower-case letters, digits and '-', starting with a letter"),
-    validation = Rule::new("!has(self.spec.bootstrap) || (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap) || !has(self.status) || !has(self.status.ensembleID)")
+    validation = Rule::new("!has(self.spec.bootstrap) || (has(oldSelf.spec.bootstrap) && (has(self.spec.bootstrap.follow) && has(oldSelf.spec.bootstrap.follow) || self.spec.bootstrap == oldSelf.spec.bootstrap)) || !has(self.status) || !has(self.status.ensembleID)")
         .message("bootstrap cannot change after the ensemble has begun: to restore, create another ZkEnsemble"),
     validation = Rule::new("has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(self.status) || !has(self.status.ensembleID) || has(self.status.replicas)")
         .message("the data that bootstrap names is being copied: remove bootstrap once the ensemble is Ready, or delete this ZkEnsemble"),
+    validation = Rule::new("has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(self.status) || !has(self.status.follow) || self.status.follow.phase == 'TakenOver'")
+        .message("the ensemble still follows ZooKeeper: remove bootstrap after zke take-over, or delete this ZkEnsemble"),
     validation = Rule::new(SIZE_GROWS)
         .message("storage.size cannot be smaller than the volumes are: keep the present size (status.storageSize). For smaller volumes, back up, and restore into a new ZkEnsemble"),
     validation = Rule::new(VERSION_CAN_RUN)

@@ -17,6 +17,7 @@ mod destination;
 mod duration;
 mod ensemble;
 mod extra_config;
+mod follow;
 mod image;
 mod label;
 mod monitoring;
@@ -58,6 +59,7 @@ pub use ensemble::{
     AntiAffinity, ExtraMetadata, PodDisruptionBudget, Scheduling, Spread, ZkEnsemble, ZkEnsembleSpec,
 };
 pub use extra_config::is_reserved_key;
+pub use follow::{Follow, FollowLogin, FollowStatus, FollowTls};
 pub use image::{DefaultImage, Image, PullPolicy};
 pub use monitoring::{Monitoring, PodMonitor};
 pub use network_policy::NetworkPolicy;

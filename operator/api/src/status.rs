@@ -78,6 +78,9 @@ pub struct ZkEnsembleStatus {
     pub restored_image: Option<crate::RestoredImage>,
 
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub follow: Option<crate::FollowStatus>,
+
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_image: Option<crate::DefaultImage>,
 
     /// Apply level in use: the version of the rules by which members execute writes.

@@ -1,6 +1,7 @@
 //! Renders the pod of a member, and its `zoo.cfg`, from the spec. Jobs copy their placement and user from it. Pure.
 
 pub mod access_settings;
+mod follow;
 mod kerberos;
 pub mod live;
 pub mod overlay;

@@ -91,7 +91,7 @@ impl Restoration {
         seed: Option<MemberId>,
         target: Option<String>,
     ) -> Result<Self, Error> {
-        let Some(bootstrap) = &ensemble.spec.bootstrap else { return Ok(Self::default()) };
+        let Some(bootstrap) = ensemble.initial_data() else { return Ok(Self::default()) };
         if ensemble.is_initialized() {
             return Ok(Self::default());
         }
@@ -323,7 +323,7 @@ pub async fn restored_image(
     ensemble: &Ensemble,
     default: &DefaultImage,
 ) -> Result<Option<RestoredImage>, Error> {
-    let Some(bootstrap) = &ensemble.spec.bootstrap else { return Ok(None) };
+    let Some(bootstrap) = ensemble.initial_data() else { return Ok(None) };
     Ok(named_backup(client, ensemble, bootstrap)
         .await?
         .as_ref()

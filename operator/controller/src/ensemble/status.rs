@@ -5,6 +5,7 @@ pub mod certificate_expiry;
 mod conditions;
 mod diagnosis;
 pub mod events;
+mod follow;
 mod latch;
 mod members;
 pub mod metrics;
@@ -87,8 +88,12 @@ pub fn next(
     }
     status.kept_volumes.retain(|name| !observation.volumes.deleted.contains(name));
     status.orphaned_claims = orphaned_claims(&status, observation);
+    if let Some(leader) = observation.leader.as_ref().and_then(|(_, leader)| leader.status.as_ref()) {
+        status.follow = follow::next(status.follow.take(), &leader.follow, now);
+    }
     Report { ensemble, observation, decision, members: &members, cut_off: &cut_off, now }
         .conditions(&mut status);
+    follow::describe(&mut status);
     status.members = members;
     if let Some(backups) = &observation.backups {
         report_backups(&mut status, backups, now);

@@ -5,9 +5,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use kube::{Resource, ResourceExt};
 use zke_api::request::{CloseConnections, MoveLeader};
 use zke_api::{
-    Auth, CA_ROTATED_AT_ANNOTATION, ClientTls, ENSEMBLE_ID_ANNOTATION, Image, Kerberos, PolicyType,
-    RESTARTED_AT_ANNOTATION, RetentionPolicy, TlsMode, ZkEnsemble, ZkEnsembleSpec, ZkEnsembleStatus,
-    condition,
+    Auth, Bootstrap, CA_ROTATED_AT_ANNOTATION, ClientTls, ENSEMBLE_ID_ANNOTATION, Follow, Image, Kerberos,
+    PolicyType, RESTARTED_AT_ANNOTATION, RetentionPolicy, TlsMode, ZkEnsemble, ZkEnsembleSpec,
+    ZkEnsembleStatus, condition,
 };
 use zke_plan::{ClaimRetention, Desired, ORDINALS_MAX, OperationKind, ReplacePolicy};
 
@@ -131,6 +131,15 @@ impl Ensemble {
         self.spec.auth.as_ref()?.kerberos.as_ref()
     }
 
+    pub fn follow(&self) -> Option<&Follow> {
+        self.spec.bootstrap.as_ref()?.follow.as_ref()
+    }
+
+    /// The data that the operator gives to the first member. A followed ZooKeeper is copied by the members themselves.
+    pub fn initial_data(&self) -> Option<&Bootstrap> {
+        self.spec.bootstrap.as_ref().filter(|bootstrap| bootstrap.follow.is_none())
+    }
+
     /// Whether members mount the Secret with users and certificates for clients.
     pub fn has_access(&self) -> bool {
         self.spec.auth.is_some() || self.client_tls().is_some()
@@ -199,7 +208,7 @@ impl Ensemble {
             suspend: self.spec.suspend,
             hibernate: self.spec.hibernate,
             budget: self.spec.pod_disruption_budget.enabled,
-            restore: self.spec.bootstrap.is_some(),
+            restore: self.initial_data().is_some(),
             when_scaled: match self.spec.storage.retention.when_scaled {
                 RetentionPolicy::Retain => ClaimRetention::Retain,
                 RetentionPolicy::Delete => ClaimRetention::Delete,

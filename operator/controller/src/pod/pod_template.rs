@@ -17,8 +17,8 @@ use zke_api::{AntiAffinity, RESTARTED_AT_ANNOTATION, Resources, Spread};
 use crate::model::ensemble::Ensemble;
 use crate::model::names::{ADMIN_PORT, CLIENT_PORT, HTTP_PORT, PEER_PORT};
 use crate::pod::access_settings::ACCESS_PATH;
-use crate::pod::kerberos;
 use crate::pod::zoo_cfg::ZooCfg;
+use crate::pod::{follow, kerberos};
 
 pub const CONTAINER: &str = "zkd";
 pub const DATA_PATH: &str = "/var/lib/zkd";
@@ -75,11 +75,7 @@ fn container(ensemble: &Ensemble) -> Container {
     ];
     mounts.extend(ensemble.has_access().then(|| mount("access", ACCESS_PATH, true)));
     mounts.extend(
-        ensemble
-            .kerberos()
-            .into_iter()
-            .flat_map(kerberos::volumes)
-            .map(|(volume, path)| mount(&volume.name, path, volume.secret.is_some())),
+        feature_volumes(ensemble).map(|(volume, path)| mount(&volume.name, path, volume.secret.is_some())),
     );
     Container {
         name: CONTAINER.to_owned(),
@@ -162,8 +158,14 @@ fn volumes(ensemble: &Ensemble, config: &ZooCfg) -> Vec<Volume> {
         secret_volume("tls", ensemble.names.peer_tls_secret()),
     ];
     volumes.extend(ensemble.has_access().then(|| secret_volume("access", ensemble.names.access_secret())));
-    volumes.extend(ensemble.kerberos().into_iter().flat_map(kerberos::volumes).map(|(volume, _)| volume));
+    volumes.extend(feature_volumes(ensemble).map(|(volume, _)| volume));
     volumes
+}
+
+/// Returns the volumes of optional features, each with its mount path.
+fn feature_volumes(ensemble: &Ensemble) -> impl Iterator<Item = (Volume, &'static str)> {
+    let kerberos = ensemble.kerberos().into_iter().flat_map(kerberos::volumes);
+    kerberos.chain(ensemble.follow().into_iter().flat_map(follow::volumes))
 }
 
 /// Builds a volume for a Secret. The whole volume is mounted, not a subPath, because a subPath would not receive

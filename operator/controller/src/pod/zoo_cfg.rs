@@ -8,8 +8,8 @@ use zke_api::Console;
 
 use crate::model::ensemble::Ensemble;
 use crate::model::names::{ADMIN_PORT, CLIENT_PORT, HTTP_PORT, PEER_PORT};
-use crate::pod::access_settings;
 use crate::pod::pod_template::{DATA_PATH, TLS_PATH};
+use crate::pod::{access_settings, follow};
 
 /// A configuration and its digest. A running member reports the digest to show which configuration it uses.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -62,6 +62,7 @@ pub fn settings(ensemble: &Ensemble) -> String {
         Console::Write => set("zke.console", &"write"),
     }
     access_settings::settings(ensemble).for_each(|(key, value)| set(key, &value));
+    ensemble.follow().into_iter().flat_map(follow::settings).for_each(|(key, value)| set(key, &value));
     set("zke.mode", &"managed");
     set("zke.ensemble", &format_args!("{}/{}", ensemble.names.namespace, ensemble.names.name));
     set("zke.peerPort", &PEER_PORT.1);

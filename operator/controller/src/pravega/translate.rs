@@ -101,6 +101,7 @@ pub fn bootstrap(cluster: &ZookeeperCluster, ordinals: &BTreeSet<u64>) -> Result
     }
     Ok(Some(Bootstrap {
         restore: None,
+        follow: None,
         import: Some(Import { servers: servers as u32, persistent_volume_claims }),
     }))
 }
