@@ -18,13 +18,13 @@ use zke_kit::ensemble::Ensemble;
 use zke_kit::program::Program;
 use zke_kit::progress::{Progress, Step};
 use zke_kit::server::Server;
+use zke_kit::zookeeper;
 use zke_kit::{build, packages};
 
 use crate::folder::Folder;
 use crate::gaps;
 use crate::image::{self, Architecture, Profile, SERVER};
 use crate::servers::{self, Product, Programs, Settings};
-use crate::zookeeper;
 
 use machine::Machine;
 use plan::{Part, Plan, Turn};

@@ -8,11 +8,11 @@ use clap::Args;
 use zke_kit::checkout::Checkout;
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
+use zke_kit::zookeeper;
 use zke_kit::{build, packages};
 
 use crate::folder::Folder;
 use crate::servers::{self, Product, Programs, Settings};
-use crate::zookeeper;
 
 /// Time limit for a comparison. A million operations take an hour.
 const RUN_LIMIT: Duration = Duration::from_secs(6 * 3_600);

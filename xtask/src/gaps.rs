@@ -18,13 +18,13 @@ use zke_kit::checkout::Checkout;
 use zke_kit::ensemble::Ensemble;
 use zke_kit::progress::Progress;
 use zke_kit::server::Server;
+use zke_kit::zookeeper;
 use zke_kit::{build, packages};
 
 use crate::bench;
 use crate::bench::machine::Machine;
 use crate::folder::Folder;
 use crate::servers::{self, Product, Programs, Settings};
-use crate::zookeeper;
 
 use report::{Report, Run};
 use writers::Writers;

@@ -25,7 +25,6 @@ mod servers;
 mod test;
 mod torture;
 mod up;
-mod zookeeper;
 mod zookeeper_tests;
 
 #[derive(Parser)]

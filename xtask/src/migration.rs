@@ -6,9 +6,8 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use zke_kit::checkout::Checkout;
 use zke_kit::progress::Progress;
+use zke_kit::zookeeper;
 use zke_kit::{build, packages};
-
-use crate::zookeeper;
 
 /// Time limit for a cold build on two slow cores, and a minute for the test.
 const LIMIT: Duration = Duration::from_secs(1_900);

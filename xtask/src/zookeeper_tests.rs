@@ -14,11 +14,11 @@ use zke_kit::checkout::Checkout;
 use zke_kit::java::Java;
 use zke_kit::program::Program;
 use zke_kit::progress::{Progress, Step, clock};
+use zke_kit::zookeeper;
 use zke_kit::{build, packages};
 
 use crate::servers::{self, Product, Programs, Settings};
 use crate::test::parallel;
-use crate::zookeeper;
 
 const PROJECT: &str = "testing/zookeeper-tests";
 /// Time limit for a class of tests. The longest one needs five minutes on a busy machine.

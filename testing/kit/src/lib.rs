@@ -19,3 +19,4 @@ pub mod progress;
 pub mod python;
 pub mod server;
 pub mod stores;
+pub mod zookeeper;

@@ -17,7 +17,6 @@ use super::shape::Shape;
 use super::table::{aligned, median, number, shown, shown_ratio};
 use super::warm_up::WarmUp;
 use crate::servers::{HEAP, Product};
-use crate::zookeeper;
 
 /// The output of one run of the load generator.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -155,7 +154,7 @@ impl Report {
         text.extend(self.lost_cores("The steal time was", |measured| measured.stolen_cores));
         if !self.records.is_empty() || !self.figures.is_empty() {
             let reference = match self.plan.reference {
-                Product::ZooKeeper => format!("Apache ZooKeeper {} ({HEAP})", zookeeper::VERSION),
+                Product::ZooKeeper => format!("Apache ZooKeeper {} ({HEAP})", zke_kit::zookeeper::VERSION),
                 Product::Zkd | Product::Baseline | Product::Etcd => "the baseline".to_owned(),
             };
             let _ = writeln!(

@@ -11,7 +11,6 @@ use super::Scenario;
 use super::writers::{Seen, Witness, Writer};
 use crate::bench::machine::Machine;
 use crate::servers::{HEAP, Product};
-use crate::zookeeper;
 
 /// One run of a scenario on one server.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -137,7 +136,7 @@ impl Report {
         format!(
             "machine: {cores} cores, {processor}, Linux {kernel}; {fdatasyncs_per_s:.0} fdatasyncs of 4 KiB a second\n\
              three members each; Apache ZooKeeper {} ({HEAP}) and zkd take turns\n\n",
-            zookeeper::VERSION
+            zke_kit::zookeeper::VERSION
         )
     }
 

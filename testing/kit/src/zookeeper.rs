@@ -4,10 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::checkout::{cache, lock, make_once};
+use crate::program::Program;
+use crate::progress::Progress;
 use anyhow::{Context, Result};
-use zke_kit::checkout::{cache, lock, make_once};
-use zke_kit::program::Program;
-use zke_kit::progress::Progress;
 
 pub const VERSION: &str = "3.9.5";
 /// The required programs, with their Debian packages.
