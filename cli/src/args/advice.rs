@@ -8,22 +8,26 @@ use clap::{Command, CommandFactory as _};
 use super::CommandLine;
 
 /// The files that are not named after their commands. Files without a command may name only global options.
-const COMMANDS_OF_FILE: [(&str, &[&str]); 12] = [
+const COMMANDS_OF_FILE: [(&str, &[&str]); 15] = [
     ("bucket", &["backups"]),
     ("in_place", &["restore"]),
     ("leader", &["move-leader"]),
     ("new_ensemble", &["restore"]),
     ("read", &["ls", "tree", "du"]),
     ("request", &["restore"]),
+    ("shell", &["take-over"]),
     ("source", &["ls"]),
     ("spec", &["restore"]),
+    ("stateful_set", &["take-over"]),
     ("subtree", &["restore"]),
+    ("take_over", &["take-over"]),
     ("transfer", &["export", "import", "cp"]),
     ("trial", &["import", "cp"]),
     ("write", &["set", "rm"]),
 ];
 /// The rest of a line after one of these belongs to another program.
-const OTHER_PROGRAMS: [&str; 4] = ["zkd recover", "kubectl ", "openssl ", ".args("];
+const OTHER_PROGRAMS: [&str; 7] =
+    ["zkd --follow", "zkd recover", "zkd tail", "[\"zkd\"", "kubectl ", "openssl ", ".args("];
 
 #[test]
 fn messages_name_only_commands_and_options_that_exist() {

@@ -1,5 +1,6 @@
 //! Tests the build with Kerberos, with a real KDC and real clients.
 
+mod follow;
 mod kafka;
 mod operator;
 mod realm;

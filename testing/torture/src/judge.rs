@@ -66,7 +66,7 @@ fn trees(runtime: &Runtime, members: &[SocketAddr]) -> Result<(Vec<Tree>, i64)> 
 }
 
 /// The tree that all members return. If they do not become equal in time, the differences.
-fn equal_tree(runtime: &Runtime, members: &[SocketAddr]) -> Result<(Tree, i64), String> {
+pub fn equal_tree(runtime: &Runtime, members: &[SocketAddr]) -> Result<(Tree, i64), String> {
     let begun = Instant::now();
     loop {
         let differs = match trees(runtime, members) {
@@ -96,7 +96,7 @@ fn difference(first: &Tree, other: &Tree, member: usize) -> String {
     format!("members 0 and {member} show different trees: {}", shown.join("; "))
 }
 
-fn dump(record: &Arc<Record>, tree: Tree, zxid: i64) {
+pub fn dump(record: &Arc<Record>, tree: Tree, zxid: i64) {
     let nodes = tree.nodes.len();
     for (path, (data, stat)) in tree.nodes {
         record.add_event(Event::Node { path, data: Some(data.into()), stat });

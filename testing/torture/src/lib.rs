@@ -12,6 +12,7 @@
 //! image.
 
 pub mod campaign;
+pub mod checked_load;
 pub mod isolation;
 pub mod rows;
 pub mod run;

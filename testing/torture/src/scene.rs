@@ -23,8 +23,8 @@ use crate::rows::Row;
 const SERVE_AGAIN_LIMIT: Duration = Duration::from_secs(15);
 /// Time limit for each client to get a write acknowledged after everything is repaired. A client
 /// may deliberately be silent for nine seconds.
-const ALL_WRITE_LIMIT: Duration = Duration::from_secs(40);
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+pub const ALL_WRITE_LIMIT: Duration = Duration::from_secs(40);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 pub struct Scene {
     pub ensemble: Ensemble,

@@ -17,7 +17,7 @@ const fn long(stage: Stage, minutes: u32, paths: &'static str) -> Long {
 }
 
 #[rustfmt::skip]
-const STAGES: [Long; 24] = [
+const STAGES: [Long; 25] = [
     long(Stage::Features, 5, "Cargo. xtask/features/ server/zkd/Cargo. operator/controller/Cargo."),
     long(Stage::LifeCycle, 2, "e2e/src/ e2e/kubernetes/ xtask/src/local xtask/tests/life_cycle"),
     long(Stage::Install, 5, "charts/ xtask/src/up xtask/src/image xtask/tests/install xtask/tests/registry docs/getting-started/install"),
@@ -28,6 +28,7 @@ const STAGES: [Long; 24] = [
     long(Stage::Tasks, 13, "operator/ charts/ cli/ e2e/ examples/ docs/tasks/ docs/getting-started/ docs/reference/backups docs/runbook"),
     long(Stage::Restores, 12, "operator/ cli/ server/backups/ server/zkd/src/commands/ e2e/tests/restore/ docs/tasks/restore docs/tasks/buckets"),
     long(Stage::AddOns, 20, "operator/ e2e/ server/admin/ server/net/ docs/tasks/"),
+    long(Stage::TakeOver, 22, "server/zookeeper-peer/ server/tree/src/follow server/zkd/src/follow cli/src/operate/take_over cli/tests/take_over/ docs/tasks/take-over"),
     long(Stage::Pravega, 12, "operator/controller/src/pravega e2e/tests/pravega/ e2e/solr/ docs/tasks/pravega"),
     long(Stage::Kerberos, 16, "server/zkd/src/access server/front/src/auth/ e2e/tests/kerberos/ e2e/kafka/ docs/tasks/kerberos"),
     long(Stage::ClickHouse, 5, "server/wire/ server/front/src/requests e2e/tests/clickhouse/"),

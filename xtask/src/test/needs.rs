@@ -52,7 +52,7 @@ impl Machine {
             }
             GitOps if !cfg!(target_arch = "x86_64") => Some("its build of Argo CD needs amd64".to_owned()),
             Images | LifeCycle | Install | GitOps | MainJob | Cluster | Upgrade | Ensembles | Tasks
-            | Restores | AddOns | Pravega | Kerberos => root("the local Kubernetes"),
+            | Restores | AddOns | TakeOver | Pravega | Kerberos => root("the local Kubernetes"),
             Torture | Disks | Tools => root("namespaces and mounts"),
             Buckets | Stores | ClickHouse => root("the installation of its programs"),
             Release => root("the installation of a registry"),

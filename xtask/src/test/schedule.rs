@@ -99,7 +99,7 @@ mod tests {
             order,
             [
                 LifeCycle, Install, GitOps, MainJob, Cluster, Upgrade, Ensembles, Tasks, Restores, AddOns,
-                Pravega, Kerberos
+                TakeOver, Pravega, Kerberos
             ]
         );
     }

@@ -46,6 +46,8 @@ pub enum Stage {
     Restores,
     /// Long: test repairs, imports and security, with csi-resizer, kube-router and cert-manager.
     AddOns,
+    /// Long: follow real ZooKeepers and take over, with faults, with Kafka, and on Kubernetes.
+    TakeOver,
     /// Long: serve ZookeeperClusters, and move a running SolrCloud from ZooKeeper.
     Pravega,
     /// Long: build zkd with Kerberos, and test it with a KDC, Kafka and the operator.
@@ -103,7 +105,7 @@ impl Stage {
         match self {
             Format | Links | Dependencies | Images | Compile | Lints | OtherLints | Features => Use::AllCores,
             LifeCycle | Install | GitOps | MainJob | Cluster | Upgrade | Ensembles | Tasks | Restores
-            | AddOns | Pravega | Kerberos => Use::Kubernetes,
+            | AddOns | TakeOver | Pravega | Kerberos => Use::Kubernetes,
             Seeds | Simulation => Use::SpareTime,
             Unit | Kazoo | Torture | Clients | ClickHouse | Buckets | Stores | Differences | Migration
             | Console | Gaps | Disks | Release | Tools => Use::Servers,
@@ -119,6 +121,7 @@ impl Stage {
                 | Self::Tasks
                 | Self::Restores
                 | Self::AddOns
+                | Self::TakeOver
                 | Self::Pravega
                 | Self::Kerberos
         )

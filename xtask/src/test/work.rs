@@ -32,6 +32,7 @@ const ALONE: [&str; 5] = [
 ];
 const KILLED_RESTORE: &str = "in_place::a_restore_goes_forward_if_the_operator_is_killed_at_each_step";
 const RESTORE_BENCHMARK: &str = "benchmark::backup_and_restore";
+const TAKE_OVER_BENCHMARK: &str = "benchmark::lag_and_pause";
 const UPGRADE: &str = "release::an_ensemble_of_the_latest_release_is_upgraded_and_reverted_under_load";
 
 /// Tests that change nodes, the operator or the ensemble of the quick start.
@@ -108,6 +109,11 @@ pub fn run(stage: Stage, checkout: &Checkout, progress: &Progress) -> Result<()>
             on_cluster(tests, ENSEMBLES_AT_A_TIME / 2).and(on_cluster(alone, 1))
         }
         Stage::AddOns => zke_e2e::go::for_tests(checkout, progress).and_then(|()| in_namespaces(&ADD_ONS)),
+        Stage::TakeOver => {
+            let mut tests = programs::ignored(checkout, &["take_over"])?;
+            programs::take(&mut tests, &[TAKE_OVER_BENCHMARK])?;
+            on_cluster(tests, 2)
+        }
         Stage::Pravega => on_cluster(programs::ignored(checkout, &["pravega"])?, 1),
         Stage::Kerberos => {
             let zkd = kerberos::compile(checkout, Profile::Dev, progress)?;
@@ -136,7 +142,8 @@ pub fn run(stage: Stage, checkout: &Checkout, progress: &Progress) -> Result<()>
             packages::install_programs(&torture::NEEDS, progress)?;
             cargo_test_ignored(checkout, "--test=torture", 2)
         }
-        Stage::Clients => cargo_test_ignored(checkout, "--test=clients", 2),
+        Stage::Clients => cargo_test_ignored(checkout, "--test=clients", 2)
+            .and_then(|()| cargo_test(checkout, &["--test=take_over", "--", "--ignored", "page::"])),
         Stage::Buckets => cargo_test(
             checkout,
             &["--test=archive", "--test=zke", "--", "--ignored", "bucket::", "--skip=azure"],

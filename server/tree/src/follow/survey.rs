@@ -82,7 +82,7 @@ impl State {
             .map(|(text, index)| (text, with_list(index).and_then(Slot::from_index)));
         let full = self.sessions().find(|session| !self.sessions.has_room(session.id, 1)).map(|session| {
             let text =
-                "a session has more ephemeral nodes than zkd allows: they stay, but it can create no more";
+                "a session has more ephemeral nodes than zkd allows: they stay, but it cannot create others";
             (text.to_owned(), session.ephemerals.first().copied())
         });
         lists

@@ -2,6 +2,7 @@
 
 mod determinism;
 mod ensemble;
+mod follow;
 mod growth;
 mod identities;
 mod lists;

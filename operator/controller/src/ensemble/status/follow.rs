@@ -21,7 +21,7 @@ pub fn next(before: Option<FollowStatus>, report: &str, now: Timestamp) -> Optio
     before.filter(is_current).or(Some(FollowStatus { updated_at: Some(Time(now)), ..seen }))
 }
 
-/// Corrects the conditions that would claim that clients are served. They stay true, because the spec asks for no more.
+/// Corrects the conditions that would claim that clients are served. They stay true, because the spec is fully applied.
 pub fn describe(status: &mut ZkEnsembleStatus) {
     let Some(follow) = &status.follow else { return };
     let (reason, message) = match (follow.phase.as_str(), &follow.problem) {

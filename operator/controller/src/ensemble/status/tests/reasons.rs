@@ -8,7 +8,11 @@ use std::path::{Path, PathBuf};
 const PAGE: &str = "docs/reference/conditions.md";
 const SECTION: &str = "## Reasons";
 /// These files have functions that return reasons. All other reasons are in the code that creates a condition.
-const NAMED_ELSEWHERE: [&str; 2] = ["operator/plan/src/reason.rs", "operator/controller/src/error.rs"];
+const NAMED_ELSEWHERE: [&str; 3] = [
+    "operator/plan/src/reason.rs",
+    "operator/controller/src/ensemble/status/follow.rs",
+    "operator/controller/src/error.rs",
+];
 /// The reasons of ZkBackups and schedules are explained in docs/reference/backups.md, those of ZkRecoveries in
 /// docs/tasks/recover.md, those of ZkRestores in docs/reference/restores.md, those of ZkUsers in docs/tasks/users.md,
 /// those of ZookeeperClusters in docs/tasks/pravega.md.

@@ -1,0 +1,118 @@
+//! The checklist of docs/tasks/take-over-kubernetes.md. With `ZKE_FULL`, the tree has a million znodes.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+use zke_e2e::clients::java_image;
+use zke_e2e::document::run_commands;
+use zke_e2e::ensemble::{Ensemble, READY_LIMIT, client_address};
+use zke_e2e::kubectl::wait_for;
+use zke_e2e::scenario::{Scenario, is_full, python_pod_spec};
+use zke_kit::document::{blocks, commands};
+use zke_kit::program::Program;
+
+use crate::load::fill;
+use crate::scene::{ZKE, java};
+
+const PAGE: &str = include_str!("../../../docs/tasks/take-over-kubernetes.md");
+const OLD: &str = "old-zookeeper";
+const IMAGE: &str = "zkensemble.dev/old-zookeeper:1";
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --only take-over"]
+fn clients_keep_their_sessions_and_their_connection_strings() -> Result<()> {
+    let scenario = Scenario::open("take-over")?;
+    let address = start_old_servers(&scenario)?;
+    fill(address.parse()?, if is_full() { 1_000_000 } else { 1_000 });
+    let mut manifest: Value = serde_saphyr::from_str(&blocks(PAGE, "yaml")[0])?;
+    manifest["spec"]["storage"]["size"] = json!("2Gi");
+    manifest["spec"]["resources"] = json!({"limits": {"memory": "1Gi"}});
+    fs::write(scenario.file("shop.yaml"), manifest.to_string())?;
+    let run = |command: &str| {
+        let command = command.replace("shop.yaml", &scenario.file("shop.yaml").to_string_lossy());
+        run_commands(
+            &scenario,
+            &[format!("PATH='{}':$PATH\n{command}", Path::new(ZKE).parent().unwrap().display())],
+        )
+    };
+    let (ensemble, mut commands) = (Ensemble::existing(&scenario, "shop"), commands(PAGE));
+    let take_over = commands.pop().unwrap();
+    commands.iter().try_for_each(|command| run(command))?;
+    ensemble.wait_for_reason("Ready", "Following")?;
+
+    let patch = |patch: Value| scenario.run(&format!("patch statefulset {OLD} --patch {patch}"));
+    let policy = |policy| json!({"spec": {"persistentVolumeClaimRetentionPolicy": {"whenScaled": policy}}});
+    patch(policy("Delete"))?;
+    run(&format!("{take_over} 2>&1 | grep whenScaled"))?;
+    patch(policy("Retain"))?;
+    let label = |name| json!({"metadata": {"labels": {"helm.toolkit.fluxcd.io/name": name}}});
+    patch(label(Some(OLD)))?;
+    run(&format!("{take_over} 2>&1 | grep Flux"))?;
+    patch(label(None))?;
+
+    // The operator can update an ensemble that follows.
+    ensemble.patch(&json!({"spec": {"server": {"session": {"maxTimeout": "60s"}}}}))?;
+    ensemble.wait_until_ready()?;
+    let mut writer = ensemble.start_writer_with(&address, "/writes", &json!({"pause_s": 0.02}))?;
+    writer.wait_for_writes(100)?;
+    run(&take_over)?;
+    writer.report("take-over", Duration::ZERO)?;
+    run(&take_over)?;
+    ensemble.wait_for_status("the take-over", |status| status["follow"]["phase"] == "TakenOver")?;
+    let by_pod_name = format!(
+        "from kazoo.client import KazooClient as K; c = K('{OLD}-1.{OLD}-headless'); c.start(90); print(c.get_children('/'))"
+    );
+    ensure!(scenario.python_pod("by-pod-name", &["-c", &by_pod_name], None)?.contains("writes"));
+    ensure!(!scenario.run("get pods --output name")?.contains("-tail-"));
+
+    scenario.run(&format!("scale statefulset {OLD} --replicas=1"))?;
+    ensemble.wait_for_reason("Ready", "ZooKeeperReturned").map(drop)
+}
+
+/// Returns the address of their Service.
+fn start_old_servers(scenario: &Scenario) -> Result<String> {
+    let (java, app) = (java("e2e/solr")?, json!({"app": OLD}));
+    scenario.cluster.import(&java_image(IMAGE, &java)?)?;
+    for (suffix, address) in [("-headless", "None"), ("", "")] {
+        scenario.apply(&json!({
+            "apiVersion": "v1", "kind": "Service", "metadata": {"name": format!("{OLD}{suffix}")},
+            "spec": {"clusterIP": address, "selector": app, "ports": [{"port": 2181}]},
+        }))?;
+    }
+    let hosts =
+        [0, 1, 2].map(|pod| format!("{OLD}-{pod}.{OLD}-headless.take-over.svc.cluster.local:2181")).join(",");
+    let mut pod = python_pod_spec(&[
+        "-Xmx1500m",
+        "-XX:TieredStopAtLevel=1",
+        "-cp",
+        &java.class_path(),
+        "dev.zkensemble.e2e.OldServer",
+        &hosts,
+    ]);
+    pod["terminationGracePeriodSeconds"] = json!(30);
+    for (field, value) in [
+        ("image", json!(IMAGE)),
+        ("workingDir", json!("/tmp")),
+        ("volumeMounts", json!([{"name": "data", "mountPath": "/data"}])),
+    ] {
+        pod["containers"][0][field] = value;
+    }
+    scenario.apply(&json!({
+        "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": OLD},
+        "spec": {
+            "replicas": 3, "serviceName": format!("{OLD}-headless"), "selector": {"matchLabels": app},
+            "template": {"metadata": {"labels": app}, "spec": pod},
+            "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": {
+                "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}},
+            }}],
+        },
+    }))?;
+    wait_for("the old servers", READY_LIMIT, || {
+        let hosts = scenario.run("get pods --output jsonpath={.items[*].status.podIP}")?.replace(' ', ",");
+        Ok(Program::new(ZKE).args(["status", "--hosts", &hosts]).output()?.contains("3 of 3").then_some(()))
+    })?;
+    client_address(&scenario.json(&format!("get service {OLD}"))?)
+}
