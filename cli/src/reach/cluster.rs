@@ -118,10 +118,19 @@ impl Cluster {
     }
 
     pub async fn patch<K: Kind>(&self, name: &str, patch: Value, effect: Effect) -> Result<()> {
+        self.change::<K>(name, &Patch::Merge(&patch), effect).await
+    }
+
+    /// Creates or updates an object.
+    pub async fn apply<K: Kind>(&self, object: &Value, effect: Effect) -> Result<()> {
+        self.change::<K>(name_of(object), &Patch::Apply(object), effect).await
+    }
+
+    async fn change<K: Kind>(&self, name: &str, patch: &Patch<&Value>, effect: Effect) -> Result<()> {
         let (what, dry_run) = (format!("change {} {name}", K::kind(&())), effect == Effect::DryRun);
         let params =
             PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), dry_run, ..PatchParams::default() };
-        self.call(&what, self.api::<K>().patch(name, &params, &Patch::Merge(patch))).await.map(drop)
+        self.call(&what, self.api::<K>().patch(name, &params, patch)).await.map(drop)
     }
 
     /// Runs a command in a pod, as `kubectl exec` does. Returns its standard output and its standard error.

@@ -1,10 +1,11 @@
-//! The change that points the old Service to the new members. It keeps its name, its address and its ports for clients. Pure.
+//! The changes that point an old Service to the new members. It keeps its name, its address and its ports for clients. Pure.
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use zke_api::NAME_LABEL;
 
-use super::hazards::items;
+use super::hazards::{items, text};
+use crate::reach::cluster::name_of;
 use crate::reach::{CLIENT_PORT, SECURE_CLIENT_PORT};
 
 /// The usual ports for TLS: ZooKeeper's, Bitnami's and Confluent's.
@@ -44,6 +45,23 @@ pub fn patch(service: &Value, set: &Value, followed_port: u16, ensemble: &str) -
     let ports: Vec<_> = items(&spec["ports"]).iter().filter_map(for_clients).collect();
     ensure!(!ports.is_empty(), "none of its ports leads to the client port {followed_port}");
     Ok(json!({"spec": {"selector": selector, "ports": ports}}))
+}
+
+/// Returns an EndpointSlice for the `headless` Service, in which the name of each old pod has the address of the Service
+/// `clients`. Many connection strings list these names, and Curator adopts them by itself.
+pub fn pod_names(headless: &Value, pods: &[String], clients: &Value) -> Value {
+    let (name, address) = (name_of(headless), text(&clients["spec"]["clusterIP"]));
+    json!({
+        "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
+        "metadata": {
+            "name": format!("{name}-take-over"),
+            "labels": {"kubernetes.io/service-name": name, "endpointslice.kubernetes.io/managed-by": "zkensemble.dev"},
+            "ownerReferences": [{"apiVersion": "v1", "kind": "Service", "name": name, "uid": headless["metadata"]["uid"]}],
+        },
+        "addressType": if address.contains(':') { "IPv6" } else { "IPv4" },
+        "endpoints": Vec::from_iter(pods.iter().map(|pod| json!({"hostname": pod, "addresses": [address], "conditions": {"ready": true}}))),
+        "ports": [{"name": "client", "port": CLIENT_PORT}],
+    })
 }
 
 #[cfg(test)]

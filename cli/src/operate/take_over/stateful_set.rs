@@ -3,12 +3,13 @@
 use std::ops::ControlFlow::{Break, Continue};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use futures::future::{join_all, try_join_all};
 use indicatif::ProgressBar;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Pod, Service};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use serde_json::{Value, json};
 use zke_wire::Zxid;
 
@@ -100,6 +101,21 @@ impl<'a> OldSet<'a> {
         for name in &self.asked.services {
             let old = cluster.get::<Service>(name).await?;
             self.expect_no_controller("Service", &old)?;
+            if old["spec"]["clusterIP"] == "None" {
+                let clients = cluster.get::<Service>(&format!("{}-client", self.managed.name)).await?;
+                ensure!(
+                    hazards::items(&clients["spec"]["ports"])
+                        .iter()
+                        .any(|port| port["port"] == self.client_port),
+                    "cannot use the headless Service {name}, because {} has no port {}: leave it out, and change its clients",
+                    name_of(&clients),
+                    self.client_port
+                );
+                cluster
+                    .apply::<EndpointSlice>(&service::pod_names(&old, &self.pods, &clients), effect)
+                    .await?;
+                continue;
+            }
             let patch = service::patch(&old, &self.set, self.client_port, &self.managed.name);
             cluster
                 .patch::<Service>(name, patch.with_context(|| format!("cannot use Service {name}"))?, effect)

@@ -1,7 +1,7 @@
 //! Reaches the servers of the followed ZooKeeper: finds and joins its leader, and finds out which servers run.
 
 use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs as _};
+use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -71,16 +71,23 @@ impl<'a> OldServers<'a> {
 
     /// Returns the servers that accept connections. This includes a server that hangs.
     pub fn running(&self) -> Vec<String> {
-        self.each(|server| connect(&server.clients, ANSWER_LIMIT).is_ok().then(|| server.clients.to_string()))
-            .into_iter()
-            .flatten()
-            .collect()
+        self.each(|server| {
+            connect(pair(&server.clients), ANSWER_LIMIT).is_ok().then(|| server.clients.to_string())
+        })
+        .into_iter()
+        .flatten()
+        .collect()
     }
 
     /// Returns the addresses at which another program than zkd answers.
     pub fn answering(&self) -> Vec<String> {
-        let is_old =
-            |server: &OldServer| self.ask(server, "srvr").is_ok_and(|answer| !answer.contains("zkd"));
+        let is_old = |OldServer { clients, .. }: &OldServer| {
+            // An old name may lead to both ensembles.
+            let addresses = pair(clients).to_socket_addrs().into_iter().flatten();
+            addresses
+                .filter_map(|address| self.ask_at(clients, address, "srvr").ok())
+                .any(|answer| !answer.contains("zkd"))
+        };
         self.each(|server| is_old(server).then(|| server.clients.to_string())).into_iter().flatten().collect()
     }
 
@@ -137,18 +144,25 @@ impl<'a> OldServers<'a> {
         }
     }
 
+    fn ask(&self, OldServer { clients, .. }: &OldServer, word: &str) -> io::Result<String> {
+        self.ask_at(clients, pair(clients), word)
+    }
+
     /// Sends a four-letter word: in plain text, or else with TLS.
-    fn ask(&self, server: &OldServer, word: &str) -> io::Result<String> {
-        let answer = exchange(connect(&server.clients, ANSWER_LIMIT)?, word);
+    fn ask_at(&self, name: &Address, at: impl ToSocketAddrs, word: &str) -> io::Result<String> {
+        let answer = exchange(connect(&at, ANSWER_LIMIT)?, word);
         if answer.is_err() && self.tls.is_some() {
-            exchange(self.open(&server.clients, ANSWER_LIMIT)?, word)
+            exchange(self.secure(name, connect(at, ANSWER_LIMIT)?)?, word)
         } else {
             answer
         }
     }
 
     fn open(&self, address: &Address, limit: Duration) -> io::Result<Box<dyn Stream>> {
-        let stream = connect(address, limit)?;
+        self.secure(address, connect(pair(address), limit)?)
+    }
+
+    fn secure(&self, address: &Address, stream: TcpStream) -> io::Result<Box<dyn Stream>> {
         let Some(tls) = self.tls.clone() else { return Ok(Box::new(stream)) };
         let name = address.host.as_str().to_owned().try_into().map_err(io::Error::other)?;
         Ok(Box::new(StreamOwned::new(ClientConnection::new(tls, name).map_err(io::Error::other)?, stream)))
@@ -183,9 +197,13 @@ fn value<'a>(answer: &'a str, name: &str) -> Option<&'a str> {
     answer.lines().find_map(|line| line.strip_prefix(name))
 }
 
-fn connect(address: &Address, limit: Duration) -> io::Result<TcpStream> {
+fn pair(address: &Address) -> (&str, u16) {
+    (address.host.as_str(), address.port)
+}
+
+fn connect(address: impl ToSocketAddrs, limit: Duration) -> io::Result<TcpStream> {
     let mut connected = Err(io::Error::other("the name has no address"));
-    for address in (address.host.as_str(), address.port).to_socket_addrs()? {
+    for address in address.to_socket_addrs()? {
         connected = connected.or_else(|_| TcpStream::connect_timeout(&address, ANSWER_LIMIT));
     }
     let stream = connected?;
