@@ -19,7 +19,7 @@ use crate::reach::cluster::is_observed;
 use crate::reach::{Target, leads};
 use overview::{Health, Operator, Overview, Row, State};
 
-const LAGS: &str = "it does not keep up with the leader: check its disk and its network";
+const LAGS: &str = "it is behind the leader: if this lasts, check its disk and its network";
 
 /// The state of an ensemble according to Kubernetes.
 #[derive(Clone, Copy)]

@@ -22,7 +22,7 @@ pub struct Arguments {
     /// The servers are etcd. Only for `set`, `get` and `mixed`.
     #[arg(long)]
     pub etcd: bool,
-    /// Requests per second of all connections together. Latencies then count from the due time of each request.
+    /// Requests per second of all connections together, with `--window 1`. Latencies then count from the due time of each request.
     #[arg(long)]
     pub rate: Option<NonZeroU32>,
     /// Id of a server process whose CPU time and memory are measured; repeat for each process.

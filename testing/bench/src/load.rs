@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::timeout;
 use zke_client::ClientError;
@@ -33,7 +33,6 @@ impl Load {
         clients: Vec<C>,
         drive: impl AsyncFn(&Load, usize, C) -> Result<()> + Copy + 'static,
     ) -> Result<Outcome> {
-        ensure!(arguments.rate.is_none() || arguments.window.get() == 1, "--rate needs --window 1");
         let load = Rc::new(Load {
             workload,
             tally: RefCell::new(Tally::new()),

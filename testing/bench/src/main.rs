@@ -28,6 +28,7 @@ use crate::arguments::{Arguments, Op};
 
 fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
+    anyhow::ensure!(arguments.rate.is_none() || arguments.window.get() == 1, "--rate needs --window 1");
     open_files::raise()?;
     // Use one thread, because the measured servers run on the same machine.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

@@ -248,6 +248,10 @@ impl<R: AsyncRuntime> NetSnapshot<TypeConfig<R>> for PeerClient<R> {
             let file = file?;
             let stream = transfer::in_time::<R, _>(self.open(StreamKind::Snapshot)).await??;
             let header = Header::of(vote, snapshot.meta, file.fingerprint());
+            tracing::info!(
+                bytes = header.file_bytes,
+                "sending a snapshot to a member that lacks purged entries"
+            );
             let sent = transfer::send::<R>(stream, header, &file).await;
             if sent.is_err() && file.is_suspect() {
                 self.repair.attempt().await;
