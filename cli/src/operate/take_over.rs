@@ -144,13 +144,13 @@ impl<O: OldServers> Move<'_, O> {
     /// Checks all that can be checked while ZooKeeper serves, and describes the result.
     async fn check(&self) -> Result<String> {
         let state = self.wait_until_current().await?;
+        Voters::of(&state.configuration).expect_listed(state.servers.len())?;
         if !state.status.warnings.is_empty() && !self.asked.accept_warnings {
             return Err(Exit::Conflict.because(format!(
                 "{}. Correct this, or add --accept-warnings",
                 state.status.warnings.join("; ")
             )));
         }
-        Voters::of(&state.configuration).expect_listed(state.servers.len())?;
         self.old.prepare().await?;
         let mut rehearsals = 1;
         while let Err(error) = self.newest_tail(&self.wait_until_current().await?).await {
@@ -175,7 +175,10 @@ impl<O: OldServers> Move<'_, O> {
                 let lag = || {
                     format!("the lag is above {LAG_MS_MAX} ms: wait for fewer writes, and check the clocks")
                 };
-                Ok(Continue(status.problem.clone().or(obstacle.clone()).unwrap_or_else(lag)))
+                Ok(Continue(format!(
+                    "waiting: {}",
+                    status.problem.clone().or(obstacle.clone()).unwrap_or_else(lag)
+                )))
             }
         };
         self.members.ask_until(&FollowRequest::Probe, judge).await
@@ -183,7 +186,7 @@ impl<O: OldServers> Move<'_, O> {
 
     async fn attempt(&self) -> Result<String> {
         let attempt = self.members.ask(&FollowRequest::Prepare).await?.attempt;
-        output::note("stopping the old servers");
+        output::note("stopping the old servers. If this command is interrupted, run it again");
         let begun = Instant::now();
         self.old.stop().await.context("cannot stop the old servers")?;
         let has_stopped = |state: &FollowAnswer| {
@@ -250,6 +253,18 @@ impl<O: OldServers> Move<'_, O> {
             .start()
             .await
             .context("the abort is committed, but not all old servers were started: start them yourself")?;
+        let follows = |state: &FollowAnswer| {
+            let is_aborted = state.status.phase == phase::ABORTED;
+            Ok(if is_aborted {
+                Continue("aborted: waiting until ZooKeeper is followed again".to_owned())
+            } else {
+                Break(())
+            })
+        };
+        self.members
+            .ask_until(&FollowRequest::Status, follows)
+            .await
+            .context("the old servers were started again")?;
         Ok(Owner::ZooKeeper)
     }
 }

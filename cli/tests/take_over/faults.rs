@@ -87,10 +87,14 @@ fn zookeeper_starts_again_only_after_a_committed_abort() -> Result<()> {
     let load = CheckedLoad::start(scene.all_addresses(), 5)?;
     let expect_old_serves = |scene: &mut Scene| {
         let _ = fs::remove_file(scene.file("failing-Tail"));
+        ensure!(scene.status(0)?["follow"]["phase"] == "Following");
         scene.old.wait_serving()?;
-        scene.wait_for("phase", "Following")?;
         load.wait_for_writes(20)
     };
+    disturb(&mut scene, Victim::Command, (Call::Stop, 3))?;
+    scene.wait_for("problem", "Do not start ZooKeeper yourself")?;
+    scene.expect(&take_over("--abort"), 0, "started again")?;
+    expect_old_serves(&mut scene)?;
     disturb(&mut scene, Victim::NewLeader, (Call::Start, 1))?;
     expect_old_serves(&mut scene)?;
     disturb(&mut scene, Victim::Command, (Call::Start, 1))?;

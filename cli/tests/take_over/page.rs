@@ -1,6 +1,7 @@
 //! The normal move, and the way back.
 
 use anyhow::{Result, ensure};
+use zke_e2e::kubectl::wait_for;
 use zke_kit::document::commands;
 use zke_kit::java::QUORUM_PEER;
 use zke_kit::server::Server;
@@ -8,7 +9,7 @@ use zke_test_client::raw::{Raw, create, data_of, get, same_session};
 use zke_wire::ErrorCode;
 
 use crate::load::{mixed, session};
-use crate::scene::{PAGE, Scene, java, take_over};
+use crate::scene::{LIMIT, PAGE, Scene, java, take_over};
 
 #[test]
 #[ignore = "needs Maven and a JDK: cargo xtask test"]
@@ -21,7 +22,7 @@ fn the_checklist_moves_nodes_and_sessions_and_an_export_leads_back() -> Result<(
     let [status, compare, _, rehearsal, last] = &commands(PAGE)[..] else {
         panic!("the page has other commands")
     };
-    scene.expect(status, 0, "Following, lag")?;
+    wait_for("members without lag", LIMIT, || scene.expect(status, 0, "Following, lag").map(Some))?;
     scene.expect(compare, 0, "equal after each of")?;
     scene.expect(rehearsal, 0, "nothing was stopped")?;
     client.call(create("/last", "old", 0)).unwrap();
@@ -38,6 +39,9 @@ fn the_checklist_moves_nodes_and_sessions_and_an_export_leads_back() -> Result<(
     scene.expect(&take_over("--abort"), 7, "nothing was started")?;
     scene.old[0].launch()?;
     scene.wait_for("problem", &format!("runs again at {}", scene.old[0].address))?;
+    scene.follow("zke.follow=")?;
+    scene.new.wait_serving()?;
+    scene.wait_for("problem", "null")?;
 
     scene.new.iter_mut().rev().try_for_each(Server::shut_down)?;
     scene.expect("zkd export --data-dir /var/lib/zkd --to back", 0, "")?;
@@ -54,4 +58,21 @@ fn the_checklist_moves_nodes_and_sessions_and_an_export_leads_back() -> Result<(
             == [None, None, Some(ErrorCode::NoNode)]
     );
     Ok(())
+}
+
+#[test]
+#[ignore = "needs Maven and a JDK: cargo xtask test"]
+fn a_first_trial_with_one_new_server_gets_advice_for_its_mistakes() -> Result<()> {
+    let mut scene = Scene::with("")?;
+    scene.new.servers.truncate(1);
+    scene.new.lines.clear();
+    scene.follow(&format!("zke.follow={}", scene.old[scene.old.leader()?].address))?;
+    scene.wait_for("warnings", "ZooKeeper has 3 servers")?;
+    scene.expect(&take_over("--accept-warnings"), 1, "follows only 1")?;
+    scene.follow("")?;
+    scene.wait_for("warnings", "[]")?;
+    scene.expect(&take_over(""), 1, "connect a client to it once")?;
+    mixed(scene.old[0].address, 1);
+    scene.expect(&take_over(""), 0, "zkd has taken over at")?;
+    scene.new.wait_serving().map(drop)
 }

@@ -23,7 +23,7 @@ use zke_kit::{build, server};
 pub const LIMIT: Duration = Duration::from_secs(180);
 pub const PAGE: &str = include_str!("../../../docs/tasks/take-over.md");
 pub const ZKE: &str = env!("CARGO_BIN_EXE_zke");
-const SETTINGS: &str = "tickTime=1000\ninitLimit=60\nsyncLimit=20\nmaxSessionTimeout=120000\nmaxClientCnxns=0\nextendedTypesEnabled=true";
+const SETTINGS: &str = "tickTime=2000\ninitLimit=30\nsyncLimit=10\nmaxSessionTimeout=120000\nmaxClientCnxns=0\nextendedTypesEnabled=true";
 
 /// A command of `zke` for an old server.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -126,7 +126,10 @@ impl Scene {
     pub fn wait_for(&self, field: &str, text: &str) -> Result<Value> {
         let found = wait_for(&format!("{field}: {text}"), LIMIT / 2, || {
             let mut status = self.status(0)?;
-            ensure!(status["follow"][field].to_string().contains(text), "{status}");
+            ensure!(
+                status["follow"].get(field).is_some_and(|value| value.to_string().contains(text)),
+                "{status}"
+            );
             Ok(Some(status["follow"].take()))
         });
         found.with_context(|| self.new.last_log_lines())

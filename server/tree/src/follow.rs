@@ -105,6 +105,17 @@ impl Follow {
         }
     }
 
+    /// Returns what needs attention. During a take-over, an unreachable ZooKeeper must not invite anybody to start it.
+    pub fn problem(&self) -> Option<&str> {
+        if self.is_in_attempt(self.attempt) {
+            return Some(
+                "a take-over is unfinished, and clients wait for it: if zke take-over no longer runs, repeat it, with or \
+                 without --abort. Do not start ZooKeeper yourself",
+            );
+        }
+        Some(self.notes.problem.as_str()).filter(|problem| !problem.is_empty())
+    }
+
     /// Returns the lag, if transactions arrive.
     pub fn lag_ms(&self) -> Option<u64> {
         let is_connected = matches!(self.take_over, TakeOver::NotBegun | TakeOver::Prepared)

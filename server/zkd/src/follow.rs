@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Error, Result, anyhow};
 use tokio::runtime::Builder;
-use zke_consensus::{AdminError, NotServing, Serving};
+use zke_consensus::{AdminError, Serving};
 use zke_tree::TakeOver;
 
 use self::old_servers::OldServers;
@@ -37,20 +37,24 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// Does this member's part of the following. Returns only if the server must stop.
 pub(crate) async fn run(daemon: &Arc<Daemon>) -> Error {
     let member = &daemon.clients.member;
-    let until = |wanted| member.serving().until(move |serving| (serving == wanted).then_some(()));
+    let until =
+        |holds: fn(Serving) -> bool| member.serving().until(move |serving| holds(serving).then_some(()));
     if daemon.config.follow.is_none() {
-        // As the leader of a following ensemble, such a member has to report its missing setting.
-        until(Serving::No(NotServing::Following)).await;
+        // As the leader, such a member has to report its missing setting, or to withdraw a report about old servers.
+        until(Serving::is_ready).await;
+        if member.follow().is_none() {
+            return pending().await;
+        }
     }
     if let Err(error) = start(Arc::clone(daemon)) {
         return error.context("cannot follow ZooKeeper");
     }
-    until(Serving::Yes).await;
+    until(|serving| serving == Serving::Yes).await;
     // The spec of a ZkEnsemble keeps `bootstrap` after a restore of other data.
     if member.follow().is_none() && !matches!(daemon.config.ensemble, Ensemble::Managed(_)) {
         return anyhow!(
-            "cannot follow ZooKeeper, because this ensemble has begun without --follow: start all its servers with the \
-             setting and with empty data directories, or remove the setting"
+            "cannot follow ZooKeeper, because a server has begun this ensemble without zke.follow or --follow: give the \
+             setting to each server and use new data directories, or remove it"
         );
     }
     pending().await
@@ -97,7 +101,7 @@ fn lead(daemon: &Daemon, relay: &mut Relay<'_>) -> Result<Duration> {
         }
         TakeOver::NotBegun | TakeOver::Prepared | TakeOver::Aborted => {
             let followed = followed.context(
-                "the leader does not know ZooKeeper's addresses: start every server with --follow",
+                "the leader does not know ZooKeeper's addresses: restart it with zke.follow or --follow",
             )?;
             relay.run(&OldServers::load(followed)?, &follow).map(|()| PAUSE)
         }

@@ -107,7 +107,11 @@ pub enum DirectoryError {
     #[error("{damage}. Download or copy the snapshot again, or use another one")]
     DamagedSnapshot { damage: FileDamage },
     #[error(
-        "{paths:?} must contain one dataDir of ZooKeeper with its file myid, and its dataLogDir if it has one"
+        "{paths:?} has no transaction log: also name the dataLogDir; or, if this ZooKeeper is unused, connect a client to it once"
+    )]
+    NoTail { paths: Vec<PathBuf> },
+    #[error(
+        "{paths:?} must exist, be readable, and contain one dataDir of ZooKeeper with its file myid, and its dataLogDir if it has one"
     )]
     NoServer { paths: Vec<PathBuf> },
 }

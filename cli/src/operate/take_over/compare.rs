@@ -33,7 +33,9 @@ pub async fn run(target: &Target<'_>, asked: &Compare, format: Format) -> Result
         }
         FollowStatus { first_difference: Some(_), .. } => Err(Exit::Conflict.because(advice(status))),
         FollowStatus { is_comparing: false, .. } => Ok(Break(())),
-        _ => Ok(Continue(status.problem.clone().unwrap_or_else(|| "comparing".to_owned()))),
+        _ => Ok(Continue(
+            status.problem.as_ref().map_or("comparing".to_owned(), |problem| format!("waiting: {problem}")),
+        )),
     };
     let status = members.ask_until(&FollowRequest::Status, judge).await?.status;
     done(format, to_value(&status)?, &status.proof)

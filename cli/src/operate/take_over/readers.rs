@@ -64,11 +64,7 @@ impl<'a> Readers<'a> {
     pub async fn tail(&self, pod: &str, after: Zxid) -> Result<String> {
         let (name, command) = (self.name(pod), ["zkd", "tail", "--after", &after.to_string(), MOUNTS]);
         let (output, complaint) = within(self.timeout, self.managed.cluster.exec(&name, &command)).await?;
-        ensure!(
-            !output.is_empty(),
-            "cannot read the claims of {pod}, so its data may be on another kind of volume: {}",
-            complaint.trim()
-        );
+        ensure!(!output.is_empty(), "cannot read the data of {pod} on its claims: {}", complaint.trim());
         Ok(output)
     }
 

@@ -55,6 +55,11 @@ impl<R: AsyncRuntime> Reconciler<R> {
         let (mut told, mut blank) = (String::new(), BlankDisks::default());
         while self.core.leads(term) {
             let step = match &self.core.options.configured {
+                // At the election, the log did not yet say that the ensemble follows.
+                Configured::Nowhere if self.core.options.follows => {
+                    self.start_serving_if_wanted();
+                    Ok(())
+                }
                 Configured::Nowhere => std::future::pending().await,
                 Configured::ByClients { first } => self.follow_clients(first, &mut blank).await,
                 Configured::ByOperator { client_port } => self.follow_operator(*client_port).await,

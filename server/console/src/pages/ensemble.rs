@@ -73,7 +73,7 @@ fn following(follow: &Follow) -> Markup {
                 "Proof: " (follow.proof) "."
             }
         }
-        @if !follow.notes.problem.is_empty() { p.notice.bad { (follow.notes.problem) "." } }
+        @if let Some(problem) = follow.problem() { p.notice.bad { (problem) "." } }
         @for warning in &follow.notes.warnings { p.notice.warn { "Before the take-over: " (warning.text) "." } }
     }
 }

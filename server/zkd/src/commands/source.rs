@@ -94,6 +94,7 @@ fn unreadable(error: &DirectoryError) -> Box<Failure> {
         DirectoryError::Io { path, source } => Failure::io(format_args!("read {}", path.display()), source),
         DirectoryError::Nothing { .. }
         | DirectoryError::NoServer { .. }
+        | DirectoryError::NoTail { .. }
         | DirectoryError::NoLog { .. }
         | DirectoryError::NoSnapshot { .. } => Failure::new(Reason::NotFound, error.to_string()),
         DirectoryError::StaleLogDir { .. } => Failure::new(Reason::InvalidRequest, error.to_string()),

@@ -93,6 +93,7 @@ pub fn check(file: &Path) -> Result<Report, ConfigError> {
             (None, Some(_)) if key != property.key && !is_left => Verdict::Differs(PREFIXED),
             (None, Some(Effect::Differs(how))) => Verdict::Differs(how),
             (None, None) if is_left => flaw_of_key(key).map_or(Verdict::Unknown, Verdict::Ignored),
+            (None, _) if key.starts_with("zke.") => Verdict::Differs("only zkd has this key"),
             (None, _) => Verdict::Same,
         };
         let setting = secrecy::shown(&property.key, &property.value);

@@ -111,7 +111,10 @@ impl<'a> OldServers<'a> {
             }
             states.push(format!("{}: {state}", server.clients));
         }
-        bail!("cannot find ZooKeeper's leader ({})", states.join("; "))
+        bail!(
+            "cannot find ZooKeeper's leader ({}): check that all its servers are listed and reachable",
+            states.join("; ")
+        )
     }
 
     fn log_in(&self, mut stream: Box<dyn Stream>) -> Result<Box<dyn Stream>, PeerError> {

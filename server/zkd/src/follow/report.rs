@@ -25,7 +25,7 @@ pub(crate) fn status(follow: &Follow, paths: Paths) -> FollowStatus {
         proof: proof.to_string() + &difference.map(|(_, finding)| place(finding)).unwrap_or_default(),
         first_difference: difference.map(|(zxid, _)| zxid.to_string()),
         is_comparing: proof.is_comparison_wanted || proof.suspect.is_some(),
-        problem: Some(follow.notes.problem.clone()).filter(|problem| !problem.is_empty()),
+        problem: follow.problem().map(str::to_owned),
         warnings: follow
             .notes
             .warnings
@@ -47,7 +47,14 @@ pub(super) fn warnings(daemon: &Daemon, follow: &Follow) -> Vec<Finding> {
     });
     let (bytes, timeout_ms) =
         (follow.data_bytes_max, state.sessions().map(|session| session.timeout_ms).max().unwrap_or(0));
+    let servers = follow.configuration.lines().filter(|line| line.starts_with("server.")).count();
     let settings = [
+        (
+            daemon.config.follow.as_ref().is_some_and(|followed| followed.servers.len() < servers),
+            format!(
+                "ZooKeeper has {servers} servers: list each in zke.follow or spec.bootstrap.follow.servers"
+            ),
+        ),
         (
             bytes > options.max_message_len as u64,
             format!("clients have written {bytes} bytes to one node: raise jute.maxbuffer"),

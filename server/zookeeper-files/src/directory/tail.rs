@@ -32,9 +32,8 @@ impl Directory {
         let [(id, data_dir)] = &servers[..] else {
             return Err(DirectoryError::NoServer { paths: paths.into() });
         };
-        let log_dir =
-            logs.iter().max().map(|(_, folder)| folder.as_path()).filter(|folder| folder != data_dir);
-        Ok((*id, Directory::open(data_dir, log_dir)?))
+        let (_, log_dir) = logs.iter().max().ok_or_else(|| DirectoryError::NoTail { paths: paths.into() })?;
+        Ok((*id, Directory::open(data_dir, (log_dir != data_dir).then_some(log_dir.as_path()))?))
     }
 
     /// Returns the encoded transactions from after `zxid` up to `end`, which is the result of [`Directory::position`].

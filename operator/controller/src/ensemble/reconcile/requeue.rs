@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use zke_admin::follow::phase::TAKEN_OVER;
 use zke_api::ZkEnsembleStatus;
 use zke_plan::{Decision, OperationKind, Reason};
 
@@ -13,6 +14,8 @@ use crate::runtime::intervals::{IDLE, IN_OPERATION};
 const STUCK: Duration = Duration::from_secs(600);
 /// The interval while nodes deliver new certificates to their members, which takes about a minute.
 const WHILE_CERTIFICATES_ARRIVE: Duration = Duration::from_secs(10);
+/// The interval until a take-over from ZooKeeper. No watch reports its phases.
+const WHILE_FOLLOWING: Duration = Duration::from_secs(5);
 /// The interval while clients wait for a restore. No watch reports that a member has restarted or caught up.
 const WHILE_CLIENTS_WAIT: Duration = Duration::from_millis(500);
 /// The shortest average interval between the reconciliations of one ensemble. Each makes dozens of calls.
@@ -78,6 +81,9 @@ pub fn after(
         Decision::Wait(reason) if reason.needs_help() => sooner(STUCK),
         // If a node is down for a day, a check every two seconds is not necessary.
         Decision::Wait(_) | Decision::Act(_) => (unchanged / 10).clamp(IN_OPERATION, IDLE),
+        Decision::Done if status.follow.as_ref().is_some_and(|follow| follow.phase != TAKEN_OVER) => {
+            WHILE_FOLLOWING
+        }
         Decision::Done => sooner(IDLE),
     };
     if arriving { interval.min(WHILE_CERTIFICATES_ARRIVE) } else { interval }

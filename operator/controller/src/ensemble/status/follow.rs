@@ -27,6 +27,7 @@ pub fn describe(status: &mut ZkEnsembleStatus) {
     let (reason, message) = match (follow.phase.as_str(), &follow.problem) {
         (phase::TAKEN_OVER, None) => return,
         (phase::TAKEN_OVER, Some(problem)) => ("ZooKeeperReturned", problem.as_str()),
+        (phase::TAKING_OVER, Some(problem)) => ("TakingOver", problem.as_str()),
         _ if follow.first_difference.is_some() => ("CopyDiffers", follow.proof.as_str()),
         (_, Some(problem)) => ("ZooKeeperUnreachable", problem.as_str()),
         (_, None) => ("Following", "the ensemble follows ZooKeeper, and accepts clients after zke take-over"),

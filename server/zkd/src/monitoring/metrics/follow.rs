@@ -21,7 +21,7 @@ impl Families {
             (
                 "zkd_follow_problem",
                 "Whether ZooKeeper cannot be followed, or runs again after the take-over",
-                !notes.problem.is_empty(),
+                follow.problem().is_some(),
             ),
         ] {
             self.gauge(name, help, u8::from(holds).into());
