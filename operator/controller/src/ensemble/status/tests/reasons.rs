@@ -18,12 +18,13 @@ const NAMED_ELSEWHERE: [&str; 3] = [
 /// those of ZookeeperClusters in docs/tasks/pravega.md.
 const OTHER_KINDS: [&str; 6] = ["backup", "schedule", "recovery", "restore", "user", "pravega"];
 /// Words in the same files that are not reasons: phases, and words of Kubernetes.
-const OTHER_WORDS: [&str; 8] = [
+const OTHER_WORDS: [&str; 9] = [
     "Degraded",
     "NamespaceTerminating",
     "Pending",
     "Running",
     "Stalled",
+    "True",
     "Unavailable",
     "Unknown",
     "Unreachable",
