@@ -4,6 +4,7 @@ use anyhow::{Result, ensure};
 use zke_e2e::kubectl::wait_for;
 use zke_kit::document::commands;
 use zke_kit::java::QUORUM_PEER;
+use zke_kit::ports::free_ports;
 use zke_kit::server::Server;
 use zke_test_client::raw::{Raw, create, data_of, get, same_session};
 use zke_wire::ErrorCode;
@@ -15,6 +16,13 @@ use crate::scene::{LIMIT, PAGE, Scene, java, take_over};
 #[ignore = "needs Maven and a JDK: cargo xtask test"]
 fn the_checklist_moves_nodes_and_sessions_and_an_export_leads_back() -> Result<()> {
     let mut scene = Scene::following()?;
+    let http = free_ports(1)?[0];
+    scene.new[0].kill()?;
+    scene.new[0].edit(|text| {
+        format!("{text}admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={http}\n")
+    })?;
+    scene.new[0].launch()?;
+    scene.compare(0, "no difference")?;
     mixed(scene.old[0].address, 1_000);
     let (mut client, granted) = session(scene.old[1].address);
     client.call(create("/held", "old", 1)).unwrap();
@@ -23,6 +31,9 @@ fn the_checklist_moves_nodes_and_sessions_and_an_export_leads_back() -> Result<(
         panic!("the page has other commands")
     };
     wait_for("members without lag", LIMIT, || scene.expect(status, 0, "Following, lag").map(Some))?;
+    let metrics = Server::new(Vec::new(), &scene.file("http"), ([127, 0, 0, 1], http).into())
+        .say("GET /metrics HTTP/1.0\r\n\r\n");
+    ensure!(metrics.contains("\nzkd_follow_active 1"), "the alerts need this metric: {metrics}");
     scene.expect(compare, 0, "equal after each of")?;
     scene.expect(rehearsal, 0, "nothing was stopped")?;
     client.call(create("/last", "old", 0)).unwrap();

@@ -78,6 +78,8 @@ impl<'a> Alerts<'a> {
             self.follow_runbook(name, "")?;
             // A misspelt metric would silently disable a part of the rule.
             let words = text(&rule["expr"]).split(|letter: char| !letter.is_alphanumeric() && letter != '_');
+            // Only an ensemble that follows ZooKeeper has this one. The test of the take-over checks its name.
+            let words = words.filter(|word| *word != "zkd_follow_active");
             for metric in words.filter(|word| word.starts_with("zkd_") || word.starts_with("zke_")) {
                 ensure!(
                     !self.prometheus.query(&format!("{metric}[1h]"))?.is_empty(),
