@@ -34,7 +34,7 @@ fn every_command_of_the_operations_pages_works() -> Result<()> {
     let scenario = Scenario::open("operations-page")?;
     let server = |tag: &str| format!("ghcr.io/zkensemble/zkd:{tag}");
     // The pages upgrade to a next version, which here is the same image with another tag.
-    scenario.cluster.tag(&server(env!("CARGO_PKG_VERSION")), &server("0.3.0"))?;
+    scenario.cluster.tag(&server(env!("CARGO_PKG_VERSION")), &server("0.99.0"))?;
     OPERATIONS.iter().try_for_each(|page| document::run(&scenario, page))
 }
 
