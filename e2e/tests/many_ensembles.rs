@@ -1,7 +1,7 @@
 //! Measures one operator with 200 ensembles: 30 with one member each, and 170 that are suspended.
 //!
 //! This takes 15 minutes, so `cargo xtask test` leaves it out. After `cargo xtask up`: `cargo test --locked --workspace
-//! --test many_ensembles -- --ignored --nocapture`
+//! --test e2e many_ensembles:: -- --ignored --nocapture`
 
 use std::time::{Duration, Instant};
 use std::{fs, thread};

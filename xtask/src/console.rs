@@ -46,7 +46,9 @@ pub fn run(checkout: &Checkout, task: Task, progress: &Progress) -> Result<()> {
                 Some(zkd) => fs::canonicalize(&zkd).with_context(|| format!("find {}", zkd.display()))?,
                 None => bench::build(checkout, progress)?.join("zkd"),
             };
-            test().args(["--workspace", "--test", "console", "benchmark::"]).env(build::ZKD_VARIABLE, zkd)
+            test()
+                .args(["--workspace", "--test", "zkd", "console::benchmark::"])
+                .env(build::ZKD_VARIABLE, zkd)
         }
     };
     ensure!(

@@ -87,7 +87,7 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
 fn compare(checkout: &Checkout, options: &Options, settings: &Settings, progress: &Progress) -> Result<()> {
     packages::install_programs(&[&[("setpriv", "util-linux")][..], &zookeeper::NEEDS].concat(), progress)?;
     let jars = zookeeper::fetch(progress)?;
-    let binaries = build::programs(checkout, &["client", "runner"], progress)?;
+    let binaries = build::programs(checkout, &["zkd", "runner"], progress)?;
     let programs = Programs { zkd: build::zkd_or(binaries.join("zkd")), zookeeper: Some(jars) };
     let folder = Folder::create(&checkout.cargo_target().join("differences"))?;
     let start = |product| servers::start(product, options.members, &programs, settings, folder.path());

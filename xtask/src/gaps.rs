@@ -120,7 +120,7 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
 
 /// Runs five rounds of zkd alone, with the programs that earlier tests have built.
 pub fn test(checkout: &Checkout, progress: &Progress) -> Result<()> {
-    let binaries = build::programs(checkout, &["client", "zke_load"], progress)?;
+    let binaries = build::programs(checkout, &["zkd", "bench"], progress)?;
     // The scenario busy-machine is useful only if no other tests run.
     let scenarios = Scenario::ALL.into_iter().filter(|scenario| !matches!(scenario, Scenario::BusyMachine));
     let options = Options {

@@ -13,17 +13,8 @@ use zke_kit::{build, packages};
 const LIMIT: Duration = Duration::from_secs(1_900);
 /// Cargo's arguments for the test. Without `--workspace`, Cargo would choose other features and compile all libraries
 /// again.
-const TEST: &[&str] = &[
-    "test",
-    "--locked",
-    "--workspace",
-    "--test",
-    "archive",
-    "--",
-    "--ignored",
-    "--nocapture",
-    "zookeeper::",
-];
+const TEST: &[&str] =
+    &["test", "--locked", "--workspace", "--test", "zkd", "--", "--ignored", "--nocapture", "zookeeper::"];
 
 #[derive(Args, Debug)]
 pub struct Options {

@@ -47,7 +47,7 @@ pub struct Options {
 
 pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Result<()> {
     packages::install_programs(&NEEDS, progress)?;
-    let binaries = build::programs(checkout, &["client", "torture"], progress)?;
+    let binaries = build::programs(checkout, &["zkd", "torture"], progress)?;
     let torture = Program::new(binaries.join("zke-torture"))
         .arg("--zkd")
         .arg(binaries.join("zkd"))

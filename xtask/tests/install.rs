@@ -1,10 +1,5 @@
 //! Runs the commands of docs/getting-started/install.md against an empty cluster, whose nodes pull from a registry.
 
-#[path = "registry/empty_cluster.rs"]
-mod empty_cluster;
-#[path = "registry/server.rs"]
-mod registry;
-
 use std::fs;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -26,7 +21,7 @@ fn each_way_to_install_gives_a_ready_ensemble() -> Result<()> {
     );
     [by_steps, at_once, &from_release]
         .into_iter()
-        .try_for_each(|way| empty_cluster::with(|empty| install(empty, way)))
+        .try_for_each(|way| crate::empty_cluster::with(|empty| install(empty, way)))
 }
 
 fn install(empty: &EmptyCluster<'_>, commands: &str) -> Result<()> {

@@ -2,9 +2,6 @@
 //!
 //! The programs are only ELF headers, because compiling them for two architectures would double the time of all tests.
 
-#[path = "registry/server.rs"]
-mod registry;
-
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -31,7 +28,7 @@ fn a_release_can_be_pushed_and_pulled_for_both_architectures() -> Result<()> {
     ensure!(format!("{swapped:#}").contains("is not a program for"), "{swapped:#}");
     release(folder, ARCHITECTURES)?;
 
-    let (_registry, address) = registry::start(folder, &[])?;
+    let (_registry, address) = crate::registry::start(folder, &[])?;
     // This registry has no TLS.
     let prelude = format!(
         "VERSION={VERSION} REGISTRY={address}/zkensemble

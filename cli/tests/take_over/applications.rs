@@ -10,8 +10,8 @@ use zke_kit::process::{Running, attached};
 use zke_kit::program::Program;
 use zke_test_client::raw::{data_of, get};
 
-use crate::load::session;
-use crate::scene::{LIMIT, Scene, java, take_over};
+use crate::take_over::load::session;
+use crate::take_over::scene::{LIMIT, Scene, java, take_over};
 
 fn program(project: &str, class: &str) -> Result<Program> {
     Ok(Program::from(attached()).args(java(project)?.command(class)).within(LIMIT))

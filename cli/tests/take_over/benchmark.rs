@@ -10,8 +10,8 @@ use zke_kit::java::QUORUM_PEER;
 use zke_kit::program::Program;
 use zke_test_client::raw::{Raw, same_session, set};
 
-use crate::load::{fill, session};
-use crate::scene::{LIMIT, Scene, addresses, java, take_over, zkd};
+use crate::take_over::load::{fill, session};
+use crate::take_over::scene::{LIMIT, Scene, addresses, java, take_over, zkd};
 
 const NODES: usize = 1_000_000;
 

@@ -6,8 +6,8 @@ use std::ops::ControlFlow::{Break, Continue};
 use anyhow::{Context, Result, ensure};
 use zke_torture::checked_load::CheckedLoad;
 
-use crate::proxy::{self, Damage};
-use crate::scene::{Call, Scene, addresses, take_over};
+use crate::take_over::proxy::{self, Damage};
+use crate::take_over::scene::{Call, Scene, addresses, take_over};
 
 #[derive(Clone, Copy, Debug)]
 enum Victim {

@@ -14,8 +14,8 @@ use zke_e2e::scenario::{Scenario, is_full, python_pod_spec};
 use zke_kit::document::{blocks, commands};
 use zke_kit::program::Program;
 
-use crate::load::fill;
-use crate::scene::{ZKE, java};
+use crate::take_over::load::fill;
+use crate::take_over::scene::{ZKE, java};
 
 const PAGE: &str = include_str!("../../../docs/tasks/take-over-kubernetes.md");
 const OLD: &str = "old-zookeeper";

@@ -9,8 +9,8 @@ use zke_kit::server::Server;
 use zke_test_client::raw::{Raw, create, data_of, get, same_session};
 use zke_wire::ErrorCode;
 
-use crate::load::{mixed, session};
-use crate::scene::{LIMIT, PAGE, Scene, java, take_over};
+use crate::take_over::load::{mixed, session};
+use crate::take_over::scene::{LIMIT, PAGE, Scene, java, take_over};
 
 #[test]
 #[ignore = "needs Maven and a JDK: cargo xtask test"]

@@ -9,8 +9,8 @@ use zke_kit::java::QUORUM_PEER;
 use zke_kit::progress::Progress;
 use zke_kit::zookeeper;
 
-use crate::load::mixed;
-use crate::scene::{Scene, java, take_over};
+use crate::take_over::load::mixed;
+use crate::take_over::scene::{Scene, java, take_over};
 
 const JAAS: &str = r#"
 QuorumServer { org.apache.zookeeper.server.auth.DigestLoginModule required user_peer="secret"; };

@@ -7,9 +7,9 @@ use zke_e2e::scenario::is_full;
 use zke_test_client::raw::{create, set, stat_of};
 use zke_wire::Request;
 
-use crate::load::{BATCH, fill, mixed, session, set_acl};
-use crate::proxy::{self, Damage, MARK};
-use crate::scene::{Scene, take_over};
+use crate::take_over::load::{BATCH, fill, mixed, session, set_acl};
+use crate::take_over::proxy::{self, Damage, MARK};
+use crate::take_over::scene::{Scene, take_over};
 
 #[test]
 #[ignore = "needs Maven and a JDK: cargo xtask test --only take-over"]

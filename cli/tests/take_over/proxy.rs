@@ -7,7 +7,7 @@ use std::thread;
 
 use anyhow::Result;
 
-use crate::scene::Scene;
+use crate::take_over::scene::Scene;
 
 pub const MARK: &str = "planted";
 

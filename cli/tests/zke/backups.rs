@@ -7,8 +7,8 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 use zke_kit::ensemble::Ensemble;
 
-use crate::jobs::start;
-use crate::shell::Shell;
+use crate::zke::jobs::start;
+use crate::zke::shell::Shell;
 
 const TREE: &str = "root: /app\nnodes: [{path: /app}, {path: /app/text, data: héllo}, {path: /app/a}, \
     {path: /app/a/binary, dataBase64: AP8=}, {path: /app/a-b, acl: ['world:anyone:ra']}]";

@@ -10,7 +10,7 @@ use zke_client::new_session;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::ConnectResponse;
 
-use crate::shell::Shell;
+use crate::zke::shell::Shell;
 
 pub struct Client {
     raw: Raw,

@@ -8,8 +8,8 @@ use zke_e2e::ensemble::{Ensemble, manifest, uids};
 use zke_e2e::scenario::Scenario;
 use zke_test_client::raw::Raw;
 
-use crate::clients;
-use crate::shell::Shell;
+use crate::zke::clients;
+use crate::zke::shell::Shell;
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
@@ -149,7 +149,7 @@ fn survive_a_disaster(shell: &Shell, scenario: &Scenario) -> Result<()> {
     shell.expect("zke status", &["second, zk", "[exit 2]"])?;
     shell.eventually("zke status zk", &["has no quorum", "[exit 5]"])?;
     shell.eventually("zke recover zk --dry-run", &["keep the data of zk-1"])?;
-    crate::released::expect_fields_in_kubernetes(shell)?;
+    crate::zke::released::expect_fields_in_kubernetes(shell)?;
     ensure!(scenario.json("get zkrecoveries")?["items"] == json!([]));
     scenario.apply(&shell.json("zke recover zk --dry-run")?["manifest"])?;
     scenario.run(

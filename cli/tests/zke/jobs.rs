@@ -6,8 +6,8 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 use zke_kit::ensemble::Ensemble;
 
-use crate::servers::zkd;
-use crate::shell::Shell;
+use crate::zke::servers::zkd;
+use crate::zke::shell::Shell;
 
 /// The settings that [`run_all`] needs.
 pub const SETTINGS: &str = "enforceQuota=true\nextendedTypesEnabled=true";

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use crate::shell::Shell;
+use crate::zke::shell::Shell;
 
 /// A proxy with this scheme is refused by name, so the output shows the choice without a network.
 const PROXY: &str = "ftp://proxy.invalid";

@@ -10,7 +10,7 @@ use zke_kit::server::{self, SERVE_LIMIT, Server};
 use zke_releases::Interface;
 use zke_test_client::raw::{self, Raw};
 
-use crate::shell::Shell;
+use crate::zke::shell::Shell;
 
 const COMMANDS: [&str; 16] = [
     "set /app/text hello",

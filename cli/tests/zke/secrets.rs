@@ -5,7 +5,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zke_kit::ports::free_ports;
 
-use crate::shell::Shell;
+use crate::zke::shell::Shell;
 
 const KEY: &str = "-----BEGIN PRIVATE KEY----- sesame";
 

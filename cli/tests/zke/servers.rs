@@ -12,9 +12,9 @@ use zke_kit::progress::Progress;
 use zke_kit::server::{self, Server};
 use zke_test_client::raw::{self, Raw};
 
-use crate::clients::{self, Client, reading};
-use crate::jobs;
-use crate::shell::Shell;
+use crate::zke::clients::{self, Client, reading};
+use crate::zke::jobs;
+use crate::zke::shell::Shell;
 
 /// The serving lease is a third of `minSessionTimeout`: long enough for a busy machine.
 const SETTINGS: &str = "minSessionTimeout=10000\naudit.enable=true";

@@ -18,7 +18,7 @@ use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 use zke_kit::server::{self, Server};
 
-use crate::group::transcript;
+use crate::clients::group::transcript;
 
 const SCRIPT: &str = include_str!("zkcli.txt");
 const RECONFIG_SCRIPT: &str = include_str!("zkcli-reconfig.txt");

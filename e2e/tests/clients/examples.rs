@@ -8,8 +8,8 @@ use zke_kit::ensemble::Ensemble;
 use zke_kit::program::Program;
 use zke_kit::server;
 
-use crate::group::{Group, Mark, transcript};
-use crate::programs::{Language, Programs};
+use crate::clients::group::{Group, Mark, transcript};
+use crate::clients::programs::{Language, Programs};
 
 /// Shorter session timeouts than the examples request, so that the test need not wait so long.
 const SESSIONS: &str = "tickTime=2000\nmaxSessionTimeout=4000";

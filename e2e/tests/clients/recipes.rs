@@ -8,7 +8,7 @@ use zke_kit::java::Java;
 use zke_kit::progress::Progress;
 use zke_kit::server;
 
-use crate::group::{Group, Mark, transcript};
+use crate::clients::group::{Group, Mark, transcript};
 
 /// Settings that make the servers delete containers and TTL nodes quickly.
 const SETTINGS: &str = "znode.container.checkIntervalMs=500";

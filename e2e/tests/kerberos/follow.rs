@@ -7,7 +7,7 @@ use zke_kit::java::{Java, QUORUM_PEER};
 use zke_kit::progress::Progress;
 use zke_kit::server::{self, Server};
 
-use crate::realm::{Realm, SERVICE};
+use crate::kerberos::realm::{Realm, SERVICE};
 
 #[test]
 #[ignore = "needs a KDC: cargo xtask test --only kerberos"]

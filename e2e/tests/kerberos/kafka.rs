@@ -9,8 +9,8 @@ use zke_kit::ports::free_ports;
 use zke_kit::process::Running;
 use zke_kit::progress::Progress;
 
-use crate::realm::{LIMIT, Realm, SERVICE};
-use crate::zkd;
+use crate::kerberos::realm::{LIMIT, Realm, SERVICE};
+use crate::kerberos::zkd;
 
 const SETTINGS: &str = "sessionRequireClientSASLAuth=true\nkerberos.removeHostFromPrincipal=true\nkerberos.removeRealmFromPrincipal=true";
 

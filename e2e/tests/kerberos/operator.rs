@@ -7,7 +7,7 @@ use zke_e2e::kubectl::wait_for;
 use zke_e2e::scenario::Scenario;
 use zke_kit::document::{blocks, commands, section};
 
-use crate::realm::{LIMIT, Realm};
+use crate::kerberos::realm::{LIMIT, Realm};
 
 #[test]
 #[ignore = "needs a KDC and the local cluster: cargo xtask test --only kerberos"]

@@ -5,9 +5,9 @@ use serde_json::json;
 use zke_e2e::ensemble::{Ensemble, manifest, uids};
 use zke_e2e::scenario::Scenario;
 
-use crate::NAME;
-use crate::member::Member;
-use crate::replace::expect_replacement;
+use crate::life::NAME;
+use crate::life::member::Member;
+use crate::life::replace::expect_replacement;
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]

@@ -7,7 +7,7 @@ use zke_e2e::network::{NODES, NodeNumber};
 use zke_e2e::node::mount_point;
 use zke_e2e::scenario::Scenario;
 
-use crate::NAME;
+use crate::life::NAME;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Member {

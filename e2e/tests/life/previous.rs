@@ -11,7 +11,7 @@ use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 use zke_releases::history::{self, Build};
 
-use crate::is_full;
+use crate::life::is_full;
 
 /// A commit whose server has an earlier apply level, and that level.
 const PREVIOUS: (&str, u32) = ("95eb9b7dbb76656bc9ed7654b615b955cf182a77", 4);
@@ -28,7 +28,7 @@ pub fn import(scenario: &Scenario, version: &str) -> Result<u32> {
         let (commit, level) = PREVIOUS;
         (history::programs(commit, Build::Server)?.join("zkd"), level)
     } else {
-        (build::programs(&scenario.checkout, &["client"], &Progress::default())?.join("zkd"), LIMITED_LEVEL)
+        (build::programs(&scenario.checkout, &["zkd"], &Progress::default())?.join("zkd"), LIMITED_LEVEL)
     };
     let folder = scenario.file("program");
     fs::create_dir_all(&folder)?;

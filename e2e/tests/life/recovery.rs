@@ -7,8 +7,8 @@ use zke_e2e::ensemble::Ensemble;
 use zke_e2e::firewall::Firewall;
 use zke_e2e::scenario::Scenario;
 
-use crate::member::Member;
-use crate::{NAME, follow_the_page, is_full};
+use crate::life::member::Member;
+use crate::life::{NAME, follow_the_page, is_full};
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]

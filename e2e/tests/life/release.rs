@@ -15,7 +15,7 @@ use zke_e2e::kubectl::wait_for;
 use zke_e2e::scenario::Scenario;
 use zke_releases::{LATEST, history};
 
-use crate::NAME;
+use crate::life::NAME;
 
 const PRESENT_VERSION: &str = env!("CARGO_PKG_VERSION");
 

@@ -9,9 +9,9 @@ use zke_e2e::ensemble::{Ensemble, manifest};
 use zke_e2e::network::NodeNumber;
 use zke_e2e::scenario::Scenario;
 
-use crate::member::Member;
-use crate::volumes::name_the_default_class;
-use crate::{NAME, follow_the_page, is_full};
+use crate::life::member::Member;
+use crate::life::volumes::name_the_default_class;
+use crate::life::{NAME, follow_the_page, is_full};
 
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
 

@@ -7,8 +7,8 @@ use serde_json::json;
 use zke_e2e::ensemble::{Ensemble, manifest};
 use zke_e2e::scenario::Scenario;
 
-use crate::member::Member;
-use crate::{NAME, previous};
+use crate::life::member::Member;
+use crate::life::{NAME, previous};
 
 const OLD_VERSION: &str = "0.0.5";
 

@@ -14,8 +14,8 @@ use zke_e2e::scenario::Scenario;
 use zke_kit::process::{Running, attached};
 use zke_kit::progress::Progress;
 
-use crate::member::Member;
-use crate::{NAME, follow_the_page, is_full};
+use crate::life::member::Member;
+use crate::life::{NAME, follow_the_page, is_full};
 
 const DRIVER: &str = "volumes.zkensemble.dev";
 

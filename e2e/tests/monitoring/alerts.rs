@@ -11,9 +11,9 @@ use zke_e2e::kubectl::wait_for;
 use zke_e2e::scenario::Scenario;
 use zke_kit::document::{commands, section};
 
-use crate::NAME;
-use crate::objects::{list, text};
-use crate::prometheus::Prometheus;
+use crate::monitoring::NAME;
+use crate::monitoring::objects::{list, text};
+use crate::monitoring::prometheus::Prometheus;
 
 /// The time for which alerts must stay unchanged: another scrape of every target, and an evaluation after it.
 const STEADY: Duration = Duration::from_secs(3);

@@ -5,9 +5,9 @@ use std::time::UNIX_EPOCH;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use crate::NAME;
-use crate::objects::{list, text};
-use crate::prometheus::Prometheus;
+use crate::monitoring::NAME;
+use crate::monitoring::objects::{list, text};
+use crate::monitoring::prometheus::Prometheus;
 
 /// The pixels of one column and one row of Grafana's grid, which has 24 columns.
 const COLUMN: f64 = 48.0;

@@ -10,9 +10,9 @@ use zke_e2e::network::NODES;
 use zke_e2e::scenario::Scenario;
 use zke_kit::process::Running;
 
-use crate::NAME;
-use crate::alerts::Alerts;
-use crate::objects::text;
+use crate::monitoring::NAME;
+use crate::monitoring::alerts::Alerts;
+use crate::monitoring::objects::text;
 
 pub struct Faults<'a, 'b> {
     pub scenario: &'a Scenario,

@@ -12,7 +12,7 @@ use zke_kit::document::blocks;
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 
-use crate::NAME;
+use crate::monitoring::NAME;
 
 /// The Go module with the CustomResourceDefinitions. Go refuses to download versions that need a newer Go.
 const MODULE: &str = "github.com/prometheus-operator/prometheus-operator@v0.85.0";

@@ -15,7 +15,7 @@ use zke_kit::process::{Running, attached};
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 
-use crate::objects::{list, text};
+use crate::monitoring::objects::{list, text};
 
 pub fn install() -> Result<()> {
     let progress = Progress::default();

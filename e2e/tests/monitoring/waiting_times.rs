@@ -15,7 +15,7 @@ const ENSEMBLE: &str = r#"namespace="retail",ensemble="shop""#;
 #[test]
 #[ignore = "installs Prometheus: cargo xtask test --all"]
 fn each_alert_fires_after_its_waiting_time_and_not_before() -> Result<()> {
-    crate::prometheus::install()?;
+    crate::monitoring::prometheus::install()?;
     let rules = Checkout::find()?.path("charts/zke-operator/monitoring/rules.yaml");
     for alert in fs::read_to_string(&rules)?.lines().filter_map(|line| line.strip_prefix("  - alert: ")) {
         ensure!(CASES.contains(&format!("=> {alert} ")), "{alert} has no case");

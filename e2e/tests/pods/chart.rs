@@ -6,7 +6,7 @@ use zke_e2e::document::typed;
 use zke_e2e::ensemble::Ensemble;
 use zke_e2e::scenario::{Scenario, python_pod_spec};
 
-use crate::wait_for_answer;
+use crate::pods::wait_for_answer;
 
 /// An application that knows only the names and the Secret of Bitnami's chart.
 const APPLICATION: &str = "

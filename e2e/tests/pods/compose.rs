@@ -14,7 +14,7 @@ use zke_e2e::scenario::Scenario;
 use zke_e2e::{cgroup, document};
 use zke_kit::program::Program;
 
-use crate::{ask, wait_for_answer};
+use crate::pods::{ask, wait_for_answer};
 
 /// A script that creates a sequential node and prints its name.
 const CREATE: &str = "

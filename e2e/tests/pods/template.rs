@@ -8,7 +8,7 @@ use zke_e2e::scenario::{Scenario, python_pod_spec};
 use zke_e2e::{clients, document};
 use zke_kit::program::Program;
 
-use crate::wait_for_answer;
+use crate::pods::wait_for_answer;
 
 const USER: u32 = 1_000_680_000;
 

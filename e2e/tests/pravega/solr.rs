@@ -9,7 +9,7 @@ use zke_e2e::scenario::{Scenario, python_pod_spec};
 use zke_kit::java::Java;
 use zke_kit::progress::Progress;
 
-use crate::{NAME, delete_all, follow, wait_until_ready, with_controller};
+use crate::pravega::{NAME, delete_all, follow, wait_until_ready, with_controller};
 
 const IMAGE: &str = "zkensemble.dev/solr:1";
 const GET: &str = "

@@ -15,9 +15,9 @@ use zke_e2e::scenario::Scenario;
 use zke_kit::program::Program;
 use zke_kit::stores::{SECRET_KEY, Store};
 
-use crate::buckets::{destination, encryption};
-use crate::reader::Reader;
-use crate::{backup, expect, restore, zke};
+use crate::restore::buckets::{destination, encryption};
+use crate::restore::reader::Reader;
+use crate::restore::{backup, expect, restore, zke};
 
 const REPOSITORY: &str = "benchmark.example/zkd";
 const ROUNDS: usize = 3;

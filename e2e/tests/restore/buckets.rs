@@ -14,7 +14,7 @@ use zke_kit::packages::install_programs;
 use zke_kit::progress::Progress;
 use zke_kit::stores::{ACCESS_KEY, BUCKET, SECRET_KEY, Store};
 
-use crate::{backup, expect, restore, text, zke};
+use crate::restore::{backup, expect, restore, text, zke};
 
 const LOST_CLUSTER: &str = "docs/tasks/restore-cluster.md";
 

@@ -12,8 +12,8 @@ use zke_e2e::cgroup::processes;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, uids};
 use zke_e2e::scenario::Scenario;
 
-use crate::reader::Reader;
-use crate::{backup, ensemble_id, expect, restore, text, zke};
+use crate::restore::reader::Reader;
+use crate::restore::{backup, ensemble_id, expect, restore, text, zke};
 
 const YESTERDAY: &str = "orders,zookeeper";
 const TODAY: &str = "today,zookeeper";

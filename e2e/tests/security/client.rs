@@ -87,9 +87,9 @@ pub fn java(scenario: &Scenario, ensemble: &Ensemble<'_>, secret: &Mounted, type
         addresses.split(',').zip(hosts.split(',')).map(|(address, host)| format!("{address} {host}\n"));
     let dns = scenario.file("hosts");
     fs::write(&dns, lines.collect::<String>().replace(":2181", "").replace(":2281", ""))?;
-    let page = document::read(scenario, crate::PAGE)?;
+    let page = document::read(scenario, crate::security::PAGE)?;
     let properties =
-        blocks(section(&page, crate::FIRST_SECTION).unwrap_or_default(), "properties").join("\n");
+        blocks(section(&page, crate::security::FIRST_SECTION).unwrap_or_default(), "properties").join("\n");
     let properties = properties.replace("/etc/zookeeper", &secret.0.to_string_lossy());
     let applies = |line: &&str| {
         line.split_once('=').is_some_and(|(_, value)| !value.starts_with('/') || Path::new(value).exists())

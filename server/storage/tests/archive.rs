@@ -1,7 +1,5 @@
 //! Archives are either complete, or refused with the exact reason.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed, which is what it is for")]
-
 use std::io::{Read, Write};
 
 use zke_storage::{ArchiveError, ArchiveHeader, ArchiveReader, ArchiveWriter, LogId};

@@ -1,7 +1,5 @@
 //! Snapshots are complete or do not exist, and damaged ones are never accepted.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed, which is what it is for")]
-
 use std::io::{Read, Write};
 
 use bytes::Bytes;

@@ -1,8 +1,6 @@
 //! Transfers of snapshots resume after any interruption, and a snapshot is used only if it is
 //! complete.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed, which is what it is for")]
-
 use std::io::{Read, Write};
 
 use bytes::Bytes;

@@ -1,6 +1,5 @@
 //! Checks the histories in `tests/histories`. Those named `good*.jsonl` pass. All others are
 //! refused with the findings in the `.txt` file next to them.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

@@ -43,7 +43,7 @@ pub fn programs(checkout: &Checkout, tests: &[&str], progress: &Progress) -> Res
 pub fn zkd(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
     match env::var_os(ZKD_VARIABLE) {
         Some(zkd) => Ok(zkd.into()),
-        None => Ok(programs(checkout, &["client"], progress)?.join("zkd")),
+        None => Ok(programs(checkout, &["zkd"], progress)?.join("zkd")),
     }
 }
 

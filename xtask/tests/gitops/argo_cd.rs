@@ -7,8 +7,8 @@ use zke_e2e::packages::install_without_services;
 use zke_kit::conda::Package;
 use zke_kit::progress::Progress;
 
-use crate::site::Site;
-use crate::{Controller, Health};
+use crate::gitops::site::Site;
+use crate::gitops::{Controller, Health};
 
 pub const ARGO_CD: Controller = Controller { heading: "## Argo CD", start, expect, expect_no_drift };
 

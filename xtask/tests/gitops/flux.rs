@@ -5,8 +5,8 @@ use zke_e2e::go;
 use zke_e2e::kubectl::find_condition;
 use zke_kit::progress::Progress;
 
-use crate::site::Site;
-use crate::{Controller, Health};
+use crate::gitops::site::Site;
+use crate::gitops::{Controller, Health};
 
 pub const FLUX: Controller = Controller { heading: "## Flux", start, expect, expect_no_drift };
 

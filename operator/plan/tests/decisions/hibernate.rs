@@ -2,7 +2,9 @@
 
 use zke_plan::{Budget, Claim, Decision, DiskState, Operation, OperationKind, Reason, Step};
 
-use crate::situation::{NEW, OLD, OURS, Situation, claim, disk, member_id, operation, pod, revision};
+use crate::decisions::situation::{
+    NEW, OLD, OURS, Situation, claim, disk, member_id, operation, pod, revision,
+};
 
 fn remembered(kind: OperationKind) -> Operation {
     Operation { good: Some(revision(NEW)), ..operation(kind, 3) }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use zke_plan::*;
 
-use crate::situation::*;
+use crate::decisions::situation::*;
 
 #[test]
 fn a_running_ensemble_is_left_alone() {

@@ -5,7 +5,7 @@ use zke_plan::{
     OperationKind, PodState, Reason, Step, plan,
 };
 
-use crate::situation::{FRESH, OTHER, OURS, Situation, claim, disk, ids, member_id, operation};
+use crate::decisions::situation::{FRESH, OTHER, OURS, Situation, claim, disk, ids, member_id, operation};
 
 /// Of five members, 0 and 1 have their data. The others came back with empty disks.
 fn lost() -> Situation {

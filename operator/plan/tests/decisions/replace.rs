@@ -7,7 +7,7 @@ use zke_plan::{
     OperationKind, Pod, PodState, Reason, ReplacePolicy, Resize, Step,
 };
 
-use crate::situation::{NEW, OLD, Situation, ids, member_id, operation, pod, revision};
+use crate::decisions::situation::{NEW, OLD, Situation, ids, member_id, operation, pod, revision};
 
 const HALF_AN_HOUR: Duration = Duration::from_secs(1_800);
 

@@ -2,7 +2,7 @@
 
 use zke_plan::{DiskState, JobState, Operation, OperationKind, Pod, PodState, Reason, Step};
 
-use crate::situation::{FRESH, OLD, OURS, Situation, member_id, operation, pod};
+use crate::decisions::situation::{FRESH, OLD, OURS, Situation, member_id, operation, pod};
 
 fn restoring(change: impl FnOnce(&mut Situation)) -> Situation {
     Situation::bootstrapping(Some(member_id(0))).with(|s| {

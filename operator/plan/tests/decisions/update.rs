@@ -5,7 +5,7 @@ use zke_plan::{
     RemovalBy, Resize, Step, plan,
 };
 
-use crate::situation::{NEW, OLD, Situation, disk, member_id, operation, pod, revision};
+use crate::decisions::situation::{NEW, OLD, Situation, disk, member_id, operation, pod, revision};
 
 /// An ensemble of `members` members, of which those in `old` still have the previous template. Member 0 leads.
 fn updating(members: u32, old: impl IntoIterator<Item = u32>) -> Situation {

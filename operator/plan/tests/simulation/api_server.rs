@@ -3,10 +3,10 @@
 
 use zke_plan::{Budget, ClaimRetention, JobState, OperationKind, Step};
 
-use crate::template::Template;
-use crate::users::Archive;
-use crate::volumes::Storage;
-use crate::world::{ObservationStamp, Status, World};
+use crate::simulation::template::Template;
+use crate::simulation::users::Archive;
+use crate::simulation::volumes::Storage;
+use crate::simulation::world::{ObservationStamp, Status, World};
 
 /// A request in flight, with the state that its sender had observed.
 #[derive(Clone, Debug)]

@@ -6,8 +6,8 @@ use zke_plan::{
     ClaimRetention, Discard, Disk, DiskState, EnsembleId, LOST_AFTER, Log, MemberId, NodeState, ReplacePolicy,
 };
 
-use crate::pods::Pod;
-use crate::world::{NODE_LOST_AFTER, ObservationStamp, TICK, World};
+use crate::simulation::pods::Pod;
+use crate::simulation::world::{NODE_LOST_AFTER, ObservationStamp, TICK, World};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outage {

@@ -2,8 +2,8 @@
 
 use zke_plan::{Decision, Observed, OperationKind, Step, Work, plan};
 
-use crate::api_server::Request;
-use crate::world::World;
+use crate::simulation::api_server::Request;
+use crate::simulation::world::World;
 
 /// Makes one round: observe, latch, take one step. A crash ends the round early.
 pub fn reconcile(world: &mut World) -> Decision {

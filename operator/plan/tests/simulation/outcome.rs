@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use zke_plan::{DiskState, EnsembleId, MemberId, NodeState, Reason, ReplacePolicy};
 
-use crate::pods::Pod;
-use crate::template::Template;
-use crate::users::Archive;
-use crate::world::World;
+use crate::simulation::pods::Pod;
+use crate::simulation::template::Template;
+use crate::simulation::users::Archive;
+use crate::simulation::world::World;
 
 /// All situations in which a run may end waiting. In each situation, the condition Ready contains one of these texts,
 /// so that the person knows what to do.

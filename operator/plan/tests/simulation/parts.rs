@@ -6,11 +6,11 @@ use std::panic::catch_unwind;
 use zke_plan::Part::{self, *};
 use zke_plan::{Observed, Outcomes, Stage, Step, Work};
 
-use crate::operator::reconcile;
-use crate::random::Random;
-use crate::template::Template;
-use crate::world::World;
-use crate::{run_world, settle};
+use crate::simulation::operator::reconcile;
+use crate::simulation::random::Random;
+use crate::simulation::template::Template;
+use crate::simulation::world::World;
+use crate::simulation::{run_world, settle};
 
 const ALL: [Part; 16] = [
     PodTemplate,

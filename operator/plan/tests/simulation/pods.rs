@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zke_plan::{MemberId, PodState, Removal, RemovalBy, Resize, Revision};
 
-use crate::raft::Ensemble;
-use crate::template::Template;
-use crate::volumes::Volume;
-use crate::world::{ObservationStamp, World};
+use crate::simulation::raft::Ensemble;
+use crate::simulation::template::Template;
+use crate::simulation::volumes::Volume;
+use crate::simulation::world::{ObservationStamp, World};
 
 /// A pod is late after this many ticks without being ready.
 const LATE: u32 = 40;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zke_plan::{Disk, DiskState, EnsembleId, Leader, Member, MemberId};
 
-use crate::users::Archive;
-use crate::world::World;
+use crate::simulation::users::Archive;
+use crate::simulation::world::World;
 
 #[derive(Debug)]
 pub(crate) struct Ensemble {

@@ -7,12 +7,12 @@ use zke_plan::{
     Step,
 };
 
-use crate::mutant::Mutant;
-use crate::operator::reconcile;
-use crate::random::Random;
-use crate::users::Archive;
-use crate::world::World;
-use crate::{ROUNDS_TO_RECOVER, ROUNDS_WITH_FAULTS, detect, recover, settle};
+use crate::simulation::mutant::Mutant;
+use crate::simulation::operator::reconcile;
+use crate::simulation::random::Random;
+use crate::simulation::users::Archive;
+use crate::simulation::world::World;
+use crate::simulation::{ROUNDS_TO_RECOVER, ROUNDS_WITH_FAULTS, detect, recover, settle};
 
 /// The number of ticks after which either operation is overdue.
 const DEADLINE: u64 = 60;
@@ -187,7 +187,7 @@ fn run_with_faults(seed: u64, mutant: Option<Mutant>) -> World {
 
 #[test]
 fn with_faults_clients_get_the_old_tree_or_the_restored_one() {
-    let seeds = crate::steps() / 1_000;
+    let seeds = crate::simulation::steps() / 1_000;
     let worlds = (0..seeds).map(|seed| run_with_faults(seed, None));
     let restored = worlds.filter(|world| world.is_ready() && world.restores.archive.is_some()).count() as u64;
     assert!(restored * 10 >= seeds * 7, "only {restored} of {seeds} runs ended with a restored tree");
@@ -244,7 +244,8 @@ fn all_members_vote_before_clients_return_and_no_pod_is_replaced() {
     let mut world = running(0, 3);
     let pods = |world: &World| world.seen_pods().into_values().map(|pod| pod.uid).collect::<Vec<_>>();
     let before = pods(&world);
-    (world.desired.hold, world.template) = (Some(zke_plan::Hold::Manual), crate::template::Template(1));
+    (world.desired.hold, world.template) =
+        (Some(zke_plan::Hold::Manual), crate::simulation::template::Template(1));
     world.ask_to_restore(false);
     // The new members cannot catch up for a while.
     world.wrong_domain = true;

@@ -3,9 +3,9 @@
 
 use zke_plan::{Budget, DiskState, EnsembleId, Hold, JobState, NodeState, Reason};
 
-use crate::random::Random;
-use crate::volumes::Storage;
-use crate::world::{Status, World};
+use crate::simulation::random::Random;
+use crate::simulation::volumes::Storage;
+use crate::simulation::world::{Status, World};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Archive(pub u64);

@@ -2,10 +2,10 @@
 
 use zke_plan::{Claim, Disk, DiskState, EnsembleId, MemberId};
 
-use crate::losses::Outage;
-use crate::pods::Pod;
-use crate::users::Archive;
-use crate::world::World;
+use crate::simulation::losses::Outage;
+use crate::simulation::pods::Pod;
+use crate::simulation::users::Archive;
+use crate::simulation::world::World;
 
 /// The volumes that the spec asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,15 +8,15 @@ use zke_plan::{
     Operation, PodState, ReplacePolicy,
 };
 
-use crate::api_server::{Request, StatefulSet};
-use crate::mutant::Mutant;
-use crate::parts::Parts;
-use crate::raft::Ensemble;
-use crate::random::Random;
-use crate::restores::Restores;
-use crate::template::Template;
-use crate::users::Archive;
-use crate::volumes::{Storage, Volume};
+use crate::simulation::api_server::{Request, StatefulSet};
+use crate::simulation::mutant::Mutant;
+use crate::simulation::parts::Parts;
+use crate::simulation::raft::Ensemble;
+use crate::simulation::random::Random;
+use crate::simulation::restores::Restores;
+use crate::simulation::template::Template;
+use crate::simulation::users::Archive;
+use crate::simulation::volumes::{Storage, Volume};
 
 /// The time of one tick, for the plan's waiting times.
 pub(crate) const TICK: Duration = Duration::from_secs(15);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use zke_storage::disk::Fault;
 use zke_storage::{Entry, Log, LogId, LogOptions, Payload, SimDisk, StorageError, Vote};
 
-use crate::model::{Op, Random, State, give, small};
+use crate::log::model::{Op, Random, State, give, small};
 
 /// A log, its expected state without failures, and its possible states after a crash.
 struct Run {

@@ -7,7 +7,7 @@ use zke_storage::{
 };
 use zke_tree::MemberId;
 
-use crate::model::{MEMBER, Op, Random, State, give, small};
+use crate::log::model::{MEMBER, Op, Random, State, give, small};
 
 /// A log with several segments that reuse old files. Every operation is flushed.
 fn log() -> (SimDisk, State) {

@@ -9,7 +9,7 @@ use zke_storage::{
     StorageError, Vote,
 };
 
-use crate::model::{MEMBER, small};
+use crate::log::model::{MEMBER, small};
 
 /// The timeout for operations that take milliseconds on an idle machine.
 const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);

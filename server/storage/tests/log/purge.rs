@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use zke_storage::disk::SimFile;
 use zke_storage::{Disk, Done, Entry, Log, LogDriver, LogId, LogThread, Payload, SimDisk, StorageError};
 
-use crate::model::small;
+use crate::log::model::small;
 
 const PURGED: &str = "log.purged-";
 const TIMEOUT: Duration = Duration::from_secs(20);

@@ -4,9 +4,9 @@ use std::net::TcpStream;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use crate::members::Members;
-use crate::program::turn;
-use crate::zookeeper::{OLD_JARS, command};
+use crate::archive::program::turn;
+use crate::archive::zookeeper::{OLD_JARS, command};
+use crate::ensemble::Members;
 
 #[test]
 #[ignore = "needs Apache ZooKeeper: cargo xtask migration"]

@@ -18,8 +18,8 @@ use zke_kit::stores::{ACCESS_KEY, BUCKET, SECRET_KEY, Store};
 use zke_test_client::raw::{self, Raw};
 
 use self::proxy::{Message, Proxy};
-use crate::encrypted::{KEY, OTHER_KEY};
-use crate::program::{Ended, command, run, serve, text, turn};
+use crate::archive::encrypted::{KEY, OTHER_KEY};
+use crate::archive::program::{Ended, command, run, serve, text, turn};
 
 const SPEC: &str = r#"{"name":"prod","namespace":"apps","spec":{"replicas":3}}"#;
 

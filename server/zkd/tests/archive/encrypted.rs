@@ -5,8 +5,8 @@ use std::fs;
 use tempfile::TempDir;
 use zke_test_client::raw::{self, Raw};
 
-use crate::managed::{Certificates, MEMBER, Operator, launch};
-use crate::program::{serve, text, turn, zkd};
+use crate::archive::managed::{Certificates, MEMBER, Operator, launch};
+use crate::archive::program::{serve, text, turn, zkd};
 
 // Keys only for tests.
 pub const KEY: &str = "AGE-SECRET-KEY-18PZQHW0W92XW808Q3UHUKWDSVRUR7J6AUSYE9LZ8P76YHK2TYPJQS0ESC0";

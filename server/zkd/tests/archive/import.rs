@@ -19,9 +19,9 @@ use zke_zookeeper_files::{
     DataTree, Directory, Node, Snapshot, Stat, TreeDigest, session_password, write_directory,
 };
 
-use crate::managed::{Certificates, MEMBER, Operator, launch};
-use crate::members::Members;
-use crate::program::{serve, text, turn, zkd};
+use crate::archive::managed::{Certificates, MEMBER, Operator, launch};
+use crate::archive::program::{serve, text, turn, zkd};
+use crate::ensemble::Members;
 
 const SESSION: i64 = 0x0100_0000_0000_0007;
 const ZXID: i64 = 0x5_0000_0010;

@@ -11,9 +11,9 @@ use zke_kit::server::Server;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::{ConnectRequest, OpCode, Response, SessionId, Zxid};
 
-use crate::managed::{Certificates, Operator, launch_pod};
-use crate::program::{Ended, text, turn, zkd};
-use crate::zxid_of;
+use crate::archive::managed::{Certificates, Operator, launch_pod};
+use crate::archive::program::{Ended, text, turn, zkd};
+use crate::archive::zxid_of;
 
 struct Pod {
     name: &'static str,

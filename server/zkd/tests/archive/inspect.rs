@@ -9,8 +9,8 @@ use tempfile::TempDir;
 use zke_storage::{DiskState, Identity, Log, LogOptions, RealDisk};
 use zke_test_client::raw;
 
-use crate::program::{serve, text, turn, zkd};
-use crate::{backup, fill};
+use crate::archive::program::{serve, text, turn, zkd};
+use crate::archive::{backup, fill};
 
 /// Returns whether the exit code was 0, the output, and the errors.
 fn inspect(directory: &Path, more: &[&str]) -> (bool, String, String) {

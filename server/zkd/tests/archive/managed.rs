@@ -19,9 +19,9 @@ use zke_kit::server::Server;
 use zke_net::tls::{ClientIdentity, connect};
 use zke_test_client::raw::{self, Raw};
 
+use crate::archive::inspect::set_state;
+use crate::archive::program::{Ended, serve, text, turn, zkd};
 use crate::fetch::get;
-use crate::inspect::set_state;
-use crate::program::{Ended, serve, text, turn, zkd};
 
 pub const MEMBER: &str = "zkensemble://apps/prod/prod-0";
 

@@ -24,8 +24,8 @@ use zke_net::certificate::{LOWEST_ISSUE_FILE, digest_of_cas, issue_name};
 use zke_net::tls::{ClientIdentity, Target, connect};
 use zke_tree::{EnsembleId, MemberId};
 
-use crate::managed::{Certificates, MEMBER, Operator, launch};
-use crate::program::turn;
+use crate::archive::managed::{Certificates, MEMBER, Operator, launch};
+use crate::archive::program::turn;
 
 const ENSEMBLE: EnsembleId = EnsembleId([0xab; 16]);
 

@@ -7,9 +7,9 @@ use tempfile::TempDir;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::{ErrorCode, EventKind, OpCode};
 
-use crate::members::Members;
-use crate::program::{Ended, serve, text, turn, zkd};
-use crate::{authenticated, backup, fill};
+use crate::archive::program::{Ended, serve, text, turn, zkd};
+use crate::archive::{authenticated, backup, fill};
+use crate::ensemble::Members;
 
 /// More nodes than one batch holds.
 const CHILDREN: i32 = 600;

@@ -4,8 +4,8 @@ use std::os::unix::fs::symlink;
 
 use tempfile::TempDir;
 
-use crate::import::zookeeper;
-use crate::program::{text, turn, zkd};
+use crate::archive::import::zookeeper;
+use crate::archive::program::{text, turn, zkd};
 
 #[test]
 fn no_refusal_suggests_deleting_a_directory_with_data() {

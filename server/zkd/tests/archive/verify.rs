@@ -8,8 +8,8 @@ use zke_storage::{ArchiveReader, ArchiveWriter};
 use zke_test_client::raw::{self, Raw};
 use zke_tree::{RestoredSize, State};
 
-use crate::program::{serve, text, turn, zkd};
-use crate::{backup, fill};
+use crate::archive::program::{serve, text, turn, zkd};
+use crate::archive::{backup, fill};
 
 #[test]
 fn verify_reports_the_size_of_the_volume_and_loading_checks_the_digest() {

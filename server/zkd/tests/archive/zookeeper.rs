@@ -16,7 +16,7 @@ use zke_kit::server::Server;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::{Acl, ConnectRequest, ConnectResponse, ErrorCode, Request, Response, Stat, Zxid};
 
-use crate::program::{serve, text, turn, zkd};
+use crate::archive::program::{serve, text, turn, zkd};
 
 /// The environment variables with the folders of jars: for the version that wrote the data, and for 3.9.
 pub const OLD_JARS: &str = "OLD_ZOOKEEPER_JARS";

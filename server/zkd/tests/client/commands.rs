@@ -11,8 +11,8 @@ use zkd::monitoring::http;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::Request;
 
+use crate::client::server::Server;
 use crate::fetch::get;
-use crate::server::Server;
 
 const OPEN: (&str, &str) = ("4lw.commands.whitelist", "*");
 

@@ -22,7 +22,7 @@ use rustls::{
 use tempfile::TempDir;
 use zke_test_client::raw::{self, Raw};
 
-use crate::server::Server;
+use crate::client::server::Server;
 
 /// A CA and the certificates that it signs, as PEM.
 struct Authority(CertifiedIssuer<'static, KeyPair>);

@@ -6,7 +6,7 @@ use rand::{Rng, RngCore, SeedableRng};
 use zke_test_client::raw::{self, Raw, new_session};
 use zke_wire::{OpCode, Request};
 
-use crate::server::Server;
+use crate::client::server::Server;
 
 /// Makes a frame with a plausible header and a body that is probably invalid.
 fn frame(random: &mut StdRng, xid: i32) -> BytesMut {

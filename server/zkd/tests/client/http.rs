@@ -11,8 +11,8 @@ use zkd::monitoring::http;
 use zke_storage::{Disk as _, DiskFile as _, RealDisk};
 use zke_test_client::raw::{self, Raw};
 
+use crate::client::server::Server;
 use crate::fetch::{ask, get};
-use crate::server::Server;
 
 #[test]
 fn probes_metrics_and_commands_report_a_serving_server() {

@@ -8,7 +8,7 @@ use zke_test_client::raw::{self, Raw, same_session};
 use zke_tree::{Command, WriteOp};
 use zke_wire::{Acl, ErrorCode, Id, Request, perms, xid};
 
-use crate::server::Server;
+use crate::client::server::Server;
 
 /// Creates a node that only the authenticated identities of this connection may use.
 fn own(path: &str) -> Request {

@@ -7,7 +7,7 @@ use zke_test_client::raw::{self, Raw};
 use zke_wire::keeper::ListFilter;
 use zke_wire::{Acl, ErrorCode, EventKind, Id, MultiResult, OpCode, Request, Response, perms};
 
-use crate::server::Server;
+use crate::client::server::Server;
 
 const FLAGS: &str = "/keeper/feature_flags";
 

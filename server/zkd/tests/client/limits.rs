@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use zke_front::admission::limits::Resource;
 use zke_test_client::raw::{self, Raw};
 
-use crate::server::Server;
+use crate::client::server::Server;
 
 #[test]
 fn connections_are_limited_per_address_and_in_total() {

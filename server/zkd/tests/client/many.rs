@@ -8,7 +8,7 @@ use zke_test_client::raw::{self, Raw};
 use zke_wire::EventKind::{NodeChildrenChanged, NodeDataChanged};
 use zke_wire::{Acl, Id, OpCode, Request, Response, WatcherEvent, perms};
 
-use crate::server::Server;
+use crate::client::server::Server;
 
 /// The number of changes: far more events than are copied at once, so they are sent in several pieces.
 const CHANGES: usize = 3_000;

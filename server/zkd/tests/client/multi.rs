@@ -3,7 +3,7 @@
 use zke_test_client::raw::{self, Raw};
 use zke_wire::{Acl, ErrorCode, EventKind, MultiResult, OpCode, Request, Response, Stat, perms};
 
-use crate::server::Server;
+use crate::client::server::Server;
 
 fn multi(ops: Vec<Request>) -> Request {
     Request::Multi { ops }

@@ -3,7 +3,7 @@
 use zke_test_client::raw::{self, Raw};
 use zke_wire::{Acl, ErrorCode, Id, Request, Response, perms};
 
-use crate::server::Server;
+use crate::client::server::Server;
 
 #[test]
 fn nodes_are_made_read_changed_and_removed() {

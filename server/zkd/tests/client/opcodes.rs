@@ -4,7 +4,7 @@ use bytes::{BufMut, BytesMut};
 use zke_test_client::raw::{self, Raw};
 use zke_wire::{ErrorCode, OpCode};
 
-use crate::server::Server;
+use crate::client::server::Server;
 
 #[derive(Debug, PartialEq, Eq)]
 enum ConnectionOutcome {

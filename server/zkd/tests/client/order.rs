@@ -6,7 +6,7 @@ use zke_front::admission::limits::Resource;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::{ErrorCode, OpCode, Request, Response};
 
-use crate::server::Server;
+use crate::client::server::Server;
 
 #[test]
 fn pipelined_reads_see_earlier_writes_and_no_later_ones() {

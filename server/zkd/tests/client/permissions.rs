@@ -8,7 +8,7 @@ use zke_test_client::raw::{self, Raw, new_session, same_session};
 use zke_wire::keeper::ListFilter;
 use zke_wire::{Acl, ErrorCode, EventKind, Id, MultiResult, OpCode, Request, Response, Zxid, perms};
 
-use crate::server::Server;
+use crate::client::server::Server;
 
 /// The permissions that an operation needs.
 #[derive(Debug, Clone, Copy)]
@@ -142,7 +142,7 @@ const SUPER_DIGEST: (&str, &str) =
 
 impl Fixture {
     fn new() -> Fixture {
-        let server = crate::keeper::start(&[("zookeeper.maxClientCnxns", "0"), SUPER_DIGEST]);
+        let server = crate::client::keeper::start(&[("zookeeper.maxClientCnxns", "0"), SUPER_DIGEST]);
         let (mut root, _) = Raw::connect(server.address);
         root.call(raw::auth("digest", "super:secret")).unwrap();
         Fixture { server, root, made: 0 }

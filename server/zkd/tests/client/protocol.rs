@@ -3,7 +3,7 @@
 use zke_test_client::raw::{self, Raw};
 use zke_wire::{ErrorCode, Id, OpCode, Request, Response, Zxid, perms};
 
-use crate::server::Server;
+use crate::client::server::Server;
 
 /// A connect request as Java and the C client send it, and as the Go client does.
 const CONNECT_45: &str = "0000002d00000000000000000000000000007530000000000000000000000010\

@@ -6,8 +6,8 @@ use zkd::monitoring::http;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::ErrorCode;
 
+use crate::client::server::Server;
 use crate::fetch::get;
-use crate::server::Server;
 
 fn set_quota(client: &mut Raw, limits: &str) {
     client.call(raw::create("/q", "", 0)).unwrap();

@@ -5,8 +5,8 @@ use std::fs;
 use tempfile::TempDir;
 use zke_test_client::raw::{self, Raw};
 
-use crate::sasl::log_in;
-use crate::server::Server;
+use crate::client::sasl::log_in;
+use crate::client::server::Server;
 
 /// The digest of `super:secret`.
 const SUPER: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::{Acl, ErrorCode, Id, OpCode, Request, Response, Zxid, perms};
 
-use crate::server::Server;
+use crate::client::server::Server;
 
 const JAAS: &str = "Server {
     org.apache.zookeeper.server.auth.DigestLoginModule required

@@ -19,7 +19,7 @@ use zke_front::clients::Clients;
 use zke_front::hub::Hub;
 use zke_front::telemetry::stats::Stats;
 
-use crate::ensemble;
+use crate::client::ensemble;
 
 pub struct Server {
     pub address: SocketAddr,

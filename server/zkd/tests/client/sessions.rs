@@ -8,7 +8,7 @@ use zke_test_client::raw::{self, Raw, new_session, same_session};
 use zke_tree::Command;
 use zke_wire::{ConnectRequest, ErrorCode, OpCode, Request, SessionId, Zxid};
 
-use crate::server::Server;
+use crate::client::server::Server;
 
 #[test]
 fn the_timeout_is_kept_within_bounds() {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::{Acl, ErrorCode, EventKind, MultiResult, OpCode, Request, Response, Stat};
 
-use crate::server::Server;
+use crate::client::server::Server;
 
 /// Makes the leader check often for containers and TTL nodes to delete.
 const CHECKS_OFTEN: (&str, &str) = ("znode.container.checkIntervalMs", "100");

@@ -4,7 +4,7 @@ use zke_test_client::raw::{self, Raw, new_session, same_session};
 use zke_wire::EventKind::{NodeChildrenChanged, NodeCreated, NodeDataChanged, NodeDeleted};
 use zke_wire::{Acl, ErrorCode, EventKind, Id, OpCode, Request, Response, WatcherEvent, Zxid, perms};
 
-use crate::server::Server;
+use crate::client::server::Server;
 
 fn expect_event(client: &mut Raw, kind: EventKind, path: &str) -> Zxid {
     let (zxid, event) = client.event();

@@ -8,8 +8,8 @@ use zke_kit::ports::free_ports;
 use zke_test_client::raw::{create, get};
 use zke_wire::ErrorCode;
 
-use crate::scene::{Scene, protected, wait};
-use crate::web::Web;
+use crate::console::scene::{Scene, protected, wait};
+use crate::console::web::Web;
 
 /// Every page that shows something about the node `/a`.
 const NODE_PAGES: [&str; 6] = ["", "/download", "/edit", "/acl", "/create", "/delete"];

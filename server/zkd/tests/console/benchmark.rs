@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use zke_test_client::raw::{Raw, create, data_of, get, set, watching};
 
-use crate::scene::{Scene, fill};
+use crate::console::scene::{Scene, fill};
 
 const ROUNDS: usize = 5;
 const TURN: Duration = Duration::from_secs(1);

@@ -3,8 +3,8 @@
 use zke_test_client::raw::{create, delete, get, set};
 use zke_wire::{ErrorCode, Request};
 
-use crate::scene::{Scene, fill, wait};
-use crate::web::between;
+use crate::console::scene::{Scene, fill, wait};
+use crate::console::web::between;
 
 #[test]
 fn a_deletion_takes_exactly_the_confirmed_nodes_or_none() {

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use socket2::{Domain, Socket, Type};
 use zke_kit::server::SERVE_LIMIT;
 
-use crate::scene::Scene;
+use crate::console::scene::Scene;
 
 #[derive(Clone)]
 pub struct Web {

@@ -14,7 +14,7 @@ use zke_kit::program::Program;
 use zke_kit::server::{self, Server};
 use zke_test_client::raw::{self, Raw};
 
-use crate::members::Members;
+use crate::ensemble::Members;
 
 #[test]
 fn moved_servers_reconnect_using_their_config_files_and_extra_lines_are_only_logged() {
@@ -63,9 +63,7 @@ const ISOLATED: &str = "ZKE_TEST_IS_ISOLATED";
 #[ignore = "makes network namespaces, as root: cargo xtask test --all"]
 fn machines_found_an_ensemble_without_one_of_them_and_keep_it_when_all_move() {
     if std::env::var_os(ISOLATED).is_none() {
-        return isolate(
-            "addresses::machines_found_an_ensemble_without_one_of_them_and_keep_it_when_all_move",
-        );
+        return isolate();
     }
     let mut machines = Machines::build();
     machines.ensemble[0].launch().unwrap();
@@ -84,11 +82,11 @@ fn machines_found_an_ensemble_without_one_of_them_and_keep_it_when_all_move() {
     }
 }
 
-/// Runs a test again in its own namespaces, so that everything it creates is removed when it ends.
-fn isolate(test: &str) {
+/// Runs this test again in its own namespaces, so that everything it creates is removed when it ends.
+fn isolate() {
     let status = isolated()
         .arg(std::env::current_exe().unwrap())
-        .args(["--exact", test, "--ignored", "--nocapture"])
+        .args(["--exact", std::thread::current().name().unwrap(), "--ignored", "--nocapture"])
         .env(ISOLATED, "1")
         .status()
         .unwrap();

@@ -2,7 +2,7 @@
 
 use zke_test_client::raw::{self, Raw};
 
-use crate::members::Members;
+use crate::ensemble::Members;
 
 /// The log entry after which the bit flips, and the number of writes. Each write is an entry, and members compare their
 /// state every 256 entries.

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use zke_test_client::raw::{self, Raw};
 use zke_wire::{ErrorCode, Request};
 
-use crate::members::Members;
+use crate::ensemble::Members;
 
 /// Waits for lines with `text` in the logs of all members, and returns them.
 fn lines(members: &Members, text: &str) -> Vec<String> {

@@ -8,7 +8,7 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use tempfile::TempDir;
 use zke_test_client::raw::{self, Raw};
 
-use crate::members::Members;
+use crate::ensemble::Members;
 
 const NODES: u64 = 16;
 const NODE_BYTES: u64 = 1_000_000;

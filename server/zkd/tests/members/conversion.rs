@@ -5,8 +5,8 @@ use std::fs;
 use zke_kit::server::Server;
 use zke_test_client::raw::{self, Raw};
 
-use crate::members::Members;
-use crate::reconfig::wait_until;
+use crate::ensemble::Members;
+use crate::members::reconfig::wait_until;
 
 /// Runs a stopped server without its `server.N` lines and with `extra` lines. Then stops it and restores its file.
 fn run_alone<T>(server: &mut Server, extra: &str, work: impl FnOnce(&mut Raw) -> T) -> T {

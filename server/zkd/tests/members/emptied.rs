@@ -10,9 +10,9 @@ use zke_kit::ports::free_ports;
 use zke_kit::server::Server;
 use zke_test_client::raw::{self, Raw};
 
-use crate::members::Members;
-use crate::reconfig::wait_until;
-use crate::sync;
+use crate::ensemble::Members;
+use crate::members::reconfig::wait_until;
+use crate::members::sync;
 
 /// With these lines, a majority waits half a second for missing servers.
 const IMPATIENT: &str = "tickTime=500\ninitLimit=1\nminSessionTimeout=4000\n";

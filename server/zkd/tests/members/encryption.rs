@@ -17,9 +17,9 @@ use zke_consensus::transport::grpc::{GrpcTransport, Security, SharedTransport, S
 use zke_consensus::transport::peer::Transport as _;
 use zke_test_client::raw::{self, Raw};
 
-use crate::members::Members;
-use crate::reconfig::{ENABLED, client, reconfig};
-use crate::streams::probe;
+use crate::ensemble::Members;
+use crate::members::reconfig::{ENABLED, client, reconfig};
+use crate::members::streams::probe;
 
 /// Writes a self-signed certificate: one file with its key, and one without the key for trust stores.
 fn certificate(folder: &Path, name: &str, host: &str) {

@@ -3,7 +3,7 @@
 use zke_test_client::raw::{self, Raw, same_session};
 use zke_wire::{ErrorCode, Request};
 
-use crate::members::Members;
+use crate::ensemble::Members;
 
 #[test]
 fn local_sessions_have_no_ephemeral_nodes_and_are_known_to_all_members() {

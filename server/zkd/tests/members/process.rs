@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use zke_kit::ports::free_ports;
 use zke_kit::server::{self, Server};
 
-use crate::reconfig::wait_until;
+use crate::members::reconfig::wait_until;
 
 /// Configures a server that `script` starts in a shell. `$0` is the path of a file `own` in `dir`.
 fn server_in_shell(dir: &TempDir, script: &str, settings: &str) -> Server {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use zke_test_client::raw::{self, Raw, new_session, same_session};
 use zke_wire::{ConnectRequest, ErrorCode, OpCode, Request, SessionId, Zxid};
 
-use crate::members::Members;
+use crate::ensemble::Members;
 
 fn asking_for_reads() -> ConnectRequest {
     ConnectRequest { read_only: Some(true), ..new_session() }

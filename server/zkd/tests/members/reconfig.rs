@@ -10,7 +10,7 @@ use zke_kit::ports::free_ports;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::{ErrorCode, EventKind, OpCode, Request, Response};
 
-use crate::members::Members;
+use crate::ensemble::Members;
 
 /// The super user `super:test`, as ZooKeeper's users configure it. The clients here send no pings and never reconnect,
 /// so sessions and leases are long enough for the waits and elections of a busy machine.

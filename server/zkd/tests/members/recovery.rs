@@ -7,8 +7,8 @@ use std::process::Command;
 use zke_kit::server::Server;
 use zke_test_client::raw::{self, Raw};
 
-use crate::members::Members;
-use crate::sync;
+use crate::ensemble::Members;
+use crate::members::sync;
 
 fn recover(server: &Server, options: &[&str]) -> String {
     let mut zkd = Command::new(env!("CARGO_BIN_EXE_zkd"));

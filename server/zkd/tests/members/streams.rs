@@ -5,7 +5,7 @@ use zke_consensus::transport::grpc::{GrpcTransport, Security, SharedTransport};
 use zke_consensus::transport::peer::{Hello, StreamKind, Transport as _};
 use zke_tree::MemberId;
 
-use crate::members::Members;
+use crate::ensemble::Members;
 
 /// Enough calls to notice a reset that sometimes overtakes an answer.
 const CALLS: u32 = 500;

@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::Request;
 
-use crate::members::Members;
+use crate::ensemble::Members;
 
 const RECEIVER: &str = "server/storage/src/snapshot/receiver.rs";
 /// The line that writes a piece of the snapshot.

@@ -8,7 +8,7 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use zke_check::event::{Answer, Event, EventKind, NodeKind, Op, Outcome, Phase, Refusal, SessionState};
 
-use crate::server::{Bug, FIRST, Server};
+use crate::random::server::{Bug, FIRST, Server};
 
 const TIMEOUT_MS: u64 = 2;
 const PATHS: [&str; 7] = ["/a", "/a/x", "/a/y", "/b", "/b/x", "/b/y", "/b/x/z"];

@@ -9,7 +9,7 @@ use zke_tree::{EnsembleId, MemberId};
 use zke_wire::Zxid;
 
 use super::access;
-use crate::program::turn;
+use crate::archive::program::turn;
 
 fn begin(backup: &BucketBackup, created_ms: i64) -> Upload<'_> {
     let header = ArchiveHeader {

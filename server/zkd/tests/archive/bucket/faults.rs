@@ -13,8 +13,8 @@ use zke_kit::stores::Store;
 
 use super::proxy::{Message, Proxy};
 use super::{Scene, Variables};
-use crate::encrypted::KEY;
-use crate::program::{run, turn};
+use crate::archive::encrypted::KEY;
+use crate::archive::program::{run, turn};
 
 /// The number of requests of a backup with one part.
 const REQUESTS: usize = 15;

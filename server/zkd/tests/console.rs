@@ -1,5 +1,4 @@
 //! The console of real processes, over plain HTTP. `testing/browser` uses it in Chromium.
-#![allow(clippy::unwrap_used)]
 
 mod access;
 mod benchmark;

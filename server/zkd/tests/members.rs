@@ -1,5 +1,4 @@
 //! Three real processes from three `server.N` lines: sessions and data survive when members stop and start.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod addresses;
 mod agreement;
@@ -8,13 +7,9 @@ mod backup;
 mod conversion;
 mod emptied;
 mod encryption;
-#[path = "../client/fetch.rs"]
-#[allow(dead_code, reason = "shared with the tests of one server")]
-mod fetch;
 mod keeper;
 mod local_sessions;
 mod manual;
-mod members;
 mod process;
 mod read_only;
 mod reconfig;
@@ -30,8 +25,8 @@ use zke_kit::ports::free_ports;
 use zke_test_client::raw::{self, Raw, same_session};
 use zke_wire::{ConnectRequest, ErrorCode, FrameDecoder, OpCode, Request, Response};
 
-use fetch::get;
-use members::Members;
+use crate::ensemble::Members;
+use crate::fetch::get;
 use reconfig::wait_until;
 
 fn sync() -> Request {

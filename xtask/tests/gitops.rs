@@ -3,11 +3,7 @@
 //! Each step waits only for the controller. The checks after it therefore show whether the reported health is true.
 
 mod argo_cd;
-#[path = "../registry/empty_cluster.rs"]
-mod empty_cluster;
 mod flux;
-#[path = "../registry/server.rs"]
-mod registry;
 mod site;
 
 use std::fs;
@@ -18,7 +14,7 @@ use zke_e2e::ensemble::READY_LIMIT;
 use zke_e2e::kubectl::wait_for;
 use zke_kit::document::{commands, section};
 
-use crate::site::Site;
+use crate::gitops::site::Site;
 
 const REVERT: &str = "git revert --no-commit HEAD";
 const ENSEMBLE: &str = "zookeeper/ensemble.yaml";
@@ -51,7 +47,7 @@ fn flux_operates_an_ensemble() -> Result<()> {
 }
 
 fn run(controller: &Controller) -> Result<()> {
-    empty_cluster::with(|empty| {
+    crate::empty_cluster::with(|empty| {
         let mut site = Site::new(empty)?;
         (controller.start)(&mut site)?;
         let story = Story { site, controller };

@@ -3,8 +3,6 @@
 //!
 //! A failure shows its seed, which reproduces the whole run.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 mod run;
 mod server;
 

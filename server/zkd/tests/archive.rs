@@ -1,19 +1,13 @@
 //! Backup and restore with the real program: the contents of an archive that was taken under load, the data after a
 //! restore, and what is refused. Also `zkd inspect` and `zkd import`.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod beside_zookeeper;
 mod bucket;
 mod encrypted;
-#[path = "../client/fetch.rs"]
-mod fetch;
 mod import;
 mod in_place;
 mod inspect;
 mod managed;
-#[path = "../members/members.rs"]
-#[allow(dead_code, reason = "shared with the tests of three members")]
-mod members;
 mod program;
 mod roles;
 mod subtree;
@@ -37,7 +31,7 @@ use tempfile::TempDir;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::{Acl, ConnectRequest, ErrorCode, Id, OpCode, Request, Response, SessionId, Stat, Zxid, perms};
 
-use members::Members;
+use crate::ensemble::Members;
 use program::{serve, text, turn, zkd};
 
 /// The amount by which a restore raises the epoch and the term.

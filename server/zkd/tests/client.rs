@@ -1,10 +1,8 @@
 //! Tests of a standalone server as clients see it, byte by byte, over real sockets.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod commands;
 mod encryption;
 mod ensemble;
-mod fetch;
 mod garbage;
 mod http;
 mod identities;

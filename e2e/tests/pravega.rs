@@ -22,7 +22,7 @@ fn follow(scenario: &Scenario, heading: &str) -> Result<()> {
 fn with_controller(namespace: &str, test: fn(&Scenario, Value) -> Result<()>) -> Result<()> {
     let scenario = Scenario::open(namespace)?;
     follow(&scenario, "## New clusters")?;
-    let outcome = test(&scenario, serde_saphyr::from_str(include_str!("solr.yaml"))?);
+    let outcome = test(&scenario, serde_saphyr::from_str(include_str!("pravega/solr.yaml"))?);
     outcome.and(scenario.upgrade_operator(&["pravega.enabled=false"]))
 }
 

@@ -1,7 +1,6 @@
 //! A real process dies while it writes to its disk, and another one starts on the same directory: every acknowledged
 //! write is there. The simulation tries every such point (`testing/sim/tests/sim/points`); these tests show the same for a
 //! process on a file system.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use std::fs;
 use std::net::TcpStream;

@@ -15,10 +15,10 @@ use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest, uids};
 use zke_e2e::kubectl::{find_condition, wait_for};
 use zke_e2e::scenario::Scenario;
 
-use crate::alerts::Alerts;
-use crate::faults::Faults;
-use crate::objects::Chart;
-use crate::prometheus::Prometheus;
+use crate::monitoring::alerts::Alerts;
+use crate::monitoring::faults::Faults;
+use crate::monitoring::objects::Chart;
+use crate::monitoring::prometheus::Prometheus;
 
 const NAME: &str = "shop";
 

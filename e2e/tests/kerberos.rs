@@ -15,7 +15,7 @@ use zke_kit::java::{Java, QUORUM_PEER};
 use zke_kit::progress::Progress;
 use zke_kit::server::{self, Server};
 
-use crate::realm::{Realm, SERVICE};
+use crate::kerberos::realm::{Realm, SERVICE};
 
 /// The command of the build that the stage has made.
 fn zkd() -> Result<Vec<String>> {

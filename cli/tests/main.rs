@@ -1,0 +1,4 @@
+//! The tests of the command line.
+
+mod take_over;
+mod zke;

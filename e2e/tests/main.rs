@@ -1,0 +1,23 @@
+//! The tests with real clients, and those on the local Kubernetes.
+
+mod backup;
+mod certificates;
+mod clickhouse;
+mod clients;
+mod documents;
+mod ensemble;
+mod fields;
+mod import;
+mod kerberos;
+mod life;
+mod local_cluster;
+mod main_job;
+mod many_ensembles;
+mod monitoring;
+mod network;
+mod operations;
+mod pods;
+mod pravega;
+mod quickstart;
+mod restore;
+mod security;

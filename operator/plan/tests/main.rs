@@ -1,0 +1,4 @@
+//! The tests of the planner.
+
+mod decisions;
+mod simulation;

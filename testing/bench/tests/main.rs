@@ -1,0 +1,4 @@
+//! The tests of the load generator.
+
+mod minimal;
+mod zke_load;

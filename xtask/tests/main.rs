@@ -1,0 +1,10 @@
+//! The tests of the development commands, and of rules for the whole repository.
+
+mod bench;
+mod empty_cluster;
+mod gitops;
+mod install;
+mod life_cycle;
+mod named_tests;
+mod registry;
+mod release;
