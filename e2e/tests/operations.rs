@@ -43,11 +43,11 @@ fn wait_for_operation(ensemble: &Ensemble<'_>, kind: &str) -> Result<()> {
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_rolling_update_renews_every_member_and_loses_nothing() -> Result<()> {
     let scenario = Scenario::open("rolling")?;
-    next_version(&scenario, "0.2.1-next")?;
+    next_version(&scenario, "0.99.1-next")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
     let members = member_ids(&ensemble)?;
     let mut writer = ensemble.start_writer("/load")?;
-    let image = ("another image", json!({"spec": {"version": "0.2.1-next", "server": {"tickTime": "1s"}}}));
+    let image = ("another image", json!({"spec": {"version": "0.99.1-next", "server": {"tickTime": "1s"}}}));
     let resources = json!({"requests": null, "limits": {"cpu": "600m", "memory": "256Mi"}});
     let mut changes = vec![image, ("another QoS class", json!({"spec": {"resources": resources}}))];
     // These cases are optional, because the tests of the command line and of `maxConcurrentUpdates` cover them.
@@ -77,7 +77,7 @@ fn a_rolling_update_renews_every_member_and_loses_nothing() -> Result<()> {
         let after = member_ids(&ensemble)?;
         ensure!(after == members, "{what}: the disks changed: {members:?} {after:?}");
     }
-    ensure!(images(&ensemble.pods()?) == [format!("{SERVER_IMAGE}:0.2.1-next")]);
+    ensure!(images(&ensemble.pods()?) == [format!("{SERVER_IMAGE}:0.99.1-next")]);
     writer.wait_for_writes(10)?;
     writer.finish()?;
     let configurations = scenario.json("get configmaps --selector=zkensemble.dev/name=zk")?;
@@ -93,14 +93,14 @@ fn a_rolling_update_renews_every_member_and_loses_nothing() -> Result<()> {
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_bad_image_affects_one_member_and_is_corrected_by_a_new_spec() -> Result<()> {
     let scenario = Scenario::open("bad-image")?;
-    broken_version(&scenario, "0.2.8-broken")?;
-    next_version(&scenario, "0.2.2-next")?;
+    broken_version(&scenario, "0.99.8-broken")?;
+    next_version(&scenario, "0.99.2-next")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
     // The deadline is short enough for a test, and long enough for a working member to become ready.
     ensemble.patch(&json!({"spec": {"progressDeadlineSeconds": 40}}))?;
     ensemble.wait_until_ready()?;
     let mut writer = ensemble.start_writer("/load")?;
-    for bad in ["0.2.8-broken", "0.2.9-missing"] {
+    for bad in ["0.99.8-broken", "0.99.9-missing"] {
         writer.wait_for_writes(10)?;
         let before = uids(&ensemble.pods()?);
         ensemble.patch(&json!({"spec": {"version": bad}}))?;
@@ -122,12 +122,12 @@ fn a_bad_image_affects_one_member_and_is_corrected_by_a_new_spec() -> Result<()>
         ensure!(described.contains("CanaryFailed"), "{described}");
         // Ready stays False until the spec changes.
         ensure!(condition(&object, "Ready") == Some("False"));
-        let heal = if bad == "0.2.9-missing" { json!("0.2.2-next") } else { Value::Null };
+        let heal = if bad == "0.99.9-missing" { json!("0.99.2-next") } else { Value::Null };
         ensemble.patch(&json!({"spec": {"version": heal}}))?;
         ensemble.wait_until_ready()?;
         ensure!(condition(&ensemble.object()?, "Stalled").is_none());
     }
-    ensure!(images(&ensemble.pods()?) == [format!("{SERVER_IMAGE}:0.2.2-next")]);
+    ensure!(images(&ensemble.pods()?) == [format!("{SERVER_IMAGE}:0.99.2-next")]);
     writer.wait_for_writes(10)?;
     writer.finish().map(drop)
 }
@@ -149,7 +149,7 @@ fn a_statefulset_that_is_deleted_after_a_failed_update_comes_back_as_it_was() ->
         })
     };
     let before = uids(&ensemble.pods()?);
-    ensemble.patch(&json!({"spec": {"version": "0.2.9-missing"}}))?;
+    ensemble.patch(&json!({"spec": {"version": "0.99.9-missing"}}))?;
     let put_back = renewed(&before)?;
     ensemble.wait_for_reason("Stalled", "CanaryFailed")?;
     scenario.run("delete statefulset zk")?;
@@ -184,7 +184,7 @@ fn the_status_shows_why_the_server_does_not_start() -> Result<()> {
 fn an_initially_wrong_image_is_corrected_by_a_new_spec() -> Result<()> {
     let scenario = Scenario::open("wrong-start")?;
     let mut manifest = zke_e2e::ensemble::manifest("zk", 3);
-    manifest["spec"]["version"] = json!("0.2.9-missing");
+    manifest["spec"]["version"] = json!("0.99.9-missing");
     scenario.apply(&manifest)?;
     let ensemble = Ensemble::existing(&scenario, "zk");
     wait_for(
@@ -200,11 +200,11 @@ fn an_initially_wrong_image_is_corrected_by_a_new_spec() -> Result<()> {
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_node_is_drained_in_the_middle_of_an_update() -> Result<()> {
     let scenario = Scenario::open("drained")?;
-    next_version(&scenario, "0.2.3-next")?;
+    next_version(&scenario, "0.99.3-next")?;
     let ensemble = Ensemble::create(&scenario, "drained", 3)?;
     let mut writer = ensemble.start_writer("/load")?;
     writer.wait_for_writes(40)?;
-    ensemble.patch(&json!({"spec": {"version": "0.2.3-next"}}))?;
+    ensemble.patch(&json!({"spec": {"version": "0.99.3-next"}}))?;
     wait_for_operation(&ensemble, "Update")?;
     let leader = ensemble.leader()?;
     let pod = scenario.json(&format!("get pod {leader}"))?;
@@ -216,7 +216,7 @@ fn a_node_is_drained_in_the_middle_of_an_update() -> Result<()> {
     scenario.kubectl.run(&format!("uncordon {node}"))?;
     println!("{}", drained?.trim());
     ensemble.wait_until_ready()?;
-    ensure!(images(&ensemble.pods()?) == [format!("{SERVER_IMAGE}:0.2.3-next")]);
+    ensure!(images(&ensemble.pods()?) == [format!("{SERVER_IMAGE}:0.99.3-next")]);
     writer.wait_for_writes(10)?;
     writer.finish().map(drop)
 }
@@ -337,17 +337,17 @@ fn kill_the_operator(scenario: &Scenario, times: u32) -> Result<()> {
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_killed_operator_continues_its_operation() -> Result<()> {
     let scenario = Scenario::open("killed-operator")?;
-    next_version(&scenario, "0.2.4-next")?;
+    next_version(&scenario, "0.99.4-next")?;
     let ensemble = Ensemble::create(&scenario, "zk", 1)?;
     let mut writer = ensemble.start_writer("/load")?;
     writer.wait_for_writes(40)?;
     ensemble.scale(3)?;
     kill_the_operator(&scenario, 5)?;
     ensemble.wait_until_ready()?;
-    ensemble.patch(&json!({"spec": {"version": "0.2.4-next"}}))?;
+    ensemble.patch(&json!({"spec": {"version": "0.99.4-next"}}))?;
     kill_the_operator(&scenario, 5)?;
     ensemble.wait_until_ready()?;
-    ensure!(images(&ensemble.pods()?) == [format!("{SERVER_IMAGE}:0.2.4-next")]);
+    ensure!(images(&ensemble.pods()?) == [format!("{SERVER_IMAGE}:0.99.4-next")]);
     writer.wait_for_writes(10)?;
     writer.finish().map(drop)
 }
