@@ -10,14 +10,10 @@ use std::sync::OnceLock;
 #[cfg(not(debug_assertions))]
 compile_error!("the feature `fault` is for tests: it must not be in a program without debug assertions");
 
-/// The highest apply level that this process supports: `ZKE_APPLY_LEVEL`, or the newest if it is
-/// not set.
-pub fn apply_level() -> u32 {
-    static ASKED: OnceLock<u32> = OnceLock::new();
-    *ASKED.get_or_init(|| {
-        let asked = env::var("ZKE_APPLY_LEVEL").ok().and_then(|level| level.parse().ok());
-        asked.unwrap_or(crate::entries::level::NEWEST_APPLY_LEVEL)
-    })
+/// The highest apply level that this process supports, if `ZKE_APPLY_LEVEL` is set.
+pub fn apply_level() -> Option<u32> {
+    static ASKED: OnceLock<Option<u32>> = OnceLock::new();
+    *ASKED.get_or_init(|| env::var("ZKE_APPLY_LEVEL").ok().and_then(|level| level.parse().ok()))
 }
 
 /// The first value of the zxid counter in each epoch: `ZKE_FIRST_COUNTER`, or 0 if it is not set.

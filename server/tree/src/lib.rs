@@ -19,13 +19,11 @@ mod digest;
 mod entries;
 #[cfg(feature = "fault")]
 pub mod fault;
-mod follow;
 #[cfg(any(test, fuzzing))]
 pub mod hostile;
 mod migration;
 mod snapshot;
 mod state;
-mod subtree;
 mod tree;
 mod watch;
 
@@ -34,37 +32,38 @@ pub use acl::identity_index::IndexedIdentities;
 pub use acl::{ACL_MAX_BYTES, ACL_MAX_ENTRIES};
 pub use collections::shrink::shrink_queue;
 pub use entries::age::{Age, Now};
-pub use entries::command::{Command, RAISE_EPOCH_MAX, WriteOp};
+pub use entries::command::{Command, EPOCH_MARGIN, RAISE_EPOCH_MAX, WriteOp};
 pub use entries::configuration::{CONFIG_PATH, Configuration, Reconfig};
+pub use entries::follow_step::{CopiedNode, CopyStep, Finding, FollowStep, Notes};
 pub use entries::ids::{EnsembleId, LogIndex, MemberId, Origin, ParseIdError, Term};
 pub use entries::level::{
     ApplyLevelTooNew, FOLLOW_LEVEL, KEEPER_LEVEL, OLDEST_APPLY_LEVEL, SUBTREE_LEVEL, expect_apply_level,
     newest_apply_level,
 };
+pub use entries::owner::Owner;
 pub use entries::proposal::{CorruptProposal, Proposal, Settings};
-pub use follow::proof::Proof;
-pub use follow::step::{CopiedNode, CopyStep, FollowStep};
-pub use follow::{CopyState, Finding, Follow, Notes, OUT_OF_TURN, TakeOver};
+pub use entries::subtree_batch::{RestoreBatch, RestoreNode, RestoreRequest};
 pub use migration::builder::{InvalidNode, StateBuilder, is_session_id};
-pub use migration::new_ensemble::{EPOCH_MARGIN, FIRST_INDEX, NewEnsembleError};
+pub use migration::new_ensemble::{FIRST_INDEX, NewEnsembleError};
 pub use migration::stored::StoredNode;
 pub use snapshot::Snapshot;
-pub use snapshot::check::{NodeLink, SnapshotCheck};
+pub use snapshot::check::SnapshotCheck;
 pub use snapshot::nodes::{NodeReader, Pass, SnapshotNode};
 pub use snapshot::restore::{CorruptSnapshot, SnapshotReader};
 pub use snapshot::size::RestoredSize;
 pub use state::State;
 pub use state::event::{Applied, Event, Reply, Table};
 pub use state::expired_nodes::ExpiredNodes;
+pub use state::follow::proof::Proof;
+pub use state::follow::{CopyState, Follow, OUT_OF_TURN, TakeOver};
 pub use state::growth::GROWTH_PER_BYTE_MAX;
 pub use state::read::{Children, Extent, Reads};
 pub use state::session::Session;
-pub use subtree::batch::{RestoreBatch, RestoreNode, RestoreRequest};
-pub use subtree::runs::RestoreProgress;
-pub use subtree::{NodeChange, RestoreResult, RestoreStop};
+pub use state::subtree::runs::RestoreProgress;
+pub use state::subtree::{NodeChange, RestoreResult, RestoreStop};
 pub use tree::Join;
-pub use tree::owner::Owner;
 pub use tree::quota::{Measure, OverQuota};
+pub use tree::record::NodeLink;
 pub use tree::wide::{ChildNames, WIDE_FROM};
 pub use watch::memory::WatchBudget;
 pub use watch::notices::{EventList, Notice, Notices};

@@ -19,18 +19,16 @@ use std::vec;
 
 use bytes::{BufMut, Bytes};
 
-use self::check::NodeLink;
 use crate::acl::list_record::{self, ListWriter};
 use crate::acl::table::AclTable;
 use crate::codec::BufMutExt;
 use crate::collections::capture::OriginalSlot;
-use crate::entries::level::FOLLOW_LEVEL;
-use crate::entries::level::{BOUNDED_APPLY_LEVEL, CONFIG_DATA_LEVEL, SUBTREE_LEVEL};
-use crate::follow::codec::Field as _;
+use crate::entries::follow_codec::Field as _;
+use crate::entries::level::{BOUNDED_APPLY_LEVEL, CONFIG_DATA_LEVEL, FOLLOW_LEVEL, SUBTREE_LEVEL};
 use crate::state::State;
-use crate::state::session::IdentifiedSessions;
-use crate::tree::Tree;
-use crate::tree::record;
+use crate::state::session::{IdentifiedSessions, SESSION_BYTES};
+use crate::tree::record::{NODE_BYTES, NodeLink};
+use crate::tree::{Tree, record};
 
 pub(crate) const VERSION: u8 = 2;
 /// The version in which every access control list is expanded.
@@ -59,11 +57,6 @@ const SLOTS_PER_STEP: usize = 65_536;
 /// so such a step reads no more nodes than a step that writes them.
 const SEARCHED_SLOT_BYTES: usize = 70;
 
-/// The most that a node adds to a snapshot, without its path and data: 98 bytes for its record, 21 for the numbers at
-/// the start of its list, and the header of a frame.
-pub(crate) const NODE_BYTES: u64 = 128;
-/// The size of a session in `SESSIONS` and `IDENTITIES`.
-pub(crate) const SESSION_BYTES: u64 = 40;
 /// An upper bound of the frames and fields that every snapshot has once.
 const FIXED_BYTES: u64 = 256;
 

@@ -1,13 +1,15 @@
 //! The replicated state, and how log entries change it.
 //!
-//! The folder has the sessions, the writes with their results, and the reads.
+//! The folder has the sessions, the writes with their results, the reads, subtree restores and following.
 
 pub(crate) mod event;
 pub(crate) mod expired_nodes;
+pub(crate) mod follow;
 pub(crate) mod growth;
 pub(crate) mod marks;
 pub(crate) mod read;
 pub(crate) mod session;
+pub(crate) mod subtree;
 pub(crate) mod transaction;
 mod undo;
 
@@ -19,8 +21,10 @@ use bytes::Bytes;
 use zke_wire::{ErrorCode, Id, SessionId, Zxid, perms};
 
 use self::event::{Applied, Event, Reply};
+use self::follow::Follow;
 use self::marks::Marks;
 use self::session::{Session, Sessions};
+use self::subtree::runs::Runs;
 use self::transaction::Transaction;
 use crate::acl::BoundedLists;
 use crate::acl::access_list::AccessList;
@@ -30,10 +34,8 @@ use crate::entries::command::{Command, RAISE_EPOCH_MAX, WriteOp};
 use crate::entries::configuration::{CONFIG_PATH, CONFIG_VERSION, Configuration};
 use crate::entries::ids::{LogIndex, MemberId, Origin, Term};
 use crate::entries::level::{AGE_LEVEL, IDENTITIES_LEVEL, OLDEST_APPLY_LEVEL, scheme_level};
+use crate::entries::owner::Owner;
 use crate::entries::proposal::{Proposal, Settings};
-use crate::follow::Follow;
-use crate::subtree::runs::Runs;
-use crate::tree::owner::Owner;
 use crate::tree::quota::OverQuota;
 use crate::tree::{NewNode, Tree};
 

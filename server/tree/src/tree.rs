@@ -10,7 +10,7 @@ mod child_table;
 mod counters;
 mod linking;
 pub(crate) mod node;
-pub(crate) mod owner;
+pub(crate) mod node_digest;
 pub(crate) mod quota;
 pub(crate) mod quota_text;
 pub(crate) mod record;
@@ -25,7 +25,6 @@ use zke_wire::{SessionId, Stat, Zxid, perms};
 
 use self::child_table::ChildTable;
 use self::node::{Extra, Node, NodeContent, Stamps};
-use self::owner::Owner;
 use self::quota_text::QuotaText;
 use self::record::Image;
 use self::wide::{ChildNames, WideNodes};
@@ -33,8 +32,8 @@ use crate::acl::access_list::AccessList;
 use crate::acl::table::AclTable;
 use crate::collections::arena::{Arena, Slot};
 use crate::collections::capture::Capture;
-use crate::digest;
 use crate::entries::age::Now;
+use crate::entries::owner::Owner;
 
 pub use linking::Join;
 
@@ -63,7 +62,7 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    const ROOT: Place = Place { slot: Slot::FIRST, path_hash: digest::OF_ROOT_PATH, path_len: 0 };
+    const ROOT: Place = Place { slot: Slot::FIRST, path_hash: node_digest::OF_ROOT_PATH, path_len: 0 };
 
     /// The length of the node's path; 0 for the root.
     pub fn path_len(self) -> usize {
@@ -71,7 +70,7 @@ impl Place {
     }
 
     fn child(self, slot: Slot, name: &[u8]) -> Place {
-        let path_hash = digest::of_path(self.path_hash, name);
+        let path_hash = node_digest::of_path(self.path_hash, name);
         Place { slot, path_hash, path_len: self.path_len + 1 + name.len() }
     }
 }
@@ -497,4 +496,9 @@ pub(crate) fn stat_of(stamps: &Stamps, extra: &Extra, data_len: usize) -> Stat {
         num_children: present,
         pzxid: Zxid(extra.pzxid),
     }
+}
+
+/// Whether a new ZooKeeper has this node.
+pub(crate) fn is_fresh(path: &str) -> bool {
+    matches!(path, "" | "/zookeeper" | "/zookeeper/quota" | "/zookeeper/config")
 }

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use zke_wire::{Acl, ErrorCode, Id, SessionId, Zxid};
 
 use crate::entries::configuration::Reconfig;
+use crate::entries::follow_step::FollowStep;
 use crate::entries::ids::MemberId;
-use crate::follow::step::FollowStep;
-use crate::subtree::batch::RestoreBatch;
+use crate::entries::subtree_batch::RestoreBatch;
 
 /// One step of the state machine. It contains everything that its result depends on, besides the
 /// replicated state.
@@ -121,6 +121,11 @@ impl Command {
         }
     }
 }
+
+/// The amount by which the epoch and the term are raised above all known values. Unreachable members of the old
+/// ensemble may still be running. They would need this many elections (18 hours at one per second) to reach the zxids
+/// of the new ensemble.
+pub const EPOCH_MARGIN: u32 = 65_536;
 
 /// The highest epoch that [`Command::RaiseEpoch`] can set. It leaves a billion elections before a
 /// zxid would become negative, which clients do not support.

@@ -9,9 +9,9 @@ use zke_wire::{Acl, ErrorCode, SessionId, Zxid};
 use crate::codec::{BufMutExt, Malformed, Reader};
 use crate::entries::command::{Command, WriteOp};
 use crate::entries::configuration::Reconfig;
+use crate::entries::follow_codec::Field;
 use crate::entries::ids::MemberId;
-use crate::follow::codec::Field;
-use crate::subtree::batch::RestoreBatch;
+use crate::entries::subtree_batch::RestoreBatch;
 
 mod tag {
     pub const CREATE: u8 = 1;

@@ -59,7 +59,9 @@ pub(crate) fn scheme_level(scheme: &str) -> u32 {
 /// version.
 pub fn newest_apply_level() -> u32 {
     #[cfg(feature = "fault")]
-    return crate::fault::apply_level().clamp(OLDEST_APPLY_LEVEL, NEWEST_APPLY_LEVEL);
+    return crate::fault::apply_level()
+        .unwrap_or(NEWEST_APPLY_LEVEL)
+        .clamp(OLDEST_APPLY_LEVEL, NEWEST_APPLY_LEVEL);
     #[cfg(not(feature = "fault"))]
     NEWEST_APPLY_LEVEL
 }

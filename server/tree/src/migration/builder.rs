@@ -7,14 +7,14 @@ use zke_wire::{Acl, SessionId, Zxid};
 
 use crate::acl::access_list::AccessList;
 use crate::entries::age::Now;
+use crate::entries::owner::Owner;
 use crate::migration::stored::StoredNode;
 use crate::state::State;
 use crate::state::session::Session;
 use crate::tree::node::Extra;
-use crate::tree::owner::Owner;
-use crate::tree::quota;
+use crate::tree::quota::recount;
 use crate::tree::quota_text::STATS;
-use crate::tree::{NewNode, Place, Tree};
+use crate::tree::{NewNode, Place, Tree, is_fresh, quota};
 
 /// The length of the number at the end of a sequential node's name.
 const SEQUENCE_DIGITS: usize = 10;
@@ -129,17 +129,6 @@ fn count_past(tree: &mut Tree, parent: Place, child: &str) {
     if number <= SEQUENCE_MAX && (i64::from(i32::MAX)..=number).contains(&tree.extra(parent.slot).cversion) {
         tree.change_extra(parent, |extra| extra.cversion = number + 1);
     }
-}
-
-pub(crate) fn recount(tree: &mut Tree, path: &str) {
-    if let Some((place, _, usage)) = quota::begun(tree, path) {
-        tree.refill(place, &usage);
-    }
-}
-
-/// Whether a new ZooKeeper has this node.
-pub(crate) fn is_fresh(path: &str) -> bool {
-    matches!(path, "" | "/zookeeper" | "/zookeeper/quota" | "/zookeeper/config")
 }
 
 fn list(stored: &StoredNode<'_>) -> Result<AccessList, InvalidNode> {

@@ -8,16 +8,11 @@ use std::sync::Arc;
 
 use zke_wire::{SessionId, Zxid};
 
-use crate::entries::command::{Command, RAISE_EPOCH_MAX};
+use crate::entries::command::{Command, EPOCH_MARGIN, RAISE_EPOCH_MAX};
 use crate::entries::configuration::CONFIG_PATH;
 use crate::entries::ids::{LogIndex, Term};
 use crate::state::marks::Marks;
 use crate::state::{Scratch, State};
-
-/// The amount by which the epoch and the term are raised above all known values. Unreachable members of the old
-/// ensemble may still be running. They would need this many elections (18 hours at one per second) to reach the zxids
-/// of the new ensemble.
-pub const EPOCH_MARGIN: u32 = 65_536;
 
 /// The log of the new ensemble starts after this entry. The index is not 0, because consensus uses
 /// that for its first membership.

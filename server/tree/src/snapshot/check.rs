@@ -8,22 +8,15 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 
 use crate::acl::access_list::AccessList;
-use crate::digest;
 use crate::snapshot::restore::{CorruptSnapshot, FrameReader, NodeSink};
-use crate::tree::record::Record;
+use crate::tree::node_digest;
+use crate::tree::record::{NodeLink, Record};
 
 /// Checks that a stream of bytes can be restored. It holds the sessions, one incomplete frame, and one hash for each
 /// access control list and each node with children.
 pub struct SnapshotCheck {
     frames: FrameReader,
     sums: Sums,
-}
-
-/// The place of a node in the tree of a snapshot: see [`State::snapshot_parents`](crate::State::snapshot_parents).
-pub struct NodeLink {
-    pub(crate) index: u32,
-    pub(crate) parent: Option<u32>,
-    pub(crate) name: Box<[u8]>,
 }
 
 impl SnapshotCheck {
@@ -74,8 +67,8 @@ impl NodeSink for Sums {
         record.checked_name(self.last)?;
         let acl = *self.lists.get(&record.acl).ok_or("acl of a node")?;
         let path = path_hash(&self.paths, record.parent, record.name).ok_or("parent of a node")?;
-        let content = digest::of_content(path, record.data);
-        let stat = digest::of_stat(path, &record.stamps, &record.extra(), acl);
+        let content = node_digest::of_content(path, record.data);
+        let stat = node_digest::of_stat(path, &record.stamps, &record.extra(), acl);
         self.digest = self.digest.wrapping_add(content).wrapping_add(stat);
         self.num_nodes += 1;
         self.confirmed_paths += usize::from(self.paths.get(&record.index) == Some(&path));
@@ -86,8 +79,8 @@ impl NodeSink for Sums {
 
 /// The hash of a node's path. `None` if that of its parent is unknown.
 fn path_hash(paths: &Hashes, parent: Option<u32>, name: &[u8]) -> Option<u64> {
-    let Some(parent) = parent else { return Some(digest::OF_ROOT_PATH) };
-    Some(digest::of_path(*paths.get(&parent)?, name))
+    let Some(parent) = parent else { return Some(node_digest::OF_ROOT_PATH) };
+    Some(node_digest::of_path(*paths.get(&parent)?, name))
 }
 
 /// The hashes of the paths of those nodes that can be reached from the root.

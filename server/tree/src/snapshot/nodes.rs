@@ -16,9 +16,10 @@ use bytes::Bytes;
 use zke_wire::Stat;
 
 use crate::acl::access_list::AccessList;
+use crate::entries::owner::Owner;
+use crate::entries::subtree_batch::RestoreNode;
 use crate::snapshot::restore::{CorruptSnapshot, FrameReader, NodeSink};
 use crate::tree::node::Extra;
-use crate::tree::owner::Owner;
 use crate::tree::record::Record;
 use crate::tree::stat_of;
 
@@ -32,6 +33,20 @@ pub struct SnapshotNode {
     pub owner: Owner,
     /// The number in the name of the next sequential child.
     pub next_sequence: i64,
+}
+
+impl From<SnapshotNode> for RestoreNode {
+    fn from(SnapshotNode { path, data, acl, stat, owner, next_sequence }: SnapshotNode) -> Self {
+        Self {
+            path,
+            data,
+            acl: acl.to_vec(),
+            owner,
+            version: stat.version,
+            aversion: stat.aversion,
+            next_sequence,
+        }
+    }
 }
 
 /// The result of a pass.

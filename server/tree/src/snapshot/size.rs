@@ -6,8 +6,8 @@ use std::sync::Arc;
 use crate::acl::access_list::AccessList;
 use crate::acl::table::AclTable;
 use crate::snapshot::restore::{CorruptSnapshot, FrameReader, NodeSink};
-use crate::snapshot::{FIXED_BYTES, NODE_BYTES, lists_bytes};
-use crate::tree::record::Record;
+use crate::snapshot::{FIXED_BYTES, lists_bytes};
+use crate::tree::record::{NODE_BYTES, Record};
 
 /// The number of nodes in one page of lengths. Pages keep the memory small if the numbers of the nodes have gaps.
 const PAGE: u32 = 64;

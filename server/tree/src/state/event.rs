@@ -8,7 +8,7 @@ use zke_wire::{ErrorCode, EventKind, SessionId, Stat, Zxid};
 use crate::acl::access_list::AccessList;
 use crate::entries::command::Command;
 use crate::entries::ids::Origin;
-use crate::subtree::RestoreResult;
+use crate::state::subtree::RestoreResult;
 use crate::tree::quota::OverQuota;
 
 /// The result of one applied command. It is passed on after the command took effect and before the

@@ -64,8 +64,8 @@ mod tests {
 
     use super::*;
     use crate::acl::access_list::AccessList;
+    use crate::entries::owner::Owner;
     use crate::tree::NewNode;
-    use crate::tree::owner::Owner;
 
     /// A state with TTL nodes that have all expired at the returned time.
     fn with_ttl_nodes(names: impl Iterator<Item = String>) -> (State, Now) {

@@ -8,10 +8,10 @@ use zke_wire::{Acl, Id};
 
 use crate::acl::list_record::{ENTRY_BYTES, NUMBERS_BYTES};
 use crate::entries::command::{Command, WriteOp};
-use crate::snapshot::{NODE_BYTES, SESSION_BYTES};
+use crate::entries::subtree_batch::{RestoreBatch, RestoreNode};
 use crate::state::State;
-use crate::state::session::{LENGTHS_BYTES, LIST_BYTES};
-use crate::subtree::batch::{RestoreBatch, RestoreNode};
+use crate::state::session::{LENGTHS_BYTES, LIST_BYTES, SESSION_BYTES};
+use crate::tree::record::NODE_BYTES;
 
 /// The most that one byte of an encoded proposal adds to [`State::snapshot_bytes`]. The shortest valid create has 19
 /// bytes and adds 145. Like [`Command::growth_bytes`], it does not include the identities that `auth` stands for.

@@ -10,10 +10,10 @@ use zke_wire::keeper::ListFilter;
 use zke_wire::{Acl, ErrorCode, Id, SessionId, Stat, perms};
 
 use crate::acl::{self, Requester};
+use crate::entries::owner::Owner;
 use crate::state::State;
 use crate::tree::Place;
 use crate::tree::node::Node;
-use crate::tree::owner::Owner;
 use crate::tree::wide::ChildNames;
 
 /// The size of a node, or zeros if it does not exist.

@@ -28,6 +28,9 @@ pub struct Session {
     ephemeral_bytes: usize,
 }
 
+/// The size of a session in the frames `SESSIONS` and `IDENTITIES` of a snapshot.
+pub(crate) const SESSION_BYTES: u64 = 40;
+
 /// Maximum number of ephemeral nodes of one session. All are deleted at one zxid when it ends,
 /// which blocks all clients for about 50 ms with this many.
 const EPHEMERALS_MAX: usize = 20_000;

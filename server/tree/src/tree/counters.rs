@@ -4,8 +4,8 @@
 
 use super::{Place, Tree};
 use crate::collections::arena::Slot;
-use crate::digest;
-use crate::tree::owner::Owner;
+use crate::entries::owner::Owner;
+use crate::tree::node_digest;
 use crate::tree::quota_text::QuotaText;
 
 impl Tree {
@@ -65,13 +65,13 @@ impl Tree {
 
     pub(super) fn content_digest(&self, place: Place) -> u64 {
         let node = self.node(place);
-        node.kept_digest().unwrap_or_else(|| digest::of_content(place.path_hash, node.data()))
+        node.kept_digest().unwrap_or_else(|| node_digest::of_content(place.path_hash, node.data()))
     }
 
     pub(super) fn stat_digest(&self, place: Place) -> u64 {
         let node = self.node(place);
         let stamps = node.stamps();
         let extra = self.extra_since(node, stamps.czxid);
-        digest::of_stat(place.path_hash, &stamps, &extra, self.acls.digest(node.acl))
+        node_digest::of_stat(place.path_hash, &stamps, &extra, self.acls.digest(node.acl))
     }
 }

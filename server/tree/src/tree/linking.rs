@@ -9,9 +9,9 @@ use hashbrown::HashMap;
 
 use super::{Place, Tree};
 use crate::collections::arena::{Arena, Slot};
+use crate::entries::owner::Owner;
 use crate::tree::child_table::ChildTable;
 use crate::tree::node::Node;
-use crate::tree::owner::Owner;
 use crate::tree::quota_text::QuotaText;
 
 /// Runs two functions, at the same time or one after the other. This crate has no threads of its

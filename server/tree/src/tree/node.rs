@@ -14,7 +14,7 @@ use crate::acl::table::AclRef;
 use crate::codec::BufMutExt as _;
 use crate::collections::arena::Slot;
 use crate::entries::age::{Age, Now};
-use crate::tree::owner::Owner;
+use crate::entries::owner::Owner;
 use crate::tree::quota_text::QuotaText;
 
 #[derive(Clone)]
@@ -55,7 +55,7 @@ pub(crate) struct Stamps {
 /// control list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Extra {
-    /// The owner in the encoding of [`Owner`](crate::tree::owner::Owner).
+    /// The owner in the encoding of [`Owner`](crate::entries::owner::Owner).
     pub owner: i64,
     /// The zxid of the last creation or deletion of a child.
     pub pzxid: i64,

@@ -122,3 +122,9 @@ pub(crate) fn begun(tree: &Tree, path: &str) -> Option<(Place, String, Vec<u8>)>
     let stats = tree.child(at, STATS)?;
     Some((stats, tree.path_of(stats.slot), counted(tree, at).to_string().into_bytes()))
 }
+
+pub(crate) fn recount(tree: &mut Tree, path: &str) {
+    if let Some((place, _, usage)) = begun(tree, path) {
+        tree.refill(place, &usage);
+    }
+}

@@ -8,13 +8,16 @@ use bytes::BufMut;
 use crate::codec::{BufMutExt, Malformed, Reader};
 use crate::collections::arena::Slot;
 use crate::entries::age::Age;
-use crate::snapshot::check::NodeLink;
 use crate::tree::node::{Extra, Node, Stamps};
 
 /// Flags in the byte after a node's name, for optional fields.
 const HAS_DATA: u8 = 1;
 /// The flag for a record that contains an age. It is set only for a TTL node that was written to since apply level 2.
 const HAS_AGE: u8 = 2;
+
+/// The most that a node adds to a snapshot, without its path and data: 98 bytes for its record, 21 for the numbers at
+/// the start of its list, and the header of a frame.
+pub(crate) const NODE_BYTES: u64 = 128;
 
 /// The fields of a znode in a snapshot.
 pub(crate) struct Record<'a> {
@@ -88,6 +91,13 @@ impl Image {
             Self::Shared(node) => Some(link(index, &node.0)),
         }
     }
+}
+
+/// The place of a node in the tree of a snapshot: see [`State::snapshot_parents`](crate::State::snapshot_parents).
+pub struct NodeLink {
+    pub(crate) index: u32,
+    pub(crate) parent: Option<u32>,
+    pub(crate) name: Box<[u8]>,
 }
 
 pub(crate) fn link(index: u32, node: &Node) -> NodeLink {

@@ -5,10 +5,9 @@
 //!
 //! Take-over and abort exclude each other: each ends the current attempt, and a take-over needs its own attempt.
 
-pub(crate) mod codec;
+mod codec;
 mod copying;
 pub(crate) mod proof;
-pub(crate) mod step;
 pub(crate) mod survey;
 
 use std::sync::Arc;
@@ -19,11 +18,10 @@ use zke_wire::{ErrorCode, Zxid};
 
 use self::copying::Copier;
 use self::proof::Proof;
-use self::step::{CopyStep, FollowStep};
-use crate::entries::command::{Command, RAISE_EPOCH_MAX};
+use crate::entries::command::{Command, EPOCH_MARGIN, RAISE_EPOCH_MAX};
 use crate::entries::configuration::CONFIG_PATH;
+use crate::entries::follow_step::{CopyStep, FollowStep, Notes};
 use crate::entries::level::FOLLOW_LEVEL;
-use crate::migration::new_ensemble::EPOCH_MARGIN;
 use crate::state::{Scratch, State};
 
 /// The error for a step that does not fit the current state. Such a step changes nothing.
@@ -69,22 +67,6 @@ pub enum TakeOver {
     /// The old servers are being started again. No attempt begins before their leader was reached.
     Aborted,
     Done,
-}
-
-/// What the leader has observed outside of the log.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Notes {
-    /// Why no transactions arrive; after the take-over, which old servers run again. Empty if all is well.
-    pub problem: String,
-    /// What zkd would refuse after the move.
-    pub warnings: Vec<Finding>,
-}
-
-/// A sentence that everybody may see, and the node that it concerns, or an empty path.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Finding {
-    pub text: String,
-    pub path: String,
 }
 
 impl Follow {

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use zke_wire::{Acl, StoredStat};
 
-use super::Finding;
 use super::copying::{UNSUPPORTED, list, stored_stat};
 use crate::acl::{ACL_MAX_BYTES, ACL_MAX_ENTRIES};
 use crate::collections::arena::Slot;
 use crate::entries::configuration::CONFIG_PATH;
-use crate::migration::builder::is_fresh;
+use crate::entries::follow_step::Finding;
 use crate::state::State;
+use crate::tree::is_fresh;
 use crate::tree::quota_text::STATS;
 
 /// The root, `/zookeeper`, and its two children.

@@ -1,16 +1,14 @@
-//! The encoding of the steps in the log, and of the facts in a snapshot. Tags and the order of fields must never change.
+//! The encoding of the steps of following in the log. Tags and the order of fields must never change.
 
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
 use zke_wire::{Acl, StoredStat, Zxid};
 
-use super::proof::Proof;
-use super::step::{CopiedNode, CopyStep, FollowStep};
-use super::{CopyState, Finding, Follow, Notes, TakeOver};
 use crate::codec::{BufMutExt as _, Malformed, Reader};
+use crate::entries::follow_step::{CopiedNode, CopyStep, Finding, FollowStep, Notes};
 
-const WHAT: &str = "data of the followed ensemble";
+pub(crate) const WHAT: &str = "data of the followed ensemble";
 
 pub(crate) trait Field: Sized {
     fn put(&self, out: &mut impl BufMut);
@@ -54,6 +52,8 @@ macro_rules! tagged {
     };
 }
 
+pub(crate) use {plain, structs, tagged};
+
 tagged! { FollowStep:
     1 Begin {}
     2 Copy { turn, step }
@@ -72,12 +72,8 @@ tagged! { CopyStep:
     5 Joined { configuration }
     6 Compared { difference }
 }
-tagged! { CopyState: 1 Stale {} 2 Partial {} 3 Exact {} }
-tagged! { TakeOver: 1 NotBegun {} 2 Prepared {} 3 Appending {} 4 Aborted {} 5 Done {} }
 
 structs! {
-    Follow { copy, take_over, turn, attempt, configuration, lag_ms, data_bytes_max, proof, notes }
-    Proof { digests, offsets, equal, mismatches, unproven, suspect, difference, compared, is_comparison_wanted }
     Notes { problem, warnings }
     Finding { text, path }
     CopiedNode { path, data, acl, stat }
@@ -95,7 +91,6 @@ plain! {
     String: |value, out| out.put_bytes_with_len(value.as_bytes()), |from| from.string(WHAT);
     Bytes: |value, out| out.put_bytes_with_len(value), |from| from.bytes(WHAT);
     Arc<[Acl]>: |value, out| out.put_acl(value), |from| from.acl().map(Into::into);
-    Arc<Follow>: |value, out| Follow::put(value, out), |from| Follow::get(from).map(Arc::new);
 }
 
 impl<T: Field> Field for Option<T> {
@@ -128,23 +123,5 @@ impl<A: Field, B: Field> Field for (A, B) {
 
     fn get(from: &mut Reader) -> Result<Self, Malformed> {
         Ok((A::get(from)?, B::get(from)?))
-    }
-}
-
-impl Follow {
-    pub(crate) fn encoded(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        self.put(&mut bytes);
-        bytes
-    }
-
-    /// An upper bound of the size in a snapshot.
-    pub(crate) fn record_bytes(&self) -> usize {
-        const NUMBERS_BYTES: usize = 176;
-        const LENGTHS_BYTES: usize = 8;
-        let findings =
-            self.notes.warnings.iter().chain(self.proof.difference.iter().map(|(_, finding)| finding));
-        let findings: usize = findings.map(|one| LENGTHS_BYTES + one.text.len() + one.path.len()).sum();
-        NUMBERS_BYTES + self.configuration.len() + self.notes.problem.len() + findings
     }
 }

@@ -9,8 +9,8 @@ use bytes::BufMut;
 use crate::codec::{BufMutExt, Malformed, Reader};
 use crate::digest::Digest;
 use crate::entries::age::Age;
-use crate::subtree::NodeChange;
-use crate::subtree::batch::{RestoreBatch, RestoreRequest, is_within};
+use crate::entries::subtree_batch::{RestoreBatch, RestoreRequest, is_within};
+use crate::state::subtree::NodeChange;
 
 /// Maximum number of recorded restores; the one with the oldest batch is removed first. Every snapshot contains them.
 /// That is about 150 KB with usual paths, and enough for one restore a day for more than two years.

@@ -5,13 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use zke_wire::{Acl, StoredStat, Zxid};
 
-use super::{Finding, Notes};
-
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FollowStep {
     /// Makes a new ensemble a follower.
     Begin,
-    /// A step of the leader's connection to ZooKeeper. `turn` must equal [`Follow::turn`](super::Follow::turn).
+    /// A step of the leader's connection to ZooKeeper. `turn` must equal [`Follow::turn`](crate::Follow::turn).
     Copy {
         turn: u64,
         step: CopyStep,
@@ -85,4 +83,20 @@ impl FollowStep {
             _ => 0,
         }
     }
+}
+
+/// What the leader has observed outside of the log.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Notes {
+    /// Why no transactions arrive; after the take-over, which old servers run again. Empty if all is well.
+    pub problem: String,
+    /// What zkd would refuse after the move.
+    pub warnings: Vec<Finding>,
+}
+
+/// A sentence that everybody may see, and the node that it concerns, or an empty path.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Finding {
+    pub text: String,
+    pub path: String,
 }

@@ -3,19 +3,18 @@
 //! A restore never deletes a node, never lowers a version or a counter, and ignores access control lists. It changes no
 //! ephemeral node and nothing in `/zookeeper`, except the usage of quotas.
 //!
-//! The folder has the content of the entries, and the replicated record of the restores.
+//! The folder has the replicated record of the restores.
 
-pub(crate) mod batch;
 pub(crate) mod runs;
 
 use std::sync::Arc;
 
-use zke_wire::{ErrorCode, EventKind, path};
+use zke_wire::{Acl, ErrorCode, EventKind, path};
 
-use self::batch::{RestoreBatch, RestoreNode, RestoreRequest, is_within};
 use self::runs::RestoreProgress;
 use crate::acl::access_list::AccessList;
 use crate::entries::level::SUBTREE_LEVEL;
+use crate::entries::subtree_batch::{RestoreBatch, RestoreNode, RestoreRequest, is_within};
 use crate::state::event::Table;
 use crate::state::transaction::Transaction;
 use crate::state::{Scratch, State};
@@ -227,5 +226,11 @@ impl Transaction<'_> {
             self.tree.set_acl(place, acl);
         }
         Ok(place)
+    }
+}
+
+impl RestoreNode {
+    pub(super) fn has_acl(&self, list: &AccessList) -> bool {
+        list.written_out().eq(self.acl.iter().map(|Acl { perms, id }| (*perms, &*id.scheme, &*id.id)))
     }
 }

@@ -7,7 +7,7 @@ use std::fmt;
 use zke_wire::Zxid;
 use zke_wire::transaction::{Change, Transaction};
 
-use super::Finding;
+use crate::entries::follow_step::Finding;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Proof {

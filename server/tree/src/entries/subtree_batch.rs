@@ -5,12 +5,10 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use zke_wire::{Acl, path};
 
-use crate::acl::access_list::AccessList;
 use crate::codec::{BufMutExt, Malformed, Reader};
 use crate::entries::command_codec::{read_data, write_data};
+use crate::entries::owner::Owner;
 use crate::entries::proposal::CorruptProposal;
-use crate::snapshot::nodes::SnapshotNode;
-use crate::tree::owner::Owner;
 
 /// The limits for the texts of a request, which stay in the replicated state.
 const TOKEN_BYTES_MAX: usize = 256;
@@ -142,10 +140,6 @@ impl RestoreNode {
         40 + self.path.len() + self.data.as_ref().map_or(0, Bytes::len) + acl
     }
 
-    pub(crate) fn has_acl(&self, list: &AccessList) -> bool {
-        list.written_out().eq(self.acl.iter().map(|Acl { perms, id }| (*perms, &*id.scheme, &*id.id)))
-    }
-
     fn write(&self, out: &mut BytesMut) {
         out.put_bytes_with_len(self.path.as_bytes());
         write_data(out, self.data.as_deref());
@@ -173,20 +167,6 @@ impl RestoreNode {
             return Err(from.malformed("path"));
         }
         if node.next_sequence > SEQUENCE_MAX { Err(from.malformed("sequence counter")) } else { Ok(node) }
-    }
-}
-
-impl From<SnapshotNode> for RestoreNode {
-    fn from(SnapshotNode { path, data, acl, stat, owner, next_sequence }: SnapshotNode) -> Self {
-        Self {
-            path,
-            data,
-            acl: acl.to_vec(),
-            owner,
-            version: stat.version,
-            aversion: stat.aversion,
-            next_sequence,
-        }
     }
 }
 

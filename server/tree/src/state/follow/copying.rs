@@ -9,16 +9,16 @@ use zke_wire::transaction::{Change, Transaction};
 use zke_wire::{Acl, Id, SessionId, StoredStat, Zxid, session_password};
 
 use super::Follow;
-use super::step::CopiedNode;
 use crate::acl::access_list::AccessList;
 use crate::entries::age::{Age, Now};
 use crate::entries::configuration::CONFIG_PATH;
-use crate::migration::builder::{is_fresh, recount};
+use crate::entries::follow_step::CopiedNode;
+use crate::entries::owner::Owner;
 use crate::state::State;
 use crate::state::session::{Session, Sessions};
 use crate::tree::node::{Extra, Stamps};
-use crate::tree::owner::Owner;
-use crate::tree::{NewNode, Place, Tree};
+use crate::tree::quota::recount;
+use crate::tree::{NewNode, Place, Tree, is_fresh};
 
 /// The start of the id in the list that replaces one with an unknown scheme. The scheme follows.
 pub(super) const UNSUPPORTED: &str = "unsupported-scheme:";
