@@ -1,11 +1,10 @@
 //! The commands and their help texts. The arguments of each command are defined in its module.
 
-use std::time::Duration;
+use clap::{Parser, Subcommand};
 
-use clap::{Args, Parser, Subcommand};
-
+use crate::common_args::EnsembleName;
 use crate::observe::{backups, console, report, sessions, top};
-use crate::operate::{Wait, backup, balance, leader, recover, restore, take_over};
+use crate::operate::{Change, backup, balance, leader, recover, restore, take_over};
 use crate::output::Format;
 use crate::reach::ConnectOptions;
 use crate::znodes;
@@ -89,26 +88,6 @@ pub enum Command {
     TakeOver(take_over::TakeOver),
     /// Print the completion script for a shell, for example: source <(zke completion bash)
     Completion { shell: clap_complete::Shell },
-}
-
-#[derive(Args)]
-pub struct EnsembleName {
-    /// The ZkEnsemble [default: the only one in the namespace]
-    #[arg(id = "named", value_name = "ENSEMBLE")]
-    pub name: Option<String>,
-}
-
-#[derive(Args)]
-pub struct Change {
-    #[command(flatten)]
-    pub named: EnsembleName,
-    #[command(flatten)]
-    pub wait: Wait,
-}
-
-pub fn duration(text: &str) -> Result<Duration, &'static str> {
-    let parsed = text.parse::<jiff::SignedDuration>().ok().and_then(|duration| duration.try_into().ok());
-    parsed.ok_or("write a number and a unit, for example 500ms, 30s, 10m or 2h")
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 //! The certificates of the operator and of the members are never read.
 
 mod args;
+mod common_args;
 mod exit;
 mod observe;
 mod operate;
@@ -49,7 +50,7 @@ pub fn main() -> ExitCode {
 }
 
 async fn run(CommandLine { command, place, format }: CommandLine) -> Result<()> {
-    let target = async |named: &args::EnsembleName| place.find(named.name.as_deref()).await;
+    let target = async |named: &common_args::EnsembleName| place.find(named.name.as_deref()).await;
     match command {
         Command::Status(named) => status::run(&target(&named).await?, format).await,
         Command::Top(asked) => top::run(&target(&asked.named).await?, &asked, format).await,

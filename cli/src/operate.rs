@@ -22,6 +22,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 use zke_api::condition::{READY, STALLED};
 
+use crate::common_args::{EnsembleName, duration};
 use crate::exit::{Exit, interruptible, sentence};
 use crate::output::{self, Format};
 use crate::reach::ConnectOptions;
@@ -34,12 +35,20 @@ const POLL_MAX: Duration = Duration::from_secs(2);
 type PollResult<T> = Result<ControlFlow<T, String>>;
 
 #[derive(Args)]
+pub struct Change {
+    #[command(flatten)]
+    pub named: EnsembleName,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+#[derive(Args)]
 pub struct Wait {
     /// In Kubernetes: return as soon as the request is stored
     #[arg(long)]
     no_wait: bool,
     /// How long to wait. The operator continues its work after a timeout
-    #[arg(long, value_name = "TIME", default_value = "15m", value_parser = crate::args::duration)]
+    #[arg(long, value_name = "TIME", default_value = "15m", value_parser = duration)]
     timeout: Duration,
 }
 

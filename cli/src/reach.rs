@@ -50,7 +50,7 @@ pub struct ConnectOptions {
     #[arg(long = "data-dir", global = true, value_name = "DIR")]
     pub data_dirs: Vec<PathBuf>,
     /// How long to wait for one answer
-    #[arg(long, global = true, value_name = "TIME", default_value = "10s", value_parser = crate::args::duration)]
+    #[arg(long, global = true, value_name = "TIME", default_value = "10s", value_parser = crate::common_args::duration)]
     request_timeout: Duration,
     #[command(flatten)]
     login: Login,

@@ -10,7 +10,7 @@ use futures::{StreamExt as _, stream};
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use crate::args::EnsembleName;
+use crate::common_args::EnsembleName;
 use crate::exit::{Exit, sentence};
 use crate::output::{self, Format};
 use crate::reach::{HTTP_PORT, Target, leads};

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use zke_api::{ZkBackup, ZkBackupSchedule, ZkRecovery, ZkRestore};
 
 use super::status;
-use crate::args::EnsembleName;
+use crate::common_args::EnsembleName;
 use crate::exit::sentence;
 use crate::output::{self, Format, counted};
 use crate::reach::Target;

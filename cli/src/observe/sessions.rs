@@ -12,7 +12,7 @@ use serde::Serialize;
 use zke_admin::insight::{Ending, Session, Summary};
 
 use super::{FromMember, left_out, of};
-use crate::args::{EnsembleName, duration};
+use crate::common_args::{EnsembleName, duration};
 use crate::exit::Exit;
 use crate::output::{self, BOLD, Format, PLAIN, age, cell, paint, paragraphs, table};
 use crate::reach::member::has_insight;

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 use zke_admin::insight::{BusyClient, BusyPath, Load, Operations};
 
 use super::{FromMember, left_out, of};
-use crate::args::{EnsembleName, duration};
+use crate::common_args::{EnsembleName, duration};
 use crate::exit::{Exit, sentence};
 use crate::output::{self, BOLD, DOUBTFUL, Format, PLAIN, cell, paint, paragraphs, table};
 use crate::reach::Target;

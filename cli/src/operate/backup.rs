@@ -10,7 +10,7 @@ use zke_api::{ZkBackup, ZkBackupSchedule};
 use zke_backups::Location;
 
 use super::{Wait, data_dir, done, readiness, zkd};
-use crate::args::EnsembleName;
+use crate::common_args::EnsembleName;
 use crate::exit::Exit;
 use crate::output::{self, Format};
 use crate::reach::Target;

@@ -16,7 +16,7 @@ use zke_admin::v1::CloseConnectionsRequest;
 use zke_api::request::CloseConnections;
 
 use super::{until, waiting_for_operator, withdrawing};
-use crate::args::{EnsembleName, duration};
+use crate::common_args::{EnsembleName, duration};
 use crate::exit::Exit;
 use crate::output::{self, Format, PLAIN, cell, counted, paragraphs, table};
 use crate::reach::Target;

@@ -11,7 +11,7 @@ use zke_api::request::MoveLeader;
 use zke_api::{MemberRole, MemberState};
 
 use super::{data_dir, done, until, withdrawing};
-use crate::args::{EnsembleName, duration};
+use crate::common_args::{EnsembleName, duration};
 use crate::exit::Exit;
 use crate::output::{self, Format};
 use crate::reach::cluster::Managed;

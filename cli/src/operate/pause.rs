@@ -6,8 +6,7 @@ use anyhow::Result;
 use serde_json::{Value, json};
 use zke_api::condition::READY;
 
-use super::readiness;
-use crate::args::Change;
+use super::{Change, readiness};
 use crate::exit::Exit;
 use crate::output::{self, Format};
 use crate::reach::ConnectOptions;

@@ -8,7 +8,7 @@ use serde_json::json;
 use zke_api::{Candidate, ZkRecovery, condition};
 
 use super::{done, zkd};
-use crate::args::EnsembleName;
+use crate::common_args::EnsembleName;
 use crate::exit::Exit;
 use crate::output::{Format, PLAIN, paragraphs, table};
 use crate::reach::Target;

@@ -27,7 +27,7 @@ use self::shell::{Commands, Shell};
 use self::stateful_set::{OldSet, SetOptions};
 use self::tails::{Newest, Voters};
 use super::done;
-use crate::args::EnsembleName;
+use crate::common_args::EnsembleName;
 use crate::exit::{Exit, sentence};
 use crate::output::{self, Format, counted};
 use crate::reach::Target;
@@ -53,7 +53,7 @@ pub struct TakeOver {
     #[arg(long)]
     accept_warnings: bool,
     /// How long each step may take
-    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = crate::args::duration)]
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = crate::common_args::duration)]
     timeout: Duration,
     #[command(flatten)]
     commands: Commands,

@@ -208,14 +208,20 @@ fn read(file: &Path) -> Result<PemFile> {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser as _;
+    use clap::Parser;
 
-    use crate::args::CommandLine;
+    use crate::reach::ConnectOptions;
+
+    #[derive(Parser)]
+    struct CommandLine {
+        #[command(flatten)]
+        place: ConnectOptions,
+    }
 
     #[tokio::test]
     async fn a_key_or_a_server_name_switches_tls_on() {
         for (option, is_tls) in [("--user", false), ("--key", true), ("--server-name", true)] {
-            let login = CommandLine::parse_from(["zke", "ls", option, "value"]).place.login;
+            let login = CommandLine::parse_from(["zke", option, "value"]).place.login;
             assert_eq!(login.tls(None).await.unwrap().is_some(), is_tls, "{option}");
         }
     }

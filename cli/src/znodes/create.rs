@@ -12,7 +12,7 @@ use zke_wire::{Acl, CreateMode, ErrorCode, Request, Response};
 use super::acl::{Entries, expect_hashes};
 use super::write::{create_parents, data_argument, not_created};
 use super::{in_session, path_to_change, wrong_answer};
-use crate::args::duration;
+use crate::common_args::duration;
 use crate::exit::Exit;
 use crate::output::{self, Format};
 use crate::reach::Target;

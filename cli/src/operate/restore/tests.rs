@@ -1,17 +1,24 @@
 //! Tests the decisions of `restore`, from its arguments to the objects that it creates.
 
-use clap::Parser as _;
+use clap::Parser;
 use zke_api::{RecordedSpec, ZkEnsembleSpec, ZkRestoreSpec};
 
 use super::needs::needs;
 use super::request::{Progress, progress};
 use super::spec::{Draft, Sources};
 use super::*;
-use crate::args::{Command, CommandLine};
+
+#[derive(Parser)]
+struct CommandLine {
+    #[command(flatten)]
+    asked: Restore,
+    #[command(flatten)]
+    place: ConnectOptions,
+}
 
 fn parse(arguments: &str) -> Option<Restore> {
-    let line = CommandLine::try_parse_from(format!("zke restore first {arguments}").split_whitespace());
-    if let Command::Restore(asked) = line.ok()?.command { Some(asked) } else { None }
+    let line = CommandLine::try_parse_from(format!("restore first {arguments}").split_whitespace());
+    Some(line.ok()?.asked)
 }
 
 fn secure() -> Value {

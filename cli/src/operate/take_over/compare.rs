@@ -9,7 +9,7 @@ use serde_json::to_value;
 use zke_admin::follow::{FollowAnswer, FollowRequest, FollowStatus};
 
 use super::members::Members;
-use crate::args::EnsembleName;
+use crate::common_args::EnsembleName;
 use crate::exit::Exit;
 use crate::operate::done;
 use crate::output::Format;
@@ -20,7 +20,7 @@ pub struct Compare {
     #[command(flatten)]
     pub named: EnsembleName,
     /// How long to wait. The comparison continues after a timeout
-    #[arg(long, value_name = "TIME", default_value = "15m", value_parser = crate::args::duration)]
+    #[arg(long, value_name = "TIME", default_value = "15m", value_parser = crate::common_args::duration)]
     timeout: Duration,
 }
 
