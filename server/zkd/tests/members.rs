@@ -8,6 +8,7 @@ mod conversion;
 mod emptied;
 mod encryption;
 mod keeper;
+mod library;
 mod local_sessions;
 mod manual;
 mod process;
