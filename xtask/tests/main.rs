@@ -8,3 +8,4 @@ mod life_cycle;
 mod named_tests;
 mod registry;
 mod release;
+mod targets;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 /// Pages in which code spans with at least two underscores are names of tests.
 const PAGES: [&str; 2] = ["docs/reference/consistency.md", "docs/reference/security.md"];
 
-fn sources(folder: &Path, found: &mut Vec<PathBuf>) {
+pub fn sources(folder: &Path, found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).expect("a folder of sources").flatten() {
         let path = entry.path();
         let name = entry.file_name();
