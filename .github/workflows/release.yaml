@@ -4,7 +4,7 @@ on:
 permissions: {contents: read}
 jobs:
   test:
-    uses: ./.github/workflows/test.yaml
+    uses: ./.github/workflows/nightly.yaml
   publish:
     needs: test
     runs-on: ubuntu-24.04

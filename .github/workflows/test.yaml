@@ -16,3 +16,5 @@ jobs:
       with: {go-version-file: e2e/kubernetes/go.mod, cache: false}
     # The local Kubernetes needs root.
     - run: sudo --preserve-env env "PATH=$PATH" cargo xtask test
+    - run: sudo --preserve-env env "PATH=$PATH" cargo xtask lint
+    - run: sudo --preserve-env env "PATH=$PATH" cargo xtask test --extended

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, bail};
-use rustix::fs::statvfs;
+use rustix::fs::{Access, access, statvfs};
 use zke_kit::checkout::Checkout;
 use zke_kit::program::{Program, find};
 
@@ -30,10 +30,19 @@ pub fn check(checkout: &Checkout) -> Result<()> {
     report(problems)
 }
 
+/// Whether this process may create namespaces, mounts and cgroups. Root in an ordinary container may not.
+pub fn is_privileged() -> bool {
+    // Root in a user namespace can create namespaces, but has no devices.
+    let has_devices = access("/dev/kmsg", Access::WRITE_OK).is_ok();
+    rustix::process::geteuid().is_root() && has_devices && has_cgroups() && unshare().arg("true").succeeds()
+}
+
+fn unshare() -> Program {
+    Program::new("unshare").args(["--net", "--mount", "--pid", "--fork", "--mount-proc", "--"])
+}
+
 /// Runs the checks that need the Debian packages.
 pub fn check_networking() -> Result<()> {
-    let unshare =
-        || Program::new("unshare").args(["--net", "--mount", "--pid", "--fork", "--mount-proc", "--"]);
     if !unshare().arg("true").succeeds() {
         bail!("cannot create namespaces; in a container, run it with --privileged");
     }
@@ -85,12 +94,16 @@ fn kernel(problems: &mut Vec<String>) {
             problems.push(format!("the kernel does not know the file system {kind} (modprobe {kind})"));
         }
     }
+    if !has_cgroups() {
+        problems.push("no writable cgroup hierarchy is mounted at /sys/fs/cgroup".to_owned());
+    }
+}
+
+fn has_cgroups() -> bool {
     let cgroups = fs::read_to_string("/proc/mounts").unwrap_or_default();
     let writable =
         |line: &str| line.contains(" cgroup") && line.split(' ').nth(3).is_some_and(|o| o.starts_with("rw"));
-    if !cgroups.lines().any(writable) {
-        problems.push("no writable cgroup hierarchy is mounted at /sys/fs/cgroup".to_owned());
-    }
+    cgroups.lines().any(writable)
 }
 
 fn room(checkout: &Checkout, problems: &mut Vec<String>) {

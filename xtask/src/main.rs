@@ -40,8 +40,10 @@ enum Command {
     Up(up::Options),
     /// Stop the local Kubernetes and remove everything that it created, except build caches.
     Down,
-    /// Run the usual tests. With --all, run the long stages too.
+    /// Run the quick tests. With --all, run every stage.
     Test(test::Options),
+    /// Check format, links and licences, and run the linters of all languages.
+    Lint,
     /// Build the images of the server and the operator into target/image, without Docker.
     Image(image::Options),
     /// Make all files of a release: images for amd64 and arm64, charts, the command line; see
@@ -113,6 +115,7 @@ fn run() -> Result<()> {
         Command::Up(options) => up::up(&checkout, &options, &progress),
         Command::Down => local::down(&checkout, &progress),
         Command::Test(options) => test::test(&checkout, &options, &progress),
+        Command::Lint => test::lint(&checkout, &progress),
         Command::Image(options) => image::write(&checkout, &options, &progress),
         Command::Release(options) => release::run(&checkout, &options, &progress),
         Command::Publish(options) => release::publish::run(&checkout, &options, &progress),

@@ -1,10 +1,11 @@
-//! `cargo xtask test`: runs the selected stages, and reports the time of each.
+//! `cargo xtask test` and `cargo xtask lint`: run the selected stages, and report the time of each.
 //!
 //! The stages that compile come first, one by one. The others run side by side, each as a process
 //! whose output is printed as one block at its end. A failed stage does not stop the others, so that
 //! one run reports all failures.
 
 use std::fs;
+use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
@@ -19,12 +20,17 @@ use zke_kit::progress::{Progress, Step, clock};
 use crate::image::{SERVER, quick};
 use crate::local;
 
+use history::Records;
 use needs::Machine;
+use rotation::Change;
 use selection::{Request, Selection};
-use stage::{Stage, Use};
+use sources::Revision;
+use stage::{Group, Stage, Use};
 
+mod contents;
 #[cfg(test)]
 mod dependencies;
+mod history;
 mod links;
 mod linters;
 mod long;
@@ -32,17 +38,24 @@ mod needs;
 mod output;
 pub mod parallel;
 mod programs;
+mod rotation;
 mod schedule;
 mod selection;
 mod sources;
 mod stage;
 mod work;
 
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default)]
 pub struct Options {
-    /// Run every stage, including the long ones.
+    /// Run the extended stages in place of the quick ones.
+    #[arg(long, group = "stages")]
+    extended: bool,
+    /// Run every stage, including the lints and the long ones.
     #[arg(long, group = "stages")]
     all: bool,
+    /// With --all: leave out the stages that have passed on the same sources.
+    #[arg(long = "continue", alias = "resume", requires = "all", conflicts_with_all = ["extended", "only", "changed_since"])]
+    continues: bool,
     /// Run only this stage. Can be repeated.
     #[arg(long, value_name = "STAGE", value_enum, group = "stages")]
     only: Vec<Stage>,
@@ -50,8 +63,17 @@ pub struct Options {
     #[arg(long, value_name = "COMMIT", group = "stages")]
     changed_since: Option<String>,
     /// With --changed-since: run only as many stages as two slow cores finish in this time.
-    #[arg(long, requires = "changed_since", conflicts_with_all = ["all", "only"])]
+    #[arg(long, requires = "changed_since", conflicts_with_all = ["all", "extended", "only"])]
     minutes: Option<u32>,
+    /// With --minutes: also run the other long stages in turn, as far as they fit.
+    #[arg(long, requires = "minutes", conflicts_with_all = ["all", "extended", "only"])]
+    rotate: bool,
+    /// Print the stages that would run, and when each last passed.
+    #[arg(long)]
+    dry_run: bool,
+    /// Compile the tests, and print each with its stage.
+    #[arg(long, exclusive = true)]
+    list: bool,
     /// Leave the local Kubernetes running if a stage has started it.
     #[arg(long)]
     keep: bool,
@@ -60,30 +82,83 @@ pub struct Options {
 impl Options {
     fn request(&self, checkout: &Checkout) -> Result<Request> {
         Ok(match &self.changed_since {
-            Some(commit) => Request::Changed {
+            Some(commit) => Request::Changed(Change {
                 files: sources::changed_since(checkout, commit)?,
                 minutes: self.minutes.unwrap_or(u32::MAX),
-            },
+                rotates: self.rotate,
+            }),
+            None if self.continues => Request::Rest,
+            None if self.extended => Request::Group(Group::Extended),
             None if self.all => Request::All,
-            None if self.only.is_empty() => Request::Usual,
+            None if self.only.is_empty() => Request::Group(Group::Quick),
             None => Request::Only(self.only.clone()),
         })
     }
 }
 
 pub fn test(checkout: &Checkout, options: &Options, progress: &Progress) -> Result<()> {
-    let (request, machine) = (options.request(checkout)?, Machine::observe(checkout)?);
-    let Selection { stages, skipped } = selection::select(&request, &machine)?;
-    let outcome = match stages[..] {
-        [] => Ok(()),
-        [only] => work::run(only, checkout, progress),
-        _ => run(checkout, &stages, progress),
+    match options.list {
+        true => list(checkout),
+        false => serve(checkout, &options.request(checkout)?, options, progress),
+    }
+}
+
+pub fn lint(checkout: &Checkout, progress: &Progress) -> Result<()> {
+    serve(checkout, &Request::Group(Group::Lint), &Options::default(), progress)
+}
+
+fn list(checkout: &Checkout) -> Result<()> {
+    let tests = programs::list(checkout, &[])?;
+    contents::check(&tests)?;
+    let stage = |test: &programs::Test| contents::stage(test).map_or("manual".to_owned(), Stage::name);
+    match tests.iter().try_for_each(|test| writeln!(io::stdout(), "{:<12} {}", stage(test), test.name)) {
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
+        written => written.context("print the tests"),
+    }
+}
+
+fn serve(checkout: &Checkout, request: &Request, options: &Options, progress: &Progress) -> Result<()> {
+    let (machine, now, records) =
+        (Machine::observe(checkout)?, Revision::observe(checkout)?, Records::of(checkout));
+    let history = records.history();
+    let Selection { stages, skipped } = selection::select(request, &machine, &history, &now)?;
+    let age = |stage: &Stage| history[stage].age(&now);
+    let outcome = if options.dry_run {
+        for stage in &stages {
+            progress.say(&format!("  {:>10}  {} ({})", "would run", stage.name(), age(stage)));
+        }
+        Ok(())
+    } else {
+        if options.rotate {
+            skipped.iter().try_for_each(|(stage, _)| records.count_missed_run(*stage))?;
+        }
+        let run_here = |stage: Stage| records.run(stage, &now, || work::run(stage, checkout, progress));
+        let outcome = match stages[..] {
+            [] => Ok(()),
+            [only] => run_here(only),
+            _ => run(checkout, &stages, run_here, progress),
+        };
+        let starts_cluster = stages.iter().any(|stage| stage.use_of_machine() == Use::Kubernetes);
+        let ended = match starts_cluster && !machine.is_cluster_running && !options.keep {
+            true => local::down(checkout, progress),
+            false => Ok(()),
+        };
+        report_times(&stages, progress);
+        outcome.and(ended)
     };
-    let starts_cluster = stages.iter().any(|stage| stage.use_of_machine() == Use::Kubernetes);
-    let ended = match starts_cluster && !machine.is_cluster_running && !options.keep {
-        true => local::down(checkout, progress),
-        false => Ok(()),
-    };
+    for (stage, reason) in skipped {
+        progress.say(&format!("  {:>10}  {}: {reason} ({})", "skipped", stage.name(), age(&stage)));
+    }
+    if matches!(request, Request::Group(Group::Quick)) {
+        progress.say(
+            "These are the quick tests. CI also runs `cargo xtask lint` and `cargo xtask test --extended`.",
+        );
+        progress.say("`cargo xtask test --all` runs every stage.");
+    }
+    outcome
+}
+
+fn report_times(stages: &[Stage], progress: &Progress) {
     if stages.len() > 1 {
         progress.say("\nStages and what they took:");
         for (name, elapsed) in progress.ledger() {
@@ -92,20 +167,18 @@ pub fn test(checkout: &Checkout, options: &Options, progress: &Progress) -> Resu
             }
         }
     }
-    for (stage, reason) in skipped {
-        progress.say(&format!("  {:>10}  {}: {reason}", "skipped", stage.name()));
-    }
-    if matches!(request, Request::Usual) {
-        progress.say("The long stages were not run. `cargo xtask test --all` runs them too.");
-    }
-    outcome.and(ended)
 }
 
 fn names(stages: &[Stage]) -> String {
     stages.iter().map(|stage| stage.name()).collect::<Vec<_>>().join(", ")
 }
 
-fn run(checkout: &Checkout, stages: &[Stage], progress: &Progress) -> Result<()> {
+fn run(
+    checkout: &Checkout,
+    stages: &[Stage],
+    run_here: impl Fn(Stage) -> Result<()>,
+    progress: &Progress,
+) -> Result<()> {
     progress.say(&format!("Stages: {}", names(stages)));
     let uses_all_cores = |stage: &&Stage| stage.use_of_machine() == Use::AllCores;
     let (first, rest) = stages.split_at(stages.iter().take_while(uses_all_cores).count());
@@ -113,7 +186,7 @@ fn run(checkout: &Checkout, stages: &[Stage], progress: &Progress) -> Result<()>
     for stage in first {
         let name = stage.name();
         progress.say(&format!("\n=== {name}"));
-        if let Err(error) = progress.timed(&name, || work::run(*stage, checkout, progress)) {
+        if let Err(error) = progress.timed(&name, || run_here(*stage)) {
             progress.say(&format!("error: {error:#}"));
             ensure!(*stage != Stage::Compile, "the tests do not compile, so none was run");
             failed.push(name);

@@ -13,7 +13,7 @@ use crate::take_over::load::{mixed, session};
 use crate::take_over::scene::{LIMIT, PAGE, Scene, java, take_over};
 
 #[test]
-#[ignore = "needs Maven and a JDK: cargo xtask test"]
+#[ignore = "needs Maven and a JDK: cargo xtask test --only clients"]
 fn the_checklist_moves_nodes_and_sessions_and_an_export_leads_back() -> Result<()> {
     let mut scene = Scene::following()?;
     let http = free_ports(1)?[0];
@@ -72,7 +72,7 @@ fn the_checklist_moves_nodes_and_sessions_and_an_export_leads_back() -> Result<(
 }
 
 #[test]
-#[ignore = "needs Maven and a JDK: cargo xtask test"]
+#[ignore = "needs Maven and a JDK: cargo xtask test --only clients"]
 fn a_first_trial_with_one_new_server_gets_advice_for_its_mistakes() -> Result<()> {
     let mut scene = Scene::with("")?;
     scene.new.servers.truncate(1);

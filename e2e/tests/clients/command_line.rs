@@ -33,7 +33,7 @@ const RECONFIG_SETTINGS: &str = "reconfigEnabled=true\ntickTime=2000\ninitLimit=
      DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=";
 
 #[test]
-#[ignore = "needs Maven and a JDK: cargo xtask test"]
+#[ignore = "needs Maven and a JDK: cargo xtask test --only clients"]
 fn zkcli_prints_the_same_as_with_apache_zookeeper() -> Result<()> {
     let checkout = Checkout::find()?;
     let progress = Progress::default();
@@ -53,7 +53,7 @@ fn zkcli_prints_the_same_as_with_apache_zookeeper() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs Maven and a JDK: cargo xtask test"]
+#[ignore = "needs Maven and a JDK: cargo xtask test --only clients"]
 fn zkcli_reconfigures_an_ensemble_as_with_apache_zookeeper() -> Result<()> {
     let checkout = Checkout::find()?;
     let progress = Progress::default();

@@ -15,7 +15,7 @@ use crate::clients::programs::{Language, Programs};
 const SESSIONS: &str = "tickTime=2000\nmaxSessionTimeout=4000";
 
 #[test]
-#[ignore = "needs kazoo, Maven and a JDK: cargo xtask test"]
+#[ignore = "needs kazoo, Maven and a JDK: cargo xtask test --only clients"]
 fn the_examples_work_while_members_restart() -> Result<()> {
     let programs = Programs::prepare()?;
     let mut ensemble = Ensemble::start(&server::zkd(programs.zkd()), SESSIONS)?;

@@ -14,7 +14,7 @@ use crate::clients::group::{Group, Mark, transcript};
 const SETTINGS: &str = "znode.container.checkIntervalMs=500";
 
 #[test]
-#[ignore = "needs Maven and a JDK: cargo xtask test"]
+#[ignore = "needs Maven and a JDK: cargo xtask test --only clients"]
 fn curators_recipes_work_while_members_restart() -> Result<()> {
     let checkout = Checkout::find()?;
     let progress = Progress::default();

@@ -1,133 +1,218 @@
-//! The long stages, and the choice among them for a change and a time limit.
+//! The long stages: how long each takes, and which files it tests.
 
-use std::cmp::Reverse;
+use super::stage::Stage::{self, *};
 
-use super::stage::Stage;
-
-struct Long {
-    stage: Stage,
+/// All paths are prefixes, separated by white space.
+pub struct Long {
+    pub stage: Stage,
     /// The minutes that the stage adds to a run on two slow cores, including what it builds on a new machine.
-    minutes: u32,
-    /// The prefixes of the paths that the stage tests, separated by spaces.
-    paths: &'static str,
+    pub minutes: u32,
+    /// The paths for which this stage is the main test.
+    subject: &'static str,
+    /// Further paths that it depends on.
+    uses: &'static str,
 }
 
-const fn long(stage: Stage, minutes: u32, paths: &'static str) -> Long {
-    Long { stage, minutes, paths }
+const fn long(stage: Stage, minutes: u32, uses: &'static str, subject: &'static str) -> Long {
+    Long { stage, minutes, subject, uses }
 }
+
+/// The paths on which every stage depends.
+const COMMON: &str = "Cargo. rust-toolchain testing/kit/";
+const SERVER: &str = "server/ client/ testing/client/";
+const CLUSTER: &str =
+    "operator/ crds/ charts/ e2e/src/ e2e/clients/ e2e/kubernetes/ examples/ cli/src/ server/admin/
+    server/net/ server/keys/ server/zkd/src/ xtask/src/up xtask/src/image";
 
 #[rustfmt::skip]
-const STAGES: [Long; 25] = [
-    long(Stage::Features, 5, "Cargo. xtask/features/ server/zkd/Cargo. operator/controller/Cargo."),
-    long(Stage::LifeCycle, 2, "e2e/src/ e2e/kubernetes/ xtask/src/local xtask/tests/life_cycle"),
-    long(Stage::Install, 5, "charts/ xtask/src/up xtask/src/image xtask/tests/install xtask/tests/registry docs/getting-started/install"),
-    long(Stage::GitOps, 28, "examples/gitops/ examples/argocd xtask/tests/gitops/ e2e/kubernetes/flux/ docs/tasks/gitops"),
-    long(Stage::Cluster, 14, "operator/ charts/ e2e/ xtask/src/up"),
-    long(Stage::Upgrade, 16, "testing/releases/ e2e/tests/life/release"),
-    long(Stage::Ensembles, 16, "operator/ crds/ charts/ e2e/ server/admin/ server/net/"),
-    long(Stage::Tasks, 13, "operator/ charts/ cli/ e2e/ examples/ docs/tasks/ docs/getting-started/ docs/reference/backups docs/runbook"),
-    long(Stage::Restores, 12, "operator/ cli/ server/backups/ server/zkd/src/commands/ e2e/tests/restore/ docs/tasks/restore docs/tasks/buckets"),
-    long(Stage::AddOns, 20, "operator/ e2e/ server/admin/ server/net/ docs/tasks/"),
-    long(Stage::TakeOver, 22, "server/zookeeper-peer/ server/tree/src/follow server/zkd/src/follow cli/src/operate/take_over cli/tests/take_over/ docs/tasks/take-over"),
-    long(Stage::Pravega, 12, "operator/controller/src/pravega e2e/tests/pravega/ e2e/solr/ docs/tasks/pravega"),
-    long(Stage::Kerberos, 16, "server/zkd/src/access server/front/src/auth/ e2e/tests/kerberos/ e2e/kafka/ docs/tasks/kerberos"),
-    long(Stage::ClickHouse, 5, "server/wire/ server/front/src/requests e2e/tests/clickhouse/"),
-    long(Stage::Simulation, 6, "server/ client/ testing/sim/ testing/check/ testing/handle/ docs/internals/simulation"),
-    long(Stage::Kazoo, 4, "server/wire/ server/tree/ server/front/ server/net/ server/zkd/ e2e/kazoo/ xtask/src/kazoo"),
-    long(Stage::Torture, 5, "server/consensus/ server/net/ server/storage/ server/zkd/ testing/torture/ testing/check/"),
-    long(Stage::Stores, 4, "server/backups/ server/zkd/src/commands/ server/zkd/tests/archive/bucket"),
-    long(Stage::Differences, 1, "server/wire/ server/tree/ server/front/ testing/differential/ xtask/src/differences"),
-    long(Stage::Migration, 1, "server/zookeeper-files/ server/zkd/ xtask/src/migration"),
-    long(Stage::Console, 3, "server/console/ testing/browser/ xtask/src/console"),
-    long(Stage::Gaps, 2, "server/consensus/ testing/bench/ xtask/src/gaps"),
-    long(Stage::Disks, 1, "server/storage/ server/consensus/ server/zkd/ README docs/getting-started/install"),
-    long(Stage::Release, 1, "xtask/src/release xtask/src/image xtask/tests/re charts/ CHANGELOG docs/internals/release"),
-    long(Stage::Tools, 1, "xtask/src/test/linters xtask/src/image"),
+pub const STAGES: [Long; 28] = [
+    long(Features, 5, "", "xtask/features/ server/zkd/Cargo. operator/controller/Cargo."),
+    long(Fuzz, 5, SERVER, "fuzz/ server/consensus/src/hostile server/storage/src/hostile server/storage/src/log/hostile
+        server/tree/src/hostile server/zkd/src/hostile server/zkd/src/tls/hostile server/zookeeper-files/src/hostile
+        server/zookeeper-peer/src/hostile"),
+    long(LifeCycle, 2, "e2e/src/ e2e/kubernetes/", "e2e/src/cluster e2e/src/inside e2e/src/supervisor xtask/src/local
+        xtask/tests/life_cycle"),
+    long(Install, 5, CLUSTER, "charts/zke-operator/ xtask/src/up/existing xtask/tests/install xtask/tests/registry
+        xtask/tests/empty_cluster docs/getting-started/install"),
+    long(GitOps, 28, CLUSTER, "examples/gitops/ examples/argocd xtask/tests/gitops e2e/kubernetes/flux/
+        e2e/kubernetes/git-server/ docs/tasks/gitops"),
+    long(Cluster, 14, CLUSTER, "operator/controller/src/runtime e2e/kubernetes/volumes/ e2e/tests/local_cluster
+        e2e/tests/quickstart e2e/tests/pods/placement e2e/tests/life/limits e2e/tests/life/replace e2e/tests/operations
+        e2e/tests/ensemble"),
+    // Apply levels, stored formats, the protocols between versions, the CRDs, and what would restart members.
+    long(Upgrade, 16, CLUSTER, "server/tree/src/entries server/tree/src/codec server/tree/src/snapshot
+        server/tree/src/digest server/tree/src/tree/record server/tree/src/acl/list_record server/tree/src/state/follow/codec
+        server/tree/src/tree/node_digest
+        server/tree/src/state/subtree/runs server/storage/src/ server/backups/src/archive server/backups/src/encryption
+        server/backups/src/manifest server/consensus/proto/ server/consensus/src/types server/consensus/src/link/frame
+        server/consensus/src/membership/founding/frame server/consensus/src/snapshots/transfer_frame
+        server/consensus/src/leadership/apply_level server/admin/proto/ crds/ charts/zke-operator/files/ operator/api/src/
+        operator/controller/src/pod operator/controller/src/ensemble/earlier_releases
+        operator/controller/src/ensemble/plan/upgrade operator/controller/src/ensemble/reconcile/upgrade_backup
+        testing/releases/ e2e/tests/life/release docs/tasks/upgrade"),
+    long(Ensembles, 16, CLUSTER, "operator/plan/src/ operator/controller/src/ensemble operator/controller/src/pod
+        operator/api/tests/refusals/ charts/zke/ examples/compose e2e/tests/operations e2e/tests/ensemble e2e/tests/pods
+        e2e/tests/fields"),
+    long(Tasks, 13, CLUSTER, "operator/controller/src/backup operator/controller/src/schedule operator/controller/src/job
+        server/zkd/src/monitoring/metrics cli/src/observe cli/src/reach cli/tests/zke e2e/tests/documents e2e/tests/backup
+        e2e/tests/monitoring docs/getting-started/first-ensemble docs/reference/backups docs/reference/cli docs/runbook
+        docs/tasks/back-up docs/tasks/certificates docs/tasks/check-backups docs/tasks/delete docs/tasks/hibernate
+        docs/tasks/monitor docs/tasks/operator docs/tasks/restarts docs/tasks/restore-new docs/tasks/revert docs/tasks/scale
+        docs/tasks/schedule-backups docs/tasks/troubleshoot docs/tasks/update"),
+    long(Restores, 12, CLUSTER, "operator/plan/src/restore operator/controller/src/restore operator/controller/src/job
+        operator/controller/src/ensemble/restore cli/src/operate/restore server/backups/ server/zkd/src/admin
+        server/zkd/src/commands/restore server/zkd/src/commands/subtree server/zkd/src/commands/verify e2e/tests/restore
+        docs/tasks/restore docs/tasks/buckets docs/tasks/back-up docs/tasks/tls.md"),
+    long(AddOns, 20, CLUSTER, "operator/plan/src/replace operator/plan/src/recover operator/plan/src/certificates
+        operator/controller/src/access operator/controller/src/certificates operator/controller/src/recovery
+        operator/controller/src/user operator/controller/src/ensemble/act/access operator/controller/src/ensemble/act/resize
+        operator/controller/src/ensemble/build/network_policy operator/controller/src/ensemble/restore/import
+        e2e/kubernetes/cert-manager/ e2e/kubernetes/kube-router/ e2e/kubernetes/resizer/ e2e/tests/life
+        e2e/tests/certificates e2e/tests/network e2e/tests/security e2e/tests/import examples/secure docs/tasks/certificates
+        docs/tasks/migrate-kubernetes docs/tasks/network-policies docs/tasks/recover docs/tasks/replace-disk.md
+        docs/tasks/tls.md docs/tasks/users.md docs/tasks/volumes"),
+    long(TakeOver, 22, CLUSTER, "server/zookeeper-peer/ server/zookeeper-files/src/directory/tail server/wire/src/transaction
+        server/tree/src/entries/follow server/tree/src/state/follow server/zkd/src/monitoring/metrics/follow
+        server/consensus/src/handle/follow server/admin/src/follow server/zkd/src/follow
+        server/zkd/src/config/follow server/zkd/src/commands/tail operator/api/src/follow operator/controller/src/pod/follow
+        operator/controller/src/ensemble/status/follow cli/src/operate/take_over cli/tests/take_over docs/tasks/take-over"),
+    long(Pravega, 12, CLUSTER, "operator/controller/src/pravega e2e/tests/pravega e2e/solr/ docs/tasks/pravega"),
+    long(Kerberos, 16, "server/front/src/auth server/zkd/src/config", "server/zkd/src/access server/zkd/src/config/kerberos
+        server/front/src/auth/kerberos operator/controller/src/pod/kerberos xtask/src/image/kerberos e2e/tests/kerberos
+        e2e/kafka/ docs/tasks/kerberos"),
+    long(ClickHouse, 5, SERVER, "server/wire/src/keeper server/front/src/requests/keeper
+        server/tree/src/state/transaction/keeper server/zkd/src/existing_data/keeper_node e2e/tests/clickhouse
+        docs/tasks/clickhouse"),
+    long(Simulation, 6, SERVER, "server/tree/src/ server/storage/src/ server/consensus/ server/front/ testing/sim/
+        testing/check/ testing/handle/ docs/internals/simulation"),
+    long(Kazoo, 4, SERVER, "server/wire/src/ server/front/ e2e/kazoo/ xtask/src/kazoo"),
+    long(ZookeeperTests, 12, SERVER, "testing/zookeeper-tests/ xtask/src/zookeeper_tests"),
+    long(Torture, 5, SERVER, "server/consensus/ server/net/ server/storage/src/ testing/torture/ testing/check/
+        testing/handle/"),
+    long(Stores, 4, "server/zkd/src/commands", "server/backups/ server/zkd/tests/archive/bucket"),
+    long(Differences, 1, SERVER, "server/wire/src/ server/tree/src/ server/front/ testing/differential/
+        xtask/src/differences"),
+    long(Migration, 1, SERVER, "server/zookeeper-files/ server/tree/src/migration server/zkd/src/existing_data
+        server/zkd/src/commands/import server/zkd/src/commands/export server/zkd/tests/archive/zookeeper
+        server/zkd/tests/archive/beside_zookeeper xtask/src/migration"),
+    long(Console, 3, "server/zkd/src/monitoring", "server/console/ server/zkd/tests/console testing/browser/
+        xtask/src/console"),
+    long(Gaps, 2, SERVER, "server/consensus/src/raft server/consensus/src/leadership testing/bench/src/ xtask/src/gaps"),
+    long(PodBench, 12, "xtask/src/servers", "testing/bench/ xtask/src/bench"),
+    long(Disks, 1, SERVER, "server/storage/src/ server/zkd/tests/members README docs/getting-started/install"),
+    long(Release, 1, "charts/ CHANGELOG", "xtask/src/release xtask/src/image xtask/tests/release xtask/tests/registry
+        docs/internals/release"),
+    long(Tools, 1, "", "xtask/src/test/linters xtask/src/image server/net/src/accepted testing/kit/src/conda"),
 ];
 
-/// The prefixes of the paths on which every stage depends.
-const COMMON: &str = "Cargo. rust-toolchain testing/kit/";
+impl Long {
+    /// Whether the stage is the main test of one of these files.
+    pub fn is_about(&self, files: &[String]) -> bool {
+        covers(self.subject, files)
+    }
 
-/// Whether `cargo xtask test` runs the stage only on request.
-pub fn is_long(stage: Stage) -> bool {
-    STAGES.iter().any(|long| long.stage == stage)
+    /// Whether one of these files can change the result of the stage.
+    pub fn depends_on(&self, files: &[String]) -> bool {
+        self.paths().iter().any(|paths| covers(paths, files))
+    }
+
+    fn paths(&self) -> [&'static str; 3] {
+        [self.subject, self.uses, COMMON]
+    }
 }
 
-/// Returns the long stages among `stages` that should not run, each with the reason. Those that test most of the
-/// changed files get their time first.
-pub fn leave_out(stages: &[Stage], changed: &[String], mut minutes: u32) -> Vec<(Stage, String)> {
-    let tested = |long: &Long| {
-        let prefixes = || long.paths.split(' ').chain(COMMON.split(' '));
-        changed.iter().filter(|file| prefixes().any(|prefix| file.starts_with(prefix))).count()
-    };
-    let mut candidates: Vec<&Long> = STAGES.iter().filter(|long| stages.contains(&long.stage)).collect();
-    candidates.sort_by_key(|long| (Reverse(tested(long)), long.minutes));
-    let mut left_out = Vec::new();
-    for long in candidates {
-        if tested(long) == 0 {
-            left_out.push((long.stage, "it tests no changed file".to_owned()));
-        } else if long.minutes > minutes {
-            left_out.push((
-                long.stage,
-                format!("it tests changed files, but needs {} min with {minutes} left", long.minutes),
-            ));
-        } else {
-            minutes -= long.minutes;
-        }
-    }
-    left_out
+fn covers(paths: &str, files: &[String]) -> bool {
+    paths.split_whitespace().any(|prefix| files.iter().any(|file| file.starts_with(prefix)))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use clap::ValueEnum;
     use zke_kit::checkout::Checkout;
 
     use super::*;
     use crate::test::sources;
+    use crate::test::stage::Group;
 
-    fn chosen(changed: &[&str], minutes: u32) -> Vec<Stage> {
-        let mut stages = STAGES.map(|long| long.stage).to_vec();
-        let changed: Vec<_> = changed.iter().map(|file| file.to_string()).collect();
-        let left_out = leave_out(&stages, &changed, minutes);
-        stages.retain(|stage| left_out.iter().all(|(other, _)| other != stage));
-        stages
+    fn files() -> Vec<String> {
+        sources::list(&Checkout::find().unwrap())
+            .unwrap()
+            .iter()
+            .map(|file| file.display().to_string())
+            .collect()
     }
 
-    #[test]
-    fn only_stages_that_test_a_changed_file_run() {
-        assert_eq!(chosen(&["testing/browser/Cargo.toml", "LICENSE"], 100), [Stage::Console]);
-        assert_eq!(chosen(&["Cargo.lock"], 1_000).len(), STAGES.len());
+    fn read(file: &str) -> String {
+        fs::read_to_string(Checkout::find().unwrap().path(file)).unwrap()
     }
 
-    #[test]
-    fn the_time_goes_to_the_stage_that_tests_most_and_the_rest_to_one_that_fits() {
-        let changed = [
-            "examples/a",
-            "examples/b",
-            "examples/c",
-            "testing/sim/a",
-            "testing/sim/b",
-            "testing/differential/a",
-        ];
-        assert_eq!(chosen(&changed, 14), [Stage::Tasks, Stage::Differences]);
-        assert_eq!(chosen(&changed, 0), []);
+    fn assert_is_about(stage: Stage, is_subject: impl Fn(&str) -> bool) {
+        let long = STAGES.iter().find(|long| long.stage == stage).unwrap();
+        let mut files = files();
+        files.retain(|file| file.contains("/src/") && file.ends_with(".rs") && is_subject(file));
+        assert!(!files.is_empty(), "{stage:?}");
+        files.retain(|file| !long.is_about(std::slice::from_ref(file)));
+        assert!(files.is_empty(), "add {files:?} to the paths of {stage:?}");
     }
 
     #[test]
     fn the_help_marks_the_long_stages() {
         for stage in Stage::value_variants() {
             let help = stage.to_possible_value().unwrap().get_help().unwrap().to_string();
-            assert_eq!(help.starts_with("Long: "), is_long(*stage), "{stage:?}");
+            let is_listed = STAGES.iter().any(|long| long.stage == *stage);
+            assert_eq!(
+                [help.starts_with("Long: "), stage.group() == Group::Long],
+                [is_listed; 2],
+                "{stage:?}"
+            );
         }
     }
 
     #[test]
     fn every_prefix_matches_a_file() {
-        let files = sources::list(&Checkout::find().unwrap()).unwrap();
-        for prefix in STAGES.iter().map(|long| long.paths).chain([COMMON]).flat_map(|paths| paths.split(' '))
-        {
-            assert!(files.iter().any(|file| file.to_string_lossy().starts_with(prefix)), "{prefix}");
+        let (files, prefixes) =
+            (files(), STAGES.iter().flat_map(Long::paths).flat_map(str::split_whitespace));
+        assert_eq!(prefixes.filter(|prefix| !covers(prefix, &files)).collect::<Vec<_>>(), [""; 0]);
+    }
+
+    #[test]
+    fn a_module_that_is_named_after_a_feature_selects_its_stage() {
+        let features = [
+            (Kerberos, "kerberos"),
+            (Pravega, "pravega"),
+            (TakeOver, "follow"),
+            (ClickHouse, "keeper"),
+            (Fuzz, "hostile"),
+        ];
+        for (stage, module) in features {
+            assert_is_about(stage, |file| {
+                !file.starts_with("testing/") && file.split(['/', '.']).any(|part| part == module)
+            });
         }
+    }
+
+    #[test]
+    fn a_file_that_defines_an_apply_level_a_format_or_a_crd_selects_the_upgrade() {
+        for mark in ["APPLY_LEVEL: u32 =", "const FORMAT:", "const VERSION: u8", "group = \"zkensemble.dev\""]
+        {
+            let crates = "server/tree/ server/storage/ server/backups/ server/consensus/ operator/";
+            assert_is_about(Upgrade, |file| covers(crates, &[file.to_owned()]) && read(file).contains(mark));
+        }
+    }
+
+    #[test]
+    fn the_nightly_workflow_has_every_long_stage_and_a_release_needs_it() {
+        let nightly = read(".github/workflows/nightly.yaml");
+        let matrix = nightly.lines().skip_while(|line| line.trim() != "stage:").skip(1);
+        let listed: Vec<_> = matrix.map_while(|line| line.trim().strip_prefix("- ")).collect();
+        assert_eq!(listed, STAGES.map(|long| long.stage.name()));
+        let release = read(".github/workflows/release.yaml");
+        assert!(
+            release.contains(
+                "  test:\n    uses: ./.github/workflows/nightly.yaml\n  publish:\n    needs: test\n"
+            )
+        );
     }
 }

@@ -1,9 +1,15 @@
 //! Decides whether a stage can run on this machine.
 
-use anyhow::Result;
+use std::fs;
+
+use anyhow::{Context, Result};
+use rustix::fs::{Access, access};
+use rustix::thread::{CapabilitySet, capabilities};
+use zke_e2e::preflight;
 use zke_kit::checkout::Checkout;
 use zke_kit::program::{Program, find};
 
+use super::sources;
 use super::stage::Stage;
 use crate::local;
 
@@ -12,12 +18,40 @@ pub const JAVA: &str = "a JDK with Maven";
 pub const GO: &str = "Go";
 pub const UNPACKERS: &str = "bzip2, curl, unzip and zstd";
 const CHROMIUM: &str = "Chromium with chromedriver";
+const CPP: &str = "a C++ compiler";
+
+/// What this process may do. Each level includes those before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Rights {
+    /// An ordinary user, or root without capabilities.
+    User,
+    /// Install packages, as root can in an ordinary container.
+    Install,
+    /// Create namespaces, mounts and cgroups.
+    Privileged,
+}
 
 pub struct Machine {
-    pub is_root: bool,
+    pub rights: Rights,
     pub is_cluster_running: bool,
+    /// Whether the clone has the released commits.
+    pub has_releases: bool,
     /// The software that is not installed.
     pub missing: Vec<&'static str>,
+}
+
+impl Rights {
+    fn observe() -> Self {
+        // apt changes to a user of its own, and sets the owners of files.
+        let for_apt = CapabilitySet::SETUID | CapabilitySet::SETGID | CapabilitySet::CHOWN;
+        let can_install = capabilities(None).is_ok_and(|sets| sets.effective.contains(for_apt))
+            && access("/usr/bin", Access::WRITE_OK).is_ok();
+        match (preflight::is_privileged(), can_install) {
+            (true, _) => Self::Privileged,
+            (false, true) => Self::Install,
+            (false, false) => Self::User,
+        }
+    }
 }
 
 impl Machine {
@@ -29,11 +63,17 @@ impl Machine {
             (GO, has(&["go"])),
             (UNPACKERS, has(&["bzip2", "curl", "unzip", "zstd"])),
             (CHROMIUM, has(&["chromium", "chromedriver"])),
+            (CPP, has(&["c++"])),
         ];
-        let is_root = rustix::process::geteuid().is_root();
+        let releases =
+            fs::read_dir(checkout.path("testing/releases/recorded")).context("list the releases")?;
+        let rights = Rights::observe();
         Ok(Self {
-            is_root,
-            is_cluster_running: is_root && local::is_running(checkout)?,
+            rights,
+            is_cluster_running: rights == Rights::Privileged && local::is_running(checkout)?,
+            has_releases: releases
+                .flatten()
+                .all(|release| sources::has_commit(checkout, &release.file_name())),
             missing: software.iter().filter(|(_, exists)| !exists).map(|(name, _)| *name).collect(),
         })
     }
@@ -41,9 +81,14 @@ impl Machine {
     /// Returns why the stage cannot run, or `None` if it can.
     pub fn obstacle(&self, stage: Stage) -> Option<String> {
         use Stage::*;
-        let root = |purpose: &str| (!self.is_root).then(|| format!("it needs root, for {purpose}"));
+        let privileges = |purpose: &str| {
+            (self.rights < Rights::Privileged)
+                .then(|| format!("it needs root (in a container, with --privileged) for {purpose}"))
+        };
         match stage {
-            Format | Compile | Lints | Features | Seeds | Simulation | Unit | Gaps => None,
+            Format | Compile | Lints | Features | Seeds | Simulation | Unit | Servers | Processes | Gaps => {
+                None
+            }
             LifeCycle | Install | GitOps if self.is_cluster_running => {
                 Some("it would stop the local Kubernetes; run `cargo xtask down` first".to_owned())
             }
@@ -51,21 +96,27 @@ impl Machine {
                 Some("its build of SeaweedFS needs amd64".to_owned())
             }
             GitOps if !cfg!(target_arch = "x86_64") => Some("its build of Argo CD needs amd64".to_owned()),
+            Upgrade if !self.has_releases => Some(
+                "it needs the released commits; in a shallow clone, run `git fetch --unshallow`".to_owned(),
+            ),
             Images | LifeCycle | Install | GitOps | MainJob | Cluster | Upgrade | Ensembles | Tasks
-            | Restores | AddOns | TakeOver | Pravega | Kerberos => root("the local Kubernetes"),
-            Torture | Disks | Tools => root("namespaces and mounts"),
-            Buckets | Stores | ClickHouse => root("the installation of its programs"),
-            Release => root("the installation of a registry"),
+            | Restores | AddOns | TakeOver | Pravega | Kerberos => privileges("the local Kubernetes"),
+            Torture | PodBench | Disks | Tools => privileges("namespaces and mounts"),
+            Buckets | Stores | ClickHouse | Release => {
+                (self.rights < Rights::Install).then(|| "it needs the right to install packages".to_owned())
+            }
             Links | Dependencies | OtherLints | Kazoo => self.lacks(&[PYTHON]),
             Clients => self.lacks(&[PYTHON, JAVA]),
-            Differences | Migration => self.lacks(&[JAVA]),
+            Differences | Migration | ZookeeperTests => self.lacks(&[JAVA]),
             Console => self.lacks(&[PYTHON, CHROMIUM]),
+            Fuzz => self.lacks(&[CPP]),
         }
     }
 
-    /// Names the missing software among `needed`. With root, nothing is skipped: a stage installs it or fails.
+    /// Names the missing software among `needed`, unless the stage can install it.
     pub fn lacks(&self, needed: &[&str]) -> Option<String> {
         let missing: Vec<&str> = self.missing.iter().copied().filter(|name| needed.contains(name)).collect();
-        (!self.is_root && !missing.is_empty()).then(|| format!("install {}", missing.join(" and ")))
+        (self.rights < Rights::Install && !missing.is_empty())
+            .then(|| format!("install {}", missing.join(" and ")))
     }
 }

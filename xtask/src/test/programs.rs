@@ -1,7 +1,7 @@
-//! Runs test programs, or single tests of them, side by side. Cargo would run one program at a time.
+//! Lists the tests of the workspace, and runs them side by side. Cargo would run one program at a time.
 //!
-//! This keeps the requested number of tests running until the end, even across test programs. The output of each test
-//! is printed as one block.
+//! This keeps the requested number of processes running until the end, even across test programs. The output of each
+//! process is printed as one block.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,117 +17,108 @@ use super::output::block;
 use super::parallel;
 use super::stage::LIMIT;
 
-/// One run of a test program.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Test {
-    /// The name of a single test. A whole program is named by its package's folder and its target, as in `zkd/members`
-    /// or `zkd/lib-zkd`.
+    /// The name of the program, `::`, and the name of the test in it.
     pub name: String,
-    program: PathBuf,
-    arguments: Vec<String>,
+    pub is_ignored: bool,
+    pub program: PathBuf,
     /// The folder of the package, in which Cargo would start the program.
-    folder: PathBuf,
+    pub folder: PathBuf,
 }
 
-/// Builds and lists all programs of `cargo test --workspace`.
-pub fn all(checkout: &Checkout) -> Result<Vec<Test>> {
-    build(checkout, &[])
-}
-
-/// Builds these integration tests, and lists their ignored tests in this order.
-pub fn ignored(checkout: &Checkout, targets: &[&str]) -> Result<Vec<Test>> {
-    let programs = build(checkout, targets)?;
-    let mut tests = Vec::new();
-    for target in targets {
-        let whole = programs.iter().find(|whole| whole.name.ends_with(&format!("/{target}")));
-        let whole = whole.with_context(|| format!("find {target}"))?;
-        let names = Program::new(&whole.program).args(["--list", "--ignored", "--format=terse"]).output()?;
-        let names = names.lines().filter_map(|line| line.strip_suffix(": test"));
-        tests.extend(names.map(|name| Test {
-            name: name.to_owned(),
-            arguments: ["--ignored", "--nocapture", "--exact", name].map(str::to_owned).into(),
-            ..whole.clone()
-        }));
-    }
-    Ok(tests)
-}
-
-fn build(checkout: &Checkout, targets: &[&str]) -> Result<Vec<Test>> {
+/// Builds these integration programs, or all test programs if none is named, and lists their tests by name.
+pub fn list(checkout: &Checkout, targets: &[&str]) -> Result<Vec<Test>> {
     let build = cargo(checkout)
         .args(["test", "--locked", "--workspace", "--no-run", "--message-format=json-render-diagnostics"])
         .args(targets.iter().flat_map(|name| ["--test", name]));
     let messages = build.within(LIMIT).output().context("build the tests")?;
-    let mut programs: Vec<Test> = messages.lines().filter_map(program).collect();
-    programs.sort_by(|one, other| one.name.cmp(&other.name));
-    Ok(programs)
+    let mut tests = Vec::new();
+    for (target, program, folder) in messages.lines().filter_map(program) {
+        let list = || Program::new(&program).args(["--list", "--format=terse"]);
+        let (all, ignored) = (list().output()?, list().arg("--ignored").output()?);
+        tests.extend(all.lines().filter_map(|line| {
+            Some(Test {
+                name: format!("{target}::{}", line.strip_suffix(": test")?),
+                is_ignored: ignored.lines().any(|other| other == line),
+                program: program.clone(),
+                folder: folder.clone(),
+            })
+        }));
+    }
+    tests.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(tests)
 }
 
-/// The test program that a message of Cargo is about, if any.
-fn program(message: &str) -> Option<Test> {
+/// The name, the file and the package folder of the test program that a message of Cargo is about, if any.
+fn program(message: &str) -> Option<(String, PathBuf, PathBuf)> {
     let message: Value = serde_json::from_str(message).ok()?;
     let folder = Path::new(message["manifest_path"].as_str()?).parent()?;
-    let (package, target) = (folder.file_name()?.display(), message["target"]["name"].as_str()?);
+    let target = message["target"]["name"].as_str()?;
     let name = match message["target"]["kind"][0].as_str()? {
-        "test" => format!("{package}/{target}"),
-        kind => format!("{package}/{kind}-{target}"),
+        "test" => target.to_owned(),
+        kind => format!("{kind}-{target}"),
     };
     let program = message["executable"].as_str()?.into();
-    (message["profile"]["test"] == true).then(|| Test {
-        name,
-        program,
-        arguments: Vec::new(),
-        folder: folder.to_owned(),
-    })
+    (message["profile"]["test"] == true).then(|| (name, program, folder.to_owned()))
 }
 
-/// Takes the tests with these names out of `tests`, in the order of the names.
-///
-/// # Errors
-/// If a named test does not exist, for example because it was renamed.
-pub fn take(tests: &mut Vec<Test>, names: &[&str]) -> Result<Vec<Test>> {
-    let take_one = |name: &&str| {
-        let at = tests.iter().position(|test| test.name == *name);
-        Ok(tests.remove(at.with_context(|| {
-            format!("there is no test {name}; correct its name in xtask/src/test/work.rs")
-        })?))
+/// Runs each group of tests as one process for each of its programs, and fails if a test does.
+pub fn run(checkout: &Checkout, groups: &[Vec<Test>], at_a_time: usize, progress: &Progress) -> Result<()> {
+    let processes: Vec<&[Test]> =
+        groups.iter().flat_map(|group| group.chunk_by(|one, other| one.program == other.program)).collect();
+    // Stages that run side by side can have processes of the same name, but not the same test.
+    let log = |tests: &[Test]| {
+        checkout.path("target/test-logs").join(tests[0].name.replace("::", "/")).with_extension("log")
     };
-    names.iter().map(take_one).collect()
-}
-
-/// Runs the tests, and fails if one of them does.
-pub fn run(checkout: &Checkout, tests: Vec<Test>, at_a_time: usize, progress: &Progress) -> Result<()> {
-    let log = |test: &Test| checkout.path("target/test-logs").join(&test.name).with_extension("log");
-    let next =
-        |waiting: &[Test], running: &[Test]| (running.len() < at_a_time && !waiting.is_empty()).then_some(0);
-    let work = |test: &Test| {
-        let program = Program::new(&test.program)
-            .args(&test.arguments)
-            .directory(&test.folder)
-            .env("CARGO_MANIFEST_DIR", &test.folder)
-            // Without a backtrace, the error is the last output.
-            .env("RUST_BACKTRACE", "0");
-        ensure!(program.within(LIMIT).recorded(&log(test))?, "the test failed");
+    let next = |waiting: &[&[Test]], running: &[&[Test]]| {
+        (running.len() < at_a_time && !waiting.is_empty()).then_some(0)
+    };
+    let work = |tests: &&[Test]| {
+        ensure!(command(tests).within(LIMIT).recorded(&log(tests))?, "failed");
         Ok(())
     };
-    let count = tests.len();
     let mut failed = Vec::new();
-    progress.step(&format!("{count} tests"), |step| {
-        let ended = |test: &Test, elapsed: Duration, outcome: Result<()>| {
-            step.print(&block(&test.name, elapsed, &outcome, &log(test)));
+    progress.step(&format!("{} tests", groups.iter().flatten().count()), |step| {
+        let ended = |tests: &&[Test], elapsed: Duration, outcome: Result<()>| {
+            step.print(&block(common_name(tests), elapsed, &outcome, &log(tests)));
             if outcome.is_err() {
-                failed.push(test.name.clone());
+                failed.push(common_name(tests).to_owned());
             }
         };
-        let show = |running: &[Test]| {
-            step.detail(running.iter().map(|test| &*test.name).collect::<Vec<_>>().join(", "));
+        let show = |running: &[&[Test]]| {
+            step.detail(running.iter().map(|tests| common_name(tests)).collect::<Vec<_>>().join(", "));
         };
-        parallel::run(tests, next, work, ended, show);
+        parallel::run(processes, next, work, ended, show);
         Ok(())
     })?;
     match failed.as_slice() {
         [] => Ok(()),
-        failed => bail!("{} of {count} tests failed: {}", failed.len(), failed.join(", ")),
+        failed => bail!("tests failed: {}", failed.join(", ")),
     }
+}
+
+/// The command for one or more tests of the same program.
+fn command(tests: &[Test]) -> Program {
+    Program::new(&tests[0].program)
+        .args(["--include-ignored", "--exact"])
+        .args((tests.len() == 1).then_some("--nocapture"))
+        .args(tests.iter().filter_map(|test| Some(test.name.split_once("::")?.1)))
+        .directory(&tests[0].folder)
+        .env("CARGO_MANIFEST_DIR", &tests[0].folder)
+        // Without a backtrace, the error is the last output.
+        .env("RUST_BACKTRACE", "0")
+}
+
+/// The name of the only test, or of the innermost module that contains all of them.
+fn common_name(tests: &[Test]) -> &str {
+    let mut name = &*tests[0].name;
+    while tests[1..].iter().any(|test| !test.name.starts_with(&format!("{name}::")))
+        && let Some((parent, _)) = name.rsplit_once("::")
+    {
+        name = parent;
+    }
+    name
 }
 
 #[cfg(test)]
@@ -139,24 +130,25 @@ mod tests {
         let message = r#"{"reason": "compiler-artifact", "manifest_path": "/a/e2e/Cargo.toml", "profile": {"test": true},
             "target": {"kind": ["test"], "name": "backup"}, "executable": "/a/target/debug/deps/backup-1"}"#;
         let found = program(message).unwrap();
-        assert_eq!(found.name, "e2e/backup");
-        assert_eq!((found.program, found.folder), ("/a/target/debug/deps/backup-1".into(), "/a/e2e".into()));
-        assert_eq!(program(&message.replace("[\"test\"]", "[\"lib\"]")).unwrap().name, "e2e/lib-backup");
+        assert_eq!(found, ("backup".into(), "/a/target/debug/deps/backup-1".into(), "/a/e2e".into()));
+        assert_eq!(program(&message.replace("[\"test\"]", "[\"lib\"]")).unwrap().0, "lib-backup");
         assert_eq!(program(&message.replace("true", "false")), None);
         assert_eq!(program(r#"{"reason": "build-finished", "success": true}"#), None);
     }
 
     #[test]
-    fn selecting_a_missing_test_by_name_is_an_error() {
-        let test = |name: &str| Test {
-            name: name.to_owned(),
-            program: "p".into(),
-            arguments: vec![],
-            folder: "f".into(),
-        };
-        let mut tests = vec![test("a"), test("b")];
-        assert_eq!(take(&mut tests, &["b"]).unwrap(), [test("b")]);
-        assert_eq!(tests, [test("a")]);
-        assert!(take(&mut tests, &["b"]).is_err());
+    fn a_process_runs_exactly_its_tests_and_is_named_after_their_module() {
+        let tests = [
+            "programs::tests::a_test_program_is_found_among_the_messages",
+            "output::tests::a_failure_is_found_among_many_passed_tests",
+        ]
+        .map(|name| Test {
+            name: format!("bin-xtask::test::{name}"),
+            is_ignored: false,
+            program: std::env::current_exe().unwrap(),
+            folder: ".".into(),
+        });
+        assert!(command(&tests).output().unwrap().contains(" 2 passed"));
+        assert_eq!([common_name(&tests), common_name(&tests[..1])], ["bin-xtask::test", &tests[0].name]);
     }
 }

@@ -15,9 +15,11 @@ pub fn max_parallel(cores: usize) -> usize {
 /// The position of the next stage to start beside those in `running`.
 ///
 /// Only one stage can use the local Kubernetes. A stage that fills the machine starts after the
-/// stages with servers have ended. [`Stage::Gaps`] is the last stage with servers
-/// and runs without the others, because they can pause its members for longer than a lease lasts.
+/// stages with servers have ended. A stage that needs quiet runs alone.
 pub fn next(waiting: &[Stage], running: &[Stage], at_a_time: usize) -> Option<usize> {
+    if running.iter().any(|stage| stage.needs_quiet()) {
+        return None;
+    }
     let count = |stages: &[Stage], kind| stages.iter().filter(|stage| stage.use_of_machine() == kind).count();
     waiting.iter().position(|stage| match stage.use_of_machine() {
         Use::Kubernetes => {
@@ -25,9 +27,7 @@ pub fn next(waiting: &[Stage], running: &[Stage], at_a_time: usize) -> Option<us
                 !stage.fills_machine() || count(waiting, Use::Servers) + count(running, Use::Servers) == 0;
             has_room && count(running, Use::Kubernetes) == 0
         }
-        Use::Servers if *stage == Stage::Gaps => {
-            count(waiting, Use::Servers) == 1 && count(running, Use::Servers) == 0
-        }
+        Use::Servers if stage.needs_quiet() => running.is_empty(),
         Use::Servers => count(running, Use::Servers) < at_a_time,
         Use::SpareTime => true,
         Use::AllCores => running.is_empty(),

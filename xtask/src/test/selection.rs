@@ -3,20 +3,20 @@
 use anyhow::{Result, bail};
 use clap::ValueEnum;
 
-use super::long;
+use super::history::History;
 use super::needs::Machine;
-use super::stage::Stage;
+use super::rotation::{self, Change};
+use super::sources::Revision;
+use super::stage::{Group, Stage, Use};
 
 /// The stages that the user asked for.
 pub enum Request {
-    Usual,
+    Group(Group),
     All,
+    /// All stages that have not passed on these sources.
+    Rest,
     Only(Vec<Stage>),
-    /// The long stages that test these files and fit into the time.
-    Changed {
-        files: Vec<String>,
-        minutes: u32,
-    },
+    Changed(Change),
 }
 
 #[derive(Debug)]
@@ -29,32 +29,49 @@ pub struct Selection {
 
 /// # Errors
 /// If a stage that the user named cannot run.
-pub fn select(request: &Request, machine: &Machine) -> Result<Selection> {
+pub fn select(request: &Request, machine: &Machine, history: &History, now: &Revision) -> Result<Selection> {
     let mut stages = Stage::value_variants().to_vec();
     stages.retain(|stage| match request {
-        Request::Usual => !long::is_long(*stage),
-        Request::All => true,
+        Request::Group(group) => stage.group() == *group,
+        Request::All | Request::Rest => true,
         Request::Only(only) => only.contains(stage),
-        // A compiler must not run beside tests that have time limits.
-        Request::Changed { .. } => long::is_long(*stage) || matches!(stage, Stage::Images | Stage::Compile),
+        Request::Changed(_) => stage.group() == Group::Long,
     });
     let mut selection = Selection { stages, skipped: Vec::new() };
-    selection.skip(
-        selection.stages.iter().filter_map(|stage| Some((*stage, machine.obstacle(*stage)?))).collect(),
-    );
+    if let Request::Rest = request {
+        selection.skip_each(|stage| {
+            let then = history[&stage].passed.as_ref()?;
+            (then.content == now.content).then(|| "it need not run again".to_owned())
+        });
+    }
+    selection.skip_each(|stage| machine.obstacle(stage));
     if let (Request::Only(_), Some((stage, reason))) = (request, selection.skipped.first()) {
         bail!("cannot run the stage {}: {reason}", stage.name());
     }
-    if let Request::Changed { files, minutes } = request {
-        selection.skip(long::leave_out(&selection.stages, files, *minutes));
-        if !selection.stages.iter().copied().any(long::is_long) {
-            selection.stages.clear();
-        }
+    if let Request::Changed(change) = request {
+        selection.skip(rotation::leave_out(&selection.stages, change, history, now.commits));
+    }
+    let has_tests = selection.stages.iter().any(|stage| stage.use_of_machine() != Use::AllCores);
+    if has_tests && !matches!(request, Request::Only(_)) {
+        selection.add_builds(machine);
     }
     Ok(selection)
 }
 
 impl Selection {
+    /// Adds the stages that compile, because a compiler must not run beside tests that have time limits.
+    fn add_builds(&mut self, machine: &Machine) {
+        let builds = [Stage::Images, Stage::Compile];
+        self.stages.extend(builds.into_iter().filter(|stage| machine.obstacle(*stage).is_none()));
+        self.stages.sort();
+        self.stages.dedup();
+        self.skipped.retain(|(stage, _)| !self.stages.contains(stage));
+    }
+
+    fn skip_each(&mut self, reason: impl Fn(Stage) -> Option<String>) {
+        self.skip(self.stages.iter().filter_map(|stage| Some((*stage, reason(*stage)?))).collect());
+    }
+
     fn skip(&mut self, skipped: Vec<(Stage, String)>) {
         self.stages.retain(|stage| skipped.iter().all(|(other, _)| other != stage));
         self.skipped.extend(skipped);
@@ -65,9 +82,19 @@ impl Selection {
 mod tests {
     use super::Stage::*;
     use super::*;
-    use crate::test::needs::{JAVA, PYTHON};
+    use crate::test::history;
+    use crate::test::needs::{JAVA, PYTHON, Rights};
 
-    const ROOT: Machine = Machine { is_root: true, is_cluster_running: false, missing: Vec::new() };
+    const ROOT: Machine = Machine {
+        rights: Rights::Privileged,
+        is_cluster_running: false,
+        has_releases: true,
+        missing: Vec::new(),
+    };
+
+    fn select(request: &Request, machine: &Machine) -> Result<Selection> {
+        super::select(request, machine, &history::empty(), &Revision::default())
+    }
 
     #[test]
     fn named_stages_run_in_the_usual_order() {
@@ -86,18 +113,49 @@ mod tests {
 
     #[test]
     fn only_a_user_without_root_skips_stages_for_missing_software() {
-        let bare = |is_root| Machine { is_root, missing: vec![PYTHON, JAVA], ..ROOT };
-        assert_eq!(select(&Request::Usual, &bare(true)).unwrap().skipped, []);
-        let Selection { stages, skipped } = select(&Request::Usual, &bare(false)).unwrap();
-        assert_eq!(stages, [Format, Compile, Lints, Seeds, Unit]);
-        assert!(skipped.contains(&(MainJob, "it needs root, for the local Kubernetes".to_owned())));
+        let extended = |rights| {
+            select(&Request::Group(Group::Extended), &Machine { rights, missing: vec![PYTHON, JAVA], ..ROOT })
+                .unwrap()
+        };
+        assert_eq!(extended(Rights::Install).skipped, []);
+        let Selection { stages, skipped } = extended(Rights::User);
+        assert_eq!(stages, [Compile, Processes]);
         assert!(skipped.contains(&(Clients, format!("install {PYTHON} and {JAVA}"))));
+    }
+
+    #[test]
+    fn without_privileges_the_quick_tests_skip_only_kubernetes() {
+        for rights in [Rights::User, Rights::Install] {
+            let machine = Machine { rights, missing: vec![PYTHON, JAVA], ..ROOT };
+            let Selection { stages, skipped } = select(&Request::Group(Group::Quick), &machine).unwrap();
+            assert_eq!(stages, [Compile, Seeds, Unit, Servers]);
+            assert!(matches!(&skipped[..], [(Images, _), (MainJob, why)] if why.contains("needs root")));
+        }
+    }
+
+    #[test]
+    fn a_continued_run_leaves_out_what_has_passed_on_the_same_sources() {
+        let revision = |content: &str| Revision { content: content.to_owned(), ..Revision::default() };
+        let mut history = history::empty();
+        history.values_mut().for_each(|record| record.passed = Some(revision("now")));
+        let rest = |history: &History| {
+            super::select(&Request::Rest, &ROOT, history, &revision("now")).unwrap().stages
+        };
+        assert_eq!(rest(&history), []);
+        history.get_mut(&Kazoo).unwrap().passed = None;
+        history.get_mut(&Torture).unwrap().passed = Some(revision("before"));
+        assert_eq!(rest(&history), [Images, Compile, Kazoo, Torture]);
     }
 
     #[test]
     fn a_change_is_compiled_only_if_a_long_stage_tests_it() {
         let stages = |file: &str| {
-            select(&Request::Changed { files: vec![file.to_owned()], minutes: 60 }, &ROOT).unwrap().stages
+            select(
+                &Request::Changed(Change { files: vec![file.to_owned()], minutes: 60, rotates: false }),
+                &ROOT,
+            )
+            .unwrap()
+            .stages
         };
         assert_eq!(stages("testing/sim/src/lib.rs"), [Images, Compile, Simulation]);
         assert_eq!(stages("LICENSE"), []);

@@ -8,24 +8,26 @@ use clap::ValueEnum;
 pub const LIMIT: Duration = Duration::from_secs(60 * 60);
 
 /// A part of the test command. The order is that of a whole run.
-#[derive(ValueEnum, Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(ValueEnum, Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
-    /// Check the format of the code.
+    /// Lint: check the format of the code.
     Format,
-    /// Check the links of the manual, and the pages that code, charts and alerts name.
+    /// Lint: check the links of the manual, and the pages that code, charts and alerts name.
     Links,
-    /// Check the licences and sources of dependencies.
+    /// Lint: check the licences and sources of dependencies.
     Dependencies,
     /// Build the images, and the programs of the local Kubernetes.
     Images,
-    /// Compile all tests.
+    /// Compile all tests, and check that each belongs to a stage.
     Compile,
-    /// Run Clippy. A warning is a failure.
+    /// Lint: run Clippy. A warning is a failure.
     Lints,
-    /// Run the linters for Python, Go, shell, Java and workflows.
+    /// Lint: run the linters for Python, Go, shell, Java and workflows.
     OtherLints,
     /// Long: check that the server and the operator compile without the features that other crates enable.
     Features,
+    /// Long: check that the fuzz targets compile.
+    Fuzz,
     /// Long: start and stop the local Kubernetes, also when a start is interrupted.
     LifeCycle,
     /// Long: install from a registry into an empty cluster, as the manual says.
@@ -56,17 +58,23 @@ pub enum Stage {
     Seeds,
     /// Long: run the whole simulation, with its scripts and mutants.
     Simulation,
-    /// Run the other tests of `cargo test`: unit tests, and tests of whole crates.
+    /// Run the unit tests, and the tests of whole libraries.
     Unit,
+    /// Test the client protocol, three real servers with a client library, and the fixtures of the releases.
+    Servers,
+    /// Extended: test real processes of zkd and zke: membership, backups, crashes, floods and the console.
+    Processes,
     /// Long: run kazoo's own test suite against zkd.
     Kazoo,
+    /// Long: run ZooKeeper's own tests of clients against zkd.
+    ZookeeperTests,
     /// Long: inject faults into real processes, disks and networks: each row of docs/internals/torture.md once.
     Torture,
-    /// Test clients in Rust, Python and Java.
+    /// Extended: test clients in Rust, Python and Java.
     Clients,
     /// Long: test Keeper's extensions with ClickHouse.
     ClickHouse,
-    /// Test backups in S3 with SeaweedFS, also with ten seeded faults.
+    /// Extended: test backups in S3 with SeaweedFS, also with ten seeded faults.
     Buckets,
     /// Long: test backups in Azure with Azurite, and in S3 with 100 seeded faults.
     Stores,
@@ -78,12 +86,27 @@ pub enum Stage {
     Console,
     /// Long: measure how long writes stop when a member of zkd fails.
     Gaps,
+    /// Long: check that `bench --pod --quick` works, without a release build.
+    PodBench,
     /// Long: inject faults into disks, with file systems in files, and start servers as the manual says.
     Disks,
     /// Long: pack a release, and push it to a registry on this machine.
     Release,
     /// Long: run the unit tests that need root or further programs, such as those of the linters.
     Tools,
+}
+
+/// The command that runs a stage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Group {
+    /// `cargo xtask lint`
+    Lint,
+    /// `cargo xtask test`
+    Quick,
+    /// `cargo xtask test --extended`
+    Extended,
+    /// `cargo xtask test --changed-since`, if it chooses the stage.
+    Long,
 }
 
 /// The resources that a stage uses, which determine the stages that may run at the same time.
@@ -100,15 +123,33 @@ pub enum Use {
 }
 
 impl Stage {
+    pub fn group(self) -> Group {
+        use Stage::*;
+        match self {
+            Format | Links | Dependencies | Lints | OtherLints => Group::Lint,
+            Images | Compile | MainJob | Seeds | Unit | Servers => Group::Quick,
+            Processes | Clients | Buckets => Group::Extended,
+            _ => Group::Long,
+        }
+    }
+
+    /// Whether other stages would make the servers of this one miss their leases, or its results wrong.
+    pub fn needs_quiet(self) -> bool {
+        matches!(self, Self::ZookeeperTests | Self::Gaps | Self::PodBench)
+    }
+
     pub fn use_of_machine(self) -> Use {
         use Stage::*;
         match self {
-            Format | Links | Dependencies | Images | Compile | Lints | OtherLints | Features => Use::AllCores,
+            Format | Links | Dependencies | Images | Compile | Lints | OtherLints | Features | Fuzz => {
+                Use::AllCores
+            }
             LifeCycle | Install | GitOps | MainJob | Cluster | Upgrade | Ensembles | Tasks | Restores
             | AddOns | TakeOver | Pravega | Kerberos => Use::Kubernetes,
             Seeds | Simulation => Use::SpareTime,
-            Unit | Kazoo | Torture | Clients | ClickHouse | Buckets | Stores | Differences | Migration
-            | Console | Gaps | Disks | Release | Tools => Use::Servers,
+            Unit | Servers | Processes | ZookeeperTests | PodBench | Kazoo | Torture | Clients
+            | ClickHouse | Buckets | Stores | Differences | Migration | Console | Gaps | Disks | Release
+            | Tools => Use::Servers,
         }
     }
 

@@ -1,0 +1,55 @@
+name: Nightly
+on:
+  schedule: [{cron: "17 2 * * *"}]
+  workflow_dispatch:
+  workflow_call:
+permissions: {contents: read}
+jobs:
+  test:
+    uses: ./.github/workflows/test.yaml
+  long:
+    strategy:
+      fail-fast: false
+      matrix:
+        stage:
+        - features
+        - fuzz
+        - life-cycle
+        - install
+        - git-ops
+        - cluster
+        - upgrade
+        - ensembles
+        - tasks
+        - restores
+        - add-ons
+        - take-over
+        - pravega
+        - kerberos
+        - click-house
+        - simulation
+        - kazoo
+        - zookeeper-tests
+        - torture
+        - stores
+        - differences
+        - migration
+        - console
+        - gaps
+        - pod-bench
+        - disks
+        - release
+        - tools
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    env: {CARGO_INCREMENTAL: 0}
+    steps:
+    # The stage upgrade builds released commits.
+    - uses: actions/checkout@v5
+      with: {persist-credentials: false, fetch-depth: 0}
+    - uses: actions/setup-go@v6
+      with: {go-version-file: e2e/kubernetes/go.mod, cache: false}
+    # With --only, a stage that cannot run is a failure.
+    - run: sudo --preserve-env env "PATH=$PATH" cargo xtask test --only images --only compile --only "$STAGE"
+      env:
+        STAGE: ${{ matrix.stage }}
