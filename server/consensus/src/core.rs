@@ -13,14 +13,13 @@ use openraft::{AsyncRuntime, LinearizerOption, Raft};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::leadership::sync_tracker::SILENCE;
-use crate::membership::member::Member;
+use crate::member::Member;
 use crate::options::Options;
 use crate::proposals::Proposals;
-use crate::raft::elections::QUORUM_SILENCE_MS_MAX;
 use crate::raft::message_batching::SharedFollowers;
 use crate::raft::round_trip::RoundTrip;
 use crate::raft::state_machine::StateMachine;
+use crate::raft::sync_tracker::SILENCE;
 use crate::replica::Replica;
 use crate::runtime::checks::Checks;
 use crate::runtime::clock::Clock;
@@ -30,6 +29,10 @@ use crate::types::{RaftLogId, RaftStoredMembership, TypeConfig};
 /// barrier succeeds while members answer later than that. `raft/network/heartbeats.rs` gives up a heartbeat after the
 /// same time.
 const BARRIER_WAIT: Duration = Duration::from_secs(1);
+
+/// The time without an answer from a quorum, in milliseconds, after which a leader stops its heartbeats. A leader that
+/// can send but not receive would otherwise prevent the election of a working one.
+pub(crate) const QUORUM_SILENCE_MS_MAX: u64 = 1_000;
 
 pub(crate) struct Core<R: AsyncRuntime> {
     pub(crate) raft: Raft<TypeConfig<R>, StateMachine>,
@@ -176,9 +179,4 @@ impl<R: AsyncRuntime> Core<R> {
         let voter_sets = membership.membership().get_joint_config();
         self.followers.lock().quorum_confirmed(voter_sets, self.member.id(), R::Instant::now())
     }
-}
-
-/// Starts a task that ends by itself, together with its stream, its term or the process.
-pub(crate) fn detach<R: AsyncRuntime>(task: impl Future<Output = ()> + Send + 'static) {
-    drop(R::spawn(task));
 }

@@ -6,12 +6,15 @@
 //! A member consists of parts. Each has its own state, and uses the [`Core`] and the parts that it was given. This
 //! module puts them together and starts their tasks.
 //!
-//! The folder has the start of a member, and the calls for administration and status.
+//! The folder has the start of a member, the streams that others open to it, and the calls for administration and status.
 
+mod acceptor;
 pub(crate) mod administration;
+pub(crate) mod capture;
 mod first_start;
 mod follow;
 pub(crate) mod restoration;
+pub(crate) mod service;
 pub(crate) mod start;
 pub(crate) mod status;
 pub(crate) mod survey;
@@ -26,27 +29,28 @@ use parking_lot::RwLock;
 use zke_storage::Disk;
 use zke_tree::{Command, Configuration, LogIndex, Origin, State};
 
+use self::acceptor::Acceptor;
+use self::capture::{Archives, Capture};
 use self::start::{MemberParts, Setup, StartError};
-use crate::core::{Core, detach};
-use crate::leadership::Leadership;
-use crate::leadership::leader;
+use crate::admin_error::{AdminError, failed};
+use crate::core::Core;
 use crate::leadership::monitors::{self, flush_watch::Stalls};
+use crate::leadership::reconciler::Reconciler;
+use crate::leadership::{Leadership, leader};
 use crate::link::LeaderLink;
 use crate::link::barriers::Barriers;
 use crate::link::serving::{NotServing, Serving, ServingState};
-use crate::membership::admin_error::{AdminError, failed};
-use crate::membership::configuration::{self, Reconciler};
-use crate::membership::member::Refusal;
+use crate::log_size;
+use crate::membership::configuration;
 use crate::membership::promises::Promises;
 use crate::proposals::proposer::Busy;
 use crate::replica::DAMAGED;
+use crate::runtime::checks::CHECK_INTERVAL_MS;
+use crate::runtime::detach;
 use crate::runtime::latest::Latest;
-use crate::snapshots::capture::{Archives, Capture};
 use crate::space::Space;
-use crate::space::log_size;
-use crate::transport::acceptor::Acceptor;
 use crate::transport::addresses::Addresses;
-use crate::transport::peer::{FrameStream, Hello};
+use crate::transport::peer::{FrameStream, Hello, Refusal};
 
 /// A handle to the member in this process.
 pub struct MemberHandle<R: AsyncRuntime = TokioRuntime> {
@@ -111,9 +115,10 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             addresses,
             space,
         });
-        let Parts { core, leadership, acceptor, serving, barriers, addresses, space, .. } = &*parts;
+        let Parts { core, leadership, serving, barriers, addresses, space, .. } = &*parts;
         let link = LeaderLink::new(
-            acceptor.clone(),
+            core.clone(),
+            leadership.clone(),
             addresses.clone(),
             serving.clone(),
             barriers.clone(),
@@ -141,7 +146,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                     serving.run(),
                     volume_watch.run(core),
                     monitors::run(leadership, stalls, is_full),
-                    addresses.run(core),
+                    update_addresses(core, addresses),
                 )
             };
             // These futures must be polled in this order and in one task: see `Checks::next`.
@@ -335,5 +340,13 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         if let Err(error) = self.parts.core.raft.shutdown().await {
             tracing::warn!(%error, "Raft did not stop cleanly");
         }
+    }
+}
+
+/// Passes the membership to `addresses` at each check, until the process ends.
+async fn update_addresses<R: AsyncRuntime>(core: &Core<R>, addresses: &Addresses<R>) {
+    while !core.is_stopping() {
+        addresses.record(core.membership(), core.member.id());
+        core.checks.next(CHECK_INTERVAL_MS).await;
     }
 }

@@ -8,10 +8,10 @@ use bytes::Bytes;
 use openraft_rt_tokio::TokioRuntime as Tokio;
 
 use crate::handle::survey::MemberReport;
-use crate::link::frame::{FromLeader, ToLeader};
 use crate::membership::founding::{Answer as Founding, FoundingRequest, Record};
 use crate::membership::probe::ProbeAnswer;
 use crate::snapshots::transfer_frame::{Answer, Header};
+use crate::transport::link_frame::{FromLeader, ToLeader};
 use crate::transport::peer::Hello;
 use crate::types::codec::{self, Decoded};
 

@@ -17,10 +17,10 @@ mod maintenance;
 pub(crate) mod monitors;
 mod namesakes;
 mod reaper;
+pub(crate) mod reconciler;
 mod sequencer;
 mod session_clock;
 mod succession;
-pub(crate) mod sync_tracker;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,14 +36,15 @@ use zke_tree::{MemberId, Now, Origin};
 
 use self::sequencer::Sequencer;
 use self::session_clock::SessionClock;
-use self::sync_tracker::SyncTracker;
-use crate::core::{Core, detach};
-use crate::link::frame::FromLeader;
+use crate::core::Core;
 use crate::options::LEADER_LEASE_MS;
 use crate::raft::sole_member::SoleMember;
+use crate::raft::sync_tracker::SyncTracker;
 use crate::replica::agreement::Agreement;
+use crate::runtime::detach;
 use crate::space::Space;
 use crate::space::log_room::LogRoom;
+use crate::transport::link_frame::FromLeader;
 
 use appends::{APPENDS_UNRESOLVED_MAX, Unresolved};
 use growth::GrowthQueue;

@@ -13,14 +13,19 @@
 //! the async runtime are parameters, so that a whole ensemble can run in one thread from one seed (see
 //! `testing/sim`).
 
+mod admin_error;
 mod core;
+mod elections;
 #[cfg(feature = "fault")]
 mod fault;
 mod handle;
 #[cfg(any(test, fuzzing))]
 pub mod hostile;
 mod leadership;
+mod lease;
 mod link;
+mod log_size;
+mod member;
 mod membership;
 mod options;
 mod proposals;
@@ -32,25 +37,26 @@ mod space;
 pub mod transport;
 mod types;
 
+pub use admin_error::AdminError;
 pub use handle::MemberHandle;
 pub use handle::administration::Progress;
+pub use handle::capture::{BUSY_WITH_ARCHIVE, Capture};
 pub use handle::restoration::{
     OldSessions, Restoration, import_offline, load_archive, restore_offline, stage_recovery,
 };
+pub use handle::service::serve_members;
 pub use handle::start::{Drivers, Setup, StartError};
 pub use handle::status::{MemberStatus, Role};
 pub use handle::survey::{MemberReport, Replication};
 pub use leadership::monitors::stall::Stalled;
 pub use link::serving::{NotServing, Serving};
-pub use membership::admin_error::AdminError;
 pub use membership::founding::{InitialServer, Occupant};
-pub use membership::member::Refusal;
 pub use openraft::AsyncRuntime;
 pub use openraft_rt_tokio::TokioRuntime;
 pub use options::{Configured, Options};
 pub use proposals::proposer::Busy;
 pub use replica::Observer;
 pub use runtime::latest::Latest;
-pub use snapshots::capture::{BUSY_WITH_ARCHIVE, Capture};
 pub use space::volume_budget::volume_bytes_min;
+pub use transport::peer::Refusal;
 pub use types::PeerNode;

@@ -3,11 +3,9 @@
 //! There is one link at a time, also from the leader to itself. If a link is lost, nothing else is lost: proposals are
 //! kept until they are applied, and read barriers are requested again.
 //!
-//! The folder has the messages of a link, its barriers and lease, and the decision to serve that depends on them.
+//! The folder has the barriers of a link, and the decision to serve that depends on them and on the lease.
 
 pub(crate) mod barriers;
-pub(crate) mod frame;
-pub(crate) mod lease;
 pub(crate) mod serving;
 mod touches;
 
@@ -24,16 +22,17 @@ use tokio::sync::{Notify, oneshot};
 use zke_tree::MemberId;
 
 use self::barriers::Barriers;
-use self::frame::{FromLeader, ToLeader};
-use self::lease::renew_interval_ms;
 use self::serving::ServingState;
 use self::touches::Touches;
-use crate::core::{Core, detach};
+use crate::core::Core;
+use crate::leadership::Leadership;
+use crate::lease::renew_interval_ms;
 use crate::options::LEADER_LEASE_MS;
+use crate::runtime::detach;
 use crate::space::Space;
-use crate::transport::acceptor::Acceptor;
 use crate::transport::addresses::Addresses;
 use crate::transport::dials::first_answer;
+use crate::transport::link_frame::{FromLeader, ToLeader};
 use crate::transport::peer::{FrameStream, StreamKind, Transport as _};
 use crate::types::PeerNode;
 
@@ -43,7 +42,7 @@ const RELINK_PAUSE: Duration = Duration::from_millis(2);
 const REDIAL_INTERVAL: Duration = Duration::from_millis(25);
 /// The pause after a leader has refused this member: it was retired, or the leader has not learned of it yet.
 const REFUSED_INTERVAL: Duration = Duration::from_millis(500);
-/// The time for which this module requests votes after the leader has closed the link. Afterwards, `raft/elections.rs`
+/// The time for which this module requests votes after the leader has closed the link. Afterwards, `elections.rs`
 /// requests them.
 const ELECTION_HINTS_MAX: Duration = Duration::from_millis(500);
 /// The pause between two requests for votes, and the time limit for an answer from a leader that closed the link.
@@ -59,7 +58,7 @@ pub(crate) struct LeaderLink<R: AsyncRuntime> {
     core: Arc<Core<R>>,
     addresses: Arc<Addresses<R>>,
     /// Serves the other end while this member itself leads.
-    acceptor: Arc<Acceptor<R>>,
+    leadership: Arc<Leadership<R>>,
     serving: Arc<ServingState<R>>,
     barriers: Arc<Barriers>,
     space: Arc<Space>,
@@ -78,14 +77,14 @@ struct InFlight {
 
 impl<R: AsyncRuntime> LeaderLink<R> {
     pub(crate) fn new(
-        acceptor: Arc<Acceptor<R>>,
+        core: Arc<Core<R>>,
+        leadership: Arc<Leadership<R>>,
         addresses: Arc<Addresses<R>>,
         serving: Arc<ServingState<R>>,
         barriers: Arc<Barriers>,
         space: Arc<Space>,
     ) -> LeaderLink<R> {
-        let core = acceptor.core.clone();
-        LeaderLink { core, addresses, acceptor, serving, barriers, space, lease_due: Notify::new() }
+        LeaderLink { core, addresses, leadership, serving, barriers, space, lease_due: Notify::new() }
     }
 
     /// Keeps a link to the current leader until the process ends.
@@ -149,7 +148,12 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         let hello = self.core.member.hello(StreamKind::Link, leader)?;
         if leader == self.core.member.id() {
             let (near, far) = FrameStream::pair();
-            detach::<R>(self.acceptor.clone().serve_stream(hello, far));
+            let served = self.leadership.clone().serve_link(hello.origin(), hello.newest_apply_level, far);
+            detach::<R>(async move {
+                if let Err(error) = served.await {
+                    tracing::debug!(%error, "the link of the leader to itself ended");
+                }
+            });
             return Ok(near);
         }
         let mut metrics = self.core.raft.server_metrics();
@@ -268,7 +272,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                 () = self.ask_for_votes(lost) => {}
             }
         };
-        // After this timeout, `raft/elections.rs` decides when to request votes.
+        // After this timeout, `elections.rs` decides when to request votes.
         let _ = R::timeout(ELECTION_HINTS_MAX, hints).await;
     }
 
@@ -283,7 +287,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         loop {
             match self.probe_leader(lost).await {
                 ProbeResult::Answers => return,
-                // On a busy machine the leader may still run. `raft/elections.rs` waits longer before it starts an
+                // On a busy machine the leader may still run. `elections.rs` waits longer before it starts an
                 // election.
                 ProbeResult::Silent if !is_gone => continue,
                 // Perhaps only the old connection is broken. The next probe uses a new one.

@@ -3,12 +3,10 @@
 //! Each call first compares the current state with the expected one, and changes nothing if they differ. Voters change
 //! through joint configurations. A joint configuration that remains after a crash is finished before any other change.
 //!
-//! The folder has the identity of this member, the founding of an ensemble, and its configuration.
+//! The folder has the founding of an ensemble, and its configuration.
 
-pub(crate) mod admin_error;
 pub(crate) mod configuration;
 pub(crate) mod founding;
-pub(crate) mod member;
 pub(crate) mod probe;
 pub(crate) mod promises;
 
@@ -21,7 +19,7 @@ use openraft::{AsyncRuntime, ChangeMembers};
 use zke_tree::{Command, LogIndex, MemberId, State};
 use zke_wire::ErrorCode;
 
-use self::admin_error::{AdminError, failed, precondition};
+use crate::admin_error::{AdminError, failed, precondition};
 use crate::core::Core;
 use crate::proposals::Outcome;
 use crate::proposals::batch_check::NOT_THE_LEADER;

@@ -104,7 +104,7 @@ impl Options {
     pub(crate) fn raft_config(&self) -> Result<Config, ConfigError> {
         let config = Config {
             cluster_name: "zkensemble".to_owned(),
-            // `raft/elections.rs` decides when elections and heartbeats begin. openraft also takes its deadlines from
+            // `elections.rs` decides when elections and heartbeats begin. openraft also takes its deadlines from
             // here.
             enable_tick: false,
             enable_heartbeat: false,
@@ -125,7 +125,7 @@ impl Options {
             snapshot_policy: self
                 .snapshot_entries
                 .map_or(SnapshotPolicy::Never, SnapshotPolicy::LogsSinceLast),
-            // `space/log_size.rs` decides when the log is purged.
+            // `log_size.rs` decides when the log is purged.
             max_in_snapshot_log_to_keep: u64::MAX,
             api_channel_size: Some(4_096),
             api_batch_capacity: 4_096,

@@ -1,6 +1,5 @@
-//! The adapters for openraft: its log, state machine and network, and the timing of elections and messages.
+//! The adapters for openraft: its log, state machine and network, and the timing of messages.
 
-pub(crate) mod elections;
 pub(crate) mod followers;
 pub(crate) mod log_store;
 pub(crate) mod message_batching;
@@ -8,3 +7,4 @@ pub(crate) mod network;
 pub(crate) mod round_trip;
 pub(crate) mod sole_member;
 pub(crate) mod state_machine;
+pub(crate) mod sync_tracker;

@@ -4,7 +4,6 @@
 //! The storage crate defines the file format and makes files durable, and the tree crate defines the content.
 //! This module connects both to openraft.
 
-pub(crate) mod capture;
 mod loading;
 pub(crate) mod pace;
 mod pending;

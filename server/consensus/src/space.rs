@@ -5,23 +5,24 @@
 //! space, the leader refuses writes that would grow the tree. Each of them gets an error in its place in the
 //! order. Deletes, ends of sessions and all other commands are still accepted.
 //!
-//! The folder divides a volume between the kinds of files, and keeps the log within its share.
+//! The folder divides a volume between the kinds of files, and tracks the room in the log.
 
 pub(crate) mod log_room;
-pub(crate) mod log_size;
 pub(crate) mod snapshot_due;
 pub(crate) mod volume_budget;
 
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use zke_storage::StorageError;
 use zke_tree::{Command, MemberId, Proposal};
 use zke_wire::ErrorCode;
 
 use self::volume_budget::Shares;
-use crate::link::frame::ToLeader;
+use crate::transport::link_frame::ToLeader;
 
 /// The error for writes that are refused for lack of space. ZooKeeper has no code for this, and this one is the
 /// closest.
@@ -114,6 +115,17 @@ pub(crate) fn refuse(proposal: &mut Proposal, grows: &[bool]) -> usize {
         refused += 1;
     }
     refused
+}
+
+/// Whether the error means that the volume is full. Also checks wrapped errors, because the storage crate and its
+/// callers wrap them.
+pub(crate) fn is_full(error: &io::Error) -> bool {
+    if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
+        return true;
+    }
+    let Some(inner) = error.get_ref() else { return false };
+    inner.downcast_ref::<StorageError>().is_some_and(StorageError::is_full)
+        || inner.downcast_ref::<io::Error>().is_some_and(is_full)
 }
 
 #[cfg(test)]

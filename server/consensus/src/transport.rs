@@ -1,8 +1,8 @@
-//! The streams between members: how they are addressed, opened, secured and accepted.
+//! The streams between members: how they are addressed, opened and secured, and the messages of a link.
 
-pub(crate) mod acceptor;
 pub(crate) mod addresses;
 pub(crate) mod dials;
-mod direct;
+pub(crate) mod direct;
 pub mod grpc;
+pub(crate) mod link_frame;
 pub mod peer;

@@ -19,9 +19,10 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use zke_admin::roles::Identities;
 use zke_consensus::runtime::clock::SystemClock;
-use zke_consensus::transport::grpc::{self, Credentials, GrpcTransport, PemFiles, Security, SharedTransport};
+use zke_consensus::transport::grpc::{Credentials, GrpcTransport, PemFiles, Security, SharedTransport};
 use zke_consensus::{
     Configured, Drivers, InitialServer, MemberHandle, Options, PeerNode, Setup, StartError, TokioRuntime,
+    serve_members,
 };
 use zke_front::clients::Clients;
 use zke_front::hub::Hub;
@@ -46,8 +47,7 @@ use crate::monitoring::{http, metrics};
 use crate::ports::accept::PortProtocol;
 use crate::ports::workers::{self, Workers};
 use crate::ports::{listener, peer_port, reconfig_ports};
-use crate::process::container;
-use crate::process::{logging, shutdown};
+use crate::process::{container, logging, shutdown};
 use crate::tls::{TlsError, member};
 
 /// The number of threads for Raft. On one thread, tasks wake each other without a system call. With two threads, a
@@ -191,7 +191,7 @@ async fn serve(
     let (disk_member, known) = (member.status().identity.member, member.members().await);
     let answer_peers = || {
         if let Some(peers) = peers {
-            raft.spawn(grpc::serve(peers, security.clone(), member.clone()));
+            raft.spawn(serve_members(peers, security.clone(), member.clone()));
         }
     };
     match (&members, known.get(&disk_member).map(|node| node.name.as_str())) {

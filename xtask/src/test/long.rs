@@ -44,7 +44,7 @@ pub const STAGES: [Long; 28] = [
         server/tree/src/digest server/tree/src/tree/record server/tree/src/acl/list_record server/tree/src/state/follow/codec
         server/tree/src/tree/node_digest
         server/tree/src/state/subtree/runs server/storage/src/ server/backups/src/archive server/backups/src/encryption
-        server/backups/src/manifest server/consensus/proto/ server/consensus/src/types server/consensus/src/link/frame
+        server/backups/src/manifest server/consensus/proto/ server/consensus/src/types server/consensus/src/transport/link_frame
         server/consensus/src/membership/founding/frame server/consensus/src/snapshots/transfer_frame
         server/consensus/src/leadership/apply_level server/admin/proto/ crds/ charts/zke-operator/files/ operator/api/src/
         operator/controller/src/pod operator/controller/src/ensemble/earlier_releases
@@ -97,7 +97,8 @@ pub const STAGES: [Long; 28] = [
         server/zkd/tests/archive/beside_zookeeper xtask/src/migration"),
     long(Console, 3, "server/zkd/src/monitoring", "server/console/ server/zkd/tests/console testing/browser/
         xtask/src/console"),
-    long(Gaps, 2, SERVER, "server/consensus/src/raft server/consensus/src/leadership testing/bench/src/ xtask/src/gaps"),
+    long(Gaps, 2, SERVER, "server/consensus/src/raft server/consensus/src/elections server/consensus/src/leadership
+        testing/bench/src/ xtask/src/gaps"),
     long(PodBench, 12, "xtask/src/servers", "testing/bench/ xtask/src/bench"),
     long(Disks, 1, SERVER, "server/storage/src/ server/zkd/tests/members README docs/getting-started/install"),
     long(Release, 1, "charts/ CHANGELOG", "xtask/src/release xtask/src/image xtask/tests/release xtask/tests/registry

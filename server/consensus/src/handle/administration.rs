@@ -13,11 +13,11 @@ use zke_tree::{
     Term,
 };
 
+use crate::admin_error::{AdminError, failed, precondition};
 use crate::handle::MemberHandle;
-use crate::leadership::sync_tracker::SILENCE;
-use crate::membership::admin_error::{AdminError, failed, precondition};
-use crate::membership::member::AdoptError;
+use crate::member::AdoptError;
 use crate::membership::{CHANGE_DEADLINE, unexpected};
+use crate::raft::sync_tracker::SILENCE;
 use crate::space;
 use crate::types::PeerNode;
 

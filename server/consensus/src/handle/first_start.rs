@@ -19,8 +19,8 @@ use openraft::async_runtime::Instant;
 use zke_storage::DiskState;
 use zke_tree::{EnsembleId, MemberId, State};
 
+use crate::admin_error::{AdminError, failed, precondition};
 use crate::handle::{MemberHandle, Parts};
-use crate::membership::admin_error::{AdminError, failed, precondition};
 use crate::membership::founding::{
     self, Answer, Ballot, Decision, FoundingRequest, InitialConfig, InitialServer, Occupant, Record,
     UNKNOWN_ENSEMBLE, is_majority,

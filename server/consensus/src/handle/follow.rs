@@ -5,8 +5,8 @@ use std::sync::Arc;
 use openraft::AsyncRuntime;
 use zke_tree::{Command, FOLLOW_LEVEL, Follow, FollowStep, OUT_OF_TURN};
 
+use crate::admin_error::{AdminError, precondition};
 use crate::handle::MemberHandle;
-use crate::membership::admin_error::{AdminError, precondition};
 use crate::membership::unexpected;
 use crate::space;
 

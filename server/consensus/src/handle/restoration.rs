@@ -11,8 +11,8 @@ use openraft::AsyncRuntime;
 use zke_storage::{ArchiveHeader, ArchiveReader, Disk, DiskState, Identity, SnapshotStore};
 use zke_tree::{EnsembleId, MemberId, NewEnsembleError, State};
 
+use crate::admin_error::{AdminError, failed, precondition};
 use crate::handle::MemberHandle;
-use crate::membership::admin_error::{AdminError, failed, precondition};
 use crate::runtime::worker::Worker;
 use crate::snapshots::{self, Snapshots};
 use crate::space::volume_budget;

@@ -12,9 +12,9 @@ use zke_storage::{
 use zke_tree::{Origin, State, expect_apply_level};
 
 use crate::core::Core;
-use crate::leadership::monitors::flush_watch::{Flushes, IsFull};
+use crate::leadership::monitors::flush_watch::IsFull;
 use crate::leadership::monitors::volume_watch::{self, VolumeWatch, Volumes};
-use crate::membership::member::Member;
+use crate::member::Member;
 use crate::membership::promises::Promises;
 use crate::options::Options;
 use crate::proposals::Proposals;
@@ -26,17 +26,16 @@ use crate::raft::state_machine::StateMachine;
 use crate::replica::age_clock::AgeClock;
 use crate::replica::{Observer, Replica};
 use crate::runtime::clock::Clock;
+use crate::runtime::flushes::Flushes;
 use crate::runtime::worker::Worker;
 use crate::snapshots::pace::SnapshotPace;
 use crate::snapshots::repair::SnapshotRepair;
 use crate::snapshots::{self, Snapshots};
-use crate::space::Space;
 use crate::space::log_room::LogRoom;
-use crate::space::volume_budget;
+use crate::space::{Space, volume_budget};
 use crate::transport::addresses::Addresses;
 use crate::transport::peer::Transport;
-use crate::types::codec;
-use crate::types::{RaftLogId, log_id};
+use crate::types::{RaftLogId, codec, log_id};
 
 /// The threads that do blocking work.
 pub enum Drivers {

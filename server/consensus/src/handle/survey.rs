@@ -13,7 +13,7 @@ use zke_tree::{MemberId, Term};
 use zke_wire::Zxid;
 
 use crate::handle::MemberHandle;
-use crate::transport::acceptor::Acceptor;
+use crate::handle::acceptor::Acceptor;
 use crate::transport::peer::{StreamKind, Transport};
 use crate::types::PeerNode;
 use crate::types::codec::{Decoded, Decoder};

@@ -13,11 +13,11 @@ use zke_tree::{Origin, Proposal};
 
 use super::growth::Measured;
 use super::{Leadership, TermState};
-use crate::core::detach;
 use crate::leadership::sequencer::Verdict;
-use crate::link::frame::FromLeader;
 use crate::options::LEADER_LEASE_MS;
 use crate::proposals::batch_check;
+use crate::runtime::detach;
+use crate::transport::link_frame::FromLeader;
 use crate::types::{CommittedLeaderId, Completion, Payload, TypeConfig};
 
 /// Maximum number of appends whose result is not known yet. A member sends at most four batches at a time, and there

@@ -10,7 +10,7 @@ use zke_tree::MemberId;
 
 use super::Leadership;
 use super::succession::{self, Reason, TRIED_MS, View, Voter};
-use crate::membership::admin_error::{AdminError, failed, precondition};
+use crate::admin_error::{AdminError, failed, precondition};
 use crate::raft::round_trip::RoundTrip;
 use crate::runtime::checks::CHECK_INTERVAL_MS;
 use crate::runtime::clock::to_ms;

@@ -9,8 +9,8 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{AsyncRuntime, ServerState};
 
 use crate::core::Core;
+use crate::leadership::reconciler::Reconciler;
 use crate::leadership::{LEADING_REVIEW, Leadership};
-use crate::membership::configuration::Reconciler;
 use crate::types::codec::term_of;
 
 /// Performs the duties of each term that this member leads, until the process ends.

@@ -17,11 +17,11 @@ use zke_wire::SessionId;
 use super::appends::REFUSAL_PAUSE;
 use super::inbox::Inbox;
 use super::{LEADING_REVIEW, Leadership};
-use crate::core::detach;
-use crate::link::frame::{FromLeader, ToLeader};
-use crate::link::lease::LeaseRequests;
+use crate::lease::LeaseRequests;
 use crate::proposals::proposer::Batch;
 use crate::replica::agreement::{DigestReport, Verdict};
+use crate::runtime::detach;
+use crate::transport::link_frame::{FromLeader, ToLeader};
 use crate::transport::peer::FrameStream;
 
 /// The pause between two attempts to grant a serving lease while no quorum has acknowledged this leader recently.

@@ -10,8 +10,8 @@ use super::Leadership;
 use crate::core::Core;
 use crate::leadership::reaper::Reaper;
 use crate::leadership::session_clock::SessionTiming;
-use crate::leadership::sync_tracker::SAMPLE_INTERVAL_MS;
-use crate::link::lease::renew_interval_ms;
+use crate::lease::renew_interval_ms;
+use crate::raft::sync_tracker::SAMPLE_INTERVAL_MS;
 
 /// The maximum time, in milliseconds, by which the age in the log may lag while there are TTL nodes. If all members
 /// restart at once, these nodes live up to this much longer. One entry of 100 bytes per interval is a negligible load

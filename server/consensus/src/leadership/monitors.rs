@@ -15,8 +15,8 @@ use self::flush_watch::{FlushWatch, IsFull, Stalls};
 use self::stall::{CommitWatch, StallObservation, StallWatch, Stalled, UNDER_WAY_MS_MAX, count_ms};
 use super::Leadership;
 use super::succession::{self, Decision, Reason, Report, View};
-use crate::core::detach;
 use crate::runtime::checks::CHECK_INTERVAL_MS;
+use crate::runtime::detach;
 
 /// The time after a hand-over attempt in which the same leader does not report a lack of space, in milliseconds. Writes
 /// are held back during each attempt.

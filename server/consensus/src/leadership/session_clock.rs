@@ -18,7 +18,7 @@ use std::collections::HashMap;
 use zke_tree::Origin;
 use zke_wire::SessionId;
 
-use crate::link::lease::renew_interval_ms;
+use crate::lease::renew_interval_ms;
 
 /// Maximum number of sessions and ephemeral nodes that are deleted at one tick of the session clock, for the most
 /// overdue sessions. Thousands of clients may disconnect at once, and each expiry blocks other writes for some

@@ -10,8 +10,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use crate::leadership::sync_tracker::SILENCE;
-use crate::raft::elections::QUORUM_SILENCE_MS_MAX;
+use crate::core::QUORUM_SILENCE_MS_MAX;
+use crate::raft::sync_tracker::SILENCE;
 
 /// A voter counts as running for this time after it was sent a message that it has answered, in milliseconds: two of the
 /// longest round trips that a stream tolerates.

@@ -8,12 +8,13 @@ use openraft::AsyncRuntime;
 use zke_tree::LogIndex;
 
 use crate::core::Core;
-use crate::leadership::monitors::flush_watch::{Flushes, HANG_MS_MAX};
+use crate::leadership::monitors::flush_watch::HANG_MS_MAX;
+use crate::lease::ServingLease;
 use crate::link::barriers::Barriers;
-use crate::link::lease::ServingLease;
 use crate::membership::configuration::awaits_vote;
 use crate::replica::agreement::Divergence;
 use crate::runtime::checks::{CHECK_INTERVAL_MS, CHECK_INTERVAL_MS_MAX};
+use crate::runtime::flushes::Flushes;
 use crate::runtime::latest::Latest;
 
 /// The time between two checks of a member that waits to serve clients, in milliseconds.

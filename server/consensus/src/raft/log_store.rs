@@ -17,10 +17,9 @@ use tokio::sync::oneshot;
 use zke_net::causes::chain;
 use zke_storage::{Done, Entry, LogDriver, LogId, LogReader, Payload, StorageError, Vote};
 
-use crate::leadership::monitors::flush_watch::Flushes;
 use crate::raft::sole_member::{self, SoleMember};
-use crate::types::codec;
-use crate::types::{self, RaftEntry, RaftLogId, RaftVote, TypeConfig, log_id};
+use crate::runtime::flushes::Flushes;
+use crate::types::{self, RaftEntry, RaftLogId, RaftVote, TypeConfig, codec, log_id};
 
 /// Maximum size of the entries in one replication request, except for a single larger entry. A request must
 /// be transferred well within a heartbeat interval on an ordinary network.

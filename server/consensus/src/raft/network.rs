@@ -15,26 +15,23 @@ use openraft::network::{Backoff, NetBackoff, NetSnapshot, NetTransferLeader, Net
 use openraft::raft::{
     SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::{AsyncRuntime, Instant as _};
-use openraft::{OptionalSend, RaftNetworkFactory, Snapshot};
+use openraft::{AsyncRuntime, Instant as _, OptionalSend, RaftNetworkFactory, Snapshot};
 use parking_lot::Mutex;
 use zke_net::causes::chain;
 use zke_tree::MemberId;
 
 use self::appends::Idle;
 use self::heartbeats::Heartbeats;
-use crate::core::detach;
-use crate::membership::member::Member;
+use crate::member::Member;
 use crate::raft::message_batching::SharedFollowers;
-use crate::snapshots::SnapshotHandle;
+use crate::runtime::detach;
 use crate::snapshots::repair::SnapshotRepair;
-use crate::snapshots::transfer;
 use crate::snapshots::transfer_frame::Header;
+use crate::snapshots::{SnapshotHandle, transfer};
 use crate::space::log_room::LogRoom;
 use crate::transport::addresses::Addresses;
 use crate::transport::peer::{self, FrameStream, Hello, StreamKind, Transport as _};
-use crate::types::codec;
-use crate::types::{CommittedLeaderId, PeerNode, RaftVote, TypeConfig};
+use crate::types::{CommittedLeaderId, PeerNode, RaftVote, TypeConfig, codec};
 
 type Rpc<R, T> = Result<T, RPCError<TypeConfig<R>>>;
 

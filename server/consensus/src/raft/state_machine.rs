@@ -8,13 +8,13 @@ use futures::{Stream, StreamExt};
 use openraft::impls::EntryPayload;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{AsyncRuntime, OptionalSend};
-use zke_storage::StorageError;
 use zke_tree::{Command, WriteOp};
 
 use crate::raft::sole_member::{self, SoleMember};
 use crate::replica::{Committed, Replica};
 use crate::runtime::worker::Worker;
 use crate::snapshots::{RaftSnapshot, SnapshotHandle, Snapshots};
+use crate::space::is_full;
 use crate::space::log_room::LogRoom;
 use crate::types::{RaftEntry, RaftLogId, RaftSnapshotMeta, RaftStoredMembership, TypeConfig};
 
@@ -216,17 +216,6 @@ async fn build_with_reserve(
             return built;
         }
     }
-}
-
-/// Whether the error means that the volume is full. Also checks wrapped errors, because the storage crate and its
-/// callers wrap them.
-pub(crate) fn is_full(error: &io::Error) -> bool {
-    if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
-        return true;
-    }
-    let Some(inner) = error.get_ref() else { return false };
-    inner.downcast_ref::<StorageError>().is_some_and(StorageError::is_full)
-        || inner.downcast_ref::<io::Error>().is_some_and(is_full)
 }
 
 #[cfg(test)]

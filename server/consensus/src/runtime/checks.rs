@@ -2,7 +2,7 @@
 //!
 //! Waking a thread costs far more than a check, so no check has a timer of its own. Heartbeats wake every member
 //! anyway: a leader does its checks when it sends every second heartbeat, and the others after they have answered it.
-//! If no heartbeats arrive, the timer of `raft/elections.rs` replaces them. Only a setting that asks for a shorter
+//! If no heartbeats arrive, the timer of `elections.rs` replaces them. Only a setting that asks for a shorter
 //! interval adds a timer.
 
 use std::future::poll_fn;

@@ -23,9 +23,9 @@ use bytes::Bytes;
 use openraft::AsyncRuntime;
 use tokio::sync::mpsc;
 
-use crate::raft::state_machine::is_full;
 use crate::snapshots::transfer_frame::{Answer, Header};
 use crate::snapshots::{Incoming, Outgoing, SnapshotHandle, Snapshots};
+use crate::space::is_full;
 use crate::transport::peer::{self, FrameStream};
 use crate::types::RaftVote;
 

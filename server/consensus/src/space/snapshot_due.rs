@@ -18,7 +18,7 @@ const USUAL_LOG_BYTES: u64 = 1 << 30;
 
 /// The growth of the log since the last snapshot.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct LogGrowth {
+pub(crate) struct LogGrowth {
     pub entries: u64,
     pub bytes: u64,
     /// The size of the last snapshot, or of the next one if the tree has shrunk.

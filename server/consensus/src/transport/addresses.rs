@@ -22,9 +22,7 @@ use parking_lot::Mutex;
 use zke_tree::MemberId;
 use zke_wire::{Address, Host, Server};
 
-use crate::core::Core;
 use crate::options::Configured;
-use crate::runtime::checks::CHECK_INTERVAL_MS;
 use crate::transport::peer::{FrameStream, Hello, Transport, closed};
 use crate::types::{PeerNode, RaftStoredMembership};
 
@@ -109,27 +107,20 @@ impl<R> Addresses<R> {
 }
 
 impl<R: AsyncRuntime> Addresses<R> {
-    /// Records the membership and announces the other members to the transport, until the process ends. A follower
-    /// connects only to its leader, so it would otherwise resolve the other names first during an election.
-    pub async fn run(&self, core: &Core<R>) {
-        while !core.is_stopping() {
-            *self.membership.lock() = core.membership();
-            self.transport.prepare(self.places_of_others(core));
-            core.checks.next(CHECK_INTERVAL_MS).await;
-        }
+    /// Records the membership and announces the other members to the transport. A follower connects only to its
+    /// leader, so it would otherwise resolve the other names first during an election.
+    pub fn record(&self, membership: RaftStoredMembership, own: MemberId) {
+        let others = membership.nodes().filter(|(id, _)| **id != own.0);
+        let places = others.flat_map(|(_, node)| self.places(node)).collect();
+        *self.membership.lock() = membership;
+        self.transport.prepare(places);
     }
 
     /// Returns the hosts of all servers in the file and in the membership, without wildcard addresses.
-    pub fn hosts(&self, core: &Core<R>) -> Vec<Host> {
-        let membership = core.membership();
+    pub fn hosts(&self, membership: &RaftStoredMembership) -> Vec<Host> {
         let addresses = self.book.of_file.values().chain(membership.nodes().map(|(_, node)| &node.address));
         let hosts = addresses.filter_map(|address| Some(Address::parse(address)?.host.without_zone()));
         hosts.filter(|host| !host.is_unspecified()).collect()
-    }
-
-    fn places_of_others(&self, core: &Core<R>) -> Vec<PeerNode> {
-        let (membership, own) = (core.membership(), core.member.id().0);
-        membership.nodes().filter(|(id, _)| **id != own).flat_map(|(_, node)| self.places(node)).collect()
     }
 }
 
@@ -186,8 +177,8 @@ mod tests {
     use zke_tree::{EnsembleId, MemberId};
 
     use super::*;
-    use crate::membership::member::Refusal;
     use crate::membership::probe::ProbeAnswer;
+    use crate::transport::peer::Refusal;
     use crate::transport::peer::StreamKind;
 
     fn file(lines: &[&str]) -> Configured {

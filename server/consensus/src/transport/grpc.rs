@@ -2,7 +2,6 @@
 //! HTTP/2 ([`crate::transport::direct`]), unless the other member has an earlier release.
 
 mod credentials;
-mod service;
 mod transport;
 
 use std::io;
@@ -14,20 +13,19 @@ use tonic::{Code, Status, Streaming};
 use zke_net::incoming::CallerCheck;
 
 pub use credentials::{Credentials, PemFiles};
-pub use service::serve;
 pub use transport::{GrpcTransport, SharedTransport};
 
-use crate::membership::member::Refusal;
+use crate::transport::peer::Refusal;
 
 #[allow(clippy::all, unused_qualifications, rust_2018_idioms)]
-mod v1 {
+pub(crate) mod v1 {
     tonic::include_proto!("zkensemble.peer.v1");
 }
 
 use v1::Frame;
 
 /// The metadata key for the hello of a stream.
-const HELLO: &str = "zke-hello-bin";
+pub(crate) const HELLO: &str = "zke-hello-bin";
 /// Maximum size of a frame. A replication request has at most 1 MiB unless it contains a single larger entry,
 /// and an entry contains at most one command above 512 KiB, which is one request. Every request must fit: a member
 /// sends its writes again until they are applied.
@@ -58,7 +56,7 @@ pub struct StoreTls {
 pub type KnownHosts = Box<dyn Fn() -> Vec<zke_wire::Host> + Send + Sync>;
 
 /// Converts a refusal. A retired id has its own code, because the member must learn about it.
-fn to_status(refusal: &Refusal) -> Status {
+pub(crate) fn to_status(refusal: &Refusal) -> Status {
     match refusal {
         Refusal::Retired => Status::failed_precondition(refusal.to_string()),
         _ => Status::permission_denied(refusal.to_string()),
@@ -74,7 +72,7 @@ fn from_status(status: Status) -> io::Error {
 }
 
 /// Moves frames from the network into a bounded queue, until one side ends.
-async fn pump(mut from: Streaming<Frame>, to: mpsc::Sender<Bytes>) {
+pub(crate) async fn pump(mut from: Streaming<Frame>, to: mpsc::Sender<Bytes>) {
     loop {
         tokio::select! {
             // The reader was dropped. Dropping the stream notifies the other member.

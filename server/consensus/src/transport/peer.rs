@@ -10,7 +10,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 pub use zke_admin::roles::StreamKind;
-use zke_tree::{EnsembleId, MemberId, OLDEST_APPLY_LEVEL};
+use zke_storage::StorageError;
+use zke_tree::{ApplyLevelTooNew, EnsembleId, MemberId, OLDEST_APPLY_LEVEL, Origin};
 
 use crate::types::PeerNode;
 use crate::types::codec::{DecodeError, Decoder, put_blob, put_ensemble};
@@ -48,6 +49,11 @@ pub struct Hello {
 }
 
 impl Hello {
+    /// The process that has sent this hello.
+    pub(crate) fn origin(&self) -> Origin {
+        Origin { member: self.from, incarnation: self.from_incarnation }
+    }
+
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
         out.put_u8(version(self.kind));
@@ -87,6 +93,37 @@ impl Hello {
         let complete = hello.from.0 != 0
             && (kind == StreamKind::Probe || hello.ensemble.is_some() && hello.to.is_some());
         if complete { Ok(hello) } else { Err(wrong()) }
+    }
+}
+
+/// The reason why a stream from another member was closed at once.
+#[derive(Debug, thiserror::Error)]
+pub enum Refusal {
+    #[error("the caller belongs to another ensemble")]
+    WrongEnsemble,
+    #[error("the caller expects a member id that this disk does not have")]
+    NotMe,
+    #[error("the caller's member id was retired: its disk has to be replaced under a new id")]
+    Retired,
+    #[error("the caller's name differs from the name recorded for its member id")]
+    WrongPod,
+    #[error("the caller's certificate names another member")]
+    WrongCertificate,
+    #[error("the caller's member id is not in the receiver's membership")]
+    NotAMember,
+    #[error("the caller uses the identity of another member")]
+    WrongName,
+    #[error("the caller runs a version that is too old for this ensemble: {0}")]
+    TooOld(#[source] ApplyLevelTooNew),
+    #[error("this disk is blank and waits for a Bootstrap or Join call")]
+    Blank,
+    #[error("cannot record the ensemble id on this disk")]
+    Storage(#[source] StorageError),
+}
+
+impl From<Refusal> for io::Error {
+    fn from(refusal: Refusal) -> io::Error {
+        io::Error::new(io::ErrorKind::PermissionDenied, refusal)
     }
 }
 

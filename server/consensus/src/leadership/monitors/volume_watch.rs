@@ -6,8 +6,8 @@ use openraft::AsyncRuntime;
 use zke_storage::{Disk, Reserve, StorageError, delete_set_aside};
 
 use crate::core::Core;
-use crate::leadership::monitors::flush_watch::Flushes;
 use crate::runtime::checks::CHECK_INTERVAL_MS;
+use crate::runtime::flushes::Flushes;
 use crate::runtime::worker::Worker;
 use crate::space::Space;
 use crate::space::log_room::LogRoom;

@@ -15,7 +15,7 @@ const GRACE_PROBES: u32 = 6;
 
 /// The result of a probe at the address of a silent member.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Finding {
+pub(crate) enum Finding {
     OwnDisk,
     Blank(MemberId),
     /// A server that cannot take the member's place, with the message for the log.
@@ -41,7 +41,7 @@ impl Finding {
 }
 
 /// Returns why the server that has answered at the address of `node` can never be that member of `ensemble`.
-pub(super) fn misfit(node: &PeerNode, ensemble: Option<EnsembleId>, answer: &ProbeAnswer) -> Option<String> {
+pub(crate) fn misfit(node: &PeerNode, ensemble: Option<EnsembleId>, answer: &ProbeAnswer) -> Option<String> {
     if answer.name != node.name {
         return Some(format!(
             "{node} reports the name {}, so two servers may have the same myid: correct its myid, or its server.N line",
@@ -58,7 +58,7 @@ pub(super) fn misfit(node: &PeerNode, ensemble: Option<EnsembleId>, answer: &Pro
 
 /// The blank disks at the addresses of members, each with the number of probes that have found it.
 #[derive(Debug, Default)]
-pub(super) struct BlankDisks(BTreeMap<u64, (MemberId, u32)>);
+pub(crate) struct BlankDisks(BTreeMap<u64, (MemberId, u32)>);
 
 impl BlankDisks {
     /// Records one round of probes, and forgets the members that have no blank disk in it.

@@ -52,7 +52,7 @@ pub(super) fn differences(file: &[Server], configuration: &Configuration) -> Opt
 
 /// The lines of the configuration with the addresses in the file. `None` if nothing changes. `is_there` says
 /// whether a server was found at its address in the file.
-pub(super) fn moved_lines(
+pub(crate) fn moved_lines(
     file: &[Server],
     configuration: &Configuration,
     is_there: impl Fn(&Server) -> bool,
@@ -72,7 +72,7 @@ pub(super) fn moved_lines(
     (is_new && addresses.len() == servers.len()).then(|| lines(&servers))
 }
 
-pub(super) fn lines(servers: &[Server]) -> String {
+pub(crate) fn lines(servers: &[Server]) -> String {
     servers.iter().map(|server| format!("{}\n", server.without_zones())).collect()
 }
 

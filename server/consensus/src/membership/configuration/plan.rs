@@ -15,7 +15,7 @@ use crate::types::PeerNode;
 
 /// The leader's view of one member.
 #[derive(Clone, Debug)]
-pub(super) struct MemberView {
+pub(crate) struct MemberView {
     pub node: PeerNode,
     pub votes: bool,
     /// Whether the id is retired. Such a member is a learner whose removal was interrupted.
@@ -31,21 +31,21 @@ pub(super) struct MemberView {
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Plan {
+pub(crate) struct Plan {
     /// Servers in the configuration that are not in the membership yet.
     pub invite: Vec<Server>,
     pub change: Option<Change>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Change {
+pub(crate) enum Change {
     Address { member: u64, node: PeerNode },
     Leader { to: u64 },
     Voters { voters: BTreeSet<u64>, retire: BTreeSet<u64> },
 }
 
 /// The next step for the leader `me`. `unfinished` has the new voters of a joint change that was interrupted.
-pub(super) fn next(
+pub(crate) fn next(
     configuration: &Configuration,
     members: &BTreeMap<u64, MemberView>,
     unfinished: Option<&BTreeSet<u64>>,

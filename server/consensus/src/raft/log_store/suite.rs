@@ -21,12 +21,12 @@ use zke_tree::{Applied, LogIndex, MemberId, Origin, State};
 use zke_wire::SessionId;
 
 use super::{LogStore, LogView};
-use crate::leadership::monitors::flush_watch::Flushes;
 use crate::proposals::Proposals;
 use crate::raft::state_machine::StateMachine;
 use crate::replica::age_clock::AgeClock;
 use crate::replica::{Observer, Replica};
 use crate::runtime::clock::SystemClock;
+use crate::runtime::flushes::Flushes;
 use crate::runtime::worker::Worker;
 use crate::snapshots::{self, Snapshots};
 use crate::space::log_room::LogRoom;

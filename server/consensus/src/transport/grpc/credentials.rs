@@ -67,12 +67,12 @@ impl Credentials {
     }
 
     /// Whether members with a certificate of this issue number are refused.
-    pub(super) fn refuses(&self, issue: u64) -> bool {
+    pub(crate) fn refuses(&self, issue: u64) -> bool {
         (self.load)().is_ok_and(|files| issue < files.lowest_issue)
     }
 
     /// Completes when the certificate of a connected member is no longer accepted.
-    pub(super) async fn refused(&self, caller: &PeerInfo) {
+    pub(crate) async fn refused(&self, caller: &PeerInfo) {
         loop {
             tokio::time::sleep(ISSUE_CHECK_INTERVAL).await;
             if self.refuses(caller.issue) || self.distrusts(caller) {

@@ -14,9 +14,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use zke_tree::{EnsembleId, LogIndex, MemberId, Term};
 use zke_wire::Zxid;
 
+use crate::admin_error::{AdminError, failed, precondition};
 use crate::core::Core;
 use crate::link::barriers::Barriers;
-use crate::membership::admin_error::{AdminError, failed, precondition};
 use crate::snapshots::Snapshots;
 
 /// Time limit for the read barrier: longer than an election.

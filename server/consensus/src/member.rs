@@ -11,9 +11,9 @@ use std::io;
 use parking_lot::Mutex;
 use zke_admin::roles::Role;
 use zke_storage::{DiskState, Identity, StorageError};
-use zke_tree::{ApplyLevelTooNew, EnsembleId, MemberId, Origin, expect_apply_level};
+use zke_tree::{EnsembleId, MemberId, Origin, expect_apply_level};
 
-use crate::transport::peer::{Hello, StreamKind};
+use crate::transport::peer::{Hello, Refusal, StreamKind};
 
 /// Writes an identity, and returns after it is durable.
 type Persist = Box<dyn Fn(&Identity) -> Result<(), StorageError> + Send + Sync>;
@@ -189,37 +189,6 @@ pub enum AdoptError {
     OtherEnsemble { own: EnsembleId, asked: EnsembleId },
     #[error("cannot record the ensemble on this disk")]
     Storage(#[from] StorageError),
-}
-
-/// The reason why a stream from another member was closed at once.
-#[derive(Debug, thiserror::Error)]
-pub enum Refusal {
-    #[error("the caller belongs to another ensemble")]
-    WrongEnsemble,
-    #[error("the caller expects a member id that this disk does not have")]
-    NotMe,
-    #[error("the caller's member id was retired: its disk has to be replaced under a new id")]
-    Retired,
-    #[error("the caller's name differs from the name recorded for its member id")]
-    WrongPod,
-    #[error("the caller's certificate names another member")]
-    WrongCertificate,
-    #[error("the caller's member id is not in the receiver's membership")]
-    NotAMember,
-    #[error("the caller uses the identity of another member")]
-    WrongName,
-    #[error("the caller runs a version that is too old for this ensemble: {0}")]
-    TooOld(#[source] ApplyLevelTooNew),
-    #[error("this disk is blank and waits for a Bootstrap or Join call")]
-    Blank,
-    #[error("cannot record the ensemble id on this disk")]
-    Storage(#[source] StorageError),
-}
-
-impl From<Refusal> for io::Error {
-    fn from(refusal: Refusal) -> io::Error {
-        io::Error::new(io::ErrorKind::PermissionDenied, refusal)
-    }
 }
 
 /// This member's information about the sender of a hello.

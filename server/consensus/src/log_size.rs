@@ -14,7 +14,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::core::Core;
 use crate::leadership::Leadership;
-use crate::leadership::monitors::flush_watch::Flushes;
+use crate::runtime::flushes::Flushes;
 use crate::space::Space;
 use crate::space::log_room::LogRoom;
 use crate::space::snapshot_due::LogGrowth;

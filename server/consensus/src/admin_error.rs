@@ -1,6 +1,6 @@
 //! The errors of the calls that an operator makes.
 
-use crate::membership::member::AdoptError;
+use crate::member::AdoptError;
 
 #[derive(Debug, thiserror::Error)]
 pub enum AdminError {

@@ -21,11 +21,11 @@ use zke_net::incoming::{
 };
 use zke_net::tls::{PeerInfo, TlsError};
 
-use super::v1::peer_server::{Peer, PeerServer};
-use super::v1::{Frame, Nothing};
-use super::{Credentials, FRAME_BYTES_MAX, HELLO, Security, pump, to_status};
 use crate::handle::MemberHandle;
 use crate::transport::direct::Direct;
+use crate::transport::grpc::v1::peer_server::{Peer, PeerServer};
+use crate::transport::grpc::v1::{Frame, Nothing};
+use crate::transport::grpc::{Credentials, FRAME_BYTES_MAX, HELLO, Security, pump, to_status};
 use crate::transport::peer::{FrameStream, Hello, Transport as _};
 
 /// Maximum number of streams per connection. A member has one link, and at most one vote and one snapshot for
@@ -35,7 +35,7 @@ const STREAMS_MAX: u32 = 64;
 const FRAMES_READY_MAX: usize = 16;
 
 /// Serves other members on `listener` until the future is dropped.
-pub async fn serve(
+pub async fn serve_members(
     listener: TcpListener,
     security: Security,
     member: MemberHandle<TokioRuntime>,
@@ -65,8 +65,9 @@ pub async fn serve(
         }
         Security::Stores(tls) => {
             let parts = direct.member.parts.clone();
-            let callers =
-                tls.callers.map(|check| check(Box::new(move || parts.addresses.hosts(&parts.core))));
+            let callers = tls
+                .callers
+                .map(|check| check(Box::new(move || parts.addresses.hosts(&parts.core.membership()))));
             let config = move || (tls.accepting)().map_err(TlsError::Accept);
             let incoming =
                 tls_incoming(listener, config, callers, Some(members), Some(direct.serve_direct()));

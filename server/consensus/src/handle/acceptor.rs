@@ -9,23 +9,21 @@ use futures::stream::{self, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
 use openraft::{AsyncRuntime, Snapshot};
+use zke_tree::MemberId;
 #[cfg(feature = "fault")]
 use zke_tree::fault::is_on;
-use zke_tree::{MemberId, Origin};
 
 use crate::core::Core;
 use crate::leadership::Leadership;
-use crate::membership::member::{Refusal, SenderInfo};
+use crate::member::SenderInfo;
 use crate::membership::probe::ProbeAnswer;
 use crate::membership::promises::Promises;
-use crate::snapshots::Snapshots;
-use crate::snapshots::transfer;
 use crate::snapshots::transfer_frame::{Answer, Header};
+use crate::snapshots::{Snapshots, transfer};
 use crate::space::Space;
 use crate::space::log_room::LogRoom;
-use crate::transport::peer::{FrameStream, Hello, StreamKind};
-use crate::types::codec;
-use crate::types::{RaftEntry, RaftVote, TypeConfig};
+use crate::transport::peer::{FrameStream, Hello, Refusal, StreamKind};
+use crate::types::{RaftEntry, RaftVote, TypeConfig, codec};
 
 /// Time limit for the caller to end its side of a stream after its only request.
 const END_DEADLINE: Duration = Duration::from_secs(1);
@@ -80,8 +78,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
             }
             StreamKind::Snapshot => self.serve_snapshot(hello.from, stream).await,
             StreamKind::Link => {
-                let origin = Origin { member: hello.from, incarnation: hello.from_incarnation };
-                self.leadership.clone().serve_link(origin, hello.newest_apply_level, stream).await
+                self.leadership.clone().serve_link(hello.origin(), hello.newest_apply_level, stream).await
             }
             StreamKind::Probe => self.serve_probe(&hello, stream).await,
             StreamKind::Survey => {

@@ -17,16 +17,16 @@ mod backoff;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use openraft::async_runtime::Instant;
-use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{AsyncRuntime, ServerState};
 
-use crate::core::Core;
+use crate::core::{Core, QUORUM_SILENCE_MS_MAX};
 use crate::raft::round_trip::RoundTrip;
 use crate::runtime::checks::{CHECK_INTERVAL_MS, CHECK_INTERVAL_MS_MAX, HEARTBEAT_INTERVAL_MS};
 use crate::runtime::clock::to_ms;
 
 use backoff::Backoff;
+use openraft::async_runtime::Instant;
+use openraft::async_runtime::watch::WatchReceiver;
 
 /// The silence of a leader, in milliseconds, after which another member may lead. A leader that hangs has to be
 /// replaced before the serving leases of the members end, 1 s after it hangs at the earliest.
@@ -40,9 +40,6 @@ const TURN_MS: u64 = 60;
 /// The minimum time that a member sleeps before it asks for votes, in milliseconds. In this time, a process that was
 /// scheduled late reads its pending messages.
 const LAST_SLEEP_MS: u64 = 100;
-/// The time without an answer from a quorum, in milliseconds, after which a leader stops its heartbeats. A leader that
-/// can send but not receive would otherwise prevent the election of a working one.
-pub(crate) const QUORUM_SILENCE_MS_MAX: u64 = 1_000;
 /// The length of each phase, in milliseconds, while a leader without a quorum alternately pauses and resumes its
 /// heartbeats. It resumes them in case no other leader could be elected. A phase is longer than the turns of nine
 /// members plus an election.
