@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::time::timeout;
-use zke_front::auth::login::{Login, Scheme};
 use zke_front::connection::client_origin::ClientOrigin;
+use zke_front::login::{Login, Scheme};
 use zke_front::socket;
 use zke_wire::{ConnectRequest, ErrorCode, FrameDecoder, MultiResult, Request, Response, SessionId, Zxid};
 

@@ -19,8 +19,8 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use zke_consensus::{NotServing, Serving};
 use zke_front::auth::identity::Identities;
-use zke_front::auth::login::{Login, Scheme};
 use zke_front::connection::reads::{exceeds_names_limit, extent_of};
+use zke_front::login::{Login, Scheme};
 use zke_tree::{Children, State};
 use zke_wire::{ErrorCode, Id};
 

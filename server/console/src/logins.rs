@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use subtle::ConstantTimeEq as _;
-use zke_front::auth::login::Login;
+use zke_front::login::Login;
 
 /// Maximum number of logins, far above normal use. One more login evicts the oldest of the account that has the most,
 /// so a flood evicts its own logins.
@@ -62,8 +62,8 @@ impl Logins {
 
 #[cfg(test)]
 mod tests {
-    use zke_front::auth::login::Scheme;
     use zke_front::auth::secret::Secret;
+    use zke_front::login::Scheme;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 //!
 //! Each connection belongs to an [`account`], which has a share of each [`pool`] and of the [`thread_time`].
 //! [`limits`] derives the sizes of the pools, and `eviction` chooses the connection to close when slow clients hold a
-//! pool. [`queue`] and [`throttle`] apply before a client has a session.
+//! pool. [`crate::admission_queue`] and [`throttle`] apply before a client has a session.
 //!
 //! Nothing here is replicated, and nothing blocks the apply thread.
 
@@ -10,7 +10,6 @@ pub mod account;
 pub(crate) mod eviction;
 pub mod limits;
 pub mod pool;
-pub mod queue;
 pub mod thread_time;
 pub mod throttle;
 pub(crate) mod write_cost;

@@ -4,8 +4,10 @@ pub mod config;
 pub mod digest_algorithm;
 pub mod identity;
 pub mod kerberos;
-pub mod login;
 pub mod revocation;
 pub mod sasl;
 pub mod secret;
 pub mod token;
+
+/// Fills a buffer with unpredictable bytes, for session passwords and nonces.
+pub type Random = Box<dyn Fn(&mut [u8]) + Send + Sync>;

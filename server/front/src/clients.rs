@@ -17,19 +17,21 @@ use zke_net::turn::end_turn;
 use zke_wire::FrameDecoder;
 
 use crate::admission::eviction;
-use crate::admission::queue::AdmissionQueue;
 use crate::admission::throttle::Bucket;
+use crate::admission_queue::AdmissionQueue;
+use crate::auth::Random;
 use crate::auth::config::{AuthConfig, SharedCredentials};
 use crate::connection::accounting::Direction;
 use crate::connection::{CloseStage, Connection};
-use crate::endings::{Cause, CloseReason, Sample};
+use crate::endings::Sample;
 use crate::hub::Hub;
 use crate::hub::barriers::Barriers;
-use crate::hub::relay::Relay;
 use crate::options::Options;
+use crate::relay::Relay;
 use crate::telemetry::busy_paths::BusyPaths;
 use crate::telemetry::refusal_log::RefusalLog;
 use crate::telemetry::stats::Stats;
+use crate::verdict::{Cause, CloseReason};
 
 /// The shortest time without a quorum after which a member serves reads without one. An election takes much less.
 const READ_ONLY_DELAY_MIN: Duration = Duration::from_secs(2);
@@ -38,9 +40,6 @@ const READ_ONLY_DELAY_MIN: Duration = Duration::from_secs(2);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause between closing two connections during a shortage of memory.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(200);
-
-/// Fills a buffer with unpredictable bytes, for session passwords and nonces.
-pub type Random = Box<dyn Fn(&mut [u8]) + Send + Sync>;
 
 /// The state that all client connections of one process share.
 pub struct Clients<R: AsyncRuntime = TokioRuntime> {

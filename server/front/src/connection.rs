@@ -21,17 +21,17 @@ mod expensive;
 pub mod fifo;
 mod intake;
 mod outbox;
+pub mod pending;
 pub mod reads;
 pub mod replies;
 mod signals;
 mod unsent;
 
-use std::fmt;
-use std::mem;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
+use std::{fmt, mem};
 
 use parking_lot::Mutex;
 use zke_consensus::Busy;
@@ -48,7 +48,7 @@ use crate::admission::pool::Holding;
 use crate::auth::identity::Identities;
 use crate::auth::revocation::ClientCertificate;
 use crate::auth::sasl::Exchange;
-use crate::hub::relay::Relay;
+use crate::relay::Relay;
 use crate::requests::Read;
 use crate::telemetry::activity::Activity;
 use crate::telemetry::stats::{Counter, Stats};

@@ -9,7 +9,6 @@
 //! itself has stalled.
 
 mod health;
-mod verdict;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
@@ -20,11 +19,12 @@ use parking_lot::Mutex;
 use zke_tree::{MemberId, Origin, State};
 use zke_wire::SessionId;
 
+use crate::telemetry::keep;
 use crate::telemetry::stats::Stats;
+pub use crate::verdict::Reason;
+use crate::verdict::{Cause, Facts};
 use health::Health;
 pub(crate) use health::Sample;
-pub use verdict::Reason;
-pub(crate) use verdict::{Cause, CloseReason, Facts};
 
 /// Maximum number of kept verdicts of each [`Kind`], so that many of one kind do not displace the others. Each takes
 /// about 250 bytes.
@@ -201,12 +201,4 @@ fn explain(
             (None, Reason::Unknown, "this member has no record of the session's last connection".to_owned())
         }
     }
-}
-
-/// Appends a value, and drops the oldest one if there would be more than `max`.
-pub(crate) fn keep<T>(values: &mut VecDeque<T>, value: T, max: usize) {
-    if values.len() >= max {
-        values.pop_front();
-    }
-    values.push_back(value);
 }

@@ -10,8 +10,6 @@
 //! The folder has the commands and read barriers that connections wait for, and the wake-ups between threads.
 
 pub mod barriers;
-pub mod pending;
-pub mod relay;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -27,15 +25,16 @@ use zke_consensus::{Latest, Observer};
 use zke_tree::{Applied, Command, Event, LogIndex, Notices, Origin, Reply, State, Term, WatchTable};
 use zke_wire::{EventKind, SessionId, WatcherEvent, Zxid, encode_event};
 
-use self::pending::Pending;
 use crate::admission::account::Accounts;
 use crate::connection::client_origin::ClientOrigin;
+use crate::connection::pending::Pending;
 use crate::connection::{Access, CloseStage, Connection, ConnectionId, SharedEvents, Watches};
-use crate::endings::{Cause, CloseReason, Endings, Evidence};
+use crate::endings::{Endings, Evidence};
 use crate::telemetry::audit::Audit;
 use crate::telemetry::digest_log::DigestLog;
 use crate::telemetry::quota_log::QuotaLog;
 use crate::telemetry::stats::Stats;
+use crate::verdict::{Cause, CloseReason};
 
 pub struct Hub {
     pub accounts: Arc<Accounts>,

@@ -11,12 +11,16 @@
 //! code.
 
 pub mod admission;
+pub mod admission_queue;
 pub mod auth;
 pub mod clients;
 pub mod connection;
 pub mod endings;
 pub mod hub;
+pub mod login;
 pub mod options;
+pub mod relay;
 pub mod requests;
 pub mod socket;
 pub mod telemetry;
+mod verdict;

@@ -24,8 +24,8 @@ use zke_wire::keeper::{Dialect, LONG_XIDS_VERSION};
 use crate::clients::Clients;
 use crate::connection::client_origin::ClientOrigin;
 use crate::connection::{Connection, NoRoom};
-use crate::endings::Cause;
 use crate::telemetry::refusal_log::Reason;
+use crate::verdict::Cause;
 use reader::{Input, Reader};
 use writer::write;
 
@@ -97,7 +97,9 @@ async fn begin<R: AsyncRuntime>(
         return None;
     }
     let may_read_only = request.read_only == Some(true);
-    let Some(connection) = clients.admission_queue.admit(clients, &client_origin, may_read_only).await else {
+    let Some(connection) =
+        clients.admission_queue.admit::<R>(&clients.hub, &clients.stop, &client_origin, may_read_only).await
+    else {
         clients.stats.connections_rejected.add(1);
         // Do not log the refusal while this member shuts down: its clients connect to other members.
         if let Serving::No(reason) = clients.member.serving().get()

@@ -7,3 +7,13 @@ pub mod digest_log;
 pub(crate) mod quota_log;
 pub mod refusal_log;
 pub mod stats;
+
+use std::collections::VecDeque;
+
+/// Appends a value, and drops the oldest one if there would be more than `max`.
+pub(crate) fn keep<T>(values: &mut VecDeque<T>, value: T, max: usize) {
+    if values.len() >= max {
+        values.pop_front();
+    }
+    values.push_back(value);
+}

@@ -14,7 +14,7 @@ use tokio_util::sync::PollSender;
 use zke_consensus::AsyncRuntime;
 use zke_consensus::transport::peer::FrameStream;
 use zke_front::admission::limits::Limits;
-use zke_front::clients::Random;
+use zke_front::auth::Random;
 use zke_front::connection::client_origin::ClientOrigin;
 use zke_front::options::{Options, SessionTimeoutBounds};
 use zke_front::socket::{self, handshake};

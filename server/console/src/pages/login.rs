@@ -8,8 +8,8 @@ use axum::response::{IntoResponse, Redirect, Response};
 use maud::html;
 use serde::Deserialize;
 use zke_front::auth::config::Switch;
-use zke_front::auth::login::{Login, LoginError, Scheme};
 use zke_front::auth::secret::Secret;
+use zke_front::login::{Login, LoginError, Scheme};
 use zke_front::telemetry::refusal_log::Reason;
 
 use crate::context::{RequestContext, SMALL_FORM_BYTES, decode};

@@ -14,9 +14,9 @@ use super::{
 use crate::connection::fifo::CHEAP_COST_MAX;
 use crate::connection::reads::{self, ReadContext, ReadOutcome, ReplyLimits};
 use crate::connection::replies;
-use crate::endings::{Cause, CloseReason};
 use crate::requests::Read;
 use crate::telemetry::activity;
+use crate::verdict::{Cause, CloseReason};
 
 /// An upper bound on the size of every answer of a fixed length.
 const SMALL_ANSWER_BYTES: usize = 1 << 10;

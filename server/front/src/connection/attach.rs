@@ -8,7 +8,7 @@ use zke_wire::{ConnectRequest, ConnectResponse, SessionId};
 
 use super::{Arrival, AttachedSession, CloseStage, Connection, Watches};
 use crate::admission::pool::Reservation;
-use crate::hub::pending::Pending;
+use crate::connection::pending::Pending;
 use crate::requests::Read;
 
 /// Methods for the reader task.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::admission::account::UserAccount;
 use crate::auth::revocation::ClientCertificate;
-use crate::hub::relay::Relay;
+use crate::relay::Relay;
 
 pub struct ClientOrigin {
     pub peer: SocketAddr,

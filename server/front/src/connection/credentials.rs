@@ -6,14 +6,14 @@ use zke_tree::{Command, State};
 use zke_wire::{ErrorCode, Response, Zxid};
 
 use super::{AttachedSession, CloseStage, Connection, Inner};
+use crate::auth::Random;
 use crate::auth::config::AuthConfig;
 use crate::auth::identity::{self, AuthError, Identities};
 use crate::auth::kerberos::{self, Acceptor, Negotiation};
 use crate::auth::sasl::{Exchange, Passwords, SaslError, Step};
 use crate::auth::token::{TokenError, Tokens};
-use crate::clients::Random;
-use crate::endings::{Cause, CloseReason};
 use crate::options::SaslOptions;
+use crate::verdict::{Cause, CloseReason};
 
 /// Maximum number of wrong passwords that are ignored after a reconnect. It equals the limit on the identities of a
 /// connection. Without a limit, a client could guess passwords as fast as it can send them.

@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::{CloseStage, Connection};
-use crate::endings::{Cause, CloseReason, Evidence, Facts};
+use crate::endings::Evidence;
+use crate::verdict::{Cause, CloseReason, Facts};
 
 /// The part of the measurements that is under the connection's lock.
 #[derive(Debug, Default)]

@@ -18,9 +18,9 @@ use crate::admission::limits::Resource;
 use crate::admission::pool::Reservation;
 use crate::admission::write_cost::{counted_bytes, extra_bytes_of_close, extra_bytes_of_write};
 use crate::auth::identity;
+use crate::connection::pending::Pending;
 use crate::connection::reads::{self, ReplyLimits};
-use crate::hub::pending::Pending;
-use crate::hub::relay;
+use crate::relay;
 use crate::requests::Read;
 
 /// Methods for the reader task.

@@ -11,7 +11,7 @@ use super::signals::Signal;
 use super::unsent::LongText;
 use super::{CloseStage, Connection, Inner, OUTBOX_PAUSE_BYTES};
 use crate::auth::identity::Identities;
-use crate::endings::Cause;
+use crate::verdict::Cause;
 
 /// Events of one request up to this length are copied for each connection; longer ones are shared until they are
 /// written.

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::keep;
-use super::verdict::{self, Facts, Incident, IncidentKind, Reason};
+use crate::telemetry::keep;
+use crate::verdict::{self, Facts, Incident, IncidentKind, Reason};
 
 /// The shortest delay that counts as a stall. A busy machine delays timers and flushes by less than this.
 const STALL_MIN: Duration = Duration::from_millis(500);

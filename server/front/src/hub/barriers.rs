@@ -11,8 +11,8 @@ use tokio::sync::Notify;
 use zke_consensus::{AsyncRuntime, MemberHandle};
 
 use crate::connection::{CloseStage, Connection};
-use crate::endings::Cause;
 use crate::hub::Hub;
+use crate::verdict::Cause;
 
 #[derive(Debug, Default)]
 pub struct Barriers {

@@ -15,11 +15,11 @@ use crate::auth::kerberos::{FIRST_BYTE, Negotiation};
 use crate::auth::sasl::SaslError;
 use crate::clients::Clients;
 use crate::connection::{Arrival, Blocked, CloseStage, Connection, SaslInput};
-use crate::endings::{Cause, CloseReason};
 use crate::options::Options;
 use crate::requests::{self, Action, Read, keeper};
 use crate::socket::read_buffer::release_buffer;
 use crate::telemetry::refusal_log::Reason;
+use crate::verdict::{Cause, CloseReason};
 
 /// Why the reader stopped.
 pub(super) enum Stop {

@@ -18,7 +18,8 @@ use zke_consensus::{AsyncRuntime, Busy, MemberHandle};
 use zke_tree::Command;
 use zke_wire::{ConnectRequest, FirstBytes, FrameDecoder, SessionId};
 
-use crate::clients::{Clients, Random};
+use crate::auth::Random;
+use crate::clients::Clients;
 use crate::connection::{CloseStage, Connection};
 use crate::telemetry::refusal_log::Reason;
 

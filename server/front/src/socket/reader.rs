@@ -22,8 +22,8 @@ use crate::admission::limits::Resource;
 use crate::clients::Clients;
 use crate::connection::accounting::Direction;
 use crate::connection::{CloseStage, Connection};
-use crate::endings::{Cause, CloseReason};
 use crate::socket::read_ahead::{AHEAD_MAX_BYTES, ReadAhead};
+use crate::verdict::{Cause, CloseReason};
 
 /// The initial and the maximum size of a read while a request is incomplete. The size grows for a client that sends a
 /// lot.

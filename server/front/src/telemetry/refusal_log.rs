@@ -17,7 +17,7 @@ use zke_wire::{FrameError, Zxid};
 
 use crate::auth::identity::AuthError;
 use crate::auth::sasl::SaslError;
-use crate::endings::keep;
+use crate::telemetry::keep;
 
 const INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of logged refusals that are kept for display.

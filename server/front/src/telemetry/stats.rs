@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use zke_storage::Flushes;
 use zke_wire::EventKind;
 
-use crate::endings::Reason;
+use crate::verdict::Reason;
 pub use namespaces::Namespaces;
 
 /// Counters of one process, since its start.

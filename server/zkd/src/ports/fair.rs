@@ -12,7 +12,7 @@ use pin_project_lite::pin_project;
 use zke_front::admission::account::{Account, Accounts, UserAccount};
 use zke_front::admission::thread_time::ThreadTime;
 use zke_front::connection::client_origin::ClientOrigin;
-use zke_front::hub::relay::Relay;
+use zke_front::relay::Relay;
 use zke_net::turn::end_turn;
 
 /// The account and the thread to which the steps of one connection are charged.

@@ -13,7 +13,7 @@ use std::thread::{self, Builder};
 
 use tokio::runtime::{self, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
-use zke_front::hub::relay::Relay;
+use zke_front::relay::Relay;
 
 /// The name of the threads that serve clients.
 pub const NAME: &str = "clients";

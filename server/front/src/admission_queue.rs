@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 use zke_consensus::AsyncRuntime;
 
-use crate::clients::Clients;
 use crate::connection::Connection;
 use crate::connection::client_origin::ClientOrigin;
+use crate::hub::Hub;
 
 /// The longest time that a client may wait for admission. An election after a crash of the leader takes half as long.
 /// The clients' own timeout for each server is longer.
@@ -37,21 +38,22 @@ impl AdmissionQueue {
     }
 
     /// Admits a client, now or within [`WAIT_MAX`]. Returns `None` if it has to try another server. See
-    /// [`Hub::admit`](crate::hub::Hub::admit).
+    /// [`Hub::admit`].
     pub async fn admit<R: AsyncRuntime>(
         &self,
-        clients: &Clients<R>,
+        hub: &Hub,
+        stop: &CancellationToken,
         client_origin: &ClientOrigin,
         may_read_only: bool,
     ) -> Option<Arc<Connection>> {
-        let admit = || clients.hub.admit(client_origin, may_read_only);
+        let admit = || hub.admit(client_origin, may_read_only);
         if let Some(connection) = admit() {
             return Some(connection);
         }
         let _place = self.0.try_acquire().ok()?;
         let mut deadline = pin!(R::sleep(WAIT_MAX));
         loop {
-            let mut opened = pin!(clients.hub.opened());
+            let mut opened = pin!(hub.opened());
             // Register for the notification before the check, so that no change is missed.
             opened.as_mut().enable();
             if let Some(connection) = admit() {
@@ -61,7 +63,7 @@ impl AdmissionQueue {
                 biased;
                 () = opened => {}
                 () = &mut deadline => return None,
-                () = clients.stop.cancelled() => return None,
+                () = stop.cancelled() => return None,
             }
         }
     }
